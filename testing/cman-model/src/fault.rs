@@ -1,20 +1,26 @@
-//! Deliberate faults: a model that cannot fail proves nothing.
+//! Deliberate faults for the model of a view change. Each one corrupts frames in transit, and a
+//! test checks that the model then reports a violation. A model that cannot fail would prove
+//! nothing.
+//!
+//! In a view change, each member reports its *holdings*, which are the message fragments (*units*)
+//! that it has. The proposer answers with a *plan* of the units that all must still deliver.
 
 use cman_wire::Frame;
 
 use crate::packet::NodeIndex;
 
-/// The fault.
+/// How frames are corrupted. "The last node" is the one with the highest index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Fault {
-    /// Nothing.
+    /// Frames are left as they are.
     #[default]
     None,
-    /// The last node receives a plan without the last unit of each view: the union differs.
+    /// The last node's plan lacks the last unit of each old view, so it delivers less than the
+    /// others.
     PlansDiffer,
     /// The replies of the last node omit its holdings, so units that only it holds are lost.
     HoldingsOmitted,
-    /// The last node receives a view without one of its members.
+    /// The last node receives a proposal whose members do not include the coordinator.
     MembersDiffer,
 }
 
@@ -33,9 +39,11 @@ impl Fault {
                 flush.holdings.records.clear();
             }
             (Self::MembersDiffer, Frame::Propose(propose)) if to == last => {
-                let other = |id| id == propose.ballot.coordinator;
-                if let Some(at) = propose.members.iter().position(|m| other(m.id)) {
-                    propose.members.remove(at);
+                let coordinator = propose.ballot.coordinator;
+                if let Some(index) =
+                    propose.members.iter().position(|member| member.id == coordinator)
+                {
+                    propose.members.remove(index);
                 }
             }
             _ => {}

@@ -1,7 +1,12 @@
-//! The guard of one machine, and another node that fences it by waiting (FR-09).
+//! A model of fencing by the watchdog, with the real `Guard` and `ResetWait` (FR-09).
 //!
-//! Time advances in steps of the guard's interval. In each step any side may have quorum, programs
-//! may stop, and the guard and the other node may each be paused. The model assumes INV-QUORUM.
+//! A machine's *guard* renews the watchdog only while the machine has quorum, or its programs have
+//! stopped in time. So another node may count the machine as fenced once it has had quorum without
+//! that machine for long enough. The model checks that no program is running there by then.
+//!
+//! Time advances in steps of the guard's interval. In each step either side may have quorum, the
+//! programs may stop, and the guard and the other node may each be paused. The model assumes that
+//! the two never have quorum apart at the same time (INV-QUORUM).
 
 use crate::report::Describe;
 use cman_quorum::guard::{Guard, INTERVAL, ResetWait};
@@ -9,10 +14,12 @@ use cman_types::{Epoch, Instant};
 use core::time::Duration;
 use stateright::{Model, Property};
 
+/// How long programs may take to stop after a loss of quorum.
 const STOP_TIME: Duration = Duration::from_secs(1);
+/// The watchdog resets the machine if it is not renewed for this long.
 const WATCHDOG: Duration = Duration::from_secs(2);
 
-/// All runs of so many steps.
+/// The model of all runs with this number of steps.
 #[derive(Clone, Copy, Debug)]
 pub struct Guarding(pub u32);
 
@@ -21,13 +28,16 @@ pub struct Guarding(pub u32);
 pub struct Machines {
     now: Instant,
     guard: Guard,
+    /// When the guarded machine last had quorum.
     quorate_at: Instant,
+    /// When the guard last renewed the watchdog.
     renewed_at: Instant,
-    /// Whether programs use shared things. They begin only with quorum.
-    acts: bool,
+    /// Whether programs are using shared resources. They start only with quorum.
+    programs_run: bool,
     is_reset: bool,
-    /// The other node, while the guarded one is no member.
+    /// The other node's wait for the reset, while the guarded machine is not in its view.
     wait: Option<ResetWait>,
+    /// Whether the other node counts the guarded machine as fenced.
     is_fenced: bool,
 }
 
@@ -38,7 +48,7 @@ pub enum Quorum {
     Both,
     /// The guarded node, with others.
     Guarded,
-    /// The same, and it ends within the step.
+    /// The guarded node, but only for the first half of the step.
     GuardedBriefly,
     /// The other node.
     Other,
@@ -64,21 +74,28 @@ impl Describe for Machines {
 
 impl Machines {
     fn run_guarded(&mut self, step: Step) {
-        self.acts &= !step.programs_stop;
+        self.programs_run &= !step.programs_stop;
         self.is_reset |= self.now.since(self.renewed_at) >= WATCHDOG;
         if self.is_reset {
-            self.acts = false;
+            self.programs_run = false;
             return;
         }
+
         match step.quorum {
-            Quorum::Both | Quorum::Guarded => (self.acts, self.quorate_at) = (true, self.now),
+            Quorum::Both | Quorum::Guarded => {
+                self.programs_run = true;
+                self.quorate_at = self.now;
+            }
             Quorum::GuardedBriefly => {
-                (self.acts, self.quorate_at) = (true, self.now.before(INTERVAL / 2))
+                self.programs_run = true;
+                self.quorate_at = self.now.before(INTERVAL / 2);
             }
             Quorum::Other | Quorum::Nobody => {}
         }
-        let acts = self.acts;
-        if step.guard_runs && self.guard.decide(self.now, self.quorate_at, || acts).renews() {
+
+        let programs_run = self.programs_run;
+        if step.guard_runs && self.guard.decide(self.now, self.quorate_at, || programs_run).renews()
+        {
             self.renewed_at = self.now;
         }
     }
@@ -90,7 +107,8 @@ impl Machines {
             let within = Guard::resets_within(STOP_TIME, WATCHDOG);
             let wait = self.wait.get_or_insert_default();
             let is_quorate = step.quorum == Quorum::Other;
-            // It regains quorum from the guarded node only with a new view.
+            // Whenever the guarded node has had quorum, the other one needs a new view to regain
+            // it. So the time of that quorum can serve as the number of the view.
             let view = Epoch(self.quorate_at.as_nanos());
             wait.observe(self.now, view, is_quorate);
             self.is_fenced = wait.remaining(within).is_zero();
@@ -109,7 +127,7 @@ impl Model for Guarding {
             guard: Guard::new(now, STOP_TIME, WATCHDOG),
             quorate_at: now,
             renewed_at: now,
-            acts: false,
+            programs_run: false,
             is_reset: false,
             wait: None,
             is_fenced: false,
@@ -122,6 +140,7 @@ impl Model for Guarding {
             return;
         }
         for quorum in [Both, Guarded, GuardedBriefly, Other, Nobody] {
+            // Each combination of the three flags.
             steps.extend((0..8).map(|bits| Step {
                 quorum,
                 programs_stop: bits & 1 != 0,
@@ -140,14 +159,15 @@ impl Model for Guarding {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("no program acts on a fenced machine", |_, it: &Machines| {
-                !(it.is_fenced && it.acts)
+            Property::always("no program acts on a fenced machine", |_, machines: &Machines| {
+                !(machines.is_fenced && machines.programs_run)
             }),
-            Property::sometimes("a machine is reset, and counts as fenced", |_, it: &Machines| {
-                it.is_fenced && it.is_reset
-            }),
-            Property::sometimes("an idle machine runs on", |_, it: &Machines| {
-                it.is_fenced && !it.is_reset
+            Property::sometimes(
+                "a machine is reset, and counts as fenced",
+                |_, machines: &Machines| machines.is_fenced && machines.is_reset,
+            ),
+            Property::sometimes("an idle machine runs on", |_, machines: &Machines| {
+                machines.is_fenced && !machines.is_reset
             }),
         ]
     }
@@ -158,7 +178,7 @@ mod tests {
     use super::*;
     use crate::report::explore;
 
-    /// FR-09.
+    /// Twelve steps are enough for some runs to end in a fencing (FR-09).
     #[test]
     fn no_program_acts_on_a_machine_that_counts_as_reset() {
         let report = explore(Guarding(12), None);

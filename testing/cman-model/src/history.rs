@@ -1,4 +1,9 @@
-//! Observations of a node's clients.
+//! The history of a node in the model of a view change: the views and messages that its clients
+//! have seen. The model's properties compare these histories between nodes.
+//!
+//! While a view is *working*, all members deliver messages in one order. When it ends, a
+//! *transitional* event may come before its last messages, which members that are lost may not have
+//! received.
 
 use cman_proto::Event;
 use cman_types::{NodeId, ViewId};
@@ -6,7 +11,7 @@ use cman_types::{NodeId, ViewId};
 /// A message as it was delivered.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Message {
-    /// Its global sequence; 0 if that was lost.
+    /// Its sequence number in the view, or 0 if that number was lost with the coordinator.
     pub number: u64,
     /// The sender.
     pub sender: NodeId,
@@ -19,7 +24,7 @@ pub struct Message {
 pub enum Observation {
     /// A view was installed.
     View {
-        /// Its name.
+        /// The view's id.
         id: ViewId,
         /// Its members.
         members: Vec<NodeId>,
@@ -61,48 +66,59 @@ impl Observation {
     }
 }
 
-/// One view in a node's history.
+/// What a node has seen during one view.
 #[derive(Clone, Debug)]
 pub struct ViewPeriod {
     /// The view.
     pub id: ViewId,
     /// Its members.
     pub members: Vec<NodeId>,
-    /// Deliveries while it worked.
-    pub working: Vec<Message>,
-    /// Deliveries after that.
-    pub after: Vec<Message>,
+    /// The messages that were delivered before the transitional event.
+    pub regular: Vec<Message>,
+    /// The messages that were delivered after that event.
+    pub transitional_messages: Vec<Message>,
     /// The next view of this node, and the members that moved to it together.
     pub next: Option<(ViewId, Vec<NodeId>)>,
 }
 
 impl ViewPeriod {
-    /// Everything that was delivered in the view.
+    /// The sender and content of each message that was delivered in the view.
     pub fn delivered(&self) -> impl Iterator<Item = (NodeId, u8)> + '_ {
-        self.working.iter().chain(&self.after).map(|message| (message.sender, message.content))
+        self.regular
+            .iter()
+            .chain(&self.transitional_messages)
+            .map(|message| (message.sender, message.content))
     }
 }
 
-/// The views of a history, in order.
+/// Splits a history into its views.
 #[must_use]
 pub fn periods(observations: &[Observation]) -> Vec<ViewPeriod> {
     let mut periods: Vec<ViewPeriod> = Vec::new();
-    let mut works = true;
+    let mut is_working = true;
     for observation in observations {
         match observation {
             Observation::View { id, members, transitional } => {
                 if let Some(last) = periods.last_mut() {
                     last.next = Some((*id, transitional.clone()));
                 }
-                let members = members.clone();
-                let (working, after) = (Vec::new(), Vec::new());
-                periods.push(ViewPeriod { id: *id, members, working, after, next: None });
-                works = true;
+                periods.push(ViewPeriod {
+                    id: *id,
+                    members: members.clone(),
+                    regular: Vec::new(),
+                    transitional_messages: Vec::new(),
+                    next: None,
+                });
+                is_working = true;
             }
-            Observation::Transitional => works = false,
+            Observation::Transitional => is_working = false,
             Observation::Message { message, .. } => {
                 let Some(last) = periods.last_mut() else { continue };
-                if works { &mut last.working } else { &mut last.after }.push(*message);
+                if is_working {
+                    last.regular.push(*message);
+                } else {
+                    last.transitional_messages.push(*message);
+                }
             }
         }
     }

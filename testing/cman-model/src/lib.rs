@@ -1,9 +1,10 @@
-//! A model checker over the engine of the daemon: all interleavings of one view change, and
-//! changes to the votes of a few nodes.
+//! Model checking: programs that explore *every* order of events in a small cluster, where the
+//! simulator tries random ones. This crate is for tests only.
 //!
-//! The simulator runs long random tests. This crate explores the most fragile moment completely:
-//! from a fixed start with two messages in transit it tries every order in which frames arrive or
-//! are lost, and members crash. It has three nodes, and is for tests only.
+//! It has several independent models, which all use the checker `stateright`. The first one runs
+//! three real protocol engines through one view change. It starts with two messages in transit, and
+//! tries every order in which frames arrive or are lost, and in which members crash. The modules
+//! from [`packet`] to [`properties`] belong to that model.
 //!
 //! | module | what |
 //! |---|---|
@@ -15,14 +16,14 @@
 //! | [`model`] | the possible next steps |
 //! | [`properties`] | the properties that must hold in each state |
 //! | [`report`] | explores a model and reports the result |
-//! | [`votes`] | the second model: quorum under all changes of nodes and votes |
-//! | [`guard`] | the third model: fencing by the watchdog |
-//! | [`witness`] | the fourth model: the log of a witness |
-//! | [`disk`] | the fifth model: that log on a shared disk |
-//! | [`drbd`] | the sixth model: which copy of a DRBD resource may run a service |
+//! | [`votes`] | a model of quorum under all changes of nodes and votes |
+//! | [`guard`] | a model of fencing by the watchdog |
+//! | [`witness`] | a model of the log of a witness |
+//! | [`disk`] | a model of the witness's log on a shared disk |
+//! | [`drbd`] | a model of which copy of a DRBD resource may run a service |
 //! | [`safety`] | lease, witness, guard and lock together: the argument of `docs/safety.md` |
 //!
-//! # Simplifications that keep the number of states finite
+//! # How the model of a view change keeps its states finite
 //!
 //! Time stands still while frames arrive. In a step *time passes* it advances until a node sends a
 //! new frame of the view change. Heartbeats, hellos and probes arrive at once during such a step,

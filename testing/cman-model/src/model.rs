@@ -1,4 +1,9 @@
-//! The possible next steps.
+//! The model of one view change among three nodes: its states, and the steps that lead from one
+//! state to the next.
+//!
+//! In each step a frame in transit arrives or is lost, a node crashes, or time passes until the
+//! nodes have something new to send. A budget limits the failures. A run ends by *healing*: nothing
+//! fails any more, and the running nodes must form one view.
 
 use core::{fmt, time::Duration};
 use stateright::{Model, Property};
@@ -16,7 +21,7 @@ use crate::{
 /// nothing fails any more.
 const HEALING: Duration = Duration::from_secs(TOKEN.as_secs() * 30);
 
-/// How often each may happen.
+/// How often each of these may happen in one run.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Budget {
     /// Frames are lost.
@@ -45,14 +50,14 @@ pub struct ViewChange {
     pub fault: Fault,
 }
 
-/// A state of it.
+/// A state of the view change.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct State {
     /// The nodes, the network and the clock.
     pub world: World,
     /// Remaining budget for failures.
-    pub left: Budget,
-    /// Set at the end: whether all running nodes formed one view.
+    pub remaining: Budget,
+    /// `None` until the run ends. Then it says whether all running nodes have formed one view.
     pub healed: Option<bool>,
 }
 
@@ -74,7 +79,7 @@ pub enum Action {
     Crash(NodeIndex),
     /// Time passes.
     Pass,
-    /// From now on nothing goes wrong: the end.
+    /// The run ends: the nodes go on without further failures.
     Heal,
 }
 
@@ -84,22 +89,23 @@ impl Model for ViewChange {
 
     fn init_states(&self) -> Vec<State> {
         let world = self.start.world(self.fault);
-        vec![State { world, left: self.budget, healed: None }]
+        vec![State { world, remaining: self.budget, healed: None }]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         if state.healed.is_some() {
             return;
         }
-        let (world, left) = (&state.world, &state.left);
+        let world = &state.world;
+        let remaining = &state.remaining;
         actions.extend(world.packets.iter().cloned().map(Action::Arrive));
-        if left.losses > 0 {
+        if remaining.losses > 0 {
             actions.extend(world.packets.iter().cloned().map(Action::Lose));
         }
-        if left.crashes > 0 {
+        if remaining.crashes > 0 {
             actions.extend(world.living().map(Action::Crash));
         }
-        if left.passes > 0 {
+        if remaining.passes > 0 {
             actions.push(Action::Pass);
         } else if world.packets.is_empty() {
             actions.push(Action::Heal);
@@ -111,20 +117,21 @@ impl Model for ViewChange {
         match action {
             Action::Arrive(packet) => next.world.deliver(&packet),
             Action::Lose(packet) => {
-                next.left.losses -= 1;
+                next.remaining.losses -= 1;
                 next.world.packets.remove(&packet);
             }
             Action::Crash(index) => {
-                next.left.crashes -= 1;
+                next.remaining.crashes -= 1;
                 next.world.crash(index);
             }
             Action::Pass => {
-                next.left.passes -= 1;
+                next.remaining.passes -= 1;
                 next.world.pass();
             }
             Action::Heal => {
                 // A message of the new view may just have been lost, and needs time to be repaired.
-                next.world.run_until(HEALING, |it| it.is_one_view() && it.has_own_messages());
+                next.world
+                    .run_until(HEALING, |world| world.is_one_view() && world.has_own_messages());
                 next.healed = Some(next.world.is_one_view());
             }
         }

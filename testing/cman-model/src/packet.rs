@@ -1,23 +1,26 @@
-//! Frames in transit, and which frames are explored.
+//! Frames in transit between the three nodes of the model of a view change.
+//!
+//! A frame is *explored* if the model tries each moment at which it can arrive or be lost. To keep
+//! the number of states small, only the frames of view changes and of messages are explored.
 
 use cman_types::ViewId;
 use cman_wire::{Frame, codec};
 use core::fmt;
 use std::sync::Arc;
 
-/// A node, by its place among the three: 0, 1, 2.
+/// The index of a node: 0, 1 or 2.
 pub type NodeIndex = usize;
 
-/// A frame in transit from one node to another, as bytes: this includes the codec, and gives
-/// packets a stable order. Equal explored frames count as one, whether they were sent by multicast
-/// or unicast. Only for heartbeats and hellos that matters.
+/// A frame in transit from one node to another. It is stored as bytes, which exercises the codec
+/// and gives packets a stable order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Packet {
     /// The sender.
     pub from: NodeIndex,
     /// The receiver.
     pub to: NodeIndex,
-    /// Whether it was sent by multicast.
+    /// Whether it was sent by multicast. That matters only for heartbeats and hellos. So it is
+    /// always false for explored frames, which lets two copies of such a frame count as one.
     pub multicast: bool,
     bytes: Arc<[u8]>,
 }
@@ -50,10 +53,10 @@ impl fmt::Debug for Packet {
     }
 }
 
-/// The view or ballot of a frame. Once a node has installed a newer view, frames of an older one
-/// can change nothing any more.
+/// The view that a frame belongs to, or the proposed view that it is about. Once a node has
+/// installed a newer view, such a frame normally has no effect there.
 #[must_use]
-pub const fn subject(frame: &Frame) -> Option<ViewId> {
+pub const fn view_of(frame: &Frame) -> Option<ViewId> {
     Some(match frame {
         Frame::Data(data) => data.view,
         Frame::Sequence(order) => order.view,
@@ -68,8 +71,8 @@ pub const fn subject(frame: &Frame) -> Option<ViewId> {
     })
 }
 
-/// Whether arrival and loss of a frame are explored: those of view changes and messages are. The
-/// others are repeated regularly, so it only matters whether they arrive at all.
+/// Whether the model explores the arrival and the loss of this frame. The frames that it leaves out
+/// are repeated regularly, so it only matters whether they get through at all.
 #[must_use]
 pub fn is_explored(frame: &Frame) -> bool {
     if let Frame::Relay(relay) = frame {

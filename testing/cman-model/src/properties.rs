@@ -1,4 +1,7 @@
-//! The properties that must hold in each state.
+//! The properties that the model of a view change checks in each state.
+//!
+//! Most of them compare the *histories* of the nodes: the views and messages that their clients
+//! have seen. A *period* is the part of a history that belongs to one view.
 
 use cman_types::NodeId;
 use stateright::Property;
@@ -12,15 +15,17 @@ use crate::{
 
 type Condition = fn(&ViewChange, &State) -> bool;
 
-/// All properties. The last two ensure that exploration reaches interesting states.
+/// All properties. Those that must hold only sometimes show that the exploration gets far enough.
 pub(crate) fn all() -> Vec<Property<ViewChange>> {
     let always: [(&'static str, Condition); 9] = [
         ("same view, same members", |_, state| members_agree(&state.world)),
-        ("epochs grow, and a node is in its own views", |_, state| views_follow(&state.world)),
-        ("virtual synchrony", |_, state| together_alike(&state.world)),
+        ("epochs grow, and a node is in its own views", |_, state| {
+            epochs_grow_and_views_include_self(&state.world)
+        }),
+        ("virtual synchrony", |_, state| is_virtually_synchronous(&state.world)),
         ("one sequence", |_, state| one_sequence(&state.world)),
-        ("no message twice, none invented", |_, state| each_once(&state.world)),
-        ("in the view in which it was sent", |_, state| in_its_view(&state.world)),
+        ("no message twice, none invented", |_, state| each_message_once(&state.world)),
+        ("in the view in which it was sent", |_, state| delivered_in_own_view(&state.world)),
         ("one quorum", |_, state| one_quorum(&state.world)),
         ("own messages are delivered", |_, state| {
             state.healed.is_none() || state.world.has_own_messages()
@@ -28,6 +33,7 @@ pub(crate) fn all() -> Vec<Property<ViewChange>> {
         ("the living find together", |_, state| state.healed != Some(false)),
     ];
     let always = always.map(|(name, condition)| Property::always(name, condition));
+
     let sometimes: [(&'static str, Condition); 2] = [
         ("a view is installed", |_, state| state.healed.is_none() && is_installed(&state.world)),
         ("a run ends", |_, state| state.healed.is_some()),
@@ -40,52 +46,62 @@ fn histories(world: &World) -> Vec<Vec<ViewPeriod>> {
     world.nodes.iter().map(|node| periods(&node.history)).collect()
 }
 
-/// Each stay of one node beside each stay of another in the same view.
-fn shared(histories: &[Vec<ViewPeriod>]) -> impl Iterator<Item = (&ViewPeriod, &ViewPeriod)> {
-    let pairs = histories.iter().enumerate().flat_map(move |(index, mine)| {
-        let others = histories.iter().skip(index + 1);
-        others.flat_map(move |theirs| mine.iter().map(move |period| (period, theirs)))
-    });
-    pairs.filter_map(|(period, theirs)| {
-        let other = theirs.iter().find(|other| other.id == period.id)?;
-        Some((period, other))
-    })
+/// Each pair of periods that two different nodes have spent in the same view.
+fn periods_in_same_view(
+    histories: &[Vec<ViewPeriod>],
+) -> impl Iterator<Item = (&ViewPeriod, &ViewPeriod)> {
+    let mut pairs = Vec::new();
+    for (index, mine) in histories.iter().enumerate() {
+        for theirs in &histories[index + 1..] {
+            for period in mine {
+                if let Some(other) = theirs.iter().find(|other| other.id == period.id) {
+                    pairs.push((period, other));
+                }
+            }
+        }
+    }
+    pairs.into_iter()
 }
 
+/// All nodes that install a view see the same members in it.
 fn members_agree(world: &World) -> bool {
     let histories = histories(world);
-    shared(&histories).all(|(mine, theirs)| mine.members == theirs.members)
+    periods_in_same_view(&histories).all(|(mine, theirs)| mine.members == theirs.members)
 }
 
-fn views_follow(world: &World) -> bool {
+/// Each view of a node has a higher number (*epoch*) than the one before, and includes that node.
+fn epochs_grow_and_views_include_self(world: &World) -> bool {
     histories(world).iter().enumerate().all(|(index, periods)| {
         let grow = periods.windows(2).all(|pair| matches!(pair, [a, b] if a.id.epoch < b.id.epoch));
         grow && periods.iter().all(|period| period.members.contains(&node_id(index)))
     })
 }
 
-/// Nodes that move from one view to another together have delivered the same messages there, and
-/// name the same transitional members.
-fn together_alike(world: &World) -> bool {
+/// Nodes that move from one view to the next together have delivered the same messages in the old
+/// view, and agree on who has moved with them.
+fn is_virtually_synchronous(world: &World) -> bool {
     let histories = histories(world);
-    shared(&histories).all(|(mine, theirs)| match (&mine.next, &theirs.next) {
-        (Some(to), Some(also)) if to.0 == also.0 => {
-            to.1 == also.1 && mine.delivered().eq(theirs.delivered())
+    periods_in_same_view(&histories).all(|(mine, theirs)| match (&mine.next, &theirs.next) {
+        (Some((my_view, my_companions)), Some((their_view, their_companions)))
+            if my_view == their_view =>
+        {
+            my_companions == their_companions && mine.delivered().eq(theirs.delivered())
         }
         _ => true,
     })
 }
 
-/// While a view works, its members deliver prefixes of one sequence.
+/// Until a view begins to end, its members deliver prefixes of one sequence of messages.
 fn one_sequence(world: &World) -> bool {
     let histories = histories(world);
-    let symmetry = |(mine, theirs): (&ViewPeriod, &ViewPeriod)| {
-        mine.working.iter().zip(&theirs.working).all(|(a, b)| a == b)
+    let agree = |(mine, theirs): (&ViewPeriod, &ViewPeriod)| {
+        mine.regular.iter().zip(&theirs.regular).all(|(a, b)| a == b)
     };
-    shared(&histories).all(symmetry)
+    periods_in_same_view(&histories).all(agree)
 }
 
-fn each_once(world: &World) -> bool {
+/// A node delivers only messages that were sent, and each at most once.
+fn each_message_once(world: &World) -> bool {
     let sent: BTreeSet<(NodeId, u8)> =
         world.sent.iter().map(|&(index, content)| (node_id(index), content)).collect();
     histories(world).iter().all(|periods| {
@@ -95,7 +111,8 @@ fn each_once(world: &World) -> bool {
     })
 }
 
-fn in_its_view(world: &World) -> bool {
+/// A message is delivered in the view in which it was sent.
+fn delivered_in_own_view(world: &World) -> bool {
     world.nodes.iter().all(|node| {
         let mut current = None;
         node.history.iter().all(|observation| match observation {
@@ -109,24 +126,27 @@ fn in_its_view(world: &World) -> bool {
     })
 }
 
-/// No two nodes may act at one moment unless one is in the other's view.
+/// Two nodes may have quorum at the same moment only if one is in the other's view.
 fn one_quorum(world: &World) -> bool {
-    let acts = |&index: &usize| world.engine(index).is_some_and(|e| e.is_quorate(world.now));
-    let acting: Vec<usize> = world.living().filter(acts).collect();
-    let has = |index: usize, other: usize| {
+    let has_quorum =
+        |&index: &usize| world.engine(index).is_some_and(|engine| engine.is_quorate(world.now));
+    let quorate: Vec<usize> = world.living().filter(has_quorum).collect();
+    let sees = |index: usize, other: usize| {
         let view = world.engine(index).and_then(|engine| engine.view());
         view.is_some_and(|view| view.contains(&incarnation_of(other)))
     };
-    let alone = |a: usize, b: usize| !has(a, b) && !has(b, a);
-    !acting.iter().any(|&a| acting.iter().any(|&b| a < b && alone(a, b)))
+    let are_apart = |a: usize, b: usize| !sees(a, b) && !sees(b, a);
+    !quorate.iter().any(|&a| quorate.iter().any(|&b| a < b && are_apart(a, b)))
 }
 
-/// At least two running nodes work in a view that did not exist at the start.
+/// Whether at least two running nodes share a view that did not exist at the start.
 fn is_installed(world: &World) -> bool {
-    let works = |index: usize| {
+    let view_and_is_new = |index: usize| {
         let view = world.engine(index).filter(|engine| engine.is_working())?.view()?;
         Some((view.id, periods(&world.nodes[index].history).len() > 1))
     };
-    let views: Vec<_> = world.living().filter_map(works).collect();
-    views.iter().any(|(id, new)| *new && views.iter().filter(|(other, _)| other == id).count() > 1)
+    let views: Vec<_> = world.living().filter_map(view_and_is_new).collect();
+    views
+        .iter()
+        .any(|(id, is_new)| *is_new && views.iter().filter(|(other, _)| other == id).count() > 1)
 }

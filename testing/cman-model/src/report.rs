@@ -1,4 +1,8 @@
-//! Explores a model and reports the result.
+//! Runs the model checker `stateright` on any model of this crate, and reports the result.
+//!
+//! A property either must hold *always*, or must hold *sometimes*, that is, in at least one
+//! reachable state. The checker makes a *discovery* when it finds a state that violates a property
+//! of the first kind, or satisfies one of the second.
 
 use core::{fmt, hash::Hash};
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
@@ -16,7 +20,7 @@ pub struct Report {
     pub depth: usize,
     /// Whether all states within the budget were visited.
     pub complete: bool,
-    /// Properties that do not hold, each with the steps that lead there, and how it looks there.
+    /// The properties that do not hold.
     pub broken: Vec<Broken>,
     /// How long it took.
     pub took: Duration,
@@ -29,52 +33,62 @@ pub struct Broken {
     pub property: &'static str,
     /// The steps that lead there; empty if an expected state was never reached.
     pub steps: Vec<String>,
-    /// The state at the end of them.
+    /// A description of the state to which those steps lead.
     pub shown: Vec<String>,
 }
 
 /// A state that can be printed when a property is broken in it.
 pub trait Describe: Clone + PartialEq + Hash + fmt::Debug + Send + Sync + 'static {
-    /// The past or the present of the state, for people.
+    /// Lines that describe the state, or its history, to a human reader.
     fn describe(&self) -> Vec<String>;
 }
 
-/// Visits all states, or about `most` of them, nearest first.
+/// Visits the states of `model`, those nearest to the start first. Stops at the first violation, or
+/// after about `most` states.
 #[must_use]
 pub fn explore<M>(model: M, most: Option<usize>) -> Report
 where
     M: Model<State: Describe, Action: Clone + PartialEq + fmt::Debug> + Send + Sync + 'static,
 {
     let begun = Instant::now();
-    // As many threads as there are processors for them.
+
     let threads = thread::available_parallelism().map_or(1, usize::from);
-    // To the end, or to the first property that does not hold.
+
     let builder = model.checker().threads(threads).finish_when(HasDiscoveries::AnyFailures);
     let builder = match most {
         Some(most) => builder.target_state_count(most),
         None => builder,
     };
     let checker = builder.spawn_bfs().join();
+
     let failed = checker.discoveries().keys().any(|name| {
-        let found = checker.model().property(name);
-        found.expectation != Expectation::Sometimes
+        let property = checker.model().property(name);
+        property.expectation != Expectation::Sometimes
     });
     let complete = !failed && most.is_none_or(|most| checker.state_count() < most);
+
     let mut broken = Vec::new();
     for property in checker.model().properties() {
         let discovery = checker.discovery(property.name);
-        let wanted = property.expectation == Expectation::Sometimes;
-        // A state that was not reached yet may be beyond the bound.
-        if wanted == discovery.is_some() || (wanted && !complete) {
+        let is_broken = if property.expectation == Expectation::Sometimes {
+            // After an incomplete search, the wanted state may just not have been reached yet.
+            discovery.is_none() && complete
+        } else {
+            discovery.is_some()
+        };
+        if !is_broken {
             continue;
         }
-        let (mut steps, mut shown) = (Vec::new(), Vec::new());
+
+        let mut steps = Vec::new();
+        let mut shown = Vec::new();
         if let Some(path) = discovery {
             shown = path.last_state().describe();
             steps = path.into_actions().iter().map(|action| format!("{action:?}")).collect();
         }
         broken.push(Broken { property: property.name, steps, shown });
     }
+
     Report {
         states: checker.unique_state_count(),
         depth: checker.max_depth(),
@@ -91,8 +105,9 @@ impl fmt::Display for Report {
         write!(f, "{:>9} states, depth {:>3}, {all}, {seconds:.1} s", self.states, self.depth)?;
         for Broken { property, steps, shown } in &self.broken {
             write!(f, "\n  BROKEN: {property}, after {} steps", steps.len())?;
-            steps.iter().try_for_each(|step| write!(f, "\n    {step}"))?;
-            shown.iter().try_for_each(|line| write!(f, "\n    {line}"))?;
+            for line in steps.iter().chain(shown) {
+                write!(f, "\n    {line}")?;
+            }
         }
         Ok(())
     }

@@ -1,5 +1,8 @@
-//! Where exploration starts: a view has formed, two messages are on their way, and the view is
-//! about to change.
+//! The states from which the model explores a view change. In each of them a view has formed, two
+//! messages are in transit, and the view is about to change.
+//!
+//! The node with index 0 is the coordinator. A *token* is the time after which a silent member
+//! counts as dead. The content of a message is a single byte, which is 1 or 2.
 
 use cman_wire::Frame;
 use core::{fmt, time::Duration};
@@ -28,7 +31,7 @@ pub enum Start {
 }
 
 impl Start {
-    /// All.
+    /// Every start.
     pub const ALL: [Self; 6] = [
         Self::MemberDead,
         Self::CoordinatorDead,
@@ -41,25 +44,15 @@ impl Start {
     /// The world at this start.
     ///
     /// # Panics
-    /// The course of events that leads there does not happen.
+    /// If the engines do not behave as expected on the way to this state.
     #[must_use]
     pub fn world(self, fault: Fault) -> World {
         match self {
             Self::MemberDead => about_to_lose(2, [0, 1], fault),
             Self::CoordinatorDead => about_to_lose(0, [1, 2], fault),
             Self::NodeJoins => about_to_join(fault),
-            Self::MemberLeaves => {
-                let mut world = with_messages(fault);
-                world.command(2, |engine, now| engine.leave(now, false));
-                world.deliver_all(|frame| matches!(frame, Frame::Leave(_)));
-                world
-            }
-            Self::CoordinatorLeaves => {
-                let mut world = with_messages(fault);
-                world.command(0, |engine, now| engine.leave(now, false));
-                world.deliver_all(|frame| matches!(frame, Frame::Leave(_)));
-                world
-            }
+            Self::MemberLeaves => about_to_leave(2, fault),
+            Self::CoordinatorLeaves => about_to_leave(0, fault),
             Self::MemberEvicted => about_to_evict(fault),
         }
     }
@@ -78,31 +71,38 @@ impl fmt::Display for Start {
     }
 }
 
-/// The first nodes have come together, one after the other, and it has become quiet.
+/// Starts this number of nodes one after the other, and lets their view become idle. The histories
+/// then begin with that view, and `fault` applies from then on.
 fn formed(nodes: usize, fault: Fault) -> World {
     let mut world = World::new();
     for index in 0..nodes {
         world.start(index);
         assert!(world.run_until(TOKEN * 10, World::is_one_view), "no view forms");
     }
-    let over = world.now + TOKEN * 5;
-    world.run_until(TOKEN * 6, |world| world.now >= over);
-    world.forget();
+
+    let idle_at = world.now + TOKEN * 5;
+    world.run_until(TOKEN * 6, |world| world.now >= idle_at);
+    world.reset_histories();
     world.fault = fault;
+
     let view = world.engine(0).and_then(|engine| engine.view());
     let coordinator = view.map(|view| view.id.coordinator.node);
     assert_eq!(coordinator, Some(node_id(0)), "starts mean the first node");
     world
 }
 
-/// A view of three. The order record of one message is in transit to the other members. The last
-/// node has sent another message, which is itself in transit.
-fn with_messages(fault: Fault) -> World {
+/// The node `leaving` has asked to leave, and its request has arrived.
+fn about_to_leave(leaving: NodeIndex, fault: Fault) -> World {
     let mut world = formed(NODES, fault);
     send_messages(&mut world);
+    let gives_up_votes = false;
+    world.command(leaving, |engine, now| engine.leave(now, gives_up_votes));
+    world.deliver_all(|frame| matches!(frame, Frame::Leave(_)));
     world
 }
 
+/// Puts two messages in transit, at different stages. The first one has reached all nodes, but its
+/// sequence number from the coordinator has not. The second one has reached nobody.
 fn send_messages(world: &mut World) {
     world.send(1, 1);
     world.deliver_all(|frame| matches!(frame, Frame::Data(_)));
@@ -112,20 +112,25 @@ fn send_messages(world: &mut World) {
 fn about_to_evict(fault: Fault) -> World {
     let mut world = formed(NODES, fault);
     world.command(0, |engine, now| engine.evict_unsynced(now, &[node_id(2)].into_iter().collect()));
-    to_proposal(&mut world, TOKEN);
+    run_until_just_before_proposal(&mut world, TOKEN);
     send_messages(&mut world);
     assert!(world.pass(), "the proposal is not sent");
     world
 }
 
+/// The node `dead` has crashed, and another one is about to propose a view without it. Each of the
+/// `senders` has a message in transit.
 fn about_to_lose(dead: NodeIndex, senders: [NodeIndex; 2], fault: Fault) -> World {
     let mut world = formed(NODES, fault);
     world.crash(dead);
-    to_proposal(&mut world, TOKEN * 3);
-    (1..).zip(senders).for_each(|(content, sender)| world.send(sender, content));
+    run_until_just_before_proposal(&mut world, TOKEN * 3);
+    for (content, sender) in (1..).zip(senders) {
+        world.send(sender, content);
+    }
     world
 }
 
+/// Two nodes have messages in transit, as in [`send_messages`], when the third one starts.
 fn about_to_join(fault: Fault) -> World {
     let mut world = formed(NODES - 1, fault);
     world.send(0, 1);
@@ -135,6 +140,6 @@ fn about_to_join(fault: Fault) -> World {
     world
 }
 
-fn to_proposal(world: &mut World, limit: Duration) {
+fn run_until_just_before_proposal(world: &mut World, limit: Duration) {
     assert!(world.run_to_proposal(limit), "nobody proposes a view");
 }

@@ -1,4 +1,9 @@
-//! Three engines, a network and a clock.
+//! The cluster in the model of a view change: three real protocol engines, a network, and a clock
+//! that they share.
+//!
+//! The frames of view changes and of messages are *explored*: they wait in `World::packets` until
+//! the model lets them arrive or loses them. All other frames, such as heartbeats, arrive at once
+//! while time passes, and are lost otherwise.
 
 use bytes::Bytes;
 use cman_proto::{Config, Engine, Event, To, Via, ViewDemand};
@@ -18,16 +23,16 @@ use std::{
 use crate::{
     fault::Fault,
     history::{Observation, ViewPeriod, periods},
-    packet::{NodeIndex, Packet, is_explored, subject},
+    packet::{NodeIndex, Packet, is_explored, view_of},
 };
 
 /// How many nodes there are.
 pub const NODES: usize = 3;
 
-/// The token of all nodes: the default.
+/// The token timeout, after which a silent member counts as dead.
 pub const TOKEN: Duration = Duration::from_secs(2);
 
-/// How often a node may request another call at one instant before that counts as an endless loop.
+/// How many timeouts an engine may have at one instant before that counts as an endless loop.
 const ROUNDS_MAX: u32 = 64;
 
 /// How frames arrive.
@@ -57,7 +62,7 @@ pub struct World {
     pub now: Instant,
     /// The nodes.
     pub nodes: [Node; NODES],
-    /// Frames that are explored and on their way: two that are alike are one.
+    /// The explored frames that are in transit. Equal frames count as one.
     pub packets: BTreeSet<Packet>,
     /// Sent messages: sender and content.
     pub sent: Vec<(NodeIndex, u8)>,
@@ -65,19 +70,19 @@ pub struct World {
     pub fault: Fault,
     /// Packets that are about to arrive at once.
     queue: VecDeque<Packet>,
-    /// The only receiver of hellos; all nodes if `None`.
-    host: Option<NodeIndex>,
+    /// If set, only this node receives hellos.
+    hello_receiver: Option<NodeIndex>,
 }
 
-/// The id of the node at this place.
+/// The id of the node with this index.
 #[must_use]
 pub fn node_id(index: NodeIndex) -> NodeId {
     let number = u32::try_from(index).unwrap_or(0).saturating_add(1);
     NodeId::new(number).unwrap_or_else(|| unreachable!("above 0: {:?}", NonZeroU32::MIN))
 }
 
-/// The only incarnation of the node at this place. The first node has run longest, and so it
-/// coordinates.
+/// The member id of the node with this index. Nodes never restart here, so each has only one. The
+/// first node has the lowest incarnation number, and so becomes the coordinator.
 #[must_use]
 pub fn incarnation_of(index: NodeIndex) -> MemberId {
     let node = node_id(index);
@@ -126,39 +131,40 @@ impl World {
             sent: Vec::new(),
             fault: Fault::None,
             queue: VecDeque::new(),
-            host: None,
+            hello_receiver: None,
         }
     }
 
-    /// Starts a node, and everything arrives at once.
+    /// Starts a node. The frames that this causes arrive at once.
     pub fn start(&mut self, index: NodeIndex) {
         self.start_with(index, Arrival::Immediate);
     }
 
-    /// Starts a node. If that causes a proposal, the proposal waits in transit. Only `host`
-    /// receives the first hello, so no other node relays it.
-    pub fn start_unrelayed(&mut self, index: NodeIndex, host: NodeIndex) {
-        self.host = Some(host);
+    /// Starts a node. If that causes a proposal, the proposal waits in transit. Only
+    /// `hello_receiver` receives the first hello, so no other node relays it.
+    pub fn start_unrelayed(&mut self, index: NodeIndex, hello_receiver: NodeIndex) {
+        self.hello_receiver = Some(hello_receiver);
         self.start_with(index, Arrival::HoldExplored);
-        self.host = None;
+        self.hello_receiver = None;
     }
 
     fn start_with(&mut self, index: NodeIndex, arrival: Arrival) {
         let mut engine = Engine::new(self.now, config(index));
-        // The wait of R-260 would put the views of single nodes beyond the explored time.
+        // A node without a majority normally waits for its silent members. That takes
+        // longer than the model explores, so the wait is switched off.
         engine.set_view_demand(ViewDemand { is_urgent: true, ..ViewDemand::default() });
         self.nodes[index].engine = Some(Arc::new(engine));
-        self.settle(index, arrival);
+        self.run_node(index, arrival);
         self.arrive_all(arrival);
     }
 
-    /// The engine of the node at this place, if it runs.
+    /// The engine of the node with this index, if it is running.
     #[must_use]
     pub fn engine(&self, index: NodeIndex) -> Option<&Engine> {
         self.nodes.get(index)?.engine.as_deref()
     }
 
-    /// The places of running nodes.
+    /// The indices of the running nodes.
     pub fn living(&self) -> impl Iterator<Item = NodeIndex> + '_ {
         (0..NODES).filter(|&index| self.engine(index).is_some())
     }
@@ -169,7 +175,7 @@ impl World {
         self.packets.retain(|packet| packet.to != index);
     }
 
-    /// A client of a node sends a message. Its units wait on their way.
+    /// A client of a node sends a message, which stays in transit.
     pub fn send(&mut self, index: NodeIndex, content: u8) {
         self.sent.push((index, content));
         let message = cman_order::Message { payload: Bytes::from(vec![content]), safe: false };
@@ -183,7 +189,7 @@ impl World {
     /// transit.
     pub fn command(&mut self, index: NodeIndex, what: impl FnOnce(&mut Engine, Instant)) {
         self.with_engine(index, what);
-        self.settle(index, Arrival::LoseUnexplored);
+        self.run_node(index, Arrival::LoseUnexplored);
     }
 
     /// A frame arrives.
@@ -196,19 +202,20 @@ impl World {
     /// Drops frames that can change nothing any more, so that states which differ only by them are
     /// equal. The receiver's engine is run to verify that they change nothing.
     fn forget_ineffective(&mut self) {
-        let spent = |packet: &&Packet| {
+        let is_obsolete = |packet: &&Packet| {
             let Some(engine) = self.engine(packet.to) else { return false };
             let frame = packet.frame();
-            let Some((subject, view)) = subject(&frame).zip(engine.view()) else { return false };
-            subject.epoch < view.id.epoch && is_ignored(engine, self.now, packet, frame)
+            let Some(frame_view) = view_of(&frame) else { return false };
+            let Some(view) = engine.view() else { return false };
+            frame_view.epoch < view.id.epoch && is_ignored(engine, self.now, packet, frame)
         };
-        for packet in self.packets.iter().filter(spent).cloned().collect::<Vec<_>>() {
+        for packet in self.packets.iter().filter(is_obsolete).cloned().collect::<Vec<_>>() {
             self.packets.remove(&packet);
         }
     }
 
-    /// Restarts the histories with the present views.
-    pub fn forget(&mut self) {
+    /// Drops everything from the nodes' histories except their current views.
+    pub fn reset_histories(&mut self) {
         for node in &mut self.nodes {
             let is_view =
                 |observation: &&Observation| matches!(observation, Observation::View { .. });
@@ -217,9 +224,9 @@ impl World {
         }
     }
 
-    /// All frames of this kind that are on their way arrive.
-    pub fn deliver_all(&mut self, meant: impl Fn(&Frame) -> bool) {
-        let waiting = self.packets.iter().filter(|packet| meant(&packet.frame()));
+    /// Delivers the frames in transit that `is_selected` accepts.
+    pub fn deliver_all(&mut self, is_selected: impl Fn(&Frame) -> bool) {
+        let waiting = self.packets.iter().filter(|packet| is_selected(&packet.frame()));
         for packet in waiting.cloned().collect::<Vec<_>>() {
             self.deliver(&packet);
         }
@@ -230,16 +237,19 @@ impl World {
     pub fn pass(&mut self) -> bool {
         let end = self.now + TOKEN * 2;
         let before = self.packets.clone();
-        let seen = self.seen();
+        let observation_count = self.observation_count();
         while self.step(Arrival::HoldExplored) && self.now <= end {
-            if self.packets.iter().any(|packet| !before.contains(packet)) || self.seen() != seen {
+            if self.packets.iter().any(|packet| !before.contains(packet))
+                || self.observation_count() != observation_count
+            {
                 return true;
             }
         }
         false
     }
 
-    /// Everything arrives at once, until this holds or the time is over. Whether it holds.
+    /// Runs without losses or delays until `holds` is true, for `limit` at most. Returns whether it
+    /// is.
     pub fn run_until(&mut self, limit: Duration, holds: impl Fn(&Self) -> bool) -> bool {
         let end = self.now + limit;
         for packet in core::mem::take(&mut self.packets) {
@@ -253,18 +263,19 @@ impl World {
         true
     }
 
-    /// All frames arrive at once, up to the moment before a node proposes a view. Returns whether
-    /// one does within the time.
+    /// Runs without losses or delays up to the moment before a node proposes a view. Returns
+    /// whether one does within `limit`.
     pub fn run_to_proposal(&mut self, limit: Duration) -> bool {
         let end = self.now + limit;
         while self.now <= end {
+            // Try the next step on a copy, to see whether it would send a proposal.
             let mut ahead = self.clone();
             if !ahead.step(Arrival::HoldExplored) {
                 return false;
             }
             let proposes = |packet: &Packet| matches!(packet.frame(), Frame::Propose(_));
             if ahead.packets.iter().any(proposes) {
-                // Nothing else becomes due before that.
+                // No other timeout comes first, so the clock can jump to just before the proposal.
                 self.now = self.now.max(ahead.now.before(Duration::from_nanos(1)));
                 return true;
             }
@@ -291,17 +302,19 @@ impl World {
         let mut sent = self.sent.iter().filter(|(index, _)| self.engine(*index).is_some());
         sent.all(|&(index, content)| {
             let periods = periods(&self.nodes[index].history);
-            periods.iter().flat_map(ViewPeriod::delivered).any(|it| it == (node_id(index), content))
+            periods
+                .iter()
+                .flat_map(ViewPeriod::delivered)
+                .any(|message| message == (node_id(index), content))
         })
     }
 
-    // --- the machinery ----------------------------------------------------------------------
-
-    fn seen(&self) -> usize {
+    fn observation_count(&self) -> usize {
         self.nodes.iter().map(|node| node.history.len()).sum()
     }
 
-    /// Time advances to the next timeout of any node.
+    /// Advances the time to the next timeout of any node, and handles it. Returns false if there is
+    /// none.
     fn step(&mut self, arrival: Arrival) -> bool {
         let due = |world: &Self, index| world.engine(index).map(Engine::poll_timeout);
         let Some(next) = (0..NODES).filter_map(|index| due(self, index)).min() else {
@@ -310,10 +323,11 @@ impl World {
         if next == Instant::FAR {
             return false;
         }
+
         self.now = self.now.max(next);
         for index in 0..NODES {
             if due(self, index).is_some_and(|at| at <= self.now) {
-                self.settle(index, arrival);
+                self.run_node(index, arrival);
             }
         }
         self.arrive_all(arrival);
@@ -328,16 +342,23 @@ impl World {
 
     fn receive(&mut self, packet: &Packet, arrival: Arrival) {
         let via = if packet.multicast { Via::Multicast } else { Via::Unicast };
-        let (from, frame) = (packet.from, packet.frame());
+        let from = packet.from;
+        let frame = packet.frame();
+
+        // The daemon answers probes of its data port outside the engine, so the model does that
+        // here.
         if let Frame::DataProbe(probe) = &frame
             && !probe.is_reply
         {
             let to = To::Member(incarnation_of(from));
             let replies = probe.replies().map(Frame::DataProbe);
-            return replies.for_each(|reply| self.route(packet.to, to, &reply, arrival));
+            for reply in replies {
+                self.route(packet.to, to, &reply, arrival);
+            }
+            return;
         }
         self.with_engine(packet.to, |engine, now| deliver_frame(engine, now, from, via, frame));
-        self.settle(packet.to, arrival);
+        self.run_node(packet.to, arrival);
     }
 
     fn with_engine(&mut self, index: NodeIndex, what: impl FnOnce(&mut Engine, Instant)) {
@@ -347,7 +368,7 @@ impl World {
     }
 
     /// Processes the outputs of a node, and calls it as long as its timeout is due.
-    fn settle(&mut self, index: NodeIndex, arrival: Arrival) {
+    fn run_node(&mut self, index: NodeIndex, arrival: Arrival) {
         for _ in 0..ROUNDS_MAX {
             self.drain(index, arrival);
             let Some(engine) = self.engine(index) else { return };
@@ -363,6 +384,7 @@ impl World {
         panic!("node {} wants to be called at {:?} for ever", node_id(index), self.now);
     }
 
+    /// Handles all events of an engine. Writes to its disk succeed at once.
     fn drain(&mut self, index: NodeIndex, arrival: Arrival) {
         loop {
             let Some(engine) = &mut self.nodes[index].engine else { return };
@@ -383,18 +405,20 @@ impl World {
         }
     }
 
+    /// Sends a frame to each running node that it is addressed to, in the way that `arrival` says.
     fn route(&mut self, from: NodeIndex, to: To, frame: &Frame, arrival: Arrival) {
         for target in (0..NODES).filter(|&target| target != from) {
-            let meant = match to {
+            let is_addressed = match to {
                 To::All => true,
                 To::Member(id) => id == incarnation_of(target),
                 To::Peer(node) => node == node_id(target),
             };
-            let is_ignored =
-                matches!(frame, Frame::Hello(_)) && self.host.is_some_and(|h| h != target);
-            if !meant || is_ignored || self.engine(target).is_none() {
+            let is_hidden_hello = matches!(frame, Frame::Hello(_))
+                && self.hello_receiver.is_some_and(|receiver| receiver != target);
+            if !is_addressed || is_hidden_hello || self.engine(target).is_none() {
                 continue;
             }
+
             let mut frame = frame.clone();
             self.fault.alter(from, target, &mut frame);
             let packet = Packet::new(from, target, to == To::All, &frame);

@@ -1,4 +1,9 @@
-//! Explores view changes, the counting of votes, and the safety argument: `cargo xtask model`.
+//! The program behind `cargo xtask model`. It runs the model checker on view changes, on the
+//! counting of votes, and on the safety argument, and prints a line for each exploration.
+//!
+//! A *start* is the situation from which a view change is explored, such as "member dead". Each
+//! start is explored twice: completely with a small budget of failures, and then up to a limit of
+//! states with a larger budget.
 #![forbid(unsafe_code)]
 
 use clap::Parser;
@@ -12,17 +17,17 @@ use cman_model::{
 };
 use std::process::ExitCode;
 
-/// Budget of the second exploration by default.
-const MORE: Budget = Budget { losses: 2, crashes: 2, passes: 3 };
+/// The default budget of failures for the second exploration of each start.
+const LARGER_BUDGET: Budget = Budget { losses: 2, crashes: 2, passes: 3 };
 
-/// Bound for the states of the second exploration by default.
-const MOST: usize = 50_000;
+/// The default limit of states for the second exploration of each start.
+const DEFAULT_STATE_LIMIT: usize = 50_000;
 
-/// Bound for the states of a cluster in the model of votes by default: about a minute.
-const MOST_OF_VOTES: usize = 3_000_000;
+/// The default limit of states for each cluster in the model of votes. It takes about a minute.
+const DEFAULT_VOTES_STATE_LIMIT: usize = 3_000_000;
 
-/// All view changes together have at least this many distinct states. With fewer, some error
-/// restricts the model, and unbroken properties prove nothing.
+/// All view changes together have at least this many distinct states. If there are fewer, some
+/// error has restricted the model, and a run without violations proves nothing.
 const STATES_MIN: usize = 100_000;
 
 /// Tries all interleavings of one view change from fixed starts with two messages in transit, and
@@ -34,19 +39,19 @@ const STATES_MIN: usize = 100_000;
 #[derive(Debug, Parser)]
 struct Arguments {
     /// How many frames may be lost in the second exploration
-    #[arg(long, default_value_t = MORE.losses)]
+    #[arg(long, default_value_t = LARGER_BUDGET.losses)]
     losses: u8,
     /// How many members may crash then
-    #[arg(long, default_value_t = MORE.crashes)]
+    #[arg(long, default_value_t = LARGER_BUDGET.crashes)]
     crashes: u8,
     /// How often time may pass then
-    #[arg(long, default_value_t = MORE.passes)]
+    #[arg(long, default_value_t = LARGER_BUDGET.passes)]
     passes: u8,
     /// Stop the second exploration after about this many states, counting repeated ones; 0: never
-    #[arg(long, default_value_t = MOST)]
+    #[arg(long, default_value_t = DEFAULT_STATE_LIMIT)]
     most: usize,
     /// The same bound for each cluster in the model of votes
-    #[arg(long, default_value_t = MOST_OF_VOTES)]
+    #[arg(long, default_value_t = DEFAULT_VOTES_STATE_LIMIT)]
     most_of_votes: usize,
     /// Skip the first exploration, and the models of votes and safety, which the tests cover
     #[arg(long)]
@@ -57,16 +62,16 @@ struct Arguments {
 }
 
 impl Arguments {
-    /// The error message if fewer distinct states were visited than expected. With a named start or
-    /// a lower bound few states are fine.
+    /// Returns an error message if suspiciously few states were visited. `states` counts those of
+    /// the view changes. Few states are fine if the user has named a start or lowered a limit.
     fn shortfall(&self, states: usize, of_other_models: usize) -> Option<String> {
-        let lowered = self.losses < MORE.losses
-            || self.crashes < MORE.crashes
-            || self.passes < MORE.passes
-            || (1..MOST).contains(&self.most);
+        let is_limit_lowered = self.losses < LARGER_BUDGET.losses
+            || self.crashes < LARGER_BUDGET.crashes
+            || self.passes < LARGER_BUDGET.passes
+            || (1..DEFAULT_STATE_LIMIT).contains(&self.most);
         if states + of_other_models == 0 {
             Some(format!("no start has \"{}\" in its name", self.start))
-        } else if self.start.is_empty() && !lowered && states < STATES_MIN {
+        } else if self.start.is_empty() && !is_limit_lowered && states < STATES_MIN {
             Some(format!(
                 "too few: all view changes together have at least {STATES_MIN} distinct states"
             ))
@@ -77,7 +82,7 @@ impl Arguments {
 }
 
 /// The budget with which a start is explored completely, in a few minutes at most.
-const fn to_the_end(start: Start) -> Budget {
+const fn complete_budget(start: Start) -> Budget {
     match start {
         // When a node has crashed already, time must pass until that is detected.
         Start::CoordinatorDead => Budget { losses: 2, crashes: 1, passes: 2 },
@@ -91,101 +96,109 @@ const fn to_the_end(start: Start) -> Budget {
     }
 }
 
-/// Clusters whose vote counting is explored.
-fn countings() -> impl Iterator<Item = Counting> {
-    let plain = |nodes| vec![1; nodes];
-    let clusters = [
-        (plain(3), Pace::Whole, 2),
-        (plain(5), Pace::Whole, 0),
-        (vec![2, 1, 1, 1], Pace::Whole, 0),
-        (plain(3), Pace::Single, 0),
-    ];
-    let counting = |(votes, pace, most_votes)| Counting {
-        votes,
-        pace,
-        most_votes,
+/// The clusters whose counting of votes is explored.
+fn countings() -> [Counting; 7] {
+    let plain = |votes: &[u32]| Counting {
+        votes: votes.to_vec(),
+        pace: Pace::Whole,
+        most_votes: 0,
         breaks_ties: false,
         last_man_standing: false,
     };
-    let with_options = [(true, false), (false, true), (true, true)];
-    let with_options = with_options.map(|(breaks_ties, last_man_standing)| Counting {
-        breaks_ties,
-        last_man_standing,
-        ..counting((plain(4), Pace::Whole, 0))
-    });
-    clusters.into_iter().map(counting).chain(with_options)
+    [
+        Counting { most_votes: 2, ..plain(&[1, 1, 1]) },
+        plain(&[1, 1, 1, 1, 1]),
+        plain(&[2, 1, 1, 1]),
+        Counting { pace: Pace::Single, ..plain(&[1, 1, 1]) },
+        Counting { breaks_ties: true, ..plain(&[1, 1, 1, 1]) },
+        Counting { last_man_standing: true, ..plain(&[1, 1, 1, 1]) },
+        Counting { breaks_ties: true, last_man_standing: true, ..plain(&[1, 1, 1, 1]) },
+    ]
 }
 
-/// The results of several explorations.
+/// On the command line, a limit of 0 means that there is none.
+fn state_limit(argument: usize) -> Option<usize> {
+    if argument == 0 { None } else { Some(argument) }
+}
+
+/// How many distinct states and violated properties several explorations have found.
 #[derive(Clone, Copy, Default)]
-struct Found {
+struct Totals {
     states: usize,
     broken: usize,
 }
 
-fn explore_view_changes(arguments: &Arguments) -> Found {
+fn explore_view_changes(arguments: &Arguments) -> Totals {
     let &Arguments { losses, crashes, passes, most, only_more, ref start, .. } = arguments;
-    let more = (Budget { losses, crashes, passes }, Some(most).filter(|&most| most > 0));
-    let mut found = Found::default();
+    let larger = (Budget { losses, crashes, passes }, state_limit(most));
+
+    let mut totals = Totals::default();
     for start in Start::ALL.into_iter().filter(|name| name.to_string().contains(start)) {
-        let whole = Some((to_the_end(start), None)).filter(|_| !only_more);
+        let complete = (complete_budget(start), None);
+        let explorations = if only_more { vec![larger] } else { vec![complete, larger] };
+
+        // The two explorations visit many of the same states, so only the larger count is added.
         let mut largest = 0;
-        for (budget, most) in whole.into_iter().chain([more]) {
+        for (budget, most) in explorations {
             let report = explore(ViewChange { start, budget, fault: Fault::None }, most);
             println!("{start:<18}  {budget}: {report}");
             largest = largest.max(report.states);
-            found.broken += report.broken.len();
+            totals.broken += report.broken.len();
         }
-        found.states += largest;
+        totals.states += largest;
     }
-    found
+    totals
 }
 
-fn explore_votes(arguments: &Arguments) -> Found {
+fn explore_votes(arguments: &Arguments) -> Totals {
     let &Arguments { most_of_votes, ref start, .. } = arguments;
-    let mut found = Found::default();
-    for counting in countings().filter(|counting| counting.to_string().contains(start)) {
+    let mut totals = Totals::default();
+    for counting in countings().into_iter().filter(|counting| counting.to_string().contains(start))
+    {
         let name = counting.to_string();
-        let report = explore(counting, Some(most_of_votes).filter(|&most| most > 0));
+        let report = explore(counting, state_limit(most_of_votes));
         println!("{name}: {report}");
-        found.states += report.states;
-        found.broken += report.broken.len();
+        totals.states += report.states;
+        totals.broken += report.broken.len();
     }
-    found
+    totals
 }
 
-fn explore_safety(arguments: &Arguments) -> Found {
-    let mut found = Found::default();
+fn explore_safety(arguments: &Arguments) -> Totals {
+    let mut totals = Totals::default();
     for model in [Safety::PAIR, Safety::THREE_NODES] {
         if model.to_string().contains(&arguments.start) {
             let report = explore(model, None);
             println!("{model}: {report}");
-            found.states += report.states;
-            found.broken += report.broken.len();
+            totals.states += report.states;
+            totals.broken += report.broken.len();
         }
     }
-    found
+    totals
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let changes = explore_view_changes(&arguments);
-    let mut others = Found::default();
+    let mut others = Totals::default();
     if !arguments.only_more {
-        for found in [explore_votes(&arguments), explore_safety(&arguments)] {
-            others.states += found.states;
-            others.broken += found.broken;
+        for totals in [explore_votes(&arguments), explore_safety(&arguments)] {
+            others.states += totals.states;
+            others.broken += totals.broken;
         }
     }
 
     let broken = changes.broken + others.broken;
     println!("{} distinct states, {broken} properties broken", changes.states + others.states);
-    // Exploration stops at the first broken property, so the number of states means nothing then.
-    let shortfall = arguments.shortfall(changes.states, others.states).filter(|_| broken == 0);
-    if let Some(shortfall) = &shortfall {
-        println!("{shortfall}");
+    if broken > 0 {
+        // An exploration stops at the first violation, so its number of states means nothing.
+        return ExitCode::FAILURE;
     }
-    if broken == 0 && shortfall.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if let Some(shortfall) = arguments.shortfall(changes.states, others.states) {
+        println!("{shortfall}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
 }
 
 #[cfg(test)]
@@ -193,18 +206,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_starts_together_have_many_states() {
-        let is_enough = |typed: &str, states| {
-            let arguments = Arguments::parse_from(typed.split(' '));
+    fn few_states_are_an_error_unless_the_run_was_restricted() {
+        let is_enough = |command_line: &str, states| {
+            let arguments = Arguments::parse_from(command_line.split(' '));
             arguments.shortfall(states, 0).is_none()
         };
-        for typed in ["cman-model", "cman-model --only-more --most 250000", "cman-model --most 0"] {
-            assert!(is_enough(typed, STATES_MIN), "{typed}");
-            assert!(!is_enough(typed, STATES_MIN - 1), "{typed}");
+        for command_line in
+            ["cman-model", "cman-model --only-more --most 250000", "cman-model --most 0"]
+        {
+            assert!(is_enough(command_line, STATES_MIN), "{command_line}");
+            assert!(!is_enough(command_line, STATES_MIN - 1), "{command_line}");
         }
-        for typed in ["cman-model dead", "cman-model --most 20000", "cman-model --crashes 1"] {
-            assert!(is_enough(typed, 1), "{typed}");
-            assert!(!is_enough(typed, 0), "{typed}");
+        for command_line in ["cman-model dead", "cman-model --most 20000", "cman-model --crashes 1"]
+        {
+            assert!(is_enough(command_line, 1), "{command_line}");
+            assert!(!is_enough(command_line, 0), "{command_line}");
         }
     }
 }

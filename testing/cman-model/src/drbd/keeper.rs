@@ -1,12 +1,22 @@
-//! What the keepers do (DR-03 to DR-07).
+//! The part of the DRBD model that describes the keepers (DR-03 to DR-07). A *keeper* is the
+//! program that runs the service on a node, and it must do so only on a copy that has every write.
 //!
-//! A reading shows DRBD as it was when the reading began, and may end any time later. A real keeper
-//! uses each reading for three decisions. Here each decision has readings of its own, which allows
-//! more orders of events with fewer states. For the same reason, a keeper may give up its copy
-//! lock, refuse a call or stop the service at any time, without a cause.
+//! A keeper proves that with its *copy lock*, a cluster lock that the partner must take away before
+//! it may write alone. Each grant of that lock has a new *token*. The partner *confirms* the token
+//! when it sees both copies in sync. The other proof is DRBD's *mark* that the peer is outdated.
+//! Before DRBD sets that mark by itself, it *calls* a handler, which asks the keeper for
+//! permission.
+//!
+//! A *reading* is one query of DRBD's state. It shows DRBD as it was when the reading began, and
+//! may end any time later. A real keeper uses each reading for three decisions. Here each decision
+//! has readings of its own, which allows more orders of events with fewer states. For the same
+//! reason, a keeper may give up its copy lock, refuse a call or stop the service at any time,
+//! without a cause.
+//!
+//! A *mutant* is a deliberate mistake in these rules. A step returns `None` if it is impossible.
 
 use super::{
-    Mutant, Turn, assumptions,
+    Mutant, Transition, assumptions,
     kernel::{Call, Disk, Reason, Role},
     operator::Trust,
     require,
@@ -26,7 +36,7 @@ pub enum KeeperStep {
     BeginPartnerReading,
     /// That reading ends, and the keeper publishes the confirmation.
     EndPartnerReading,
-    /// Its view of the table shows the confirmation, even if the partner has withdrawn it since.
+    /// It receives the partner's confirmation, which the partner may have withdrawn since.
     SeeConfirmation,
     /// It finds its copy good enough to request the service. Only a mutant relies on that.
     BecomeCandidate,
@@ -113,6 +123,7 @@ pub(super) enum Evidence {
     LossAccepted,
 }
 
+/// How far a node has come in starting the service.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) enum Service {
     Idle,
@@ -158,7 +169,7 @@ impl Keeper {
     }
 }
 
-impl Turn<'_> {
+impl Transition<'_> {
     pub(super) fn run_keeper(&mut self, step: KeeperStep) -> Option<()> {
         match step {
             KeeperStep::TakeOwnLock => {
@@ -222,7 +233,8 @@ impl Turn<'_> {
         self.own.trust.withdraw_report();
     }
 
-    /// The token ends, so whatever confirms it is worthless from now on.
+    /// Ends the copy lock and its token, so any confirmation of that token is worthless from now
+    /// on.
     fn end_own_lock(&mut self) {
         let keeper = &mut self.own.keeper;
         keeper.lock = CopyLock::Free;
@@ -234,11 +246,18 @@ impl Turn<'_> {
         };
     }
 
-    /// DR-05. Noting the token and reading DRBD are one step: if the token ended between the two,
-    /// or the view of the table was old, the keeper would confirm a token that is worthless.
+    /// Begins a reading that will confirm the partner's token, if the partner's copy is in sync
+    /// (DR-05).
+    ///
+    /// Noting the token and reading DRBD are one step here. If the token ended between the two, or
+    /// was already out of date, the keeper would only confirm a worthless token, which changes
+    /// nothing.
     fn begin_partner_reading(&mut self) -> Option<()> {
         let own = &self.own.drbd;
         require(own.peer_disk(&self.partner.drbd) == Some(Disk::UpToDate))?;
+
+        // A primary whose disk has failed may still confirm, because it has been using the peer's
+        // data.
         let may_confirm_without_disk = match self.mutant {
             Some(Mutant::DisklessPeerCounts) => true,
             Some(Mutant::UncheckedPrimaryConfirms) => own.role == Role::Primary,
@@ -257,12 +276,14 @@ impl Turn<'_> {
         Some(())
     }
 
-    /// DR-05. The last reading has to show a connection to a peer with a disk. That reading may be
-    /// of any age, so the model checks this only for a discarded copy, whose report it knows.
+    /// Accepts the partner's confirmation (DR-05). The keeper's last reading has to show a
+    /// connection to a peer with a disk. That reading may be of any age, so the model can require
+    /// it only for a discarded copy, where `Trust` records what the reading showed.
     fn see_confirmation(&mut self) -> Option<()> {
         let counts_diskless_peer = self.has_mutant(Mutant::ConfirmationIsSeenWithDisklessPeer)
             && self.own.drbd.peer_disk(&self.partner.drbd) == Some(Disk::Diskless);
         require(self.own.trust != Trust::Discarded || counts_diskless_peer)?;
+
         let keeper = &mut self.own.keeper;
         require(keeper.confirmation == Confirmation::Published && keeper.lock == CopyLock::Held)?;
         keeper.confirmation = Confirmation::Seen;
@@ -275,8 +296,9 @@ impl Turn<'_> {
         Some(())
     }
 
-    /// Returns `None` if no rule could allow a start with this disk. Such a node would release the
-    /// service again at once, so the model does not grant it.
+    /// What a reading shows that begins now. Returns `None` if no rule could allow a start with
+    /// this disk. Such a node would release the service again at once, so the model does not grant
+    /// it.
     fn read_own_copy(&self) -> Option<Finding> {
         let own = &self.own.drbd;
         // The start waits for 15 readings in a row that show the connection. This one stands for
@@ -285,6 +307,7 @@ impl Turn<'_> {
             || self.has_mutant(Mutant::HandlerAllowsEachPromotion);
         let is_connected = own.has_met(&self.partner.drbd)
             && (assumptions::lasting_connection_is_alive(own) || skips_wait);
+
         match own.disk() {
             Disk::UpToDate if own.has_mark && is_connected => Some(Finding::MarkedAndConnected),
             Disk::UpToDate if own.has_mark => Some(Finding::Marked),
@@ -294,13 +317,15 @@ impl Turn<'_> {
                 Some(Finding::Marked)
             }
             Disk::Consistent | Disk::Outdated => {
-                self.own.keeper.is_loss_accepted.then_some(Finding::Intact)
+                require(self.own.keeper.is_loss_accepted)?;
+                Some(Finding::Intact)
             }
             Disk::Inconsistent | Disk::Diskless => None,
         }
     }
 
-    /// DR-06, DR-08.
+    /// The reason for which the service may start after this finding, if there is one (DR-06). The
+    /// mark of a copy that the operator has discarded does not count (DR-08).
     fn evidence(&self, finding: Finding) -> Option<Evidence> {
         let is_confirmed = self.own.keeper.confirmation == Confirmation::Seen;
         let counts_mark =
@@ -309,7 +334,8 @@ impl Turn<'_> {
             _ if is_confirmed && finding != Finding::Intact => Some(Evidence::Current),
             Finding::Marked | Finding::MarkedAndConnected if counts_mark => Some(Evidence::Current),
             Finding::Connected | Finding::MarkedAndConnected => Some(Evidence::Connected),
-            _ => self.own.keeper.is_loss_accepted.then_some(Evidence::LossAccepted),
+            _ if self.own.keeper.is_loss_accepted => Some(Evidence::LossAccepted),
+            _ => None,
         }
     }
 
@@ -322,8 +348,9 @@ impl Turn<'_> {
         self.promote(Reason::ForcedPromotion)
     }
 
-    /// DR-03. The evidence was about this node's own disk. If that has failed since, DRBD has
-    /// promoted the node with the peer's data instead.
+    /// Starts the rest of the service, if the node's own disk is still `UpToDate` (DR-03). The
+    /// evidence was about that disk. If it has failed since, DRBD has promoted the node with the
+    /// peer's data.
     fn finish_start(&mut self) -> Option<()> {
         require(matches!(self.own.keeper.service, Service::Starting(_)))?;
         require(self.own.drbd.role == Role::Primary)?;
@@ -337,7 +364,8 @@ impl Turn<'_> {
         Some(())
     }
 
-    /// DR-03. `drbdadm secondary` succeeds only when no promotion is in progress.
+    /// Stops the service. `drbdadm secondary` succeeds only when no promotion is in progress
+    /// (DR-03).
     fn stop(&mut self) -> Option<()> {
         let drbd = &mut self.own.drbd;
         drbd.refuse_call();
@@ -348,7 +376,9 @@ impl Turn<'_> {
         require(!is_promoting || self.has_mutant(Mutant::StopOnlyReadsRole))
     }
 
-    /// DR-07.
+    /// Lets DRBD go on alone (DR-07). That needs the partner's copy lock, and a service that is
+    /// starting or running. A node whose only evidence was the connection may not be promoted
+    /// without it.
     fn agree_to_call(&mut self) -> Option<()> {
         let Call::Waiting(reason) = self.own.drbd.call else { return None };
         match self.own.keeper.service {

@@ -1,10 +1,16 @@
-//! What DRBD 8.4 does, as listed in the table of `docs/spec/drbd.md`. Where that table is silent,
-//! the model follows the driver's source in Linux 6.1.
+//! The part of the DRBD model that describes DRBD 8.4 itself, as listed in the table of
+//! `docs/spec/drbd.md`. Where that table is silent, the model follows the driver's source in Linux
+//! 6.1.
+//!
+//! DRBD writes without its peer only if it has the *mark* that the peer is outdated. To get the
+//! mark it *calls* the fence-peer handler, which asks the *keeper*, cman's program that runs the
+//! service. The exit status 4 means that DRBD may go on alone.
 //!
 //! While the connection works, both nodes learn of a change at once. In particular, a
-//! resynchronization ends on both in one step.
+//! resynchronization ends on both in one step. A step returns `None` if it is impossible in the
+//! current state.
 
-use super::{Node, Power, Turn, assumptions, keeper::Service, properties::Outage, require};
+use super::{Node, Power, Transition, assumptions, keeper::Service, properties::Outage, require};
 
 /// An event of DRBD or its machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -149,11 +155,14 @@ impl Kernel {
     pub(super) fn copy_in_use<'a>(&'a self, peer: &'a Self) -> Option<&'a Self> {
         if self.disk() == Disk::UpToDate {
             Some(self)
+        } else if self.link == Link::Connected && peer.disk() == Disk::UpToDate {
+            Some(peer)
         } else {
-            (self.link == Link::Connected && peer.disk() == Disk::UpToDate).then_some(peer)
+            None
         }
     }
 
+    /// Whether the copies are in split brain: each has data that the other one lacks.
     pub(super) fn is_split_from(&self, peer: &Self) -> bool {
         self.is_ahead && peer.is_ahead && self.disk().is_intact() && peer.disk().is_intact()
     }
@@ -184,7 +193,7 @@ impl Kernel {
     }
 }
 
-impl Turn<'_> {
+impl Transition<'_> {
     pub(super) fn run_kernel(&mut self, step: KernelStep) -> Option<()> {
         let (own, peer) = (&mut self.own.drbd, &mut self.partner.drbd);
         match step {
@@ -293,6 +302,7 @@ impl Turn<'_> {
         }
     }
 
+    /// Acknowledges a write of the service, if DRBD would, and records which copy misses it.
     fn write(&mut self) -> Option<()> {
         require(self.own.keeper.service == Service::Running)?;
         let (own, peer) = (&mut self.own.drbd, &mut self.partner.drbd);
@@ -360,6 +370,8 @@ impl Turn<'_> {
     }
 }
 
+/// Decides which of two attached disks overwrites the other, if they differ. An intact disk wins
+/// over an inconsistent one, and then newer data wins over older.
 fn choose_sync_source(first: &mut Kernel, second: &mut Kernel) -> Option<()> {
     require(!first.is_split_from(second))?;
     let rank = |node: &Kernel| (node.disk().is_intact(), node.is_ahead);

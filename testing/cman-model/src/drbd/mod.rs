@@ -1,4 +1,9 @@
-//! Two copies of a DRBD resource, and the keepers that decide which one is current (INV-COPY).
+//! A model of the two copies of a DRBD resource, and of how cman decides which copy may run the
+//! service. It checks that no acknowledged write is ever lost (INV-COPY).
+//!
+//! A *keeper* is the program that runs the service on a node. It proves that its copy has missed no
+//! write by holding a cluster lock, its *copy lock*. Each grant of that lock has a new *token*,
+//! which the partner *confirms* when it sees the two copies in sync.
 //!
 //! Unlike the other models, this one runs no code of the product. It checks the rules of
 //! `docs/spec/drbd.md` against the behaviour of DRBD that is listed there. Faults may happen in any
@@ -72,6 +77,7 @@ impl Fault {
     pub const ALL: &[Self] =
         &[Self::Cut, Self::PowerCut, Self::DiskFailure, Self::Disconnect, Self::KeeperRestart];
 
+    /// The kind of fault that a step is, if it is one.
     const fn of(step: Step) -> Option<Self> {
         match step {
             Step::Kernel(_, KernelStep::Cut) => Some(Self::Cut),
@@ -137,7 +143,8 @@ pub struct Pair([Node; 2]);
 impl Hash for Pair {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let [first, second] = &self.0;
-        if first <= second { (first, second) } else { (second, first) }.hash(hasher);
+        let sorted = if first <= second { (first, second) } else { (second, first) };
+        sorted.hash(hasher);
     }
 }
 
@@ -151,13 +158,13 @@ impl Describe for Pair {
 /// A step in progress, as seen from the node on which it happens.
 ///
 /// The methods that take a step return `None` if it is impossible in this state.
-struct Turn<'a> {
+struct Transition<'a> {
     own: &'a mut Node,
     partner: &'a mut Node,
     mutant: Option<Mutant>,
 }
 
-impl Turn<'_> {
+impl Transition<'_> {
     fn has_mutant(&self, mutant: Mutant) -> bool {
         self.mutant == Some(mutant)
     }
@@ -173,7 +180,7 @@ impl Model for Mirroring {
     type Action = Step;
 
     fn init_states(&self) -> Vec<Pair> {
-        // The trial has seen the copies connected (DR-02).
+        // cman accepts a resource only after it has seen the copies connected (DR-02).
         let node = Node {
             power: Power::On,
             drbd: Kernel::IN_SYNC,
@@ -199,23 +206,28 @@ impl Model for Mirroring {
 
     fn next_state(&self, pair: &Pair, step: Step) -> Option<Pair> {
         require(Fault::of(step).is_none_or(|fault| self.faults.contains(&fault)))?;
+
         let mut next = pair.clone();
         let (Step::Kernel(side, _) | Step::Keeper(side, _) | Step::Operator(side, _)) = step;
         let [first, second] = &mut next.0;
         let (own, partner) = if side == Side::N1 { (first, second) } else { (second, first) };
-        let mut turn = Turn { own, partner, mutant: self.mutant };
+        let mut transition = Transition { own, partner, mutant: self.mutant };
         match step {
-            Step::Kernel(_, step) => turn.run_kernel(step)?,
-            Step::Keeper(_, step) => turn.run_keeper(step)?,
-            Step::Operator(_, step) => turn.run_operator(step)?,
+            Step::Kernel(_, step) => transition.run_kernel(step)?,
+            Step::Keeper(_, step) => transition.run_keeper(step)?,
+            Step::Operator(_, step) => transition.run_operator(step)?,
         }
-        turn.update_metadata();
+
+        transition.update_metadata();
         for (before, node) in pair.0.iter().zip(&mut next.0) {
             if node.power == Power::On {
                 node.keeper.track_disk(before.drbd.disk(), node.drbd.disk());
             }
         }
-        (next != *pair).then_some(next)
+
+        // A step that changes nothing is not explored.
+        require(next != *pair)?;
+        Some(next)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {

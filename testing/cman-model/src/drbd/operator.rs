@@ -1,10 +1,16 @@
-//! Giving a copy up, and trusting it again (DR-08).
+//! The part of the DRBD model that describes the operator (DR-08).
+//!
+//! If the current copy is lost, the operator may start the service on the other one with
+//! `--accept-data-loss`. The configuration then names the lost copy as *discarded*, so that it
+//! cannot run the service with its old data. It is trusted again when its *keeper*, the program
+//! that runs the service there, reports that it is in sync.
 //!
 //! `--accept-data-loss` is a single step here: nothing happens between its check of the reports and
-//! its effects. The permission ends at the moment when either node uses the service.
+//! its effects. The permission ends at the moment when either node uses the service. A step returns
+//! `None` if it is impossible in the current state.
 
 use super::{
-    Node, Power, Turn,
+    Node, Power, Transition,
     keeper::Confirmation,
     kernel::{Disk, KernelStep, Role},
     require,
@@ -19,7 +25,7 @@ pub enum OperatorStep {
     Overwrite,
     /// The keeper of the discarded copy reports whether that is in sync.
     Report,
-    /// The operator removes `discarded_copy`, on the word of that report, however old it is.
+    /// The operator removes `discarded_copy`, relying on that report, however old it is.
     TrustAgain,
 }
 
@@ -28,8 +34,8 @@ impl OperatorStep {
         [Self::AcceptLoss, Self::Overwrite, Self::Report, Self::TrustAgain];
 }
 
-/// What the configuration says about a copy. A keeper starts nothing before it has read the version
-/// that its grant names, so the model needs no delay here.
+/// What the configuration says about a copy. A keeper starts nothing before it has read the current
+/// configuration, so the model lets a change take effect at once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) enum Trust {
     Trusted,
@@ -46,7 +52,7 @@ impl Trust {
     }
 }
 
-impl Turn<'_> {
+impl Transition<'_> {
     pub(super) fn run_operator(&mut self, step: OperatorStep) -> Option<()> {
         match step {
             OperatorStep::AcceptLoss => {
@@ -83,8 +89,9 @@ impl Turn<'_> {
     }
 }
 
-/// Whether the command is refused because of this node. A mark is no reason here, because the
-/// keeper that would report it may be down.
+/// Whether `--accept-data-loss` is refused because this node has the service, or is known to have a
+/// current copy. DRBD's own mark that the peer is outdated is no reason, because the keeper that
+/// would report the mark may be down.
 fn forbids_loss(node: &Node) -> bool {
     node.keeper.service.has_lock()
         || node.trust == Trust::ReportedInSync

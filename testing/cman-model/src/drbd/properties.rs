@@ -1,5 +1,8 @@
-//! What must hold in each state, and which states must be reachable. Without the latter, rules that
-//! never start the service would pass.
+//! The properties of the DRBD model: what must hold in each state, and which states must be
+//! reachable. Without the latter, rules that never start the service would pass.
+//!
+//! A copy is *discarded* if the operator has given up its data. Such a copy may still carry DRBD's
+//! *mark* that its peer is outdated, which is then false.
 
 use super::{
     Mirroring, Node, Operator, Pair, Power,

@@ -1,3 +1,11 @@
+//! Runs the model of DRBD. With the rules of `docs/spec/drbd.md`, no acknowledged write may be
+//! lost. With any *mutant*, which is a deliberate mistake in one rule, the model must find such a
+//! loss.
+//!
+//! A node proves that its copy is current by holding its *copy lock*, whose *token* the partner has
+//! *confirmed*, or by DRBD's *mark* that the peer is outdated. DRBD asks its fence-peer *handler*
+//! before it goes on alone. Each test cites the rules that it covers.
+
 use super::{
     Fault::{self, Cut, Disconnect, DiskFailure, KeeperRestart, PowerCut},
     Mirroring, Mutant, Operator,
@@ -14,7 +22,7 @@ fn assert_safe(operator: Operator, faults: &'static [Fault]) {
 fn assert_breaks(operator: Operator, mutant: Mutant, faults: &'static [Fault]) {
     let report = explore(Mirroring { faults, operator, mutant: Some(mutant) }, None);
     println!("{mutant:?}: {report}");
-    // With two false marks either copy can lose a write, and the search stops at the first one.
+    // The search stops at the first loss, which may be on the trusted copy or on the discarded one.
     let losses = [NO_WRITE_IS_LOST, DISCARDED_COPY_STAYS_DOWN];
     let has_loss = report.broken.iter().any(|broken| losses.contains(&broken.property));
     assert!(has_loss, "{mutant:?}: {report}");
@@ -103,6 +111,7 @@ fn the_mark_of_a_discarded_copy_must_not_count() {
 /// DR-05, DR-08.
 #[test]
 fn an_old_confirmation_must_not_revive_a_discarded_copy() {
-    let (mutant, faults) = (Mutant::ConfirmationIsSeenWithDisklessPeer, &[DiskFailure, Disconnect]);
+    let mutant = Mutant::ConfirmationIsSeenWithDisklessPeer;
+    let faults = &[DiskFailure, Disconnect];
     assert_breaks(Operator::AcceptsLoss, mutant, faults);
 }

@@ -1,4 +1,11 @@
-//! Nodes with their knowledge of votes, and their views.
+//! The state and the steps of the model of vote counting: the nodes, what each knows about votes,
+//! and their views.
+//!
+//! A *ballot* is a proposed view, and is identified by its *epoch*. Its members agree on a *vote
+//! state*, which says whose votes were removed or changed. Each member stores that state and
+//! confirms the ballot. When all have confirmed, the ballot is *decided*, and each may install the
+//! view. A member then *grants*, which is its promise to support that view. A *hub* is a member
+//! that collects grants, and it has a lease, and thus quorum, if they come from a majority.
 
 use cman_quorum::{
     BallotVoteChanges, GrantTable, KnownVotes, Timing, ViewVotes, VoteAgreement, VoteReport,
@@ -11,19 +18,23 @@ use std::collections::BTreeMap;
 
 use crate::world::{TOKEN, incarnation_of, node_id};
 
+/// No ballot has this epoch. It is also the default.
+const NO_VIEW: Epoch = Epoch(0);
+
 /// A node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Node {
     pub(super) up: bool,
-    /// On which side of the network it is.
+    /// Which of the two sides of a network split the node is on.
     pub(super) far_side: bool,
-    /// On its disk.
+    /// The vote state on its disk.
     pub(super) vote_state: VoteState,
-    /// Epoch of its view; 0 if it is in none.
+    /// The epoch of its view, or `NO_VIEW`.
     pub(super) view: Epoch,
-    /// A view that is decided, and that it has not installed; 0 if there is none.
+    /// The epoch of a decided view that it has yet to install, or `NO_VIEW`.
     pub(super) pending: Epoch,
-    /// It renews no lease with these: a ballot that it confirmed leaves them out.
+    /// The nodes that are left out of a ballot which this node has confirmed. It renews no lease
+    /// with them.
     pub(super) left_out: NodeSet,
 }
 
@@ -32,6 +43,7 @@ pub(super) struct Node {
 pub(super) struct View {
     pub(super) agreement: VoteAgreement,
     pub(super) votes: ViewVotes,
+    /// The members that have granted in this view.
     pub(super) granted: NodeSet,
 }
 
@@ -41,26 +53,33 @@ pub struct Cluster {
     pub(super) rules: VoteRules,
     pub(super) nodes: Vec<Node>,
     pub(super) views: BTreeMap<Epoch, View>,
+    /// The epoch of the last ballot.
     newest: Epoch,
 }
 
-/// Each step returns whether it was possible.
+/// The methods that take a step return whether the step was possible.
 impl Cluster {
-    /// All nodes are up. `breaks_ties`: half of the votes suffices with the first node.
+    /// A cluster of running nodes with these votes, and without views. With `breaks_ties`, the
+    /// nodes are tie-breakers in the order of their indices.
     pub(super) fn new(votes: &[u32], breaks_ties: bool, last_man_standing: bool) -> Self {
-        let tie_breakers = (0..votes.len()).filter(|_| breaks_ties).map(node_id).collect();
+        let tie_breakers =
+            if breaks_ties { (0..votes.len()).map(node_id).collect() } else { Default::default() };
         let rules = VoteRules {
-            votes: votes.iter().enumerate().map(|(at, &votes)| (node_id(at), votes)).collect(),
+            votes: votes
+                .iter()
+                .enumerate()
+                .map(|(index, &votes)| (node_id(index), votes))
+                .collect(),
             expected_votes: votes.iter().sum(),
             two_node: false,
             wait_for_all: false,
             options: VoteOptions {
                 tie_breakers,
-                last_man_standing: last_man_standing.then_some(TOKEN),
+                last_man_standing: if last_man_standing { Some(TOKEN) } else { None },
             },
         };
         let nodes = vec![Node { up: true, ..Node::default() }; votes.len()];
-        Self { rules, nodes, views: BTreeMap::new(), newest: Epoch(0) }
+        Self { rules, nodes, views: BTreeMap::new(), newest: NO_VIEW }
     }
 
     pub(super) fn is_up(&self, node: usize) -> bool {
@@ -72,46 +91,54 @@ impl Cluster {
         self.rules.with_overrides(&self.nodes[node].vote_state.overrides).votes_of(node_id(node))
     }
 
-    /// Those that are up and have not gone on to another view.
-    pub(super) fn here(&self, view: Epoch) -> impl Iterator<Item = usize> + '_ {
-        (0..self.nodes.len()).filter(move |&at| self.nodes[at].up && self.nodes[at].view == view)
+    /// The running nodes whose current view is `view`.
+    pub(super) fn present(&self, view: Epoch) -> impl Iterator<Item = usize> + '_ {
+        (0..self.nodes.len())
+            .filter(move |&index| self.nodes[index].up && self.nodes[index].view == view)
     }
 
-    /// These nodes propose a view, one bit for each. The ones in `stored` receive the plan and
-    /// store its vote state. If those are all, the view is decided.
-    pub(super) fn meet(&mut self, nodes: u16, stored: u16) -> bool {
-        let bits = |bits: u16| (0..self.nodes.len()).filter(move |at| bits >> at & 1 == 1);
-        let (nodes, stored): (Vec<usize>, Vec<usize>) =
-            (bits(nodes).collect(), bits(stored).collect());
+    /// Proposes `nodes` as a view, which only the nodes in `stored` confirm. Both are sets with one
+    /// bit for each node.
+    pub(super) fn propose(&mut self, nodes: u16, stored: u16) -> bool {
+        let indices = |bits: u16| (0..self.nodes.len()).filter(move |index| bits >> index & 1 == 1);
+        let nodes: Vec<usize> = indices(nodes).collect();
+        let stored: Vec<usize> = indices(stored).collect();
         self.ballot(&nodes, &stored, &BallotVoteChanges::default());
         true
     }
 
-    /// One bit for each on one side.
+    /// Splits the network between `nodes`, a set with one bit for each node, and the others.
     pub(super) fn cut(&mut self, nodes: u16) -> bool {
-        for (at, node) in self.nodes.iter_mut().enumerate() {
-            node.far_side = nodes >> at & 1 == 1;
+        for (index, node) in self.nodes.iter_mut().enumerate() {
+            node.far_side = nodes >> index & 1 == 1;
         }
         true
     }
 
-    /// The nodes on each side form one view and grant where they can.
+    /// Lets the running nodes on each side form one view, and grant in it where they can.
     pub(super) fn merge_sides(&mut self) {
         for far_side in [false, true] {
-            let up = |at: &usize| self.nodes[*at].up && self.nodes[*at].far_side == far_side;
+            let up =
+                |index: &usize| self.nodes[*index].up && self.nodes[*index].far_side == far_side;
             let members: Vec<usize> = (0..self.nodes.len()).filter(up).collect();
             let Some(&first) = members.first() else { continue };
-            for &at in &members {
-                self.install(at);
+
+            // Pending views come first. A new ballot is needed only if the nodes are not yet a
+            // view.
+            for &index in &members {
+                self.install(index);
             }
-            if self.whole_view(first).is_none_or(|(_, here)| here != members) {
+            if self.intact_view(first).is_none_or(|(_, present)| present != members) {
                 self.ballot(&members, &members, &BallotVoteChanges::default());
             }
-            for &at in &members {
-                self.install(at);
+            for &index in &members {
+                self.install(index);
             }
-            for &at in members.iter().chain(&members) {
-                self.grant(at);
+
+            // Each node grants twice, because the early ones learn only in the second round that a
+            // change of votes is complete.
+            for &index in members.iter().chain(&members) {
+                self.grant(index);
             }
         }
     }
@@ -120,7 +147,7 @@ impl Cluster {
         !core::mem::replace(&mut self.nodes[node].up, true)
     }
 
-    /// The disk stays.
+    /// The node loses everything but its disk.
     pub(super) fn crash(&mut self, node: usize) -> bool {
         let Node { far_side, ref vote_state, .. } = self.nodes[node];
         let vote_state = vote_state.clone();
@@ -129,16 +156,19 @@ impl Cluster {
         true
     }
 
-    /// The view of a node, if no member is absent. Only then a ballot changes votes.
-    fn whole_view(&self, node: usize) -> Option<(&View, Vec<usize>)> {
+    /// The view of a node and its members, if none of them is absent. Only then may a ballot change
+    /// votes.
+    fn intact_view(&self, node: usize) -> Option<(&View, Vec<usize>)> {
         let view = self.views.get(&self.nodes[node].view)?;
-        let here: Vec<usize> = self.here(self.nodes[node].view).collect();
-        let all = here.iter().map(|&at| node_id(at)).eq(view.agreement.members.iter());
-        all.then_some((view, here))
+        let present: Vec<usize> = self.present(self.nodes[node].view).collect();
+        let are_all_present =
+            present.iter().map(|&index| node_id(index)).eq(view.agreement.members.iter());
+        if are_all_present { Some((view, present)) } else { None }
     }
 
+    /// Lets a node leave, and give up its votes.
     pub(super) fn remove(&mut self, leaver: usize) -> bool {
-        let Some((_, members)) = self.whole_view(leaver) else { return false };
+        let Some((_, members)) = self.intact_view(leaver) else { return false };
         let departing: NodeSet = [node_id(leaver)].into_iter().collect();
         let removing = departing.clone();
         let changes = BallotVoteChanges { removing, departing, ..BallotVoteChanges::default() };
@@ -147,9 +177,9 @@ impl Cluster {
     }
 
     pub(super) fn change_votes(&mut self, node: usize, votes: u32) -> bool {
-        let Some((view, members)) = self.whole_view(node) else { return false };
+        let Some((view, members)) = self.intact_view(node) else { return false };
         let change = VoteChange::Votes { node: node_id(node), votes };
-        if !self.acts(self.nodes[node].view)
+        if !self.has_quorum(self.nodes[node].view)
             || self.rules.check_change(&view.agreement, change).is_err()
         {
             return false;
@@ -160,13 +190,15 @@ impl Cluster {
         true
     }
 
-    ///
-    pub(super) fn stand_alone(&mut self, node: usize) -> bool {
-        let Some((view, members)) = self.whole_view(node) else { return false };
+    /// Last man standing: if the view of `node` has quorum, it removes the votes of all absent
+    /// nodes.
+    pub(super) fn stop_expecting_absent(&mut self, node: usize) -> bool {
+        let Some((view, members)) = self.intact_view(node) else { return false };
         let removed = &view.agreement.vote_state.removed;
-        let is_expected = |at: &usize| !members.contains(at) && !removed.contains(node_id(*at));
+        let is_expected =
+            |index: &usize| !members.contains(index) && !removed.contains(node_id(*index));
         let removing: NodeSet = (0..self.nodes.len()).filter(is_expected).map(node_id).collect();
-        if !self.acts(self.nodes[node].view) || removing.is_empty() {
+        if !self.has_quorum(self.nodes[node].view) || removing.is_empty() {
             return false;
         }
         let changes = BallotVoteChanges { removing, ..BallotVoteChanges::default() };
@@ -174,43 +206,50 @@ impl Cluster {
         true
     }
 
-    /// These nodes answer a proposal, and `stored` ones confirm it.
+    /// Runs a ballot in which `nodes` agree on a vote state with these changes. Only the nodes in
+    /// `stored` store that state and confirm. If all of them do, the ballot is decided.
     fn ballot(&mut self, nodes: &[usize], stored: &[usize], changes: &BallotVoteChanges) {
         self.newest.0 += 1;
         let epoch = self.newest;
+
         let report = |vote_state| VoteReport { vote_state, abstains: false, declaration: None };
-        let reports = nodes.iter().map(|&at| (node_id(at), report(&self.nodes[at].vote_state)));
+        let reports =
+            nodes.iter().map(|&index| (node_id(index), report(&self.nodes[index].vote_state)));
         let version = VoteVersion { epoch, proposer: None };
         let known = KnownVotes::of(&reports.collect());
         let (vote_state, abstaining) = self.rules.agree(version, known, changes);
+
         let ids: NodeSet = nodes.iter().copied().map(node_id).collect();
         let all: Vec<NodeId> = (0..self.nodes.len()).map(node_id).collect();
         let is_decided = stored == nodes;
-        for &at in nodes {
-            self.nodes[at].pending = if is_decided { epoch } else { Epoch(0) };
+        for &index in nodes {
+            self.nodes[index].pending = if is_decided { epoch } else { NO_VIEW };
         }
-        for &at in stored {
-            let node = &mut self.nodes[at];
+        for &index in stored {
+            let node = &mut self.nodes[index];
             node.vote_state = vote_state.clone();
             node.left_out.extend(all.iter().copied().filter(|&id| !ids.contains(id)));
         }
+
         if is_decided {
             let departing = &changes.departing;
             let members = ids.iter().filter(|&id| !departing.contains(id)).collect();
+            // The departure affects the votes only if this ballot has changed the vote state.
             let counted = if vote_state.version == version { departing } else { &NodeSet::new() };
             let vote_state = self.rules.after_departure(&vote_state, counted);
             let departed = departing.clone();
             let agreement =
                 VoteAgreement { members, departed, vote_state, abstaining, had_quorum: true };
-            let votes = self.rules.evaluate(&agreement, 0);
+            let device_votes = 0;
+            let votes = self.rules.evaluate(&agreement, device_votes);
             self.views.insert(epoch, View { agreement, votes, granted: NodeSet::new() });
         }
         self.forget_empty_views();
     }
 
     /// A node receives the decision of the ballot that it confirmed last.
-    pub(super) fn install(&mut self, at: usize) -> bool {
-        let node = &mut self.nodes[at];
+    pub(super) fn install(&mut self, index: usize) -> bool {
+        let node = &mut self.nodes[index];
         let Some(view) = self.views.get(&node.pending) else { return false };
         node.vote_state = view.agreement.vote_state.clone();
         node.view = core::mem::take(&mut node.pending);
@@ -225,19 +264,24 @@ impl Cluster {
         self.views.retain(|&view, _| nodes.iter().any(|node| is_known(node, view)));
     }
 
-    /// A node grants in its view, and learns whether the last change of votes is complete there.
-    pub(super) fn grant(&mut self, at: usize) -> bool {
-        let epoch = self.nodes[at].view;
+    /// Lets a node grant in its view. Returns whether that changes anything.
+    ///
+    /// While votes are being changed, quorum needs a majority by both the old and the new votes.
+    /// Once the view has that, the change is *complete*, and only the new votes count.
+    pub(super) fn grant(&mut self, index: usize) -> bool {
+        let epoch = self.nodes[index].view;
         let Some(view) = self.views.get_mut(&epoch).filter(|view| view.votes.eligible) else {
             return false;
         };
-        let is_first = view.granted.insert(node_id(at));
-        if self.acts(epoch)
+
+        let is_first = view.granted.insert(node_id(index));
+        if self.has_quorum(epoch)
             && let Some(view) = self.views.get_mut(&epoch)
         {
+            // The first majority is the one by the new votes.
             view.votes.majorities.truncate(1);
             let complete = self.rules.complete(&view.agreement.vote_state);
-            let known = &mut self.nodes[at].vote_state;
+            let known = &mut self.nodes[index].vote_state;
             let is_news = complete.is_newer_than(known);
             if is_news {
                 *known = complete;
@@ -247,44 +291,52 @@ impl Cluster {
         is_first
     }
 
-    /// Until when a hub of that view may act, by the grants of those that renew leases with it.
-    fn lease_end(&self, view: &View, hub: usize, here: &[usize]) -> Instant {
-        let (now, timing) = (Instant::ZERO + TOKEN, Timing::new(TOKEN));
+    /// When the lease of `hub` would end if it sent a heartbeat now. It is answered by those of the
+    /// `present` members that have granted, unless the member or the hub has left the other one
+    /// out.
+    fn lease_end(&self, view: &View, hub: usize, present: &[usize]) -> Instant {
+        let now = Instant::ZERO + TOKEN;
+        let timing = Timing::new(TOKEN);
         let mut grants = GrantTable::default();
         grants.forget_grants(now);
         let heartbeat = grants.next_heartbeat(now);
+
         let renew = |a: usize, b: usize| !self.nodes[a].left_out.contains(node_id(b));
-        let granted = here.iter().filter(|&&at| view.granted.contains(node_id(at)));
-        for &at in granted.filter(|&&at| renew(at, hub) && renew(hub, at)) {
-            grants.record_reply(now, incarnation_of(at), Some(heartbeat), &view.votes, &timing);
+        let granted = present.iter().filter(|&&index| view.granted.contains(node_id(index)));
+        for &index in granted.filter(|&&index| renew(index, hub) && renew(hub, index)) {
+            grants.record_reply(now, incarnation_of(index), Some(heartbeat), &view.votes, &timing);
         }
+
+        // The hub's own grant is among the replies. So the table is told that the hub is a node
+        // which does not exist and may not grant.
         let nobody = incarnation_of(self.nodes.len());
-        grants.update_lease(now, nobody, false, &view.votes, &timing)
+        let may_grant = false;
+        grants.update_lease(now, nobody, may_grant, &view.votes, &timing)
     }
 
-    /// How many views may act.
-    pub(super) fn acting(&self) -> usize {
-        self.views.keys().filter(|&&epoch| self.acts(epoch)).count()
+    /// How many views have quorum.
+    pub(super) fn quorate_views(&self) -> usize {
+        self.views.keys().filter(|&&epoch| self.has_quorum(epoch)).count()
     }
 
     /// Whether all nodes are in one view.
-    pub(super) fn is_whole(&self) -> bool {
-        let mut views = self.nodes.iter().map(|node| node.up.then_some(node.view));
-        let first = views.next().flatten();
-        first.is_some() && views.all(|view| view == first)
+    pub(super) fn is_one_view_of_all(&self) -> bool {
+        let Some(first) = self.nodes.first() else { return false };
+        self.nodes.iter().all(|node| node.up && node.view == first.view)
     }
 
-    fn acts(&self, epoch: Epoch) -> bool {
-        let here: Vec<usize> = self.here(epoch).collect();
-        let ends = |view| here.iter().map(|&hub| self.lease_end(view, hub, &here)).max();
+    /// Whether any remaining member of this view would get a lease as its hub.
+    fn has_quorum(&self, epoch: Epoch) -> bool {
+        let present: Vec<usize> = self.present(epoch).collect();
+        let ends = |view| present.iter().map(|&hub| self.lease_end(view, hub, &present)).max();
         self.views.get(&epoch).and_then(ends).is_some_and(|end| end > Instant::ZERO + TOKEN)
     }
 
-    /// The remaining members of each view, and whether they have quorum; for people.
-    pub(super) fn views(&self) -> impl Iterator<Item = String> + '_ {
+    /// Describes the remaining members of each view, and whether they have quorum.
+    pub(super) fn describe_views(&self) -> impl Iterator<Item = String> + '_ {
         self.views.keys().map(|&epoch| {
-            let here: Vec<usize> = self.here(epoch).collect();
-            format!("in view {epoch}: {here:?}, quorate: {}", self.acts(epoch))
+            let present: Vec<usize> = self.present(epoch).collect();
+            format!("in view {epoch}: {present:?}, quorate: {}", self.has_quorum(epoch))
         })
     }
 }

@@ -1,10 +1,10 @@
-//! Vote counting without time: which nodes have quorum, for every order in which nodes meet, crash,
-//! restart, give up their votes and get other votes.
+//! A model of vote counting. It checks that at most one view has quorum, for every order in which
+//! nodes meet, crash, restart, give up their votes and get other votes.
 //!
-//! Views are installed at once, promises hold, and a lease ends with its grants. The rest is the
-//! vote counting of `cman-quorum`. The smaller clusters have so few states that all of them can be
-//! visited. The simulator needs hours for errors that appear here in seconds, because it simulates
-//! everything else as well.
+//! The model has no time. A member *grants* when it promises to support its view, and a view has
+//! quorum while members with enough votes have granted and are still in it. The counting is the
+//! real code of `cman-quorum`. Small clusters have so few states that all of them can be visited,
+//! so the model finds errors in seconds for which the simulator needs hours.
 
 mod cluster;
 mod symmetry;
@@ -16,7 +16,7 @@ use crate::report::Describe;
 
 pub use cluster::Cluster;
 
-/// How much happens at a time.
+/// How much happens in one step.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Pace {
     /// All connected nodes form a view, and grant in it, before the next step.
@@ -26,48 +26,52 @@ pub enum Pace {
     Single,
 }
 
-/// The next step. Nodes are numbered from 0; sets of nodes are bits.
+/// The next step. A `usize` is the index of a node, and a `u16` is a set with one bit for each
+/// node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Action {
-    /// The network is cut between these and the others.
+    /// The network is split between these nodes and the others.
     Cut(u16),
-    /// These nodes propose a view, and the second set confirms it.
-    Meet(u16, u16),
-    /// This one installs the view that it confirmed.
+    /// The nodes of the first set are proposed as a view, and those of the second set confirm it.
+    Propose(u16, u16),
+    /// The node installs the view that it has confirmed.
     Install(usize),
-    /// This one grants in its view.
+    /// The node grants in its view.
     Grant(usize),
-    /// This node restarts.
+    /// The node starts again.
     Start(usize),
-    /// This one dies.
+    /// The node crashes.
     Crash(usize),
-    /// This one leaves with `remove`.
+    /// The node leaves, and gives up its votes.
     Remove(usize),
     /// This node has this number of votes from now on.
     ChangeVotes(usize, u32),
     /// The view of this node no longer expects the votes of absent nodes.
-    StandAlone(usize),
+    StopExpectingAbsent(usize),
 }
 
-/// Nodes with these votes, all in one view at first.
+/// The model of a cluster whose nodes are all in one view at first.
 #[derive(Clone, Debug)]
 pub struct Counting {
     /// Votes of each node.
     pub votes: Vec<u32>,
-    /// How much happens at a time.
+    /// How much happens in one step.
     pub pace: Pace,
-    /// Up to how many votes administrators give a node; 0: they change none.
+    /// The most votes that an administrator gives to a node. With 0, votes are never changed.
     pub most_votes: u32,
-    /// Whether half of the votes suffices with the first node.
+    /// Whether half of the votes are a quorum if they include the tie-breaker, which is the first
+    /// node.
     pub breaks_ties: bool,
-    /// Whether views stop to expect the votes of absent nodes.
+    /// Whether a view with quorum may stop expecting the votes of absent nodes.
     pub last_man_standing: bool,
 }
 
 impl fmt::Display for Counting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("votes")?;
-        self.votes.iter().try_for_each(|votes| write!(f, " {votes}"))?;
+        for votes in &self.votes {
+            write!(f, " {votes}")?;
+        }
         if self.most_votes > 0 {
             write!(f, ", changed up to {}", self.most_votes)?;
         }
@@ -96,21 +100,27 @@ impl Model for Counting {
 
     fn actions(&self, cluster: &Cluster, actions: &mut Vec<Action>) {
         let nodes = 0..self.votes.len();
-        let all = 1 << nodes.len();
+        let set_count = 1 << nodes.len();
         match self.pace {
-            // The last one is on the other side.
-            Pace::Whole => actions.extend((0..all / 2).map(Action::Cut)),
+            // The two sides are interchangeable, so only sets without the last node are needed.
+            Pace::Whole => actions.extend((0..set_count / 2).map(Action::Cut)),
             Pace::Single => {
                 let up = nodes.clone().filter(|&node| cluster.is_up(node));
                 let up = up.fold(0, |up, node| up | 1 << node);
-                for some in (1..all).filter(|some| some & up == *some) {
-                    let stored = (1..=some).filter(|stored| stored & some == *stored);
-                    actions.extend(stored.map(|stored| Action::Meet(some, stored)));
+
+                // Any non-empty set of running nodes may be proposed, and any non-empty subset of
+                // it may confirm.
+                for members in (1..set_count).filter(|members| members & up == *members) {
+                    let confirming =
+                        (1..=members).filter(|confirming| confirming & members == *confirming);
+                    actions
+                        .extend(confirming.map(|confirming| Action::Propose(members, confirming)));
                 }
                 actions.extend(nodes.clone().map(Action::Install));
                 actions.extend(nodes.clone().map(Action::Grant));
             }
         }
+
         for node in nodes {
             if !cluster.is_up(node) {
                 actions.push(Action::Start(node));
@@ -118,40 +128,49 @@ impl Model for Counting {
             }
             actions.extend([Action::Crash(node), Action::Remove(node)]);
             if self.last_man_standing {
-                actions.push(Action::StandAlone(node));
+                actions.push(Action::StopExpectingAbsent(node));
             }
-            let overrides = [cluster.votes_of(node) + 1, cluster.votes_of(node).saturating_sub(1)];
+
+            // The votes of a node change by one at a time.
+            let neighbours = [cluster.votes_of(node) + 1, cluster.votes_of(node).saturating_sub(1)];
             let possible =
-                overrides.into_iter().filter(|votes| (1..=self.most_votes).contains(votes));
+                neighbours.into_iter().filter(|votes| (1..=self.most_votes).contains(votes));
             actions.extend(possible.map(|votes| Action::ChangeVotes(node, votes)));
         }
     }
 
     fn next_state(&self, cluster: &Cluster, action: Action) -> Option<Cluster> {
         let mut next = cluster.clone();
-        let happens = match action {
+        let is_possible = match action {
             Action::Cut(nodes) => next.cut(nodes),
-            Action::Meet(nodes, stored) => next.meet(nodes, stored),
+            Action::Propose(nodes, stored) => next.propose(nodes, stored),
             Action::Install(node) => next.install(node),
             Action::Grant(node) => next.grant(node),
             Action::Start(node) => next.start(node),
             Action::Crash(node) => next.crash(node),
             Action::Remove(node) => next.remove(node),
             Action::ChangeVotes(node, votes) => next.change_votes(node, votes),
-            Action::StandAlone(node) => next.stand_alone(node),
+            Action::StopExpectingAbsent(node) => next.stop_expecting_absent(node),
         };
-        if happens && self.pace == Pace::Whole {
+        if !is_possible {
+            return None;
+        }
+        if self.pace == Pace::Whole {
             next.merge_sides();
         }
-        happens.then_some(next)
+        Some(next)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let one: fn(&Self, &Cluster) -> bool = |_, cluster| cluster.acting() <= 1;
+        let one: fn(&Self, &Cluster) -> bool = |_, cluster| cluster.quorate_views() <= 1;
+
+        // With `Pace::Single`, the members of a view may not have granted yet.
         let whole: fn(&Self, &Cluster) -> bool = |model, cluster| {
-            model.pace == Pace::Single || !cluster.is_whole() || cluster.acting() == 1
+            model.pace == Pace::Single
+                || !cluster.is_one_view_of_all()
+                || cluster.quorate_views() == 1
         };
-        let lost: fn(&Self, &Cluster) -> bool = |_, cluster| cluster.acting() == 0;
+        let lost: fn(&Self, &Cluster) -> bool = |_, cluster| cluster.quorate_views() == 0;
         vec![
             Property::always("one quorum", one),
             Property::always("all nodes together are quorate", whole),
@@ -162,6 +181,6 @@ impl Model for Counting {
 
 impl Describe for Cluster {
     fn describe(&self) -> Vec<String> {
-        self.views().collect()
+        self.describe_views().collect()
     }
 }

@@ -1,6 +1,10 @@
-//! Equal hashes for equivalent clusters. Nodes have no names here, and only the order of epochs
-//! counts. Equivalent clusters are visited once. A few in a thousand are not recognised as
-//! equivalent, which only costs time.
+//! Symmetry reduction for the model of vote counting.
+//!
+//! The model checker visits only one of all states that have the same hash. Two states behave alike
+//! if they differ only in which node is which, or in the absolute numbers (*epochs*) of their
+//! views. So this hash sorts the nodes into a canonical order that does not depend on their ids,
+//! and replaces each epoch by its rank. A few equivalent states in a thousand still get different
+//! hashes, which only costs time.
 
 use cman_types::{Epoch, Majority, NodeSet};
 use core::hash::{BuildHasher, BuildHasherDefault, Hash, Hasher};
@@ -9,39 +13,63 @@ use std::{collections::BTreeSet, hash::DefaultHasher};
 use super::cluster::{Cluster, Node, View};
 use crate::world::node_id;
 
-/// How often the order of nodes is refined by their relations to others.
+/// How often the signature of each node is refined by the signatures of related nodes.
 const ROUNDS: usize = 2;
 
 impl Hash for Cluster {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let ranks = self.ranks();
-        let order = self.order(&ranks);
-        let places = |set: &NodeSet| places(&order, set);
-        let counts = |counts: &[Majority]| {
+        let known_epochs = self.known_epochs();
+        let order = self.canonical_order(&known_epochs);
+        let canonical_bits = |set: &NodeSet| canonical_bits(&order, set);
+
+        let canonical_majorities = |canonical_majorities: &[Majority]| {
             let nodes = |count: &Majority| {
-                count.nodes.iter().map(|(&votes, nodes)| (votes, places(nodes))).collect::<Vec<_>>()
+                count
+                    .nodes
+                    .iter()
+                    .map(|(&votes, nodes)| (votes, canonical_bits(nodes)))
+                    .collect::<Vec<_>>()
             };
-            counts.iter().map(|count| (count.needed, nodes(count))).collect::<Vec<_>>()
+            canonical_majorities
+                .iter()
+                .map(|count| (count.needed, nodes(count)))
+                .collect::<Vec<_>>()
         };
-        for &at in &order {
-            self.local_state(at, &ranks).hash(state);
-            let Node { vote_state, left_out, .. } = &self.nodes[at];
-            (places(&vote_state.removed), places(left_out), counts(&vote_state.majorities))
+
+        // The nodes.
+        for &index in &order {
+            self.local_state(index, &known_epochs).hash(state);
+            let Node { vote_state, left_out, .. } = &self.nodes[index];
+            (
+                canonical_bits(&vote_state.removed),
+                canonical_bits(left_out),
+                canonical_majorities(&vote_state.majorities),
+            )
                 .hash(state);
             let votes = order.iter().map(|&other| vote_state.overrides.votes.get(&node_id(other)));
-            votes.for_each(|votes| votes.hash(state));
+            for votes in votes {
+                votes.hash(state);
+            }
         }
-        // The sides of the network have no names either.
-        let (here, far_side): (Vec<usize>, Vec<usize>) =
-            (0..order.len()).partition(|&at| self.nodes[at].far_side);
-        let side = |nodes: Vec<usize>| places(&nodes.into_iter().map(node_id).collect());
-        side(here).min(side(far_side)).hash(state);
+
+        // The network. Its two sides are interchangeable, so the smaller representation is hashed.
+        let (far_side, near_side): (Vec<usize>, Vec<usize>) =
+            (0..order.len()).partition(|&index| self.nodes[index].far_side);
+        let side = |nodes: Vec<usize>| canonical_bits(&nodes.into_iter().map(node_id).collect());
+        side(far_side).min(side(near_side)).hash(state);
+
+        // The views, in an order that does not depend on their epochs.
         let views = self.views.iter().map(|(&epoch, view)| {
-            let here: NodeSet = self.here(epoch).map(node_id).collect();
+            let present: NodeSet = self.present(epoch).map(node_id).collect();
             let View { agreement, votes, granted } = view;
-            let sets = [&here, &agreement.members, granted, &agreement.vote_state.removed];
-            let version = rank(&ranks, agreement.vote_state.version.epoch);
-            (sets.map(places), version, votes.eligible, counts(&votes.majorities))
+            let sets = [&present, &agreement.members, granted, &agreement.vote_state.removed];
+            let version = rank(&known_epochs, agreement.vote_state.version.epoch);
+            (
+                sets.map(canonical_bits),
+                version,
+                votes.eligible,
+                canonical_majorities(&votes.majorities),
+            )
         });
         let mut views: Vec<u64> = views.map(|view| hash_of(&view)).collect();
         views.sort_unstable();
@@ -50,8 +78,8 @@ impl Hash for Cluster {
 }
 
 impl Cluster {
-    /// All epochs that some node remembers, and 0.
-    fn ranks(&self) -> Vec<Epoch> {
+    /// The epochs of all vote states that a node or a view has, and 0, in ascending order.
+    fn known_epochs(&self) -> Vec<Epoch> {
         let known = self.nodes.iter().map(|node| &node.vote_state);
         let planned = self.views.values().map(|view| &view.agreement.vote_state);
         let all = known.chain(planned).map(|state| state.version.epoch);
@@ -59,9 +87,9 @@ impl Cluster {
     }
 
     /// The state of a node without its relations to others.
-    fn local_state(&self, at: usize, ranks: &[Epoch]) -> impl Hash + use<> {
-        let Node { up, vote_state, view, pending, .. } = &self.nodes[at];
-        let id = node_id(at);
+    fn local_state(&self, index: usize, known_epochs: &[Epoch]) -> impl Hash + use<> {
+        let Node { up, vote_state, view, pending, .. } = &self.nodes[index];
+        let id = node_id(index);
         let views = [view, pending].map(|view| {
             self.views.get(view).map(|View { granted, votes, agreement }| {
                 (granted.contains(id), votes.eligible, granted.len(), agreement.members.len())
@@ -70,45 +98,58 @@ impl Cluster {
         // Nodes that break ties are not equivalent.
         let preference = self.rules.options.tie_breakers.iter().position(|&node| node == id);
         let votes = (self.rules.votes_of(id), preference);
-        (*up, rank(ranks, vote_state.version.epoch), votes, views)
+        (*up, rank(known_epochs, vote_state.version.epoch), votes, views)
     }
 
-    /// The nodes in an order that does not depend on their names, unless some are alike.
-    fn order(&self, ranks: &[Epoch]) -> Vec<usize> {
+    /// The indices of the nodes, sorted by a *signature* that does not depend on their ids. It
+    /// starts as the hash of a node's own state. Each round adds the signatures of the nodes that
+    /// it knows to have given up their votes, of those that know this of it, and of those on its
+    /// side of the network.
+    fn canonical_order(&self, known_epochs: &[Epoch]) -> Vec<usize> {
         let nodes = 0..self.nodes.len();
-        let knows = |by: usize, of: usize| self.nodes[by].vote_state.removed.contains(node_id(of));
-        let mut marks: Vec<u64> =
-            nodes.clone().map(|at| hash_of(&self.local_state(at, ranks))).collect();
+        let knows_removed =
+            |by: usize, of: usize| self.nodes[by].vote_state.removed.contains(node_id(of));
+        let mut signatures: Vec<u64> =
+            nodes.clone().map(|index| hash_of(&self.local_state(index, known_epochs))).collect();
+
         for _ in 0..ROUNDS {
-            let seen = nodes.clone().map(|at| {
-                let known = sorted(nodes.clone().filter(|&other| knows(at, other)), &marks);
-                let knowing = sorted(nodes.clone().filter(|&other| knows(other, at)), &marks);
-                let beside = |other: &usize| self.nodes[*other].far_side == self.nodes[at].far_side;
-                let beside = sorted(nodes.clone().filter(beside), &marks);
-                hash_of(&(marks[at], known, knowing, beside))
+            let refined = nodes.clone().map(|index| {
+                let removed = sorted_signatures(
+                    nodes.clone().filter(|&other| knows_removed(index, other)),
+                    &signatures,
+                );
+                let aware = sorted_signatures(
+                    nodes.clone().filter(|&other| knows_removed(other, index)),
+                    &signatures,
+                );
+                let same_side =
+                    |other: &usize| self.nodes[*other].far_side == self.nodes[index].far_side;
+                let same_side = sorted_signatures(nodes.clone().filter(same_side), &signatures);
+                hash_of(&(signatures[index], removed, aware, same_side))
             });
-            marks = seen.collect();
+            signatures = refined.collect();
         }
+
         let mut order: Vec<usize> = nodes.collect();
-        order.sort_by_key(|&at| marks[at]);
+        order.sort_by_key(|&index| signatures[index]);
         order
     }
 }
 
-fn rank(ranks: &[Epoch], epoch: Epoch) -> usize {
-    ranks.partition_point(|&other| other < epoch)
+fn rank(known_epochs: &[Epoch], epoch: Epoch) -> usize {
+    known_epochs.partition_point(|&other| other < epoch)
 }
 
-fn sorted(nodes: impl Iterator<Item = usize>, marks: &[u64]) -> Vec<u64> {
-    let mut marks: Vec<u64> = nodes.map(|at| marks[at]).collect();
-    marks.sort_unstable();
-    marks
+fn sorted_signatures(nodes: impl Iterator<Item = usize>, signatures: &[u64]) -> Vec<u64> {
+    let mut signatures: Vec<u64> = nodes.map(|index| signatures[index]).collect();
+    signatures.sort_unstable();
+    signatures
 }
 
-/// One bit for each of these, by their places in the order.
-fn places(order: &[usize], set: &NodeSet) -> u32 {
-    let bits = order.iter().enumerate().filter(|(_, at)| set.contains(node_id(**at)));
-    bits.fold(0, |bits, (index, _)| bits | 1 << index)
+/// Represents `set` with one bit for each node, at the node's position in `order`.
+fn canonical_bits(order: &[usize], set: &NodeSet) -> u32 {
+    let bits = order.iter().enumerate().filter(|(_, index)| set.contains(node_id(**index)));
+    bits.fold(0, |bits, (position, _)| bits | 1 << position)
 }
 
 fn hash_of(what: &impl Hash) -> u64 {
