@@ -1,4 +1,8 @@
-//! Networks without multicast, or where it stops working.
+//! Scenarios on networks where multicast never works, or stops working.
+//!
+//! Nodes fall back to unicast for the members that multicast does not reach, so the loss of
+//! multicast must neither change the view nor delay messages. T is the token timeout, after
+//! which a silent member counts as dead.
 
 use core::time::Duration;
 
@@ -6,113 +10,128 @@ use super::{
     PlainPlay, Scenario,
     helpers::{coordinator, heal, member, nothing_changed, others, settle, token, wait_together},
     message_helpers::{send, send_after_pauses, wait_delivered},
+    network_helpers::all_hosts,
 };
 use crate::{random_run::crash_and_time, violation::Check, world::World};
 
-/// How long nothing must change.
+/// How long a scenario watches the cluster to see that nothing changes.
 const WATCH: Duration = Duration::from_secs(60);
 
+/// The name, description, number of nodes and body of each scenario.
 const CASES: [(&str, &str, usize, PlainPlay); 7] = [
-    //
     (
         "multicast-dead",
         "multicast stops working everywhere: the cluster continues by unicast",
         5,
-        |world| crash_for(world, others(world, &[])),
+        |world| multicast_stops_for(world, all_hosts(world)),
     ),
-    //
     (
         "multicast-dead-at-one",
         "multicast does not reach one member any more: nothing happens",
         5,
-        |world| crash_for(world, vec![member(world)]),
+        |world| multicast_stops_for(world, vec![member(world)]),
     ),
-    // R-112, R-56o.
     (
         "multicast-dead-and-load",
         "messages after long pauses come everywhere at once also where no multicast does",
         5,
-        load,
+        messages_after_idle_periods,
     ),
-    //
     (
         "multicast-dead-and-cut",
         "no multicast, and a member cannot reach the coordinator: its messages are ordered",
         5,
-        talk_around_a_cut,
+        send_without_path_to_coordinator,
     ),
-    //
     (
         "multicast-never-and-deaths",
         "no multicast, and the coordinator crashes soon after a member: no node loses quorum",
         7,
-        |world| coordinators_crash(world, &[0, 1, 2, 3, 4, 5, 6]),
+        |world| coordinator_crashes_in_new_view(world, &[0, 1, 2, 3, 4, 5, 6]),
     ),
-    //
     (
         "multicast-never-at-one-and-deaths",
         "one node receives no multicast, and the coordinator crashes soon after a member: the same",
         7,
-        |world| coordinators_crash(world, &[5]),
+        |world| coordinator_crashes_in_new_view(world, &[5]),
     ),
-    //
-    ("multicast-never", "a cluster on a network without multicast forms all the same", 5, never),
+    (
+        "multicast-never",
+        "a cluster on a network without multicast forms all the same",
+        5,
+        forms_without_multicast,
+    ),
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(Scenario::plain).collect()
 }
 
-fn crash_for(world: &mut World, hosts: Vec<usize>) -> Check {
+/// Multicast stops reaching `hosts`. No view may change, and no node may lose quorum.
+fn multicast_stops_for(world: &mut World, hosts: Vec<usize>) -> Check {
     settle(world)?;
     world.cut_multicast_for(WATCH, hosts);
     world.run_for(WATCH)?;
     nothing_changed(world)
 }
 
-fn load(world: &mut World) -> Check {
+/// Without multicast, a message that follows a long idle period must still reach all members at
+/// once, so that none is evicted for lagging behind (R-56o).
+fn messages_after_idle_periods(world: &mut World) -> Check {
     settle(world)?;
-    let all = others(world, &[]);
-    world.cut_multicast_for(WATCH, all);
+    let hosts = all_hosts(world);
+    world.cut_multicast_for(WATCH, hosts);
     send_after_pauses(world)
 }
 
-/// A member that only unicast reaches, and not the coordinator's, sends small and large messages.
-fn talk_around_a_cut(world: &mut World) -> Check {
+/// Multicast fails, and so does the direct path between one member and the coordinator. The small
+/// and large messages of that member must still be ordered and delivered everywhere.
+fn send_without_path_to_coordinator(world: &mut World) -> Check {
     settle(world)?;
-    let all = others(world, &[]);
-    let (first, sender) = (coordinator(world), member(world));
+    let all = all_hosts(world);
+    let coordinator = coordinator(world);
+    let sender = member(world);
     world.cut_multicast_for(WATCH, all.clone());
-    world.cut(&[(first, sender), (sender, first)]);
+    world.cut(&[(coordinator, sender), (sender, coordinator)]);
     world.run_for(token(world) * 3)?;
+
     world.start_delivery_log();
+
     for length in [100, 100, 300_000] {
         let key = send(world, sender, length)?;
         wait_delivered(world, token(world) / 4, &all, key)?;
         world.run_for(token(world) * 3)?;
     }
+
     nothing_changed(world)?;
     heal(world)
 }
 
-/// Multicast is blocked for some nodes at each moment of a view's first heartbeats.
-fn coordinators_crash(world: &mut World, deaf: &[usize]) -> Check {
-    for round in 0..12 {
+/// Multicast does not reach the hosts in `deaf`. A member crashes, and then the coordinator does,
+/// in each round a little later in the first T of the new view. `crash_and_time` checks how the
+/// survivors take over.
+fn coordinator_crashes_in_new_view(world: &mut World, deaf: &[usize]) -> Check {
+    const ROUNDS: u32 = 12;
+
+    for round in 0..ROUNDS {
         world.cut_multicast_for(WATCH * 10, deaf.to_vec());
         settle(world)?;
+
         let victim = member(world);
         world.crash(victim);
         wait_together(world, token(world) * 2, &others(world, &[victim]))?;
-        world.run_for(token(world) * round / 12)?;
-        let first = coordinator(world);
-        crash_and_time(world, &[first])?;
+
+        world.run_for(token(world) * round / ROUNDS)?;
+        let coordinator = coordinator(world);
+        crash_and_time(world, &[coordinator])?;
         heal(world)?;
     }
     Ok(())
 }
 
-fn never(world: &mut World) -> Check {
-    let all = others(world, &[]);
+/// A cluster must form, and stay stable, even if multicast has never worked.
+fn forms_without_multicast(world: &mut World) -> Check {
+    let all = all_hosts(world);
     world.cut_multicast_for(WATCH * 10, all);
     settle(world)?;
     world.run_for(WATCH)?;

@@ -1,5 +1,13 @@
-//! The data port of a node is blocked while everything else works: a firewall that admits only the
+//! Scenarios in which the data port of a node is blocked, as by a firewall that admits only the
 //! control port.
+//!
+//! Heartbeats and view changes use the control port, so such a node looks healthy. But messages,
+//! their acknowledgements, and the *snapshots* of state that members exchange after a join all use
+//! the data port. The cluster must keep that node out, and must not evict healthy nodes in its
+//! place.
+//!
+//! T is the token timeout, after which a silent member counts as dead. `settle` forms the cluster.
+//! `heal` ends all faults, starts all nodes, and waits until they are in one view again.
 
 use core::time::Duration;
 
@@ -10,6 +18,7 @@ use super::{
         nothing_changed, others, settle, together, token, until, wait_together,
     },
     message_helpers::{send_after_pauses, wait_stage},
+    network_helpers::{all_hosts, stop_losing_frames},
 };
 use crate::{
     clock::nanos,
@@ -19,97 +28,85 @@ use crate::{
     world::World,
 };
 
+/// The name, description, number of nodes and body of each scenario.
 const CASES: [(&str, &str, usize, PlainPlay); 13] = [
-    //
     (
         "no-data-from-the-start",
         "a node starts and receives no messages: it is not admitted until it does",
         5,
-        from_the_start,
+        blocked_from_the_start,
     ),
-    //
     (
         "no-data-anywhere",
         "all data ports are blocked: each node stays in a view of its own",
         5,
-        |world| anywhere(world, DataPorts::close),
+        |world| blocked_everywhere(world, DataPorts::close),
     ),
-    //
     (
         "no-data-for-the-coordinator",
         "the coordinator gets no messages any more: the others go on without it, once",
         5,
-        for_the_coordinator,
+        blocked_at_coordinator,
     ),
-    //
     (
         "no-data-from-half",
         "half of the members report messages that the coordinator lacks: quorum needs them",
         5,
-        from_half,
+        coordinator_misses_what_half_reports,
     ),
-    //
     (
         "no-data-after-one-ack",
         "the coordinator's port fails between two acknowledgements: it evicts nobody",
         3,
-        after_one_ack,
+        blocked_between_acks,
     ),
-    //
     (
         "no-data-after-one-snapshot",
         "the coordinator's port fails between two snapshots: it evicts nobody",
         3,
-        after_one_snapshot,
+        blocked_between_snapshots,
     ),
-    //
     (
         "no-data-for-two-tokens",
         "the coordinator's port opens again while it probes: nobody is evicted",
         3,
-        opens_again,
+        blocked_for_two_tokens,
     ),
-    // G-24, R-207.
     (
         "no-data-until-the-deadline",
         "a snapshot arrives just after its deadline: nobody is evicted",
         3,
         late_snapshot,
     ),
-    //
     (
         "no-data-by-multicast",
         "multicast passes on the control port alone: messages after pauses come all the same",
         5,
-        by_multicast,
+        blocked_for_multicast,
     ),
-    //
     (
         "no-data-but-answers",
         "all firewalls admit only replies: each node stays in a view of its own",
         5,
-        |world| anywhere(world, DataPorts::guard),
+        |world| blocked_everywhere(world, DataPorts::guard),
     ),
-    //
     (
         "no-data-but-answers-later",
         "a firewall that admits only replies is switched on: its node is evicted once",
         5,
-        firewall_later,
+        firewall_switched_on_later,
     ),
-    // G-24, R-56o.
     (
         "no-data-for-two",
         "two members receive no messages any more: both are evicted at once",
         7,
-        for_two,
+        blocked_at_two_members,
     ),
-    // G-24.
     (
         "no-data-after-joining",
         "a new member receives no messages, and safe ones wait for it: only it is evicted",
         7,
-        after_joining,
+        blocked_while_joining,
     ),
 ];
 
@@ -117,31 +114,47 @@ pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(Scenario::plain).collect()
 }
 
-/// Two tokens (R-56o), three heartbeats, and the view change.
+/// The flag of `send_message` for a message that is delivered only when all members have it.
+const SAFE: bool = true;
+const ORDINARY: bool = false;
+
+/// How long it may take to evict a member that receives no messages. The member may lag for 2 T
+/// (R-56o), the coordinator probes for three heartbeats, and then the view changes.
 fn eviction_time(world: &World) -> Duration {
     token(world) * 235 / 100
 }
 
-fn from_the_start(world: &mut World) -> Check {
+/// A node that starts with a blocked data port must not be admitted.
+fn blocked_from_the_start(world: &mut World) -> Check {
     settle(world)?;
     let victim = member(world);
     let left = others(world, &[victim]);
     world.crash(victim);
     wait_together(world, token(world) * 2, &left)?;
+
     world.installed.clear();
     world.network.data.close(victim);
     world.start(victim);
     world.run_for(token(world) * 30)?;
-    let calm = together(world, &left) && all_claim(world, &left);
-    expect(world, calm, "the others do not notice it")?;
-    // Its own view, in which it is alone.
+
+    let is_undisturbed = together(world, &left) && all_claim(world, &left);
+    expect(world, is_undisturbed, "the others do not notice it")?;
+    // The only new view is the one in which the blocked node is alone.
     few_views(world, 1)?;
     heal(world)
 }
 
-fn anywhere(world: &mut World, close: fn(&mut DataPorts, usize)) -> Check {
-    (0..5).for_each(|host| close(&mut world.network.data, host));
-    (0..5).for_each(|host| world.start(host));
+/// All nodes start with data ports that `block` has closed, or has opened only for replies
+/// . No node may admit another one.
+fn blocked_everywhere(world: &mut World, block: fn(&mut DataPorts, usize)) -> Check {
+    for host in 0..5 {
+        block(&mut world.network.data, host);
+    }
+
+    for host in 0..5 {
+        world.start(host);
+    }
+
     world.run_for(token(world) * 30)?;
     few_views(world, 1)?;
     let alone = (0..5).all(|host| together(world, &[host]));
@@ -149,15 +162,18 @@ fn anywhere(world: &mut World, close: fn(&mut DataPorts, usize)) -> Check {
     heal(world)
 }
 
-/// To the coordinator it looks as if all the others were behind.
-fn for_the_coordinator(world: &mut World) -> Check {
+/// The coordinator receives no acknowledgements, so all members seem to lag. It must blame itself
+/// after 2 T, and the others then go on without it.
+fn blocked_at_coordinator(world: &mut World) -> Check {
     settle(world)?;
-    let first = coordinator(world);
-    let left = others(world, &[first]);
-    world.network.data.close(first);
-    _ = world.send_message(left[0], 100, false);
+    let coordinator = coordinator(world);
+    let left = others(world, &[coordinator]);
+
+    world.network.data.close(coordinator);
+    _ = world.send_message(left[0], 100, ORDINARY);
     world.run_for(token(world) * 19 / 10)?;
     nothing_changed(world)?;
+
     wait_together(world, token(world) / 2, &left)?;
     until(world, token(world), "the others act", |world| all_claim(world, &left))?;
     world.run_for(token(world) * 30)?;
@@ -165,161 +181,199 @@ fn for_the_coordinator(world: &mut World) -> Check {
     heal(world)
 }
 
-/// Only two members hold the message, so only they report it. All answer the probes.
-fn from_half(world: &mut World) -> Check {
+/// The coordinator misses a message that only two of its three members have, and report. All
+/// members answer its probes. There is no quorum without those two, so the coordinator must give up
+/// instead of evicting them.
+fn coordinator_misses_what_half_reports(world: &mut World) -> Check {
     settle(world)?;
-    let (first, absent) = (coordinator(world), member(world));
-    let left = others(world, &[first, absent]);
+    let coordinator = coordinator(world);
+    let absent = member(world);
+    let left = others(world, &[coordinator, absent]);
     world.crash(absent);
     world.run_for(token(world) * 5)?;
     world.lost_quorum.clear();
-    left.iter().for_each(|&host| lose_frames(world, "Data", Some((host, first))));
-    let limit = |world: &mut World, limit| {
-        left.iter().for_each(|&host| world.network.set_size_limit(host, left[1], limit));
+
+    // A size limit on the paths to `left[1]` keeps the message from that member, too.
+    for &host in &left {
+        lose_frames(world, "Data", Some((host, coordinator)));
+    }
+
+    let set_size_limit = |world: &mut World, limit| {
+        for &host in &left {
+            world.network.set_size_limit(host, left[1], limit);
+        }
     };
-    limit(world, Some(900));
-    _ = world.send_message(left[0], 1200, false);
-    let works = |world: &World| {
-        world.hosts[first].running.as_ref().is_some_and(|running| running.node.is_working())
+    set_size_limit(world, Some(900));
+    _ = world.send_message(left[0], 1200, ORDINARY);
+
+    let coordinator_keeps_view = |world: &World| {
+        world.hosts[coordinator].running.as_ref().is_some_and(|running| running.node.is_working())
     };
-    world.run_while(world.now + nanos(token(world) * 4), works)?;
-    limit(world, None);
+    world.run_while(world.now + nanos(token(world) * 4), coordinator_keeps_view)?;
+    set_size_limit(world, None);
     wait_together(world, token(world) * 6, &left)?;
     kept_quorum(world, &left)?;
-    world.script = None;
+    stop_losing_frames(world);
     heal(world)
 }
 
-/// Only the second member seems to lag.
-fn after_one_ack(world: &mut World) -> Check {
-    let first = withhold_ack(world)?;
-    close_for_coordinator(world, first)
+/// The coordinator's port fails when one of two members has acknowledged a message. Only the other
+/// member seems to lag, but it must not be evicted.
+fn blocked_between_acks(world: &mut World) -> Check {
+    let coordinator = withhold_ack(world)?;
+    close_for_coordinator(world, coordinator)
 }
 
-/// The coordinator has sent a message, and only the first member's acknowledgement reaches it.
-/// Returns the coordinator.
+/// Lets the coordinator send a message, and drops the acknowledgement of one of the two other
+/// members. Returns the coordinator.
 fn withhold_ack(world: &mut World) -> Result<usize, Violation> {
     settle(world)?;
-    let first = coordinator(world);
-    let left = others(world, &[first]);
-    lose_frames(world, "Ack", Some((left[1], first)));
-    _ = world.send_message(first, 100, false);
+    let coordinator = coordinator(world);
+    let left = others(world, &[coordinator]);
+    lose_frames(world, "Ack", Some((left[1], coordinator)));
+    _ = world.send_message(coordinator, 100, ORDINARY);
     world.run_for(token(world) / 10)?;
-    Ok(first)
+    Ok(coordinator)
 }
 
-/// Only the snapshot of a member that returns seems to be missing.
-fn after_one_snapshot(world: &mut World) -> Check {
-    let first = withhold_snapshot(world)?;
+/// The coordinator's port fails while it lacks only the snapshot of a member that has just
+/// returned. That member must not be evicted.
+fn blocked_between_snapshots(world: &mut World) -> Check {
+    let coordinator = withhold_snapshot(world)?;
     world.run_for(token(world) / 2)?;
-    close_for_coordinator(world, first)
+    close_for_coordinator(world, coordinator)
 }
 
+/// A snapshot arrives just after its deadline of T (G-24), while the coordinator is still probing
+/// its own port. Its sender must not be evicted.
 fn late_snapshot(world: &mut World) -> Check {
     withhold_snapshot(world)?;
     world.run_for(token(world) * 105 / 100)?;
-    world.script = None;
+    stop_losing_frames(world);
     world.installed.clear();
     world.run_for(token(world) * 5)?;
     nothing_changed(world)
 }
 
-/// A member has just returned, and its snapshot reaches nobody. Returns the coordinator.
+/// Restarts a member, and drops its snapshot on the way to both other members. Returns the
+/// coordinator.
 fn withhold_snapshot(world: &mut World) -> Result<usize, Violation> {
     settle(world)?;
-    let (first, returning) = (coordinator(world), member(world));
+    let coordinator = coordinator(world);
+    let returning = member(world);
     world.crash(returning);
     world.run_for(token(world) * 5)?;
-    lose_frames(world, "Data", Some((returning, first)));
-    lose_frames(world, "Data", Some((returning, others(world, &[first, returning])[0])));
+
+    lose_frames(world, "Data", Some((returning, coordinator)));
+    lose_frames(world, "Data", Some((returning, others(world, &[coordinator, returning])[0])));
     world.start(returning);
-    wait_together(world, token(world) * 2, &others(world, &[]))?;
+    wait_together(world, token(world) * 2, &all_hosts(world))?;
     world.lost_quorum.clear();
-    Ok(first)
+    Ok(coordinator)
 }
 
-/// The second member repeats its acknowledgement only after the first has answered a probe.
-fn opens_again(world: &mut World) -> Check {
-    let first = withhold_ack(world)?;
-    world.network.data.close(first);
+/// The coordinator's port opens again while it is probing. One member answers a probe before the
+/// other one has repeated its lost acknowledgement. The latter must not be evicted.
+fn blocked_for_two_tokens(world: &mut World) -> Check {
+    let coordinator = withhold_ack(world)?;
+    world.network.data.close(coordinator);
     world.run_for(token(world) * 21 / 10)?;
-    world.network.data.open(first);
+
+    world.network.data.open(coordinator);
     world.run_for(token(world) / 10)?;
-    world.script = None;
+    stop_losing_frames(world);
     world.run_for(token(world) * 5)?;
     nothing_changed(world)
 }
 
-/// From now on the port of the coordinator is the only fault, and the others go on without it.
-fn close_for_coordinator(world: &mut World, first: usize) -> Check {
-    let left = others(world, &[first]);
-    world.network.data.close(first);
-    world.script = None;
+/// Makes the coordinator's blocked port the only fault. The others must go on without the
+/// coordinator, and keep quorum.
+fn close_for_coordinator(world: &mut World, coordinator: usize) -> Check {
+    let left = others(world, &[coordinator]);
+    world.network.data.close(coordinator);
+    stop_losing_frames(world);
     wait_together(world, token(world) * 3, &left)?;
     kept_quorum(world, &left)?;
     heal(world)
 }
 
-fn by_multicast(world: &mut World) -> Check {
+/// Multicast works on the control port, but not on the data port. Messages must still arrive at
+/// once, even after an idle period.
+fn blocked_for_multicast(world: &mut World) -> Check {
     world.network.data.unicast_alone = true;
     settle(world)?;
     send_after_pauses(world)
 }
 
-fn firewall_later(world: &mut World) -> Check {
+/// A member gets a firewall that admits only replies on the data port. It must be evicted when it
+/// misses a message, and must not be admitted again.
+fn firewall_switched_on_later(world: &mut World) -> Check {
     settle(world)?;
     let victim = member(world);
     let left = others(world, &[victim]);
+
     world.network.data.guard(victim);
     // By then the firewall has forgotten the receivers of the node's datagrams.
     world.run_for(Duration::from_secs(60))?;
     nothing_changed(world)?;
-    _ = world.send_message(left[0], 100, false);
+
+    _ = world.send_message(left[0], 100, ORDINARY);
     wait_together(world, eviction_time(world), &left)?;
     world.run_for(token(world) * 30)?;
     few_views(world, 1)?;
-    let calm = together(world, &left) && all_claim(world, &left);
-    expect(world, calm, "the others keep quorum")?;
+    let is_undisturbed = together(world, &left) && all_claim(world, &left);
+    expect(world, is_undisturbed, "the others keep quorum")?;
     heal(world)
 }
 
-/// They take part in view changes for a crash and a new node, but receive no messages of the new
-/// views.
-fn for_two(world: &mut World) -> Check {
+/// Two members take part in the view changes for a crash and a restart, but receive no messages in
+/// the new views. Both must be evicted in a single further view change (G-24, R-56o).
+fn blocked_at_two_members(world: &mut World) -> Check {
     settle(world)?;
-    let victim = member(world);
-    let first = coordinator(world);
-    let left = others(world, &[victim]);
-    let mut deaf = others(world, &[victim, first]);
-    let rest_of = [vec![first], deaf.split_off(2)].concat();
-    deaf.iter().for_each(|&host| world.network.data.close(host));
-    world.crash(victim);
+    let restarting = member(world);
+    let coordinator = coordinator(world);
+    let left = others(world, &[restarting]);
+    let mut deaf = others(world, &[restarting, coordinator]);
+    let healthy_members = deaf.split_off(2);
+
+    for &host in &deaf {
+        world.network.data.close(host);
+    }
+
+    world.crash(restarting);
     wait_together(world, token(world) * 2, &left)?;
-    world.start(victim);
-    wait_together(world, token(world) * 2, &others(world, &[]))?;
-    let connected = [rest_of, vec![victim]].concat();
+    world.start(restarting);
+    wait_together(world, token(world) * 2, &all_hosts(world))?;
+
+    let connected = [vec![coordinator], healthy_members, vec![restarting]].concat();
     wait_together(world, eviction_time(world), &connected)?;
     few_views(world, 3)?;
     heal(world)
 }
 
-/// The synchronisation after the merge follows a safe message, and that one waits for the member
-/// that receives nothing.
-fn after_joining(world: &mut World) -> Check {
+/// The data port of a node fails while it joins. The snapshots are ordered after safe messages,
+/// which wait for that node, so the snapshots of all members seem to be late. Only the blocked node
+/// may be evicted (G-24).
+fn blocked_while_joining(world: &mut World) -> Check {
     settle(world)?;
-    let (victim, sender) = (member(world), deputy(world));
+    let victim = member(world);
+    let sender = deputy(world);
     let left = others(world, &[victim]);
     world.crash(victim);
     wait_together(world, token(world) * 2, &left)?;
+
+    // The port fails after the node has passed the probes, when the ballot has begun.
     world.start(victim);
     wait_stage(world, token(world) * 2, &left, ProposalStage::Flush)?;
     world.network.data.close(victim);
-    let all = others(world, &[]);
+
+    let all = all_hosts(world);
     let end = world.now + nanos(token(world) * 2);
     while world.now < end && !together(world, &all) {
-        world.send_message(sender, 50, true);
+        world.send_message(sender, 50, SAFE);
         world.run_for(Duration::from_micros(100))?;
     }
+
     world.installed.clear();
     wait_together(world, eviction_time(world), &left)?;
     few_views(world, 1)?;

@@ -1,4 +1,9 @@
-//! A frame arrives when what it reports is true no longer.
+//! Scenarios in which a delayed frame arrives when what it reports is no longer true.
+//!
+//! The *deputy* is the member that is first in line to replace the coordinator. A *relay* forwards
+//! frames between two nodes that have no direct path. T is the token timeout, after which a silent
+//! member counts as dead. Throughout each run, the simulator's checkers verify that no two
+//! partitions have quorum at the same time.
 
 use cman_types::Prng;
 
@@ -9,6 +14,7 @@ use super::{
         nothing_changed, others, settle, token, until, wait_together,
     },
     message_helpers::wait_stage,
+    network_helpers::{all_paths_of, stop_losing_frames},
 };
 use crate::{cluster::Cluster, host::ProposalStage, violation::Check, world::World};
 
@@ -16,47 +22,58 @@ pub(super) fn all() -> Vec<Scenario> {
     let mut heavy_last = Cluster::plain(3);
     heavy_last.votes[2].1 = 3;
     vec![
-        //
         Scenario::new(
             "overtaken-hello",
             "a relay delivers a hello of the coordinator's former incarnation: the view stays",
             heavy_last,
             |world: &mut World, _: &mut Prng| hello_of_former_incarnation(world),
         ),
-        //
         Scenario::plain((
             "overtaken-install",
             "a member gives up its lease, and then learns of an earlier view: it gets none there",
             7,
-            install_after_stopped,
+            install_after_lease_was_given_up,
         )),
     ]
 }
 
+/// Members give their coordinator up when they get a hello from another *incarnation* of it, that
+/// is, another run of its daemon. Here a relayed hello of an earlier incarnation arrives
+/// when the node has restarted and become the coordinator. That hello must change nothing.
 fn hello_of_former_incarnation(world: &mut World) -> Check {
-    let (light, heavy) = ([0, 1], 2);
-    let span = token(world) * 6;
-    light.iter().for_each(|&host| world.start(host));
-    wait_together(world, span, &light)?;
-    let first = coordinator(world);
-    // It does not receive the coordinator, so the other member forwards its hellos (R-64r).
-    lose_frames(world, "Hello", Some((first, heavy)));
-    lose_frames(world, "Probe", Some((first, heavy)));
-    hold_frames(world, "Relay", first);
+    let light = [0, 1];
+    let heavy = 2;
+    let within = token(world) * 6;
+
+    for &host in &light {
+        world.start(host);
+    }
+
+    wait_together(world, within, &light)?;
+    let old_coordinator = coordinator(world);
+
+    // The heavy node cannot hear the coordinator, so the other member relays its hellos (R-64r).
+    // The network holds a relayed hello back, and the heavy node crashes.
+    lose_frames(world, "Hello", Some((old_coordinator, heavy)));
+    lose_frames(world, "Probe", Some((old_coordinator, heavy)));
+    hold_frames(world, "Relay", old_coordinator);
     world.start(heavy);
-    until(world, span, "a forwarded hello is on its way", is_holding)?;
+    until(world, within, "a forwarded hello is on its way", is_holding)?;
     world.script.get_or_insert_default().losses.clear();
     world.crash(heavy);
 
-    let paths = world.paths_of(heavy, true, true);
+    // The heavy node restarts in a view of its own. It has a majority of the votes, so it becomes
+    // the coordinator when the views merge.
+    let paths = all_paths_of(world, heavy);
     world.cut(&paths);
     world.start(heavy);
-    wait_together(world, span, &[heavy])?;
+    wait_together(world, within, &[heavy])?;
     world.mend(&paths);
-    wait_together(world, span, &[0, 1, heavy])?;
-    let has_roles = (coordinator(world), deputy(world)) == (heavy, first);
+    wait_together(world, within, &[0, 1, heavy])?;
+    let has_roles = (coordinator(world), deputy(world)) == (heavy, old_coordinator);
     expect(world, has_roles, "the restarted node coordinates, and the first one is its deputy")?;
 
+    // Now the old hello arrives.
     world.run_for(token(world))?;
     world.installed.clear();
     world.lost_quorum.clear();
@@ -65,41 +82,59 @@ fn hello_of_former_incarnation(world: &mut World) -> Check {
     nothing_changed(world)
 }
 
-fn install_after_stopped(world: &mut World) -> Check {
+/// A member misses the install of a view. The deputy then proposes the next view, for which that
+/// member gives up its lease. When the member finally learns of the missed view, it must not get a
+/// new lease there.
+fn install_after_lease_was_given_up(world: &mut World) -> Check {
     settle(world)?;
-    let (first, second, behind) = (coordinator(world), deputy(world), member(world));
-    let rest = others(world, &[first, second, behind]);
-    let (leaving, staying) = (rest[0], &rest[1..]);
-    let lose_all_but_install = |world: &mut World| {
-        world.script = None;
+    let coordinator = coordinator(world);
+    let deputy = deputy(world);
+    let behind = member(world);
+    let rest = others(world, &[coordinator, deputy, behind]);
+    let leaving = rest[0];
+    let staying = &rest[1..];
+
+    // Resets the lost frames to those that keep the deputy from the coordinator, and the member
+    // `behind` from the deputy's heartbeats.
+    let reset_losses = |world: &mut World| {
+        stop_losing_frames(world);
         lose_frames(world, "Relay", None);
-        lose_frames(world, "Heartbeat", Some((first, second)));
-        lose_frames(world, "ActingHeartbeat", Some((second, behind)));
-    };
-    let silence_coordinator = |world: &mut World| {
-        staying.iter().for_each(|&host| lose_frames(world, "Heartbeat", Some((first, host))));
-        lose_frames(world, "ViewSuperseded", Some((second, first)));
+        lose_frames(world, "Heartbeat", Some((coordinator, deputy)));
+        lose_frames(world, "ActingHeartbeat", Some((deputy, behind)));
     };
 
-    // One member misses the install of the next view, and the deputy loses the coordinator in it.
-    lose_all_but_install(world);
-    lose_frames(world, "Install", Some((first, behind)));
-    lose_frames(world, "Heartbeat", Some((first, behind)));
+    // Keeps the coordinator's heartbeats from the remaining members, and keeps the coordinator from
+    // learning of the deputy's ballot.
+    let silence_coordinator = |world: &mut World| {
+        for &host in staying {
+            lose_frames(world, "Heartbeat", Some((coordinator, host)));
+        }
+        lose_frames(world, "ViewSuperseded", Some((deputy, coordinator)));
+    };
+
+    // One member misses the install of the view after a departure. In that view the deputy does not
+    // hear the coordinator.
+    reset_losses(world);
+    lose_frames(world, "Install", Some((coordinator, behind)));
+    lose_frames(world, "Heartbeat", Some((coordinator, behind)));
     leave(world, leaving)?;
-    wait_stage(world, token(world), &[first], ProposalStage::Install)?;
-    // The stall makes the coordinator suspect later than the deputy.
-    world.stall(first, token(world) / 4);
+    wait_stage(world, token(world), &[coordinator], ProposalStage::Install)?;
+
+    // Because of a stall, the coordinator suspects the deputy later than the deputy suspects it
+    // . So the deputy proposes.
+    world.stall(coordinator, token(world) / 4);
     world.run_for(token(world) * 6 / 10)?;
     silence_coordinator(world);
-    wait_stage(world, token(world), &[second], ProposalStage::Flush)?;
+    wait_stage(world, token(world), &[deputy], ProposalStage::Flush)?;
     world.run_for(token(world) / 100)?;
 
-    // That member has given up its lease by now. The coordinator does so last.
-    lose_all_but_install(world);
+    // The member that is behind has given up its lease by now, and may receive the install. The
+    // coordinator gives up its lease last.
+    reset_losses(world);
     silence_coordinator(world);
     world.run_for(token(world) / 10)?;
-    lose_all_but_install(world);
+    reset_losses(world);
     world.run_for(token(world))?;
-    world.script = None;
+    stop_losing_frames(world);
     heal(world)
 }

@@ -1,4 +1,9 @@
-//! A unit passes to another service while its holder has not stopped it (LK-15).
+//! Scenarios in which a new configuration moves a systemd unit from one service to another.
+//!
+//! Each service has a lock of its own. If the unit still ran under the old service's lock, it could
+//! start a second time under the new one. So the members must refuse such a configuration, or
+//! withhold the lock, until the holder has stopped the unit (LK-15). The scenarios request and
+//! release the locks themselves, in place of the program that runs services.
 
 use super::{
     PlainPlay, Scenario,
@@ -16,9 +21,12 @@ use cman_types::lock::{LockKind, LockName, LockTerms};
 use core::time::Duration;
 use std::rc::Rc;
 
-const PAUSE: Duration = Duration::from_secs(20);
+/// Long enough for a view change, a grant or a switch of the configuration.
+const SETTLE_TIME: Duration = Duration::from_secs(20);
+/// The host that holds the lock.
 const HOLDER: usize = 1;
-const OLD: &str = "<service name='old' unit='db'/>";
+/// The `<services>` of the first configuration.
+const INITIAL_SERVICES: &str = "<service name='old' unit='db'/>";
 
 pub(super) fn all() -> Vec<Scenario> {
     let cases: [(_, _, PlainPlay); 3] = [
@@ -27,13 +35,16 @@ pub(super) fn all() -> Vec<Scenario> {
         ("work-of-removed-service", "LK-15: a member holds what no service has", removed),
     ];
     let scenario = |(name, text, play): (&str, _, PlainPlay)| {
-        // A plain cluster has no locks, so an unusable file fails the scenario.
-        let cluster = cluster(1, OLD).unwrap_or_else(|| Cluster::plain(3));
+        // If the configuration is invalid, the scenario fails, because a plain cluster grants no
+        // locks.
+        let cluster = cluster(1, INITIAL_SERVICES).unwrap_or_else(|| Cluster::plain(3));
         Scenario::new(name, text, cluster, move |world, _| play(world))
     };
     cases.map(scenario).into()
 }
 
+/// Three nodes with fence devices, and with `services` as the content of `<services>`. Returns
+/// `None` if that configuration is invalid.
 fn cluster(version: u64, services: &str) -> Option<Cluster> {
     let node = |host: usize| {
         format!(
@@ -53,71 +64,105 @@ fn cluster(version: u64, services: &str) -> Option<Cluster> {
     Cluster::of_conf(text).ok()
 }
 
-fn request(world: &mut World, host: usize, service: &str) {
+fn request_lock(world: &mut World, host: usize, service: &str) {
     if let Ok(name) = LockName::of_service(service) {
         let terms = LockTerms { kind: LockKind::FencedUnit, ..LockTerms::new(name) };
         world.client_request(host, Session(1), LockRequest::Acquire { id: 1, terms });
     }
 }
 
-fn expect_grant(world: &mut World, is_expected: bool) -> Check {
-    world.run_for(PAUSE)?;
-    let is_granted =
-        world.lock_events.drain(..).any(|(.., it)| matches!(it.outcome, LockOutcome::Granted(_)));
+/// What a scenario expects of a request for a lock.
+#[derive(PartialEq)]
+enum Grant {
+    Given,
+    Withheld,
+}
+
+/// Waits, and checks whether a lock has been granted since the previous call.
+fn expect_grant_to_be(world: &mut World, expected: Grant) -> Check {
+    let is_expected = expected == Grant::Given;
+    world.run_for(SETTLE_TIME)?;
+    let is_granted = world
+        .lock_events
+        .drain(..)
+        .any(|(.., event)| matches!(event.outcome, LockOutcome::Granted(_)));
     expect(world, is_granted == is_expected, format!("the lock is granted: {is_expected}"))
 }
 
-fn hold(world: &mut World, service: &str) -> Check {
+/// Forms the cluster, and lets `HOLDER` take the lock of `service`.
+fn start_with_lock_of(world: &mut World, service: &str) -> Check {
     settle(world)?;
     world.configurations_change = true;
-    request(world, HOLDER, service);
-    expect_grant(world, true)
+    request_lock(world, HOLDER, service);
+    expect_grant_to_be(world, Grant::Given)
 }
 
-fn release(world: &mut World) -> Check {
+fn release_lock(world: &mut World) -> Check {
     world.client_request(HOLDER, Session(1), LockRequest::Release { id: 1 });
-    world.run_for(PAUSE)
+    world.run_for(SETTLE_TIME)
 }
 
-/// Proposes the next version with these services. Afterwards `in_force` is the version.
-fn change(world: &mut World, services: &str, in_force: u64) -> Check {
+/// Proposes `services`, and checks that the cluster switches to them as `new_version`.
+fn expect_accepted(world: &mut World, services: &str, new_version: u64) -> Check {
+    propose_services(world, services, new_version)
+}
+
+/// Proposes `services`, and checks that the cluster stays on `old_version`.
+fn expect_refused(world: &mut World, services: &str, old_version: u64) -> Check {
+    propose_services(world, services, old_version)
+}
+
+/// Proposes the next version of the configuration with these services, and expects the version
+/// `in_force` afterwards.
+fn propose_services(world: &mut World, services: &str, in_force: u64) -> Check {
     let next = version(world, 0).and_then(|version| cluster(version + 1, services));
     let Some(next) = next else { return expect(world, false, "the file is usable") };
     propose(world, 0, &Rc::new(next))?;
-    world.run_for(PAUSE)?;
+    world.run_for(SETTLE_TIME)?;
     let what = format!("version {in_force} is in force after the proposal of {services:?}");
     expect(world, version(world, 0) == Some(in_force), what)
 }
 
-/// Without fencing the new service would start at once, beside the absent holder.
+/// The holder is cut off, and its service is removed. A new service with the same unit and without
+/// fencing would start at once, beside the absent holder. So it is refused until the holder has
+/// returned and released the lock.
 fn renamed(world: &mut World) -> Check {
     let new = "<service name='new' unit='db' fencing='off'/>";
-    hold(world, "old")?;
+    start_with_lock_of(world, "old")?;
+
     split(world, &[HOLDER]);
-    world.run_for(PAUSE)?;
-    change(world, "", 2)?;
-    change(world, new, 2)?;
+    world.run_for(SETTLE_TIME)?;
+    expect_accepted(world, "", 2)?;
+    expect_refused(world, new, 2)?;
+
     world.heal();
-    world.run_for(PAUSE)?;
-    change(world, new, 2)?;
-    release(world)?;
-    change(world, new, 3)
+    world.run_for(SETTLE_TIME)?;
+    expect_refused(world, new, 2)?;
+
+    release_lock(world)?;
+    expect_accepted(world, new, 3)
 }
 
+/// The old service gets another unit, but its holder has not reacted, and still runs the previous
+/// one. That unit cannot go to a new service until the lock is released.
 fn redefined(world: &mut World) -> Check {
     let changed = "<service name='old' unit='other'/>";
     let both = &format!("{changed}<service name='new' unit='db'/>");
-    hold(world, "old")?;
-    change(world, changed, 2)?;
-    change(world, both, 2)?;
-    release(world)?;
-    change(world, both, 3)
+    start_with_lock_of(world, "old")?;
+
+    expect_accepted(world, changed, 2)?;
+    expect_refused(world, both, 2)?;
+
+    release_lock(world)?;
+    expect_accepted(world, both, 3)
 }
 
+/// A member holds the lock of a service that is not configured, so nobody knows which unit it runs.
+/// The configured service does not get its lock until that one is released.
 fn removed(world: &mut World) -> Check {
-    hold(world, "older")?;
-    request(world, 0, "old");
-    expect_grant(world, false)?;
-    release(world)?;
-    expect_grant(world, true)
+    start_with_lock_of(world, "older")?;
+    request_lock(world, 0, "old");
+    expect_grant_to_be(world, Grant::Withheld)?;
+    release_lock(world)?;
+    expect_grant_to_be(world, Grant::Given)
 }

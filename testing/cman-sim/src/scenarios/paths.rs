@@ -1,6 +1,12 @@
-//! Paths that fail, one way, both ways, partly, for good.
+//! Scenarios in which network paths fail: in one direction or both, for a while or permanently.
+//!
+//! A *path* is a pair of hosts `(from, to)`. If a path is cut, another member relays the frames, so
+//! most cuts must change nothing. The *deputy* is the member that is first in line to replace the
+//! coordinator. T is the token timeout, after which a silent member counts as dead.
+//!
+//! `settle` forms the cluster. `heal` ends all faults, starts all nodes, and waits until they are
+//! in one view again.
 
-use cman_types::Prng;
 use core::time::Duration;
 
 use super::{
@@ -21,26 +27,45 @@ use crate::{
     },
 };
 
-/// How long a cut is watched that must change nothing.
+/// How long a scenario watches the cluster to see that nothing changes.
 const WATCH: Duration = Duration::from_secs(60);
 
+/// Chooses the paths to cut, once the cluster has formed.
 type Cut = fn(&World) -> Paths;
 
+/// The node that a permanent fault hits, given as the function that picks it.
+type Victim = fn(&World) -> usize;
+
 pub(super) fn all() -> Vec<Scenario> {
+    let mut all = tolerated_cuts();
+    all.extend(permanent_fault_scenarios());
+    all.push(Scenario::new(
+        "chain-of-five-around-coordinator",
+        "each node receives only from its neighbours, the coordinator is in the middle: no change",
+        Cluster::plain(5),
+        |world, _| chain_around_coordinator(world),
+    ));
+    all.extend(unreliable_networks());
+    all.extend(partitions());
+    all
+}
+
+/// Cuts that must cause neither a view change nor a loss of quorum.
+fn tolerated_cuts() -> Vec<Scenario> {
     let cuts: [(&str, &'static str, Cut); 7] = [
-        // R-60r, R-61r, R-110.
+        // The member's replies reach the coordinator through a relay (R-60r, R-61r, R-110).
         (
             "one-way-to-coordinator",
             "the coordinator receives nothing from a member: no change",
             |world| vec![(member(world), coordinator(world))],
         ),
-        // R-60r, R-62r.
+        // The heartbeats reach the member through a relay (R-60r, R-62r).
         (
             "one-way-from-coordinator",
             "a member receives nothing from the coordinator: no change",
             |world| vec![(coordinator(world), member(world))],
         ),
-        //
+        // Members exchange heartbeats only with the coordinator.
         (
             "one-way-member-member",
             "a member receives nothing from another one: no change",
@@ -49,24 +74,25 @@ pub(super) fn all() -> Vec<Scenario> {
         (
             "two-way-member-member",
             "two members receive nothing from each other: no change",
-            |world| both(deputy(world), member(world)),
+            |world| both_directions(deputy(world), member(world)),
         ),
-        // R-60r to R-62r, R-114.
+        // Both directions need a relay (R-60r to R-62r, R-114).
         ("two-way-coordinator-member", "a member is cut off the coordinator: nothing", |world| {
-            both(coordinator(world), member(world))
+            both_directions(coordinator(world), member(world))
         }),
-        // R-60r, R-152.
+        // The deputy must not replace a coordinator that a relay still reaches (R-60r, R-152).
         ("two-way-coordinator-deputy", "the next in line is cut off: nothing", |world| {
-            both(coordinator(world), deputy(world))
+            both_directions(coordinator(world), deputy(world))
         }),
-        // R-11, R-60r.
+        // The member stays, because the remaining nodes can relay for it (R-11, R-60r).
         ("half-cut", "a node is cut both ways from half of the others: nothing", |world| {
             let host = member(world);
-            let half = others(world, &[host]);
-            half.into_iter().take(2).flat_map(|far| both(host, far)).collect()
+            let rest = others(world, &[host]);
+            rest.into_iter().take(2).flat_map(|far| both_directions(host, far)).collect()
         }),
     ];
     let mut all = Vec::new();
+
     for (name, text, cut) in cuts {
         all.push(Scenario::new(name, text, Cluster::plain(5), move |world, _| {
             settle(world)?;
@@ -77,144 +103,126 @@ pub(super) fn all() -> Vec<Scenario> {
             heal(world)
         }));
     }
-    all.extend(lasting());
-    // R-60r, R-63r.
-    all.push(Scenario::new(
-        "chain-of-five-around-coordinator",
-        "each node receives only from its neighbours, the coordinator is in the middle: no change",
-        Cluster::plain(5),
-        |world, _| chain_around_coordinator(world),
-    ));
-    all.extend(weather());
-    all.extend(partitions());
+
     all
 }
 
-fn both(a: usize, b: usize) -> Paths {
+fn both_directions(a: usize, b: usize) -> Paths {
     vec![(a, b), (b, a)]
 }
 
-fn lasting() -> Vec<Scenario> {
-    let cases = [
-        // R-34, R-61r.
-        ("star-centre-dies", "only paths to and from one node are left; then it crashes", None),
-        //
-        (
-            "deaf-node",
-            "a member receives nothing, permanently",
-            Some((PermanentFault::Deaf, false)),
-        ),
-        //
-        ("mute-node", "a member sends in vain, permanently", Some((PermanentFault::Mute, false))),
-        //
-        (
-            "deaf-coordinator",
-            "the coordinator receives nothing, permanently",
-            Some((PermanentFault::Deaf, true)),
-        ),
-        //
-        (
-            "mute-coordinator",
-            "the coordinator sends in vain, permanently",
-            Some((PermanentFault::Mute, true)),
-        ),
-        // R-81h.
-        (
-            "flapping-path",
-            "a path comes and goes, for ever",
-            Some((PermanentFault::FlappingPath, true)),
-        ),
-        // R-81h, R-124.
-        (
-            "flapping-node",
-            "a node crashes and comes back",
-            Some((PermanentFault::FlappingNode, false)),
-        ),
-        //
-        (
-            "loss-30-everywhere",
-            "30 % of all datagrams are lost",
-            Some((PermanentFault::Loss30, false)),
-        ),
-        // R-64r.
-        (
-            "chain-of-five",
-            "each node receives only from its neighbours",
-            Some((PermanentFault::Chain, false)),
-        ),
+/// Faults that never end. `permanent_faults::watch` injects the fault, and checks that the number
+/// of views stays bounded.
+fn permanent_fault_scenarios() -> Vec<Scenario> {
+    use PermanentFault::{Chain, Deaf, FlappingNode, FlappingPath, Loss30, Mute};
+
+    let cases: [(&str, &'static str, PermanentFault, Victim); 8] = [
+        // A member with a one-way path is evicted and not admitted again, whether it cannot
+        // receive or cannot send.
+        ("deaf-node", "a member receives nothing, permanently", Deaf, member),
+        ("mute-node", "a member sends in vain, permanently", Mute, member),
+        // A coordinator with a one-way path is replaced, whether it cannot receive
+        // or cannot send.
+        ("deaf-coordinator", "the coordinator receives nothing, permanently", Deaf, coordinator),
+        ("mute-coordinator", "the coordinator sends in vain, permanently", Mute, coordinator),
+        // A node that is lost again and again has to wait before it rejoins (R-81h, R-124).
+        ("flapping-path", "a path comes and goes, for ever", FlappingPath, coordinator),
+        ("flapping-node", "a node crashes and comes back", FlappingNode, member),
+        // Heavy packet loss and missing paths (R-64r) must not cause endless view changes.
+        ("loss-30-everywhere", "30 % of all datagrams are lost", Loss30, member),
+        ("chain-of-five", "each node receives only from its neighbours", Chain, member),
     ];
-    let make = |(name, text, fault): (&str, &'static str, Option<(PermanentFault, bool)>)| {
-        Scenario::new(name, text, Cluster::plain(5), move |world: &mut World, prng: &mut Prng| {
-            let Some((fault, first)) = fault else {
-                return star(world);
-            };
+
+    let mut scenarios = vec![Scenario::new(
+        "star-centre-dies",
+        "only paths to and from one node are left; then it crashes",
+        Cluster::plain(5),
+        |world, _| star(world),
+    )];
+
+    for (name, text, fault, pick_victim) in cases {
+        scenarios.push(Scenario::new(name, text, Cluster::plain(5), move |world, prng| {
             permanent_faults::form(world)?;
-            let victim = if first { coordinator(world) } else { member(world) };
+            let victim = pick_victim(world);
             permanent_faults::watch(world, prng, fault, victim)?;
             heal(world)
-        })
-    };
-    cases.into_iter().map(make).collect()
+        }));
+    }
+
+    scenarios
 }
 
-/// All paths go through one node, which is not the coordinator. Then it crashes.
+/// Only the paths to and from one ordinary member are left. The view must hold while that member
+/// relays for all others (R-61r). When it crashes, the others are isolated, and must have no quorum
+///
 fn star(world: &mut World) -> Check {
     settle(world)?;
     let centre = member(world);
-    let all = world.paths_between(&(0..world.hosts.len()).collect::<Vec<_>>());
-    let rim: Paths = all.into_iter().filter(|&(a, b)| a != centre && b != centre).collect();
-    world.cut(&rim);
+    let every_path = world.paths_between(&(0..world.hosts.len()).collect::<Vec<_>>());
+    let outer_paths: Paths =
+        every_path.into_iter().filter(|&(a, b)| a != centre && b != centre).collect();
+    world.cut(&outer_paths);
     world.run_for(WATCH)?;
     nothing_changed(world)?;
+
     world.crash(centre);
-    let span = token(world) * 6;
-    world.run_for(span)?;
+    world.run_for(token(world) * 6)?;
     let claims_quorum =
         world.living().iter().any(|&host| world.hosts[host].claims_quorum(world.now));
     expect(world, !claims_quorum, "isolated nodes have no quorum")?;
     heal(world)
 }
 
-/// The coordinator reaches every node through at most one other; nothing more is guaranteed. When
-/// the ends miss messages of the far half, they request them along the chain.
+/// Five nodes form a chain with the coordinator in the middle, so it reaches every node through at
+/// most one relay, which is all that cman guarantees. The ends request the messages that they miss
+/// along the chain. The view must hold (R-60r, R-63r).
 fn chain_around_coordinator(world: &mut World) -> Check {
     settle(world)?;
     let middle = coordinator(world);
     let mut chain = others(world, &[middle]);
     chain.insert(chain.len() / 2, middle);
-    let far = |(at, &host): (usize, &usize)| {
-        chain.iter().skip(at + 2).flat_map(|&other| both(host, other)).collect::<Paths>()
-    };
-    let paths: Paths = chain.iter().enumerate().flat_map(far).collect();
+
+    // Cut the paths between all nodes that are not neighbours.
+    let mut paths = Paths::new();
+
+    for (position, &host) in chain.iter().enumerate() {
+        for &other in chain.iter().skip(position + 2) {
+            paths.extend(both_directions(host, other));
+        }
+    }
+
     world.cut(&paths);
     world.run_for(WATCH)?;
     nothing_changed(world)?;
     heal(world)
 }
 
-fn weather() -> Vec<Scenario> {
+/// Datagrams that are late or arrive twice must change nothing. The rates in
+/// `Quality` are per million datagrams.
+fn unreliable_networks() -> Vec<Scenario> {
     vec![
-        //
         Scenario::new(
             "reorder-0.6T",
             "2 % of all datagrams are late by up to 0.6 T: nothing happens",
             Cluster::plain(5),
             |world, _| {
-                let (late, late_max) = (20_000, token(world) * 6 / 10);
-                bad_weather(world, Quality { late, late_max, ..Quality::QUIET })
+                let late = 20_000;
+                let late_max = token(world) * 6 / 10;
+                expect_no_change_with(world, Quality { late, late_max, ..Quality::QUIET })
             },
         ),
-        //
         Scenario::new(
             "duplicate-20-percent",
             "a fifth of all datagrams arrives twice: nothing happens",
             Cluster::plain(5),
-            |world, _| bad_weather(world, Quality { duplicate: 200_000, ..Quality::QUIET }),
+            |world, _| {
+                expect_no_change_with(world, Quality { duplicate: 200_000, ..Quality::QUIET })
+            },
         ),
     ]
 }
 
-fn bad_weather(world: &mut World, quality: Quality) -> Check {
+fn expect_no_change_with(world: &mut World, quality: Quality) -> Check {
     settle(world)?;
     world.apply(Action::Quality(quality));
     world.run_for(WATCH)?;
@@ -223,32 +231,33 @@ fn bad_weather(world: &mut World, quality: Quality) -> Check {
 
 fn partitions() -> Vec<Scenario> {
     vec![
-        //
         Scenario::new(
             "partition-and-merge-x10",
             "three against two, ten times: the minority loses quorum before the majority acts",
             Cluster::plain(5),
-            |world, _| partition_x10(world),
+            |world, _| partition_ten_times(world),
         ),
-        //
         Scenario::new(
             "three-way-merge",
             "three parts find each other at once",
             Cluster::plain(6),
-            |world, _| three_way(world),
+            |world, _| three_way_merge(world),
         ),
-        //
         Scenario::new(
             "all-but-one-hop",
             "two views whose members reach each other only partly: few views, whatever comes",
             Cluster::plain(6),
-            |world, _| all_but_one_hop(world),
+            |world, _| one_link_between_partitions(world),
         ),
     ]
 }
 
-fn partition_x10(world: &mut World) -> Check {
+/// In each round, another pair of nodes is split off. The pair must have lost quorum by the time
+/// the majority has it, and the two sides must merge soon after the paths are restored
+///
+fn partition_ten_times(world: &mut World) -> Check {
     settle(world)?;
+
     for round in 0..10 {
         let minority = [round % 5, (round + 1) % 5];
         let majority = others(world, &minority);
@@ -258,6 +267,7 @@ fn partition_x10(world: &mut World) -> Check {
         until(world, within, "the majority acts", |world| all_claim(world, &majority))?;
         let claims_quorum = minority.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
         expect(world, !claims_quorum, "the minority has no quorum")?;
+
         world.run_for(Duration::from_secs(60))?;
         world.mend(&paths);
         wait_together(world, Duration::from_secs(3), &[0, 1, 2, 3, 4])?;
@@ -266,14 +276,19 @@ fn partition_x10(world: &mut World) -> Check {
     Ok(())
 }
 
-fn three_way(world: &mut World) -> Check {
+/// Three partitions of two nodes each get their paths back at the same moment. They must merge in
+/// at most three view changes.
+fn three_way_merge(world: &mut World) -> Check {
     settle(world)?;
-    let paths = world.paths_between(&[0, 0, 1, 1, 2, 2]);
+    let side_of_each_host = [0, 0, 1, 1, 2, 2];
+    let paths = world.paths_between(&side_of_each_host);
     world.cut(&paths);
     let within = token(world) * 4;
+
     for pair in [[0, 1], [2, 3], [4, 5]] {
         wait_together(world, within, &pair)?;
     }
+
     world.run_for(Duration::from_secs(30))?;
     world.installed.clear();
     world.mend(&paths);
@@ -281,13 +296,16 @@ fn three_way(world: &mut World) -> Check {
     few_views(world, 3)
 }
 
-fn all_but_one_hop(world: &mut World) -> Check {
+/// Two partitions are connected by a single pair of nodes. Whether or not they merge, they must not
+/// keep changing views.
+fn one_link_between_partitions(world: &mut World) -> Check {
     settle(world)?;
-    let sides = [0, 0, 0, 1, 1, 1];
-    let paths = world.paths_between(&sides);
+    let side_of_each_host = [0, 0, 0, 1, 1, 1];
+    let paths = world.paths_between(&side_of_each_host);
     world.cut(&paths);
     wait_together(world, token(world) * 4, &[0, 1, 2])?;
     wait_together(world, token(world) * 4, &[3, 4, 5])?;
+
     world.installed.clear();
     // Only one pair of nodes across the partition is connected again.
     world.mend(&[(2, 3), (3, 2)]);

@@ -1,7 +1,12 @@
-//! Silence that leaves no side with quorum.
+//! Scenarios in which a stall or a network outage leaves no side with quorum.
 //!
-//! All nodes carry state, so they never come together again if one has installed a view without
-//! the others (R-80m).
+//! A view without the silent members would have no quorum either, so the nodes keep their view for
+//! a while, and wait for those members to return. To detect a node that does not wait, most
+//! scenarios mark all nodes as *dirty*. Dirty nodes carry state that must not be merged, so they
+//! never come together again once one has installed a view without the others (R-80m).
+//!
+//! T is the token timeout, after which a silent member counts as dead. A *ballot* is a view change
+//! in progress.
 
 use cman_node::{Command, Timing};
 use cman_types::VoteChange;
@@ -13,6 +18,7 @@ use super::{
         all_claim, coordinator, expect, few_views, kill, leave, others, settle, status, together,
         token, until, wait_together,
     },
+    network_helpers::all_paths_of,
 };
 use crate::{
     clock::nanos,
@@ -23,7 +29,7 @@ use crate::{
 const PAUSE: &str = "a bare majority is left, and one of them stalls: they stay together";
 const OUTAGE: &str = "the whole network fails, and its ports return one by one: no node is lost";
 
-//
+/// The name, description, number of nodes and body of each scenario.
 const CASES: [(&str, &str, usize, PlainPlay); 8] = [
     ("pause-two-of-three", PAUSE, 3, stalls),
     ("pause-four-of-seven", PAUSE, 7, stalls),
@@ -40,9 +46,14 @@ const CASES: [(&str, &str, usize, PlainPlay); 8] = [
         "pause-is-cut-short",
         "a declaration, a kill, a restart or another node ends the wait for a silent member",
         3,
-        is_cut_short,
+        wait_ends_early,
     ),
-    ("pause-and-leave", "a node that waits for a silent member leaves at once", 3, leaves),
+    (
+        "pause-and-leave",
+        "a node that waits for a silent member leaves at once",
+        3,
+        leaves_while_waiting,
+    ),
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
@@ -55,26 +66,31 @@ fn command(world: &mut World, host: usize, command: Command) -> Check {
 }
 
 /// Starts all nodes anew.
-fn begin(world: &mut World) -> Check {
+fn restart_cluster(world: &mut World) -> Check {
     world.crash_together(&world.living());
     settle(world)
 }
 
-fn carry_state(world: &mut World) -> Check {
-    world.living().into_iter().try_for_each(|host| command(world, host, Command::SetDirty))
+fn set_all_dirty(world: &mut World) -> Check {
+    for host in world.living() {
+        command(world, host, Command::SetDirty)?;
+    }
+    Ok(())
 }
 
-/// Lets as many nodes die as the cluster can lose, and returns the others.
+/// Restarts the cluster, and crashes as many nodes as it can lose without losing quorum. Returns
+/// the survivors.
 fn bare_majority(world: &mut World) -> Result<Vec<usize>, Violation> {
-    begin(world)?;
+    restart_cluster(world)?;
     let rest: Vec<usize> = (0..=world.hosts.len() / 2).collect();
     world.crash_together(&others(world, &rest));
-    go_on(world, &rest)?;
+    wait_for_quorum_of(world, &rest)?;
     Ok(rest)
 }
 
-fn go_on(world: &mut World, hosts: &[usize]) -> Check {
-    let works = |world: &World, host| status(world, host).is_some_and(|it| it.working);
+/// Waits until exactly these hosts share a view that has quorum and is not being changed.
+fn wait_for_quorum_of(world: &mut World, hosts: &[usize]) -> Check {
+    let works = |world: &World, host| status(world, host).is_some_and(|status| status.working);
     until(world, token(world) * 4, "the nodes have quorum together", |world| {
         together(world, hosts)
             && all_claim(world, hosts)
@@ -83,76 +99,92 @@ fn go_on(world: &mut World, hosts: &[usize]) -> Check {
     world.run_for(token(world))
 }
 
+/// A random time that is shorter than `below`.
 fn draw_time(world: &mut World, below: Duration) -> Duration {
     Duration::from_nanos(world.prng.below(nanos(below)))
 }
 
-/// From one token to 13, and mostly near the first, where the nodes give up their view.
+/// A random length of a silence, from T to 13 T. Three in four are drawn from the range up to 3 T,
+/// because that is when nodes decide whether to give up their view.
 fn draw_silence(world: &mut World) -> Duration {
-    let tokens = if world.prng.chance(750_000) { 2 } else { 12 };
+    const SHORT_PER_MILLION: u64 = 750_000;
+    let tokens = if world.prng.chance(SHORT_PER_MILLION) { 2 } else { 12 };
     token(world) + draw_time(world, token(world) * tokens)
 }
 
+/// Runs until the silence is over. Waiting must not prolong any lease, so all nodes must have lost
+/// quorum after 0.9 T.
 fn lose_quorum_during(world: &mut World, silence: Duration) -> Check {
-    let lease = token(world) * 9 / 10;
-    world.run_for(lease)?;
-    let acts = world.hosts.iter().any(|host| host.claims_quorum(world.now));
-    expect(world, !acts, "all leases end on time")?;
-    world.run_for(silence - lease)
+    let leases_ended_after = token(world) * 9 / 10;
+    world.run_for(leases_ended_after)?;
+    let has_quorum = world.hosts.iter().any(|host| host.claims_quorum(world.now));
+    expect(world, !has_quorum, "all leases end on time")?;
+    world.run_for(silence - leases_ended_after)
 }
 
+/// The members of a bare majority stall in turn. Each time they must regain quorum together.
 fn stalls(world: &mut World) -> Check {
     let rest = bare_majority(world)?;
-    carry_state(world)?;
+    set_all_dirty(world)?;
+
     for &host in rest.iter().cycle().take(24) {
         let silence = draw_silence(world);
         world.installed.clear();
         world.stall(host, silence);
         lose_quorum_during(world, silence)?;
-        go_on(world, &rest)?;
+        wait_for_quorum_of(world, &rest)?;
         few_views(world, 2)?;
     }
     Ok(())
 }
 
+/// All nodes are cut off at once, and each gets its paths back at a slightly different time.
 fn outages(world: &mut World) -> Check {
     settle(world)?;
-    carry_state(world)?;
+    set_all_dirty(world)?;
     let all = world.living();
+
     for _ in 0..12 {
         let silence = draw_silence(world);
         for &host in &all {
             let later = draw_time(world, token(world) / 2);
-            world.cut_for(silence + later, world.paths_of(host, true, true));
+            world.cut_for(silence + later, all_paths_of(world, host));
         }
         lose_quorum_during(world, silence)?;
-        go_on(world, &all)?;
+        wait_for_quorum_of(world, &all)?;
     }
     Ok(())
 }
 
+/// One of three nodes crashes, and a second one stalls at a random moment of the resulting ballot.
 fn stalls_in_ballots(world: &mut World) -> Check {
     for round in 0..30 {
-        begin(world)?;
-        carry_state(world)?;
+        restart_cluster(world)?;
+        set_all_dirty(world)?;
+
         let dead = world.draw_host();
         let rest = others(world, &[dead]);
         world.crash(dead);
-        let is_calm = |world: &World| {
-            world.hosts.iter().filter_map(|it| it.running.as_ref()).all(|it| it.node.is_working())
+        let no_ballot_yet = |world: &World| {
+            let mut daemons = world.hosts.iter().filter_map(|host| host.running.as_ref());
+            daemons.all(|daemon| daemon.node.is_working())
         };
-        world.run_while(world.now + nanos(token(world) * 2), is_calm)?;
+        world.run_while(world.now + nanos(token(world) * 2), no_ballot_yet)?;
+
+        // A ballot takes about as long as six datagrams in a row.
         let quality = world.options.quality;
         let instant = draw_time(world, (quality.latency + quality.jitter) * 6);
         world.run_for(instant)?;
         let silence = draw_silence(world);
         world.stall(rest[round % 2], silence);
         world.run_for(silence)?;
-        go_on(world, &rest)?;
+        wait_for_quorum_of(world, &rest)?;
     }
     Ok(())
 }
 
+/// If a silent member never returns, the others keep their view for the whole wait, and then remove
+/// it.
 fn never_returns(world: &mut World) -> Check {
     let mut rest = bare_majority(world)?;
     let dead = coordinator(world);
@@ -164,7 +196,8 @@ fn never_returns(world: &mut World) -> Check {
     wait_together(world, token(world) * 3, &rest)
 }
 
-/// Of three nodes, the third has been removed, and the first waits for the second.
+/// Leaves host 0 of three waiting: host 2 has crashed and been evicted, and host 1 has just
+/// crashed.
 fn begin_to_wait(world: &mut World) -> Check {
     bare_majority(world)?;
     world.crash(1);
@@ -173,22 +206,27 @@ fn begin_to_wait(world: &mut World) -> Check {
     expect(world, world.installed.is_empty(), "the view stays")
 }
 
-fn is_cut_short(world: &mut World) -> Check {
+fn wait_ends_early(world: &mut World) -> Check {
+    // Either of the other nodes starts.
     for returning in [1, 2] {
         begin_to_wait(world)?;
         world.start(returning);
-        go_on(world, &[0, returning])?;
+        wait_for_quorum_of(world, &[0, returning])?;
     }
+
+    // An administrator kills the silent node.
     begin_to_wait(world)?;
     kill(world, 0, 1)?;
     wait_together(world, token(world) / 2, &[0])?;
+
+    // An administrator declares the others off, by lowering the expected votes.
     begin_to_wait(world)?;
     let change = VoteChange::Expected { votes: 1 };
     command(world, 0, Command::ChangeVotes { ticket: 1, change })?;
     until(world, token(world) / 2, "the last node has quorum", |world| all_claim(world, &[0]))
 }
 
-fn leaves(world: &mut World) -> Check {
+fn leaves_while_waiting(world: &mut World) -> Check {
     begin_to_wait(world)?;
     leave(world, 0)?;
     until(world, token(world) / 10, "the node has ended", |world| world.living().is_empty())

@@ -1,4 +1,10 @@
-//! Clients of all nodes have bound the same port and write to it, whatever happens to the network.
+//! A scenario in which clients on all nodes bind the same port, and keep sending to it through
+//! packet loss, a crash and a partition.
+//!
+//! A *port* is a number to which cman's clients address messages, and a *binder* is the client that
+//! has bound it on a node. The simulator compares the events that the binders receive, and fails
+//! the run if they differ (PT-07 to PT-09, G-02). The scenario itself checks that the nodes agree
+//! on who has bound the port.
 
 use cman_node::Session;
 use cman_types::Prng;
@@ -9,6 +15,7 @@ use super::{
     helpers::{
         coordinator, expect, heal, member, others, settle, split, token, until, wait_together,
     },
+    network_helpers::all_hosts,
 };
 use crate::{
     cluster::Cluster,
@@ -21,38 +28,37 @@ const NODES: usize = 5;
 const PORT: u8 = 11;
 
 /// One datagram in twenty is lost.
-const LOSS: u64 = 50_000;
+const LOSS_PER_MILLION: u64 = 50_000;
 
-/// The time between two messages, and their length.
-const STEP: Duration = Duration::from_millis(5);
-const LENGTH: u64 = 1492;
+/// The time between two messages.
+const SEND_INTERVAL: Duration = Duration::from_millis(5);
+/// The largest message, in bytes.
+const LENGTH_MAX: u64 = 1492;
 
-/// Events that must have been compared at least, so that the scenario proves something.
+/// The simulator must have compared at least this many events, or the run proves too little.
 const COMPARED_MIN: u64 = 4_000;
 
 pub(super) fn all() -> Vec<Scenario> {
-    vec![
-        // PT-07 to PT-09, G-02.
-        Scenario::new(
-            "ports-of-all-nodes",
-            "5 % loss, a crash, a partition: binders receive the same events and bindings",
-            Cluster::plain(NODES),
-            port_clients,
-        ),
-    ]
+    vec![Scenario::new(
+        "ports-of-all-nodes",
+        "5 % loss, a crash, a partition: binders receive the same events and bindings",
+        Cluster::plain(NODES),
+        port_clients,
+    )]
 }
 
-/// The client of each host that has the port.
+/// The client that binds the port on each host.
 const BINDER: Session = Session(1000);
 
-/// For this time, random clients send to the port of all nodes or of one.
-fn write(world: &mut World, prng: &mut Prng, span: Duration) -> Check {
-    for _ in 0..span.as_millis() / STEP.as_millis() {
-        world.run_for(STEP)?;
+/// Lets random binders send messages for `span`. One message in four goes to a single node, and the
+/// others go to all nodes.
+fn send_for(world: &mut World, prng: &mut Prng, span: Duration) -> Check {
+    for _ in 0..span.as_millis() / SEND_INTERVAL.as_millis() {
+        world.run_for(SEND_INTERVAL)?;
         let host = world.draw_host();
-        let to = world.draw_host();
-        let to = (prng.below(4) == 0).then_some(world.hosts[to].node);
-        let length = usize::try_from(prng.below(LENGTH + 1)).unwrap_or(0);
+        let receiver = world.draw_host();
+        let to = if prng.below(4) == 0 { Some(world.hosts[receiver].node) } else { None };
+        let length = usize::try_from(prng.below(LENGTH_MAX + 1)).unwrap_or(0);
         world.send_to_port(host, BINDER, to, PORT, length);
     }
     Ok(())
@@ -69,50 +75,61 @@ fn bound_nodes(world: &World, host: usize) -> usize {
 /// Waits until `count` nodes have bound the port according to these hosts.
 fn wait_bound(world: &mut World, hosts: &[usize], count: usize) -> Check {
     let what = format!("{count} nodes have bound the port, according to hosts {hosts:?}");
-    let all = |world: &World| hosts.iter().all(|&host| bound_nodes(world, host) == count);
-    until(world, token(world) * 2, &what, all)
+    let all_agree = |world: &World| hosts.iter().all(|&host| bound_nodes(world, host) == count);
+    until(world, token(world) * 2, &what, all_agree)
 }
 
 fn port_clients(world: &mut World, prng: &mut Prng) -> Check {
     settle(world)?;
     let mut quality = world.options.quality;
-    quality.loss = LOSS;
+    quality.loss = LOSS_PER_MILLION;
     world.apply(Action::Quality(quality));
-    let all = others(world, &[]);
+
+    let all = all_hosts(world);
+
     for &host in &all {
         let bound = world.bind_port(host, BINDER, PORT);
         expect(world, bound, "each node has its own port")?;
     }
-    write(world, prng, Duration::from_secs(4))?;
+
+    send_for(world, prng, Duration::from_secs(4))?;
     wait_bound(world, &all, NODES)?;
-    // One dies, and comes back without its client.
-    let lost = member(world);
-    let rest = others(world, &[lost]);
-    world.crash(lost);
-    write(world, prng, token(world) * 2)?;
+
+    // A member crashes, and its binding disappears.
+    let restarting = member(world);
+    let rest = others(world, &[restarting]);
+    world.crash(restarting);
+    send_for(world, prng, token(world) * 2)?;
     wait_together(world, token(world) * 4, &rest)?;
     wait_bound(world, &rest, NODES - 1)?;
+
+    // The member returns without its client, which then binds the port again. `heal` also ends the
+    // packet loss, so that is switched on again.
     heal(world)?;
     world.apply(Action::Quality(quality));
     until(world, token(world) * 2, "all are in step", is_whole)?;
     wait_bound(world, &all, NODES - 1)?;
-    let bound = world.bind_port(lost, BINDER, PORT);
+    let bound = world.bind_port(restarting, BINDER, PORT);
     expect(world, bound, "the port is free for the new incarnation")?;
-    write(world, prng, Duration::from_secs(2))?;
+    send_for(world, prng, Duration::from_secs(2))?;
     wait_bound(world, &all, NODES)?;
-    // Two are apart for a while, and go on by themselves.
-    let side = [lost, others(world, &[lost, coordinator(world)])[0]];
+
+    // Two nodes are partitioned off for a while, and then know only their own bindings.
+    let side = [restarting, others(world, &[restarting, coordinator(world)])[0]];
     let paths = split(world, &side);
-    write(world, prng, token(world) * 3)?;
+    send_for(world, prng, token(world) * 3)?;
     wait_together(world, token(world) * 4, &side)?;
     wait_bound(world, &side, 2)?;
     world.mend(&paths);
     heal(world)?;
     wait_bound(world, &all, NODES)?;
-    write(world, prng, Duration::from_secs(2))?;
+
+    // When the senders have stopped, every accepted message must have been delivered.
+    send_for(world, prng, Duration::from_secs(2))?;
     world.run_for(token(world))?;
     world.check_idle(coordinator(world))?;
-    // Events of the last view are compared when it ends.
+
+    // The events of a view are compared when it ends, so a crash ends the last one.
     world.crash(member(world));
     world.run_for(token(world) * 2)?;
     let compared = world.ports.compared();

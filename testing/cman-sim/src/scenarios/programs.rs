@@ -1,5 +1,8 @@
-//! Programs for scenarios about load. Each host has a member of a flooded group, and a bystander
-//! that times its own small messages in another group.
+//! Simulated client programs for the scenarios about load.
+//!
+//! Each host runs two programs. The *bulk* program is a member of a group that some hosts flood
+//! with messages. The *bystander* sends small messages to another group, and measures how long each
+//! takes to come back. That shows whether the flood delays unrelated programs.
 
 use cman_node::{Backlog, Command, GroupName, GroupRequest, Readers, Session};
 use core::time::Duration;
@@ -17,6 +20,9 @@ const BYSTANDER: Session = Session(102);
 /// How often the programs run.
 const STEP: Duration = Duration::from_millis(1);
 
+/// The size of a bystander's messages.
+const BYSTANDER_BYTES: usize = 64;
+
 /// The time between two messages of a bystander.
 const BYSTANDER_PAUSE: Duration = Duration::from_millis(50);
 
@@ -32,20 +38,22 @@ pub(super) struct Programs {
 /// The two programs of one host.
 #[derive(Default)]
 pub(super) struct HostPrograms {
-    /// The size of the messages with which it floods the group, if it does.
+    /// The size of the messages with which the bulk program floods its group, if it does.
     pub(super) message_bytes: Option<usize>,
-    /// The payload of the flood that the node has delivered.
+    /// How many bytes of the flood the node has delivered to the bulk program.
     pub(super) delivered_bytes: u64,
-    /// The part of it that this host has sent itself.
+    /// How many of the delivered bytes this host has sent itself.
     pub(super) own_bytes: u64,
-    /// How much of it the program reads per millisecond, if there is a limit.
+    /// How fast the bulk program reads. With `None` it keeps up, and reading is not simulated.
     pub(super) read_bytes_per_ms: Option<u64>,
     pub(super) read_bytes: u64,
-    /// The most that it has had left to read.
+    /// The largest backlog that the bulk program has had.
     pub(super) unread_bytes_max: usize,
+    /// The daemon's logic that detects slow clients.
     pub(super) readers: Readers,
-    /// When the bystander's next or present message is due, and whether the node has accepted it.
+    /// When the bystander's current or next message is due.
     bystander_due: Real,
+    /// Whether the node has accepted the bystander's current message.
     bystander_has_sent: bool,
 }
 
@@ -53,8 +61,10 @@ impl Programs {
     /// Forms the cluster, and lets the programs join their groups.
     pub(super) fn start(world: &mut World) -> Result<Self, Violation> {
         settle(world)?;
-        let (flooded, quiet) = (join(world, BULK, b"flood")?, join(world, BYSTANDER, b"quiet")?);
+        let flooded = join(world, BULK, b"flood")?;
+        let quiet = join(world, BYSTANDER, b"quiet")?;
         world.run_for(Duration::from_secs(1))?;
+
         let idle = |_| HostPrograms { bystander_due: world.now, ..HostPrograms::default() };
         let hosts = world.hosts.iter().map(idle).collect();
         world.group_messages = Some(Vec::new());
@@ -82,7 +92,8 @@ impl Programs {
         Ok(())
     }
 
-    /// No view has changed, no quorum was lost, and no bystander has waited for longer than this.
+    /// Checks that no view has changed, no quorum was lost, and no bystander has waited for longer
+    /// than `wait_max`.
     pub(super) fn expect_undisturbed(&self, world: &mut World, wait_max: Duration) -> Check {
         let what = format!("a bystander has waited for {:?}", self.longest_wait);
         world.log_world(&what);
@@ -90,22 +101,25 @@ impl Programs {
         expect(world, self.longest_wait <= wait_max, what)
     }
 
-    /// The flood comes first, so the bystander always finds the send queue as full as it can be.
+    /// Lets both programs of `host` send. The bulk program goes first, so the bystander always
+    /// finds the send queue as full as it can be.
     fn send(&mut self, world: &mut World, host: usize) {
         let programs = &mut self.hosts[host];
         if let Some(bytes) = programs.message_bytes {
             let message = message(&self.flooded, bytes);
             while world.client_request(host, BULK, message.clone()) {}
         }
+
         let Some(waited) = world.now.checked_sub(programs.bystander_due) else { return };
         self.longest_wait = self.longest_wait.max(Duration::from_nanos(waited));
         if !programs.bystander_has_sent {
-            let message = message(&self.quiet, 64);
+            let message = message(&self.quiet, BYSTANDER_BYTES);
             programs.bystander_has_sent = world.client_request(host, BYSTANDER, message);
         }
     }
 
-    /// The member of the flooded group reads, and its backlog is watched as in the daemon.
+    /// Lets the bulk program of `host` read for one step. Then tells the node whether the program
+    /// is slow, as the daemon would.
     fn read(&mut self, world: &mut World, host: usize) {
         let programs = &mut self.hosts[host];
         let Some(portion) = programs.read_bytes_per_ms else { return };
@@ -114,8 +128,12 @@ impl Programs {
             usize::try_from(programs.delivered_bytes - read_bytes).unwrap_or(usize::MAX);
         programs.read_bytes = read_bytes;
         programs.unread_bytes_max = programs.unread_bytes_max.max(unread_bytes);
-        let backlog =
-            (unread_bytes > 0).then_some(Backlog { session: BULK, unread_bytes, read_bytes });
+
+        let backlog = if unread_bytes > 0 {
+            Some(Backlog { session: BULK, unread_bytes, read_bytes })
+        } else {
+            None
+        };
         let now = world.hosts[host].clock.local(world.now);
         if let Some(slow) = programs.readers.observe(now, backlog.as_slice()) {
             // A running node never refuses this command.
@@ -123,6 +141,8 @@ impl Programs {
         }
     }
 
+    /// Counts the messages that were delivered in the last step. A bystander that gets its own
+    /// message back schedules the next one.
     fn receive(&mut self, world: &mut World) {
         for (host, message) in world.group_messages.replace(Vec::new()).unwrap_or_default() {
             let programs = &mut self.hosts[host];
@@ -140,6 +160,7 @@ impl Programs {
     }
 }
 
+/// Lets the program `session` on each running host join the group `name`.
 fn join(world: &mut World, session: Session, name: &[u8]) -> Result<GroupName, Violation> {
     let group =
         GroupName::new(name).map_err(|error| Violation::new("scenario", &[], error.to_string()))?;

@@ -1,7 +1,17 @@
-//! Cases in which two partitions could have quorum at the same time.
+//! Scenarios that try to give quorum to two partitions at the same time.
+//!
+//! A *hub* is the coordinator, or a deputy that stands in for it. Members answer its heartbeats
+//! with *grants*, which are promises to support no other partition for a while. A hub with grants
+//! from a majority hands out *leases*. A node *acts* while it has quorum and an unexpired lease. T
+//! is the token timeout, after which a silent member counts as dead.
+//!
+//! Throughout each run, the simulator's checkers verify that no two partitions have quorum at the
+//! same time. So many scenarios only inject faults, and need no expectations of their own. `settle`
+//! forms the cluster. `heal` ends all faults, starts all nodes, and waits until they are in one
+//! view again.
 
 use cman_types::Prng;
-use core::time::Duration;
+use core::{ops::Range, time::Duration};
 
 use super::{
     Scenario,
@@ -9,8 +19,10 @@ use super::{
         all_claim, coordinator, deputy, expect, heal, kill, lose_frames, member, others, settle,
         split, token, until, wait_together,
     },
+    network_helpers::{all_hosts, all_paths_of, paths_to, stop_losing_frames},
 };
 use crate::{
+    clock::nanos,
     cluster::Cluster,
     network::Quality,
     triggers::{TriggerPoint, TriggeredFault},
@@ -28,7 +40,7 @@ fn leases() -> Vec<Scenario> {
             "lease-one-way-to-coordinator",
             "the coordinator sends but receives nothing: its lease ends before others act",
             Cluster::plain(5),
-            |world, _| one_way(world),
+            |world, _| deaf_coordinator(world),
         ),
         Scenario::new(
             "forgotten-promise",
@@ -46,7 +58,7 @@ fn leases() -> Vec<Scenario> {
             "short-phase",
             "a member is cut off at the moment of a proposal, and left out before its lease ends",
             Cluster::plain(3),
-            short_phase,
+            cut_off_at_proposal,
         ),
         Scenario::new(
             "slow-heartbeats",
@@ -104,234 +116,281 @@ fn start_and_two_nodes() -> Vec<Scenario> {
     ]
 }
 
-///
-fn one_way(world: &mut World) -> Check {
+/// The steps of a ballot, which is a view change, at which a proposer is made to crash.
+const CRASH_POINTS: [TriggerPoint; 3] =
+    [TriggerPoint::FirstRecovered, TriggerPoint::Recovers, TriggerPoint::InstallsHalf];
+
+/// A random time in this range of percentages of T.
+fn draw_percent_of_token(world: &World, prng: &mut Prng, percent: Range<u32>) -> Duration {
+    let offset = prng.below(u64::from(percent.end - percent.start));
+    token(world) * (percent.start + u32::try_from(offset).unwrap_or(0)) / 100
+}
+
+/// The coordinator can send but not receive. It gets no grants, so its lease must end before the
+/// others act without it.
+fn deaf_coordinator(world: &mut World) -> Check {
     settle(world)?;
+
     for _ in 0..4 {
-        let first = coordinator(world);
-        let rest = others(world, &[first]);
-        let paths = world.paths_of(first, false, true);
+        let coordinator = coordinator(world);
+        let rest = others(world, &[coordinator]);
+        let paths = paths_to(world, coordinator);
         world.cut(&paths);
-        // It misses all others and forms its own view. The others still receive its datagrams for
-        // up to 3 T before they act themselves.
+
+        // The coordinator forms a view of its own. The others still receive its datagrams, and wait
+        // up to 3 T before they go on without it.
         let within = token(world) * 6;
         wait_together(world, within, &rest)?;
         until(world, within, "the others act without it", |world| all_claim(world, &rest))?;
-        let claims_quorum = world.hosts[first].claims_quorum(world.now);
+        let claims_quorum = world.hosts[coordinator].claims_quorum(world.now);
         expect(world, !claims_quorum, "the coordinator that receives nothing does not act")?;
+
         world.mend(&paths);
         heal(world)?;
     }
     Ok(())
 }
 
-///
+/// A daemon that restarts has forgotten its grants. It must not help another partition to a
+/// majority while a lease still rests on one of them.
 fn forgotten_promise(world: &mut World, prng: &mut Prng) -> Check {
     for _ in 0..12 {
         heal(world)?;
-        let (lone, voter, holder) = (0, 1, 2);
-        let away = world.paths_of(lone, true, true);
+
+        let lone = 0;
+        let voter = 1;
+        let holder = 2;
+        let away = all_paths_of(world, lone);
         world.cut(&away);
         let within = token(world) * 3;
         wait_together(world, within, &[voter, holder])?;
         until(world, within, "the two act", |world| all_claim(world, &[voter, holder]))?;
+
         // The voter crashes, and restarts on the other side of the partition.
         world.crash(voter);
-        let apart = world.paths_of(holder, true, true);
+        let apart = all_paths_of(world, holder);
         world.cut(&apart);
         world.mend(&[(lone, voter), (voter, lone)]);
-        let down = token(world) * u32::try_from(prng.below(30)).unwrap_or(0) / 100;
+        let down = draw_percent_of_token(world, prng, 0..30);
         world.run_for(down)?;
         world.start(voter);
-        let span = token(world) * 4;
-        world.run_for(span)?;
+        world.run_for(token(world) * 4)?;
     }
+
     heal(world)
 }
 
-///
+/// A coordinator that restarts has forgotten the leases that it gave. Right afterwards one member
+/// dies, and another one, `holder`, is cut off and evicted. The new view must not act before the
+/// old lease of `holder` has ended.
 fn lease_of_former_hub(world: &mut World) -> Check {
     settle(world)?;
-    let (first, second, holder) = (coordinator(world), deputy(world), member(world));
-    let ending = others(world, &[first, second, holder])[0];
+    let coordinator = coordinator(world);
+    let deputy = deputy(world);
+    let holder = member(world);
+    let dying = others(world, &[coordinator, deputy, holder])[0];
     let moment = token(world) / 10;
     let lease_end = |world: &World| world.hosts[holder].lease_page.deadline;
     let before = lease_end(world);
     until(world, moment * 2, "its lease is renewed", |world| lease_end(world) != before)?;
-    // The next hub gives those that go no lease, and so reports none.
-    lose_frames(world, "HeartbeatReply", Some((holder, second)));
-    lose_frames(world, "HeartbeatReply", Some((ending, second)));
-    world.crash(first);
-    world.start(first);
-    wait_together(world, moment, &others(world, &[]))?;
-    world.kill_daemon(ending);
-    wait_together(world, moment, &others(world, &[ending]))?;
+
+    // The deputy becomes the next hub. It never hears these two members, so it gives them no lease,
+    // and knows of none to wait for.
+    lose_frames(world, "HeartbeatReply", Some((holder, deputy)));
+    lose_frames(world, "HeartbeatReply", Some((dying, deputy)));
+    world.crash(coordinator);
+    world.start(coordinator);
+    wait_together(world, moment, &all_hosts(world))?;
+
+    world.kill_daemon(dying);
+    wait_together(world, moment, &others(world, &[dying]))?;
     split(world, &[holder]);
-    kill(world, second, holder)?;
-    wait_together(world, token(world), &others(world, &[ending, holder]))?;
-    world.script = None;
+    kill(world, deputy, holder)?;
+    wait_together(world, token(world), &others(world, &[dying, holder]))?;
+    stop_losing_frames(world);
     heal(world)
 }
 
-///
-fn short_phase(world: &mut World, prng: &mut Prng) -> Check {
+/// A member is cut off at the moment when the coordinator proposes a view, so it is left out while
+/// its lease is still running. The new view must wait for that lease to end.
+fn cut_off_at_proposal(world: &mut World, prng: &mut Prng) -> Check {
     settle(world)?;
+
     for _ in 0..12 {
         heal(world)?;
-        let first = coordinator(world);
-        let victim = others(world, &[first]).into_iter().last().unwrap_or(0);
-        // A view change without absent members: one member restarts at once.
-        let other = others(world, &[first, victim]).into_iter().last().unwrap_or(0);
+        let coordinator = coordinator(world);
+        let victim = others(world, &[coordinator]).into_iter().last().unwrap_or(0);
+
+        // A quick restart of the third node starts a view change for which no member had to be
+        // silent.
+        let other = others(world, &[coordinator, victim]).into_iter().last().unwrap_or(0);
         world.crash(other);
         world.start(other);
-        let before = world.hosts[first].proposing;
-        let end = world.now + crate::clock::nanos(token(world));
-        world.run_while(end, |world| world.hosts[first].proposing == before)?;
-        let apart = world.paths_of(victim, true, true);
+        let before = world.hosts[coordinator].proposing;
+        let end = world.now + nanos(token(world));
+        world.run_while(end, |world| world.hosts[coordinator].proposing == before)?;
+
+        let apart = all_paths_of(world, victim);
         world.cut(&apart);
         let down = token(world) * (2 + u32::try_from(prng.below(3)).unwrap_or(0));
         world.run_for(down)?;
     }
+
     heal(world)
 }
 
-///
+/// Half of all datagrams are late by up to 0.6 T, and then one node is split off. A lease must
+/// count from when its heartbeat was sent, and not from the late arrival.
 fn slow_heartbeats(world: &mut World, prng: &mut Prng) -> Check {
     settle(world)?;
+
     for _ in 0..16 {
         heal(world)?;
-        let (late, late_max) = (500_000, token(world) * 6 / 10);
+        let late = 500_000; // Per million datagrams.
+        let late_max = token(world) * 6 / 10;
         world.apply(Action::Quality(Quality { late, late_max, ..Quality::QUIET }));
-        let span = token(world) * u32::try_from(100 + prng.below(200)).unwrap_or(100) / 100;
-        world.run_for(span)?;
-        let side = if prng.below(2) == 0 { coordinator(world) } else { member(world) };
-        let paths = split(world, &[side]);
-        let span = token(world) * 3;
-        world.run_for(span)?;
+        world.run_for(draw_percent_of_token(world, prng, 100..300))?;
+
+        let isolated = if prng.below(2) == 0 { coordinator(world) } else { member(world) };
+        let paths = split(world, &[isolated]);
+        world.run_for(token(world) * 3)?;
         world.mend(&paths);
     }
+
     heal(world)
 }
 
-///
+/// The coordinator crashes late in a view change, and then two random nodes are split off. Both
+/// sides may complete the interrupted view, but only one may act.
 fn confirm_and_partition(world: &mut World, prng: &mut Prng) -> Check {
     settle(world)?;
+
     for round in 0..12 {
         heal(world)?;
-        let points =
-            [TriggerPoint::FirstRecovered, TriggerPoint::Recovers, TriggerPoint::InstallsHalf];
+        let point = CRASH_POINTS[round % CRASH_POINTS.len()];
         let back_after = Some(token(world) * 6);
-        world.arm(points[round % points.len()], TriggeredFault::Crash { back_after }, 1);
-        let first = coordinator(world);
+        let times = 1;
+        world.arm(point, TriggeredFault::Crash { back_after }, times);
+        let coordinator = coordinator(world);
         let gone = member(world);
         world.crash(gone);
-        let end = world.now + crate::clock::nanos(token(world) * 2);
-        world.run_while(end, |world| world.hosts[first].is_alive())?;
-        let side = world.draw_host();
-        let other = (side + 1 + usize::try_from(prng.below(3)).unwrap_or(0)) % 5;
-        let paths = split(world, &[side, other]);
-        let span = token(world) * 5;
-        world.run_for(span)?;
+        let end = world.now + nanos(token(world) * 2);
+        world.run_while(end, |world| world.hosts[coordinator].is_alive())?;
+
+        let one = world.draw_host();
+        let another = (one + 1 + usize::try_from(prng.below(3)).unwrap_or(0)) % 5;
+        let paths = split(world, &[one, another]);
+        world.run_for(token(world) * 5)?;
         world.mend(&paths);
-        let span = token(world);
-        world.run_for(span)?;
+        world.run_for(token(world))?;
     }
+
     heal(world)
 }
 
-///
+/// The coordinator and the deputy cannot reach each other, so both are hubs. Then the network
+/// splits at random. The leases of the two hubs must not give quorum to both sides.
 fn two_hubs(world: &mut World, prng: &mut Prng) -> Check {
     settle(world)?;
+
     for _ in 0..20 {
         heal(world)?;
-        let (first, second) = (coordinator(world), deputy(world));
-        // Both hubs keep some members; the members in the middle receive from both.
-        let mut paths = vec![(first, second), (second, first)];
-        for host in others(world, &[first, second]) {
+        let coordinator = coordinator(world);
+        let deputy = deputy(world);
+
+        // Each other member loses the coordinator in both directions or in one, or loses the
+        // deputy, or keeps both hubs.
+        let mut paths = vec![(coordinator, deputy), (deputy, coordinator)];
+        for host in others(world, &[coordinator, deputy]) {
             match prng.below(5) {
-                0 => paths.extend([(first, host), (host, first)]),
-                1 => paths.push((host, first)),
-                2 => paths.push((first, host)),
-                3 => paths.extend([(second, host), (host, second)]),
+                0 => paths.extend([(coordinator, host), (host, coordinator)]),
+                1 => paths.push((host, coordinator)),
+                2 => paths.push((coordinator, host)),
+                3 => paths.extend([(deputy, host), (host, deputy)]),
                 _ => {}
             }
         }
         world.cut(&paths);
-        let hundredths = u32::try_from(40 + prng.below(200)).unwrap_or(100);
-        let span = token(world) * hundredths / 100;
-        world.run_for(span)?;
-        let side: Vec<usize> = (0..7).filter(|&host| host == first || prng.below(2) == 0).collect();
+        world.run_for(draw_percent_of_token(world, prng, 40..240))?;
+
+        let side: Vec<usize> =
+            (0..7).filter(|&host| host == coordinator || prng.below(2) == 0).collect();
         let split_paths = split(world, &side);
-        let span = token(world) * 3;
-        world.run_for(span)?;
+        world.run_for(token(world) * 3)?;
         world.mend(&split_paths);
         world.mend(&paths);
     }
+
     heal(world)
 }
 
-///
+/// The deputy hands out leases while the coordinator is stalled. Then the deputy is split off,
+/// alone or with one member. The others must wait for the deputy's leases to end.
 fn deputy_reports_leases(world: &mut World, prng: &mut Prng) -> Check {
     settle(world)?;
+
     for _ in 0..16 {
         heal(world)?;
-        let (first, second) = (coordinator(world), deputy(world));
-        // The deputy acts while the coordinator is away; then it is cut off with a member.
-        world.stall(first, token(world) * 3);
-        let hundredths = u32::try_from(50 + prng.below(60)).unwrap_or(50);
-        let span = token(world) * hundredths / 100;
-        world.run_for(span)?;
-        let mut side = vec![second];
+        let coordinator = coordinator(world);
+        let deputy = deputy(world);
+
+        world.stall(coordinator, token(world) * 3);
+        world.run_for(draw_percent_of_token(world, prng, 50..110))?;
+
+        let mut side = vec![deputy];
         if prng.below(2) == 0 {
-            side.extend(others(world, &[first, second]).first());
+            side.extend(others(world, &[coordinator, deputy]).first());
         }
         let paths = split(world, &side);
-        let span = token(world) * 4;
-        world.run_for(span)?;
+        world.run_for(token(world) * 4)?;
         world.mend(&paths);
     }
+
     heal(world)
 }
 
-///
+/// A node stalls, and is cut off shortly before it resumes. It then reads old heartbeats or replies
+/// from its sockets, which must not renew its lease.
 fn queued_heartbeats(world: &mut World, prng: &mut Prng) -> Check {
     settle(world)?;
+
     for _ in 0..16 {
         heal(world)?;
         let host = if prng.below(2) == 0 { coordinator(world) } else { member(world) };
-        let hundredths = u32::try_from(30 + prng.below(200)).unwrap_or(50);
-        let stall = token(world) * hundredths / 100;
+        let stall = draw_percent_of_token(world, prng, 30..230);
         world.stall(host, stall);
-        // The queued datagrams are the last ones: the host is cut off before it resumes.
+
         world.run_for(stall * 9 / 10)?;
-        let paths = world.paths_of(host, true, true);
+        let paths = all_paths_of(world, host);
         world.cut(&paths);
-        let span = token(world) * 4;
-        world.run_for(span)?;
+        world.run_for(token(world) * 4)?;
         world.mend(&paths);
     }
+
     heal(world)
 }
 
-///
+/// With `two_node`, either node may act alone, but only after both have met once.
 fn two_node(world: &mut World) -> Check {
     world.start(0);
     world.run_for(Duration::from_secs(20))?;
     let alone = world.hosts[0].claims_quorum(world.now);
     expect(world, !alone, "the first quorum waits for both")?;
+
     world.start(1);
     let within = token(world) * 4;
     wait_together(world, within, &[0, 1])?;
     until(world, within, "both act", |world| all_claim(world, &[0, 1]))?;
+
     world.crash(1);
     wait_together(world, within, &[0])?;
-    let span = token(world);
-    world.run_for(span)?;
+    world.run_for(token(world))?;
     let claims_quorum = world.hosts[0].claims_quorum(world.now);
     expect(world, claims_quorum, "one of two goes on alone")
 }
 
-///
+/// Two nodes that are split repeatedly would delay each other's rejoin. They must still merge soon
+/// each time.
 fn two_node_apart(world: &mut World) -> Check {
     settle(world)?;
     let within = token(world) * 6;
@@ -344,7 +403,7 @@ fn two_node_apart(world: &mut World) -> Check {
     Ok(())
 }
 
-///
+/// With `wait_for_all`, a majority has no quorum until all nodes have met once.
 fn wait_for_all(world: &mut World) -> Check {
     world.start(0);
     world.start(1);
@@ -354,13 +413,14 @@ fn wait_for_all(world: &mut World) -> Check {
     let claims_quorum =
         world.hosts[0].claims_quorum(world.now) || world.hosts[1].claims_quorum(world.now);
     expect(world, !claims_quorum, "two of three wait for the third")?;
+
     world.start(2);
     wait_together(world, within, &[0, 1, 2])?;
     until(world, within, "all act", |world| all_claim(world, &[0, 1, 2]))?;
+
     world.crash(2);
     wait_together(world, within, &[0, 1])?;
-    let span = token(world);
-    world.run_for(span)?;
-    let lease_page = all_claim(world, &[0, 1]);
-    expect(world, lease_page, "two go on after all were seen")
+    world.run_for(token(world))?;
+    let has_quorum = all_claim(world, &[0, 1]);
+    expect(world, has_quorum, "two go on after all were seen")
 }

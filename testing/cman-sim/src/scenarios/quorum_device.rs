@@ -1,4 +1,13 @@
-//! A quorum device that votes for one part of the cluster at a time.
+//! Scenarios with a quorum device, which is a voter that is not a node.
+//!
+//! The device is a *server* that votes for one partition at a time. A *program* on each node polls
+//! the server, and reports the vote to its daemon. A vote expires two poll periods after the last
+//! report. A partition that wins the vote has to wait before it counts, so that the loser's leases
+//! end first.
+//!
+//! A node *acts* while it has quorum and an unexpired lease. Throughout each run, the simulator's
+//! checkers verify that no two partitions have quorum at the same time. T is the token timeout,
+//! after which a silent member counts as dead.
 
 use super::{
     Scenario,
@@ -29,13 +38,13 @@ fn with_faults() -> Vec<Scenario> {
         Scenario::new(
             "device-of-one-part",
             "the votes of a device that no configuration names give quorum to one of two parts",
-            with_device(3, 2, false),
-            |world, _| one_part(world),
+            with_unconfigured_device(),
+            |world, _| votes_for_one_partition(world),
         ),
         Scenario::new(
             "device-and-fewer-votes",
             "a part that has quorum by the device alone is asked to expect fewer votes: it refuses",
-            with_device(3, 2, false),
+            with_unconfigured_device(),
             |world, _| fewer_votes(world),
         ),
         Scenario::new(
@@ -47,7 +56,7 @@ fn with_faults() -> Vec<Scenario> {
         Scenario::new(
             "device-without-pause",
             "one of two nodes dies and returns, and the other one keeps quorum all the time",
-            with_device(2, 1, true),
+            with_device(2, 1),
             |world, _| without_pause(world),
         ),
         Scenario::new(
@@ -59,7 +68,7 @@ fn with_faults() -> Vec<Scenario> {
         Scenario::new(
             "device-of-a-hanging-program",
             "a program repeats a dated vote that the other part has now: its node stops first",
-            with_device(2, 1, true),
+            with_device(2, 1),
             |world, _| hanging_program(world),
         ),
         Scenario::new(
@@ -71,7 +80,7 @@ fn with_faults() -> Vec<Scenario> {
         Scenario::new(
             "device-of-a-sleeper",
             "a node wakes up after the other one went on with the device: its vote has expired",
-            with_device(2, 1, true),
+            with_device(2, 1),
             |world, _| sleeper(world),
         ),
         Scenario::new(
@@ -100,56 +109,64 @@ fn with_departures() -> Vec<Scenario> {
         Scenario::new(
             "device-lost-while-leaving",
             "a hub loses the vote while its request to leave gets no answer: its lease ends",
-            with_device(3, 2, true),
+            with_device(3, 2),
             |world, _| lost_while_leaving(world),
         ),
         Scenario::new(
             "device-lost-after-giving-up",
             "votes are counted again on a node that has given up its lease: it gets no other",
-            with_device(3, 2, true),
+            with_device(3, 2),
             |world, _| lost_after_giving_up(world),
         ),
         Scenario::new(
             "device-and-a-departure",
             "one of two nodes leaves: the other one keeps the vote, and waits for nothing",
-            with_device(2, 1, true),
+            with_device(2, 1),
             |world, _| departure(world),
         ),
     ]
 }
 
-/// `configured`: whether the nodes expect the votes of the device from the start.
-fn with_device(nodes: usize, device_votes: u32, configured: bool) -> Cluster {
-    Cluster {
-        device_votes,
-        device_configured: configured,
-        device_poll: PERIOD,
-        ..Cluster::plain(nodes)
-    }
+/// A cluster whose configuration names the device, so the nodes expect its votes from the start.
+fn with_device(nodes: usize, device_votes: u32) -> Cluster {
+    Cluster { device_votes, device_configured: true, device_poll: PERIOD, ..Cluster::plain(nodes) }
 }
 
-/// A new vote counts after six tokens.
+/// Three nodes, and a device with two votes that they learn of only when its programs register.
+fn with_unconfigured_device() -> Cluster {
+    Cluster { device_configured: false, ..with_device(3, 2) }
+}
+
+/// A cluster whose device is polled only every 2 T, so that a new vote counts only after about 6 T.
 pub(super) fn with_slow_device(nodes: usize) -> Cluster {
-    let cluster = with_device(nodes, 1, true);
+    let cluster = with_device(nodes, 1);
     Cluster { device_poll: cluster.token * 2, ..cluster }
 }
 
-/// The cluster is whole, and the vote counts. From then on the server never votes for these hosts.
-fn settle_against(world: &mut World, losers: &[usize], noticed_after: Duration) -> Check {
+/// Forms the cluster, and waits until the device's vote counts. Then disconnects `losers` from the
+/// server, as [`lose_server`] does.
+fn settle_and_disconnect(world: &mut World, losers: &[usize], noticed_after: Duration) -> Check {
     settle(world)?;
     world.run_for(token(world) * 8)?;
-    losers.iter().for_each(|&host| lose_server(world, host, noticed_after));
+    for &host in losers {
+        lose_server(world, host, noticed_after);
+    }
     Ok(())
 }
 
-/// The program on a host loses the server until everything is healed.
+/// Disconnects the program on `host` from the server until the next `heal`. The program keeps
+/// reporting its last vote until `noticed_after` has passed.
 pub(super) fn lose_server(world: &mut World, host: usize, noticed_after: Duration) {
-    let (node, noticed_at) = (world.hosts[host].node, world.now + nanos(noticed_after));
-    world.quorum_device.iter_mut().for_each(|it| it.disconnect(node, noticed_at, Real::MAX));
+    let node = world.hosts[host].node;
+    let noticed_at = world.now + nanos(noticed_after);
+    if let Some(device) = &mut world.quorum_device {
+        device.disconnect(node, noticed_at, Real::MAX);
+    }
 }
 
-/// Waits until three nodes have agreed to expect the two votes of the device.
-fn expect_device(world: &mut World) -> Check {
+/// Forms a cluster of three, and waits until all nodes expect five votes, including the device's
+/// two.
+fn wait_until_device_is_expected(world: &mut World) -> Check {
     settle(world)?;
     let expects = |world: &World| {
         let expected = |&host: &usize| Some(status(world, host)?.expected_votes);
@@ -158,15 +175,16 @@ fn expect_device(world: &mut World) -> Check {
     until(world, token(world) * 4, "the votes of the device are expected", expects)
 }
 
-/// Before a device votes, the nodes agree to expect its votes.
-fn one_part(world: &mut World) -> Check {
-    expect_device(world)?;
+/// The cluster is split repeatedly. Each time, only the partition that has the device's votes may
+/// act.
+fn votes_for_one_partition(world: &mut World) -> Check {
+    wait_until_device_is_expected(world)?;
     let within = token(world) * 4;
+
     for _ in 0..4 {
         let paths = split(world, &[2]);
         wait_together(world, within, &[0, 1])?;
         wait_together(world, within, &[2])?;
-        // The checkers notice if both parts act.
         let one_acts = |world: &World| all_claim(world, &[2]) || all_claim(world, &[0, 1]);
         until(world, within * 10, "the part acts for which the device votes", one_acts)?;
         world.mend(&paths);
@@ -175,109 +193,140 @@ fn one_part(world: &mut World) -> Check {
     Ok(())
 }
 
-/// the two would need the device no longer, and the third node would not know that.
+/// Two of three nodes have quorum only through the device, and are asked to expect three votes
+/// instead of five. They must refuse. Otherwise they would no longer need the device, and
+/// would still act when it votes for the third node.
 fn fewer_votes(world: &mut World) -> Check {
-    expect_device(world)?;
+    wait_until_device_is_expected(world)?;
     let within = token(world) * 40;
     split(world, &[2]);
     wait_together(world, within, &[0, 1])?;
     until(world, within, "the device votes for the two", |world| all_claim(world, &[0, 1]))?;
+
     let change = VoteChange::Expected { votes: 3 };
     let result = world.command(0, Command::ChangeVotes { ticket: 1, change });
     expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
-    // The checkers notice if the two still act then.
+
     until(world, within, "the device votes for the third", |world| all_claim(world, &[2]))?;
     heal(world)
 }
 
-/// of two sides with quorum, one gives way.
+/// An administrator forces quorum on a minority by lowering its expected votes. When the two sides
+/// meet again, one must give way so that they can merge.
 fn two_quorums_meet(world: &mut World) -> Check {
     settle(world)?;
     let paths = split(world, &[3, 4]);
     let within = token(world) * 4;
     wait_together(world, within, &[3, 4])?;
     wait_together(world, within, &[0, 1, 2])?;
+
+    // This exempts the run from the check that only one partition has quorum.
     world.votes.administrator_overrode = true;
     let change = VoteChange::Expected { votes: 2 };
     let result = world.command(3, Command::ChangeVotes { ticket: 1, change });
     expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
     until(world, within, "both sides act", |world| all_claim(world, &[0, 1, 2, 3, 4]))?;
+
     world.mend(&paths);
     heal(world)
 }
 
+/// The node that has the vote loses the server too, and its program notices that late. The node
+/// must stop acting before the other one starts.
 fn pulled_cable(world: &mut World) -> Check {
     settle(world)?;
-    let (within, noticed_after) = (token(world) * 8, world.cluster().device_poll * 8 / 5);
-    for (loser, winner) in [(0, 1), (1, 0)] {
+    let within = token(world) * 8;
+    let noticed_after = world.cluster().device_poll * 8 / 5;
+
+    for (successor, unplugged) in [(0, 1), (1, 0)] {
         world.run_for(within)?;
-        split(world, &[loser]);
+        split(world, &[successor]);
         until(world, within * 40, "one part acts", |world| {
-            together(world, &[winner]) && all_claim(world, &[winner])
+            together(world, &[unplugged]) && all_claim(world, &[unplugged])
         })?;
-        // The one that acts loses the server, which gives the vote to the other one at once.
-        lose_server(world, winner, noticed_after);
-        // The checkers notice if both parts act.
-        until(world, within, "the other part acts", |world| all_claim(world, &[loser]))?;
+
+        // The server gives the vote to the other node at once.
+        lose_server(world, unplugged, noticed_after);
+        until(world, within, "the other part acts", |world| all_claim(world, &[successor]))?;
         heal(world)?;
     }
     Ok(())
 }
 
+/// A program keeps repeating its vote after it has lost the server. The vote is *dated* with the
+/// time of the server's last confirmation, so it must expire before the other node acts.
 fn hanging_program(world: &mut World) -> Check {
-    world.quorum_device.iter_mut().for_each(|device| device.is_dated = true);
+    if let Some(device) = &mut world.quorum_device {
+        device.is_dated = true;
+    }
+
     let within = token(world) * 8;
-    settle_against(world, &[], Duration::ZERO)?;
+    settle_and_disconnect(world, &[], Duration::ZERO)?;
+
     split(world, &[0]);
     let acts_alone = |world: &World, host| together(world, &[host]) && all_claim(world, &[host]);
     until(world, within * 40, "one part acts", |world| {
         acts_alone(world, 0) || acts_alone(world, 1)
     })?;
-    let hanging = usize::from(acts_alone(world, 1));
+
+    let hanging = if acts_alone(world, 1) { 1 } else { 0 };
     lose_server(world, hanging, within * 2);
-    // The checkers notice if both parts act.
+
     until(world, within, "the other part acts", |world| acts_alone(world, 1 - hanging))?;
     heal(world)
 }
 
-/// The other part waits only for the new period.
+/// The program on host 0 keeps repeating an old dated vote while the cluster switches to a shorter
+/// poll period. After a split, host 1 waits only as long as the new period requires. So the old
+/// vote must expire by the new period too.
 fn shorter_poll(world: &mut World) -> Check {
-    world.quorum_device.iter_mut().for_each(|device| device.is_dated = true);
+    if let Some(device) = &mut world.quorum_device {
+        device.is_dated = true;
+    }
+
     let within = token(world) * 8;
-    settle_against(world, &[0], within * 2)?;
-    // By the new period its polls are outdated, so they have no effect.
+    settle_and_disconnect(world, &[0], within * 2)?;
+
+    // After this time the date of the repeated vote is too old for the new period.
     world.run_for(PERIOD * 2)?;
     let next = Cluster { config_version: 2, device_poll: PERIOD, ..(*world.cluster()).clone() };
     propose(world, 0, &Rc::new(next))?;
     until(world, token(world), "both switch", |world| {
         [0, 1].iter().all(|&host| version(world, host) == Some(2))
     })?;
+
     world.run_for(token(world) / 4)?;
     split(world, &[0]);
-    // The checkers notice if both parts act.
+
     until(world, within, "the other part acts", |world| {
         together(world, &[1]) && all_claim(world, &[1])
     })?;
     heal(world)
 }
 
+/// The coordinator stalls and is cut off, and the other node goes on with the device. When the
+/// coordinator wakes, its vote must have expired.
 fn sleeper(world: &mut World) -> Check {
     settle(world)?;
     let within = token(world) * 4;
     world.run_for(within)?;
-    let (asleep, awake) = (coordinator(world), deputy(world));
+
+    let asleep = coordinator(world);
+    let awake = deputy(world);
     lose_server(world, asleep, Duration::ZERO);
     world.stall(asleep, within);
     split(world, &[asleep]);
-    // The checkers notice if it acts when it wakes up.
+
     world.run_for(within * 2)?;
     expect(world, all_claim(world, &[awake]), "one node acts with the device")?;
     heal(world)
 }
 
+/// A node stalls, and wakes while the other one is waiting for the device's vote to count. The
+/// waiting node must keep quorum.
 fn short_stall(world: &mut World) -> Check {
     for (asleep, awake) in [(0, 1), (1, 0)] {
-        settle_against(world, &[asleep], token(world) * 3)?;
+        settle_and_disconnect(world, &[asleep], token(world) * 3)?;
         world.stall(asleep, token(world) * 3 / 2);
         let goes_on = |world: &World| world.installed.iter().any(|&(_, host)| host == awake);
         until(world, token(world) * 3, "the wait for the device ends", goes_on)?;
@@ -288,11 +337,14 @@ fn short_stall(world: &mut World) -> Check {
     Ok(())
 }
 
-/// Each node wins twice, the second time as the coordinator: only then the loser answers its
-/// heartbeats with the newer view.
+/// The node without the vote becomes reachable again while the winner is still waiting for its vote
+/// to count. The winner must keep quorum.
+///
+/// Each node wins twice, the second time as the coordinator, because only then does the loser
+/// answer the winner's heartbeats with a newer view.
 fn returning_loser(world: &mut World) -> Check {
     for (loser, winner) in [(0, 1), (0, 1), (1, 0), (1, 0)] {
-        settle_against(world, &[loser], Duration::ZERO)?;
+        settle_and_disconnect(world, &[loser], Duration::ZERO)?;
         let paths = split(world, &[loser]);
         world.run_for(token(world) * 2)?;
         world.mend(&paths);
@@ -303,9 +355,14 @@ fn returning_loser(world: &mut World) -> Check {
     Ok(())
 }
 
+/// Two of four nodes crash in quick succession. The server is *patient*, which means that it
+/// answers only when all programs report the same members. The survivors must keep quorum.
 fn two_losses(world: &mut World) -> Check {
-    settle_against(world, &[], Duration::ZERO)?;
-    world.quorum_device.iter_mut().for_each(|device| device.is_patient = true);
+    settle_and_disconnect(world, &[], Duration::ZERO)?;
+    if let Some(device) = &mut world.quorum_device {
+        device.is_patient = true;
+    }
+
     world.crash(3);
     wait_together(world, token(world) * 2, &[0, 1, 2])?;
     world.run_for(token(world))?;
@@ -315,55 +372,69 @@ fn two_losses(world: &mut World) -> Check {
     heal(world)
 }
 
+/// When one of two nodes leaves cleanly, the other one keeps the vote and its quorum.
 fn departure(world: &mut World) -> Check {
     settle(world)?;
     world.run_for(token(world) * 2)?;
-    // It also keeps the vote when the other one returns and leaves again at once.
+
+    // That also holds if the node returns and leaves again at once.
     for _ in 0..3 {
         leave(world, 1)?;
         wait_together(world, token(world) / 4, &[0])?;
         world.run_for(token(world) / 4)?;
         heal(world)?;
     }
+
     kept_quorum(world, &[0])
 }
 
-/// The view of the deputy would have quorum without the device, but no member grants.
+/// The deputy is cut off, and renews its own lease with the device's votes. It then asks to leave,
+/// and loses the device. Its view would have enough votes without the device, but no member answers
+/// its heartbeats, so its lease must not be extended any more.
 fn lost_while_leaving(world: &mut World) -> Check {
     settle(world)?;
     world.run_for(token(world) * 8)?;
     let leaving = deputy(world);
     split(world, &[leaving]);
     world.run_for(token(world) / 2)?;
+
     let accepted = world.command(leaving, Command::Leave { remove: true }).is_ok();
     expect(world, accepted, "it begins to leave")?;
     lose_server(world, leaving, Duration::ZERO);
     world.run_for(token(world) / 10)?;
+
     let lease = world.hosts[leaving].lease_page.until;
     expect(world, lease > world.now, "it had a lease by the device")?;
     world.run_for(token(world) / 3)?;
     expect(world, world.hosts[leaving].lease_page.until <= lease, "it extends its lease no more")
 }
 
-/// The coordinator still has the grants of all when it accepts the ballot of its departure.
+/// The coordinator gives up its lease when it accepts the view change for its own departure. It
+/// then loses the device, which makes it count the votes again. The members' recent replies would
+/// be enough for a new lease, but it must not get one.
 fn lost_after_giving_up(world: &mut World) -> Check {
     settle(world)?;
     world.run_for(token(world) * 8)?;
     let leaving = coordinator(world);
+
+    // Without the plan, the view change cannot end.
     lose_frames(world, "RecoveryPlan", None);
     leave(world, leaving)?;
     let end = world.now + nanos(token(world));
     let has_given_up = world.run_while(end, |world| all_claim(world, &[leaving]))?;
     expect(world, has_given_up, "it gives up its lease")?;
-    // With its next timer it would stop being a hub.
+
+    // The poll has to come at once, because the node stops handing out leases at its next timer.
     lose_server(world, leaving, Duration::ZERO);
     poll(world, leaving);
     expect(world, !all_claim(world, &[leaving]), "it has no lease again")
 }
 
+/// Either of two nodes crashes and returns. The other one must never lose quorum.
 fn without_pause(world: &mut World) -> Check {
     settle(world)?;
     let within = token(world) * 4;
+
     for victim in [0, 1] {
         world.run_for(within)?;
         world.lost_quorum.clear();

@@ -1,8 +1,13 @@
-//! Options that change when a part of the cluster has quorum.
+//! Scenarios for the two options that let half of the configured votes, or fewer, have quorum.
+//!
+//! With a *tie-breaker*, the half that contains a preferred node wins an even split. With *last man
+//! standing*, members with quorum stop expecting the votes of absent nodes after a while. A node
+//! *acts* while it has quorum and an unexpired lease.
 
 use super::{
     Scenario,
     helpers::{all_claim, expect, heal, others, settle, split, token, wait_together},
+    network_helpers::all_paths_of,
 };
 use crate::{cluster::Cluster, violation::Check, world::World};
 
@@ -30,46 +35,54 @@ fn with_tie_breaker(nodes: usize) -> Cluster {
     cluster
 }
 
-/// The votes of absent nodes are not expected after five tokens.
+/// A cluster that stops expecting the votes of absent nodes after five token timeouts.
 fn last_man_cluster(nodes: usize) -> Cluster {
     let mut cluster = with_tie_breaker(nodes);
     cluster.vote_options.last_man_standing = Some(cluster.token * 5);
     cluster
 }
 
-///
+/// When four nodes split evenly, only the half with the tie-breaker has quorum.
 fn tie_breaker(world: &mut World) -> Check {
     settle(world)?;
-    let (with, without) = ([0, 1], [2, 3]);
+    let winners = [0, 1];
+    let losers = [2, 3];
+
     for _ in 0..2 {
-        let paths = split(world, &with);
+        let paths = split(world, &winners);
         world.lost_quorum.clear();
         let within = token(world) * 4;
-        wait_together(world, within, &with)?;
-        wait_together(world, within, &without)?;
+        wait_together(world, within, &winners)?;
+        wait_together(world, within, &losers)?;
         world.run_for(within)?;
+
         let acts = |world: &World, host: usize| world.hosts[host].claims_quorum(world.now);
-        let only_one = all_claim(world, &with) && without.iter().all(|&host| !acts(world, host));
+        let only_one = all_claim(world, &winners) && losers.iter().all(|&host| !acts(world, host));
         expect(world, only_one, "only the half with the tie-breaker acts")?;
-        let interrupted = world.lost_quorum.iter().any(|(_, host)| with.contains(host));
+        let interrupted = world.lost_quorum.iter().any(|(_, host)| winners.contains(host));
         expect(world, !interrupted, "the half with the tie-breaker acts without interruption")?;
         world.mend(&paths);
         heal(world)?;
     }
+
     // The other half does not act either when the tie-breaker is dead.
-    with.iter().for_each(|&host| world.crash(host));
-    let span = token(world) * 8;
-    world.run_for(span)?;
-    let acts = without.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
+    for &host in &winners {
+        world.crash(host);
+    }
+
+    world.run_for(token(world) * 8)?;
+    let acts = losers.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
     expect(world, !acts, "half of the votes without the tie-breaker is no quorum")?;
     heal(world)
 }
 
-///
+/// Nodes crash one by one, slowly enough for the expected votes to follow. The survivors keep
+/// quorum down to the last node.
 fn last_man_standing(world: &mut World) -> Check {
     settle(world)?;
     let window = token(world) * 8;
-    // When the preferred tie-breaker is not expected any more, the next one takes its place.
+
+    // Host 0 is the tie-breaker. Once its votes are no longer expected, host 1 takes that role.
     for victim in [0, 4, 3, 2] {
         world.lost_quorum.clear();
         world.crash(victim);
@@ -78,15 +91,22 @@ fn last_man_standing(world: &mut World) -> Check {
         expect(world, all_claim(world, &rest), format!("{} nodes act", rest.len()))?;
         expect(world, world.lost_quorum.is_empty(), "no node loses quorum")?;
     }
-    // The others do not act without it, and come back to it.
+
+    // The crashed nodes restart, but cannot reach the last one. They must not get quorum, although
+    // they are four of five.
     let last = 1;
-    let away = world.paths_of(last, true, true);
+    let away = all_paths_of(world, last);
     world.cut(&away);
-    let dead = others(world, &[last]);
-    dead.iter().for_each(|&host| world.start(host));
+    let restarted = others(world, &[last]);
+
+    for &host in &restarted {
+        world.start(host);
+    }
+
     world.run_for(window)?;
-    let acts = dead.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
+    let acts = restarted.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
     expect(world, !acts, "nodes that started again wait for the one that acts")?;
+
     world.mend(&away);
     heal(world)?;
     let all: Vec<usize> = world.living();

@@ -1,4 +1,8 @@
-//! A program reads more slowly than another one sends. Only the senders of its group wait for it.
+//! Scenarios in which a client program reads messages more slowly than another one sends them.
+//!
+//! The slow program's node then *pauses* the groups and ports of that program: it tells all members
+//! to hold back their senders. Other groups and ports must not be affected. The node also
+//! names the slow program, so that the operator can find it.
 
 use cman_node::{Command, Session};
 use core::time::Duration;
@@ -11,7 +15,10 @@ use super::{
 };
 use crate::{violation::Check, world::World};
 
-//
+/// While senders wait for a slow program, its backlog stays below this size.
+const BACKLOG_MAX: usize = 12 << 20;
+
+/// The name, description, number of nodes and body of each scenario.
 const CASES: [(&str, &str, usize, PlainPlay); 2] = [
     ("slow-reader", "a flood follows the pace of a slow reader, until that stops", 3, slow_reader),
     (
@@ -26,52 +33,73 @@ pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(Scenario::plain).collect()
 }
 
+/// The coordinator floods a group faster than one of its members reads.
 fn slow_reader(world: &mut World) -> Check {
     let mut programs = Programs::start(world)?;
     let slow = member(world);
-    limit(world, &world.living(), 200, Duration::from_millis(50));
+    let megabits_per_second = 200;
+    let switch_queue = Duration::from_millis(50);
+    limit(world, &world.living(), megabits_per_second, switch_queue);
     programs.hosts[slow].read_bytes_per_ms = Some(3000);
-    programs.flood(&[coordinator(world)], 64 << 10);
+    programs.flood(&[coordinator(world)], 64 * 1024);
+
     let mut was_named = false;
+
     for _ in 0..12 {
         programs.run_for(world, Duration::from_millis(500))?;
         was_named |= programs.hosts[slow].readers.bottleneck().is_some();
     }
-    expect(world, was_named, "the slow program is named")?;
-    let reader = &mut programs.hosts[slow];
-    let (read, unread) = (reader.read_bytes, reader.unread_bytes_max);
-    let what = format!("the program has read {read} bytes, and was up to {unread} behind");
-    expect(world, read > 17_000_000 && unread < 12 << 20, what)?;
 
+    expect(world, was_named, "the slow program is named")?;
+
+    // In these 6 s the program can read 18 MB. The flood must keep it busy, but not outrun it.
+    let reader = &mut programs.hosts[slow];
+    let read = reader.read_bytes;
+    let unread = reader.unread_bytes_max;
+    let details = format!("the program has read {read} bytes, and was up to {unread} behind");
+    expect(world, read > 17_000_000 && unread < BACKLOG_MAX, details)?;
+
+    // When the program stops reading altogether, the flood must continue without it.
     reader.read_bytes_per_ms = Some(0);
     programs.run_for(world, Duration::from_millis(1500))?;
-    let has_continued = programs.hosts[slow].unread_bytes_max > 12 << 20;
+    let has_continued = programs.hosts[slow].unread_bytes_max > BACKLOG_MAX;
     expect(world, has_continued, "nobody waits for a program that has stopped reading")?;
     programs.expect_undisturbed(world, Duration::from_millis(200))
 }
 
+/// A pause must reach a node that joins later, and must end when the slow program's node is lost.
 fn changing_views(world: &mut World) -> Check {
     const PROGRAM: Session = Session(101);
     const PORT: u8 = 77;
     settle(world)?;
-    let (slow, sender) = (member(world), deputy(world));
+    let slow = member(world);
+    let sender = deputy(world);
     let other = world.hosts[coordinator(world)].node;
-    // A pause also covers what the program binds when it is already slow.
+
+    // The program binds its port when it is already slow. The pause must cover that port too.
     let is_set = world.command(slow, Command::SetSlowReaders(vec![PROGRAM])).is_ok();
     let is_bound = world.bind_port(slow, PROGRAM, PORT);
     expect(world, is_set && is_bound, "a slow program binds a port")?;
+
+    // The sender restarts, so it has to learn of the pause in the new view.
     world.crash(sender);
     heal(world)?;
     world.run_for(token(world))?;
+
+    // A sender may still send 32 KiB to a paused port, which these messages use up.
     for _ in 0..32 {
         let is_accepted = world.send_to_port(sender, PROGRAM, None, PORT, 960);
         expect(world, is_accepted, "an occasional sender does not wait for the slow program")?;
         world.run_for(Duration::from_millis(10))?;
     }
+
+    // Now a message to that port on all nodes has to wait. A message to another node, or to another
+    // port, does not.
     let accepted = [(None, PORT), (Some(other), PORT), (None, PORT + 1)]
         .map(|(to, port)| world.send_to_port(sender, PROGRAM, to, port, 100));
     let what = format!("only messages for the slow program wait; accepted: {accepted:?}");
     expect(world, accepted == [false, true, true], what)?;
+
     world.crash(slow);
     world.run_for(token(world) * 2)?;
     let is_accepted = world.send_to_port(sender, PROGRAM, None, PORT, 100);

@@ -1,4 +1,9 @@
-//! Daemons that process nothing for a while.
+//! Scenarios in which a daemon *stalls*: it does not get to run for a while, as in a paused virtual
+//! machine.
+//!
+//! T is the token timeout, after which a silent member counts as dead. A short stall must change
+//! nothing. After a long one the node is evicted, but it must not blame the others for the silence.
+//! The *deputy* is the member that is first in line to replace the coordinator.
 
 use cman_types::Prng;
 use core::time::Duration;
@@ -9,25 +14,27 @@ use super::{
         coordinator, deputy, expect, few_views, heal, member, nothing_changed, others, settle,
         together, token, until, wait_together,
     },
+    network_helpers::all_paths_of,
 };
 use crate::{
     clock::{ERROR_MAX, PERFECT, nanos},
     cluster::Cluster,
     permanent_faults::{self, PermanentFault},
-    random_run::stay_quiet,
+    random_run::{is_whole, stay_quiet},
     violation::Check,
     world::World,
 };
 
+/// Chooses the host that stalls.
 type Pick = fn(&World) -> usize;
 
 pub(super) fn all() -> Vec<Scenario> {
     let victims: [(&str, Pick); 3] =
         [("member", member), ("coordinator", coordinator), ("deputy", deputy)];
     let mut all = Vec::new();
+
     for (name, pick) in victims {
         all.push(Scenario::new(
-            // R-12, R-14.
             format!("stall-0.5T-{name}"),
             "a daemon is stopped for half a token: nothing happens",
             Cluster::plain(5),
@@ -35,7 +42,6 @@ pub(super) fn all() -> Vec<Scenario> {
         ));
         for tokens in [1, 2, 4] {
             all.push(Scenario::new(
-                // R-14, R-30.
                 format!("stall-{tokens}T-{name}"),
                 "a daemon is stopped: it is evicted once, evicts no other, and rejoins once",
                 Cluster::plain(5),
@@ -43,8 +49,8 @@ pub(super) fn all() -> Vec<Scenario> {
             ));
         }
     }
+
     all.push(Scenario::new(
-        // R-10, R-88.
         "stall-0.5T-at-any-time",
         "daemons with clocks that differ are stopped for half a token, again and again: nothing \
          happens",
@@ -52,27 +58,23 @@ pub(super) fn all() -> Vec<Scenario> {
         short_stalls,
     ));
     all.push(Scenario::new(
-        // R-12, R-14.
         "stalling-member-hides-no-death",
         "one member is dead, and the other stalls again and again: the dead one is evicted",
         Cluster::plain(3),
-        |world, _| death_between_gaps(world),
+        |world, _| dead_member_beside_stalling_one(world),
     ));
-    // R-81h, R-91.
     all.push(Scenario::new(
         "sleepy-coordinator-big-view",
         "the coordinator stalls 1.9 T in each 2.8 T: views are rare",
         Cluster::plain(5),
-        |world, prng| lasting(world, prng, PermanentFault::Sleeping),
+        |world, prng| coordinator_stalls_forever(world, prng, PermanentFault::Sleeping),
     ));
-    // R-81h, R-92.
     all.push(Scenario::new(
         "sleepy-coordinator-recapture",
         "the coordinator stalls 1.2 T in each 1.8 T: views are rare",
         Cluster::plain(4),
-        |world, prng| lasting(world, prng, PermanentFault::Stalling),
+        |world, prng| coordinator_stalls_forever(world, prng, PermanentFault::Stalling),
     ));
-    // R-87, R-88.
     all.push(Scenario::new(
         "clock-drift-extremes",
         "every other clock is as fast as allowed, the rest as slow",
@@ -82,13 +84,16 @@ pub(super) fn all() -> Vec<Scenario> {
     all
 }
 
-fn lasting(world: &mut World, prng: &mut Prng, fault: PermanentFault) -> Check {
+/// The coordinator stalls periodically without end. `permanent_faults::watch` checks that the
+/// number of views stays bounded (R-81h, R-91, R-92).
+fn coordinator_stalls_forever(world: &mut World, prng: &mut Prng, fault: PermanentFault) -> Check {
     permanent_faults::form(world)?;
     let victim = coordinator(world);
     permanent_faults::watch(world, prng, fault, victim)?;
     heal(world)
 }
 
+/// A stall of 0.5 T must change nothing (R-12, R-14).
 fn short_stall(world: &mut World, pick: Pick) -> Check {
     settle(world)?;
     let host = pick(world);
@@ -98,40 +103,52 @@ fn short_stall(world: &mut World, pick: Pick) -> Check {
     nothing_changed(world)
 }
 
-/// Each stall begins at another moment between two heartbeats, because clocks differ.
+/// A stall of 0.5 T must change nothing, at whichever moment between two heartbeats it begins, and
+/// even if the clocks run at different rates (R-10, R-88).
 fn short_stalls(world: &mut World, prng: &mut Prng) -> Check {
-    differ(world);
+    skew_clocks(world);
     settle(world)?;
-    let span = token(world);
+    let token = token(world);
+
     for _ in 0..100 {
         let host = usize::try_from(prng.below(5)).unwrap_or(0);
-        world.run_for(Duration::from_nanos(prng.below(nanos(span))))?;
-        world.stall(host, span / 2);
-        world.run_for(span * 2)?;
+        world.run_for(Duration::from_nanos(prng.below(nanos(token))))?;
+        world.stall(host, token / 2);
+        world.run_for(token * 2)?;
         nothing_changed(world)?;
     }
     Ok(())
 }
 
-/// During each stall the coordinator receives no member.
-fn death_between_gaps(world: &mut World) -> Check {
+/// One of three nodes is dead, and another one keeps stalling. During each stall the coordinator
+/// hears no member at all, as if it were cut off itself. It must still evict the dead member in
+/// time (R-12, R-14).
+fn dead_member_beside_stalling_one(world: &mut World) -> Check {
     settle(world)?;
-    let (first, stalling, span) = (coordinator(world), member(world), token(world));
-    world.crash_together(&others(world, &[first, stalling]));
+    let coordinator = coordinator(world);
+    let stalling = member(world);
+    let token = token(world);
+    world.crash_together(&others(world, &[coordinator, stalling]));
+
     for _ in 0..4 {
-        world.stall(stalling, span * 35 / 100);
-        world.run_for(span * 7 / 10)?;
+        world.stall(stalling, token * 35 / 100);
+        world.run_for(token * 7 / 10)?;
     }
-    let is_evicted = together(world, &[first, stalling]);
+
+    let is_evicted = together(world, &[coordinator, stalling]);
     expect(world, is_evicted, "the dead member is evicted within three tokens")?;
     heal(world)
 }
 
+/// A node stalls for `tokens` times T. The others must keep quorum, and the node must rejoin
+/// without repeated view changes (R-14, R-30).
 fn long_stall(world: &mut World, pick: Pick, tokens: u32) -> Check {
     settle(world)?;
     let host = pick(world);
     let span = token(world) * tokens;
     world.stall(host, span);
+
+    // A stall of exactly T may end before the node is evicted.
     let rest = others(world, &[host]);
     if tokens > 1 {
         let within = token(world) * 3 / 2;
@@ -139,33 +156,36 @@ fn long_stall(world: &mut World, pick: Pick, tokens: u32) -> Check {
         let lost: Vec<usize> = world.lost_quorum.iter().map(|(_, host)| *host).collect();
         expect(world, lost.is_empty(), format!("a stall cost others quorum: hosts {lost:?}"))?;
     }
+
     let within = span + token(world) * 12;
     until(world, within, "all are in one view again", |world| {
-        world.now >= world.hosts[host].stalled_until && crate::random_run::is_whole(world)
+        world.now >= world.hosts[host].stalled_until && is_whole(world)
     })?;
     few_views(world, 3)?;
-    let span = token(world) * 4;
-    stay_quiet(world, span)
+    stay_quiet(world, token(world) * 4)
 }
 
-/// Every other clock is as fast as allowed, the rest as slow.
-fn differ(world: &mut World) {
+/// Makes the clocks of the hosts alternately as slow and as fast as the specification allows.
+fn skew_clocks(world: &mut World) {
     for host in 0..world.hosts.len() {
         let rate = if host % 2 == 0 { PERFECT - ERROR_MAX } else { PERFECT + ERROR_MAX };
         world.set_rate(host, rate);
     }
 }
 
+/// The coordinator is cut off repeatedly while the clocks drift as much as they may. Its lease must
+/// end before the others have quorum, which the simulator's checkers verify (R-87, R-88).
 fn drift(world: &mut World) -> Check {
-    differ(world);
+    skew_clocks(world);
     settle(world)?;
     stay_quiet(world, Duration::from_secs(60))?;
+
     for _ in 0..6 {
         let host = coordinator(world);
-        let paths = world.paths_of(host, true, true);
+        let paths = all_paths_of(world, host);
         world.cut_for(token(world) * 3, paths);
-        let span = token(world) * 8;
-        world.run_for(span)?;
+        world.run_for(token(world) * 8)?;
     }
+
     heal(world)
 }

@@ -1,4 +1,10 @@
-//! Members that are no majority of the configured nodes change the configuration (CF-13, CF-14).
+//! Scenarios in which the configuration changes although the members are not a majority of the
+//! configured nodes (CF-13, CF-14).
+//!
+//! Such *survivors* have quorum through the *witness*, a voter on shared storage that decides
+//! between two halves, or through a *declaration*, by which the operator states that the absent
+//! nodes are off. To *switch* is to put a new configuration into force. A node *acts* while it has
+//! quorum and an unexpired lease.
 
 use cman_config::combinations::{Arbiter, FenceKind};
 use cman_node::Command;
@@ -14,6 +20,7 @@ use super::{
         until,
     },
     missed_switches::{act_together, until_exactly, version},
+    network_helpers::{all_hosts, stop_losing_frames},
     witness::away,
 };
 use crate::{
@@ -29,14 +36,44 @@ const TOKEN: Duration = Duration::from_millis(1800);
 const LONG: Duration = Duration::from_secs(60);
 
 pub(super) fn all() -> Vec<Scenario> {
-    let half = |nodes| witness::cluster(nodes, TOKEN, Duration::from_secs(1));
+    let with_witness = |nodes| witness::cluster(nodes, TOKEN, Duration::from_secs(1));
     let cases: [(&str, &str, Cluster, PlainPlay); 6] = [
-        ("follows", "CF-13: it has missed a switch, and makes it later", half(2), follows),
-        ("prevails", "CF-14: it has missed a switch that it cannot make", half(2), prevails),
-        ("half-follows", "CF-13: two of four nodes have missed a switch", half(4), follows),
-        ("removes", "R-157: it removes its partner only after a declaration", half(2), removes),
-        ("declared", "CF-13: its changes prolong no declaration", Cluster::plain(3), declared),
-        ("rivals", "R-198: both sides of a false declaration rotate", Cluster::plain(3), rivals),
+        (
+            "follows",
+            "CF-13: it has missed a switch, and makes it later",
+            with_witness(2),
+            winner_follows_missed_switch,
+        ),
+        (
+            "prevails",
+            "CF-14: it has missed a switch that it cannot make",
+            with_witness(2),
+            winner_keeps_its_version,
+        ),
+        (
+            "half-follows",
+            "CF-13: two of four nodes have missed a switch",
+            with_witness(4),
+            winner_follows_missed_switch,
+        ),
+        (
+            "removes",
+            "R-157: it removes its partner only after a declaration",
+            with_witness(2),
+            removal_needs_declaration,
+        ),
+        (
+            "declared",
+            "CF-13: its changes prolong no declaration",
+            Cluster::plain(3),
+            declaration_ends_at_restart,
+        ),
+        (
+            "rivals",
+            "R-198: both sides of a false declaration rotate",
+            Cluster::plain(3),
+            both_sides_rotate_keys,
+        ),
     ];
     let cases = cases.map(|(name, text, cluster, play)| {
         let has_witness = cluster.device_votes > 0;
@@ -45,123 +82,167 @@ pub(super) fn all() -> Vec<Scenario> {
                 witness::add(world);
             }
             settle(world)?;
-            until(world, LONG, "the witness votes", |it| !has_witness || all_have_votes(it))?;
+            until(world, LONG, "the witness votes", |world| !has_witness || all_have_votes(world))?;
+
+            // The nodes' configurations will differ, so checks that assume equal ones are skipped.
             world.rules_vary = true;
             play(world)
         })
     });
-    let weeks = [
+
+    // Each of these pairs of machines has another way to keep quorum when one of them dies.
+    let deployments = [
         ("witness", Arbiter::Witness, FenceKind::Guard),
         ("two-node", Arbiter::TwoNode, FenceKind::Power),
         ("declaration", Arbiter::Majority, FenceKind::Power),
         ("device", Arbiter::Device, FenceKind::Power),
     ];
-    cases.into_iter().chain(weeks.into_iter().filter_map(week)).collect()
+    cases.into_iter().chain(deployments.into_iter().filter_map(deployment_scenario)).collect()
 }
 
-fn week((name, arbiter, fencing): (&str, Arbiter, FenceKind)) -> Option<Scenario> {
+/// A scenario with two complete simulated machines. One dies, and the operator then makes each kind
+/// of change on the survivor.
+fn deployment_scenario((name, arbiter, fencing): (&str, Arbiter, FenceKind)) -> Option<Scenario> {
     let layout = Layout::new(2, arbiter, fencing);
     let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
     let text = "CF-13: a drained survivor makes each kind of change, and replaces its partner";
     Some(Scenario::new(format!("survivor-by-{name}"), text, cluster, move |world, prng| {
         let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
         deployment.install()?;
-        deployment.survive_everything(0, 1)
+        let victim = 0;
+        let survivor = 1;
+        deployment.survive_everything(victim, survivor)
     }))
 }
 
+/// The current configuration under another version number.
 fn with_version(world: &World, config_version: u64) -> Rc<Cluster> {
     Rc::new(Cluster { config_version, ..(*world.cluster()).clone() })
 }
 
-fn switch(world: &mut World, on: usize, next: &Rc<Cluster>) -> Check {
-    propose(world, on, next)?;
-    until(world, TOKEN * 2, "it switches", |it| version(it, on) == Some(next.config_version))?;
+/// Proposes `next` on `host`, and waits until that host has switched to it.
+fn switch(world: &mut World, host: usize, next: &Rc<Cluster>) -> Check {
+    propose(world, host, next)?;
+    until(world, TOKEN * 2, "it switches", |world| {
+        version(world, host) == Some(next.config_version)
+    })?;
     world.run_for(TOKEN)
 }
 
+/// Waits until `host` is alone in its view, and declares all other nodes off. The host must then
+/// have quorum.
 fn declare_alone(world: &mut World, host: usize) -> Check {
-    until(world, LONG, "it is alone", |it| together(it, &[host]))?;
+    until(world, LONG, "it is alone", |world| together(world, &[host]))?;
     let change = VoteChange::Expected { votes: 1 };
-    let _judged_below = world.command(host, Command::ChangeVotes { ticket: 1, change });
+    _ = world.command(host, Command::ChangeVotes { ticket: 1, change });
     world.run_for(TOKEN)?;
     act_together(world, &[host])
 }
 
-fn all_act_by(world: &mut World, expected: u64) -> Check {
-    let all = others(world, &[]);
-    until(world, LONG, "all act together", |it| together(it, &all) && all_claim(it, &all))?;
+/// Waits until all nodes share a view with quorum, and checks the version of their configuration.
+fn wait_for_all_with_version(world: &mut World, expected: u64) -> Check {
+    let all = all_hosts(world);
+    until(world, LONG, "all act together", |world| {
+        together(world, &all) && all_claim(world, &all)
+    })?;
     expect(world, version(world, 0) == Some(expected), format!("they have version {expected}"))
 }
 
-/// The half of the coordinator switches to this token, and the other one wins the witness.
+/// The coordinator switches to a version 2 with the token timeout `token`. The other half is split
+/// off before it can follow, and wins the witness with version 1. When the halves meet again, the
+/// winners must keep quorum, and all nodes must end up with the version `expected`.
 fn missed_by_the_winner(world: &mut World, token: Duration, expected: u64) -> Check {
-    let hub = coordinator(world);
-    let mut winners = others(world, &[hub]);
+    let coordinator = coordinator(world);
+    let mut winners = others(world, &[coordinator]);
     winners.truncate(world.hosts.len() / 2);
+
     let next = Cluster { token, ..(*with_version(world, 2)).clone() };
     withhold_installs(world);
-    propose(world, hub, &Rc::new(next))?;
-    until_exactly(world, "the coordinator switches", |it| version(it, hub) == Some(2))?;
+    propose(world, coordinator, &Rc::new(next))?;
+    until_exactly(world, "the coordinator switches", |world| {
+        version(world, coordinator) == Some(2)
+    })?;
+
+    // Only the winners can reach the witness.
     let paths = split(world, &winners);
-    world.script = None;
-    others(world, &winners).into_iter().for_each(|host| set_way(world, host, away()));
+    stop_losing_frames(world);
+
+    for host in others(world, &winners) {
+        set_way(world, host, away());
+    }
+
     world.run_for(LONG / 2)?;
     act_together(world, &winners)?;
     expect(world, version(world, winners[0]) == Some(1), "the winner has missed the switch")?;
+
     world.lost_quorum.clear();
     world.mend(&paths);
-    all_act_by(world, expected)?;
+    wait_for_all_with_version(world, expected)?;
     kept_quorum(world, &winners)
 }
 
-fn follows(world: &mut World) -> Check {
+/// The missed version changes nothing that affects quorum, so the winners switch to it (CF-13).
+fn winner_follows_missed_switch(world: &mut World) -> Check {
     missed_by_the_winner(world, TOKEN, 2)
 }
 
-fn prevails(world: &mut World) -> Check {
+/// The missed version changes the token timeout, which the winners may not do while their quorum
+/// rests on the witness. So the losers go back to version 1 (CF-14).
+fn winner_keeps_its_version(world: &mut World) -> Check {
     missed_by_the_winner(world, TOKEN * 2, 1)
 }
 
-fn removes(world: &mut World) -> Check {
+/// A survivor may remove its dead partner from the configuration only after a declaration.
+fn removal_needs_declaration(world: &mut World) -> Check {
     world.crash(0);
     act_together(world, &[1])?;
     let alone = Rc::new(without(world, &[0]));
     propose(world, 1, &alone)?;
     world.run_for(TOKEN * 2)?;
     expect(world, version(world, 1) == Some(1), "the witness alone does not suffice")?;
+
     declare_alone(world, 1)?;
     switch(world, 1, &alone)?;
     kept_quorum(world, &[1])?;
+
+    // As the only configured node, it has quorum after a restart even without the witness.
     world.crash(1);
     set_way(world, 1, away());
     world.start(1);
     act_together(world, &[1])
 }
 
-fn declared(world: &mut World) -> Check {
+/// A configuration change must not let a declaration survive a restart (CF-13).
+fn declaration_ends_at_restart(world: &mut World) -> Check {
     world.crash_together(&[1, 2]);
     declare_alone(world, 0)?;
     switch(world, 0, &with_version(world, 2))?;
+
     world.crash(0);
     world.start(0);
     world.run_for(LONG / 4)?;
     expect(world, !all_claim(world, &[0]), "the declaration has ended")?;
+
     world.start(1);
     act_together(world, &[0, 1])?;
     world.start(2);
-    all_act_by(world, 2)
+    wait_for_all_with_version(world, 2)
 }
 
-fn rivals(world: &mut World) -> Check {
+/// After a false declaration both sides have quorum, and each rotates the cluster's key. They must
+/// still be able to merge, with the higher version of the configuration.
+fn both_sides_rotate_keys(world: &mut World) -> Check {
     world.votes.administrator_overrode = true;
     let paths = split(world, &[0]);
     declare_alone(world, 0)?;
+
+    // The number of each new key also serves as the version of its configuration.
     for (host, key) in [(1, 2), (0, 3)] {
         let file = world.config_file(&with_version(world, key.into()), Some(key));
-        let _judged_below = world.command(host, Command::ProposeConfig(file));
-        until(world, LONG, "it rotates", |it| it.hosts[host].keys[0] == Some(key))?;
+        _ = world.command(host, Command::ProposeConfig(file));
+        until(world, LONG, "it rotates", |world| world.hosts[host].keys[0] == Some(key))?;
     }
+
     world.mend(&paths);
-    all_act_by(world, 3)
+    wait_for_all_with_version(world, 3)
 }

@@ -1,4 +1,12 @@
-//! Quorum passes to a node that has missed the last holders of a lock (LK-14).
+//! Scenarios that check that fencing tokens grow even when quorum passes to a node that has missed
+//! the last holder of a lock (LK-14).
+//!
+//! A *fencing token* is a number that comes with a lock, and must be greater for each new holder.
+//! It is built from the *epoch*, which is the number of the view. A node that was cut off does not
+//! know the latest epoch, so nodes tie their epochs to the wall clock, with a margin of 60 s.
+//!
+//! In each scenario host 0 gets the lock while host 1 is cut off. Then host 1 gets quorum alone,
+//! and its token must be greater.
 
 use super::{
     PlainPlay, Scenario,
@@ -19,16 +27,27 @@ use cman_types::{
 };
 use core::time::Duration;
 
-const PAUSE: Duration = Duration::from_secs(30);
+/// Long enough for any view change or grant.
+const SETTLE_TIME: Duration = Duration::from_secs(30);
 
 pub(super) fn all() -> Vec<Scenario> {
     let pair = Cluster { two_node: true, ..cluster(2) };
     let with_witness = witness::cluster(2, pair.token, Duration::from_secs(1));
     let with_witness = Cluster { feature_level: FeatureLevel::LOCKS, ..with_witness };
     let cases: [(_, _, _, PlainPlay); 5] = [
-        ("token-declared", "LK-14: the others are declared off", cluster(3), declared),
-        ("token-taken", "LK-14: the loser takes the witness", with_witness, taken),
-        ("token-two-nodes", "LK-14: each of two nodes has fenced the other", pair, fenced),
+        ("token-declared", "LK-14: the others are declared off", cluster(3), quorum_by_declaration),
+        (
+            "token-taken",
+            "LK-14: the loser takes the witness",
+            with_witness,
+            quorum_by_taking_witness,
+        ),
+        (
+            "token-two-nodes",
+            "LK-14: each of two nodes has fenced the other",
+            pair,
+            quorum_by_fencing,
+        ),
         ("token-ahead", "LK-14: restarts put the epoch ahead of the clock", cluster(3), |world| {
             ahead_of_the_clock(world, 8)
         }),
@@ -42,103 +61,134 @@ pub(super) fn all() -> Vec<Scenario> {
     cases.map(scenario).into()
 }
 
-fn request(world: &mut World, host: usize) {
+fn request_lock(world: &mut World, host: usize) {
     if let Ok(name) = LockName::new("job") {
-        let request = LockRequest::Acquire { id: 1, terms: LockTerms::new(name) };
-        world.client_request(host, Session(1), request);
+        let request_lock = LockRequest::Acquire { id: 1, terms: LockTerms::new(name) };
+        world.client_request(host, Session(1), request_lock);
     }
 }
 
-/// A client on a host requests the lock, and gets it after `then`. Returns its token.
-fn grant(world: &mut World, host: usize, then: fn(&mut World)) -> Result<u64, Violation> {
-    request(world, host);
-    world.run_for(PAUSE)?;
-    then(world);
-    world.run_for(PAUSE)?;
+/// Requests the lock on `host`, and calls `enable_grant` to remove whatever prevents the grant.
+/// Returns the fencing token.
+fn acquire(world: &mut World, host: usize, enable_grant: fn(&mut World)) -> Result<u64, Violation> {
+    request_lock(world, host);
+    world.run_for(SETTLE_TIME)?;
+    enable_grant(world);
+    world.run_for(SETTLE_TIME)?;
     granted_token(world, host)
 }
 
-/// Waits for the grant on a host.
+/// Waits until the lock is granted on `host`, and returns its fencing token.
 fn granted_token(world: &mut World, host: usize) -> Result<u64, Violation> {
     let token = |world: &World| {
         world.lock_events.iter().find_map(|(at, _, event)| match &event.outcome {
-            LockOutcome::Granted(grant) if *at == host => Some(grant.token),
+            LockOutcome::Granted(acquire) if *at == host => Some(acquire.token),
             _ => None,
         })
     };
-    until(world, PAUSE, "the lock is granted", |world| token(world).is_some())?;
+    until(world, SETTLE_TIME, "the lock is granted", |world| token(world).is_some())?;
     Ok(token(world).unwrap_or_default())
 }
 
-/// Host 1 is cut off, and host 0 holds after `first`. All but host 1 die, which holds after `then`.
-fn pass_on(world: &mut World, first: fn(&mut World), then: fn(&mut World)) -> Check {
+/// Cuts host 1 off, and lets host 0 take the lock with the help of `enable_old`. Then crashes all
+/// other hosts, and lets host 1 take the lock with the help of `enable_new`. Its token must be
+/// greater.
+fn pass_lock_to_cut_off_host(
+    world: &mut World,
+    enable_old: fn(&mut World),
+    enable_new: fn(&mut World),
+) -> Check {
     split(world, &[1]);
-    world.run_for(PAUSE)?;
-    let before = grant(world, 0, first)?;
+    world.run_for(SETTLE_TIME)?;
+    let before = acquire(world, 0, enable_old)?;
+
     world.crash_together(&others(world, &[1]));
-    let after = grant(world, 1, then)?;
+    let after = acquire(world, 1, enable_new)?;
     expect(world, after > before, format!("tokens grow: {after:#x} follows {before:#x}"))
 }
 
-fn declared(world: &mut World) -> Check {
+/// Host 1 gets quorum because the operator declares the other nodes off.
+fn quorum_by_declaration(world: &mut World) -> Check {
     settle(world)?;
     split(world, &[1]);
-    world.run_for(PAUSE)?;
-    // A start raises the epoch to the clock.
+    world.run_for(SETTLE_TIME)?;
+
+    // A restart raises the majority's epoch to the wall clock, far above the epoch of host 1.
     world.crash(2);
     world.start(2);
-    pass_on(world, |_| {}, declare)
+    pass_lock_to_cut_off_host(world, |_| {}, declare_others_off)
 }
 
-fn declare(world: &mut World) {
+/// Lowers the expected votes on host 1, so that it has quorum alone. If that is refused, the
+/// scenario fails because no grant follows.
+fn declare_others_off(world: &mut World) {
     let change = VoteChange::Expected { votes: 1 };
-    let _shown_by_the_grant = world.command(1, Command::ChangeVotes { ticket: 1, change });
+    _ = world.command(1, Command::ChangeVotes { ticket: 1, change });
 }
 
-/// The majority grants the lock after restarts have put its epoch ahead of the clock, and dies.
-/// The node that has missed all this takes over before the clock has caught up.
+/// Each restart adds up to 4 to the epoch, so many quick `restarts` put the majority's epoch ahead
+/// of the clock. The majority grants the lock and dies, and host 1 takes over before the clock has
+/// caught up.
 fn ahead_of_the_clock(world: &mut World, restarts: u32) -> Check {
     settle(world)?;
     split(world, &[1]);
-    world.run_for(PAUSE * 2)?;
+    world.run_for(SETTLE_TIME * 2)?;
+
+    // Host 2 restarts in isolation, so that the others do not delay its rejoin.
     leave(world, 2)?;
     split(world, &[2]);
+
     for _ in 0..restarts {
         world.start(2);
         world.run_for(Duration::from_millis(10))?;
         world.crash(2);
     }
+
+    // It brings its high epoch into a view with host 0.
     world.heal();
     split(world, &[1]);
     world.start(2);
-    wait_together(world, PAUSE, &[0, 2])?;
-    request(world, 0);
+    wait_together(world, SETTLE_TIME, &[0, 2])?;
+    request_lock(world, 0);
     let before = granted_token(world, 0)?;
 
     world.crash_together(&[0, 2]);
     world.run_for(Duration::from_secs(3))?;
-    declare(world);
-    request(world, 1);
+    declare_others_off(world);
+    request_lock(world, 1);
     let after = granted_token(world, 1)?;
     expect(world, after > before, format!("tokens grow: {after:#x} follows {before:#x}"))
 }
 
-fn taken(world: &mut World) -> Check {
+/// Host 1 loses the witness, which is the voter on shared storage that decides between two nodes.
+/// After the death of host 0, the operator takes the witness's vote for host 1.
+fn quorum_by_taking_witness(world: &mut World) -> Check {
     witness::add(world);
     settle(world)?;
-    world.run_for(PAUSE)?;
+    world.run_for(SETTLE_TIME)?;
     witness::set_way(world, 1, super::witness::away());
     let reconnect = |world: &mut World| witness::set_way(world, 1, Way::default());
-    pass_on(world, reconnect, |world| world.witness.iter_mut().for_each(|it| it.take(1)))
+    let take_vote = |world: &mut World| {
+        if let Some(witness) = &mut world.witness {
+            witness.take(1);
+        }
+    };
+    pass_lock_to_cut_off_host(world, reconnect, take_vote)
 }
 
-fn fenced(world: &mut World) -> Check {
+/// With `two_node`, each node may grant locks once it has fenced the other one.
+fn quorum_by_fencing(world: &mut World) -> Check {
     settle(world)?;
-    pass_on(world, |world| report_fencing(world, 0), |world| report_fencing(world, 1))
+    pass_lock_to_cut_off_host(
+        world,
+        |world| report_fencing(world, 0),
+        |world| report_fencing(world, 1),
+    )
 }
 
+/// Reports on host `by` that the other host of the pair has been fenced.
 fn report_fencing(world: &mut World, by: usize) {
     let step = FenceStep::Done { at: 1, agent: "fence_scsi".into(), period: None };
-    let request = FenceRequest { node: world.hosts[1 - by].node, step };
-    world.client_request(by, Session(2), request);
+    let request_lock = FenceRequest { node: world.hosts[1 - by].node, step };
+    world.client_request(by, Session(2), request_lock);
 }

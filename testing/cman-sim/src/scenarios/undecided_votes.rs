@@ -1,5 +1,14 @@
-//! The plan of a ballot that changes votes reaches only some of its members. The
-//! others never stored the change, so they may still be a quorum by the earlier count.
+//! Scenarios in which a change of votes reaches only some of the members.
+//!
+//! Votes change in a *ballot*, which is a view change. Each member stores the new votes when it
+//! receives the ballot's *plan*, and the ballot is *decided* when all have confirmed that. Members
+//! that have missed the change may still be a quorum by the old votes, while the others are one by
+//! the new votes.
+//!
+//! A node *acts* while it has quorum and an unexpired lease. Throughout each run, the simulator's
+//! checkers verify that no two partitions have quorum at the same time. Several scenarios rely on
+//! that check alone. `settle` forms the cluster. `heal` ends all faults, starts all nodes, and
+//! waits until they are in one view again.
 
 use cman_node::Command;
 use cman_types::VoteChange;
@@ -10,6 +19,7 @@ use super::{
         all_claim, coordinator, deputy, expect, heal, kill, leave_remove, lose_frames, member,
         others, settle, split, token, until, wait_together,
     },
+    network_helpers::{all_hosts, paths_from, stop_losing_frames},
 };
 use crate::{
     clock::nanos,
@@ -81,105 +91,147 @@ pub(super) fn all() -> Vec<Scenario> {
     ]
 }
 
-/// The heavy node is a majority by the count that its disk keeps.
+/// Two nodes give up their votes, so that the heavy node alone has three of the five that are left.
+/// When the two return, the heavy node's disk hangs, and keeps the old count. The heavy node then
+/// restarts in isolation, where it is a majority by that count. The others must not act beside it.
 fn not_stored(world: &mut World) -> Check {
     settle(world)?;
-    let (gone, span) = ([0, 1], token(world));
+    let gone = [0, 1];
+    let token = token(world);
+
     for host in gone {
         leave_remove(world, host)?;
-        world.run_for(span * 3)?;
+        world.run_for(token * 3)?;
     }
-    world.trouble_disk(span * 30, HEAVY, DiskMode::Hangs);
-    gone.into_iter().for_each(|host| world.start(host));
-    world.run_for(span * 6)?;
-    let has_quorum = all_claim(world, &others(world, &[]));
+
+    world.trouble_disk(token * 30, HEAVY, DiskMode::Hangs);
+
+    for host in gone {
+        world.start(host);
+    }
+
+    world.run_for(token * 6)?;
+    let has_quorum = all_claim(world, &all_hosts(world));
     expect(world, has_quorum, "all have quorum, though a disk hangs")?;
+
     split(world, &[HEAVY]);
     world.crash(HEAVY);
     world.start(HEAVY);
-    world.run_for(span * 6)?;
+    world.run_for(token * 6)?;
     heal(world)
 }
 
-/// The coordinator crashes with the plan of its next ballot, which does not reach `lacking`.
-pub(super) fn crash_and_withhold_plan(world: &mut World, hub: usize, lacking: &[usize]) -> Check {
-    let before = world.hosts[hub].proposing;
+/// Waits until `proposer` begins a ballot, and crashes it right after it has sent the plan. The
+/// plan does not reach the hosts in `lacking`.
+pub(super) fn crash_and_withhold_plan(
+    world: &mut World,
+    proposer: usize,
+    lacking: &[usize],
+) -> Check {
+    let before = world.hosts[proposer].proposing;
     let end = world.now + nanos(token(world) * 2);
     world.arm(TriggerPoint::Recovers, TriggeredFault::Crash { back_after: None }, 1);
-    world.run_while(end, |world| world.hosts[hub].proposing == before)?;
-    let paths: Vec<_> = lacking.iter().map(|&host| (hub, host)).collect();
+    world.run_while(end, |world| world.hosts[proposer].proposing == before)?;
+
+    let paths: Vec<_> = lacking.iter().map(|&host| (proposer, host)).collect();
     world.cut(&paths);
-    until(world, token(world), "the coordinator crashes", |world| !world.hosts[hub].is_alive())?;
+    until(world, token(world), "the coordinator crashes", |world| {
+        !world.hosts[proposer].is_alive()
+    })?;
     world.mend(&paths);
     Ok(())
 }
 
+/// The heavy node asks to give up its votes, but misses the plan. It restarts together with the
+/// coordinator, and the two are a quorum by the old votes. The other three have stored the change,
+/// but must not rely on it.
 fn departure(world: &mut World) -> Check {
     settle(world)?;
-    let hub = coordinator(world);
+    let coordinator = coordinator(world);
     let result = world.command(HEAVY, Command::Leave { remove: true });
-    expect(world, result.is_ok() && hub != HEAVY, format!("a member leaves: {result:?}"))?;
-    crash_and_withhold_plan(world, hub, &[HEAVY])?;
+    expect(world, result.is_ok() && coordinator != HEAVY, format!("a member leaves: {result:?}"))?;
+    crash_and_withhold_plan(world, coordinator, &[HEAVY])?;
+
     world.crash(HEAVY);
-    split(world, &[hub, HEAVY]);
-    world.start(hub);
+    split(world, &[coordinator, HEAVY]);
+    world.start(coordinator);
     world.start(HEAVY);
-    // The checkers notice if the other three act, too.
+
     world.run_for(token(world) * 8)?;
-    expect(world, all_claim(world, &[hub, HEAVY]), "four of seven votes are a quorum")?;
+    expect(world, all_claim(world, &[coordinator, HEAVY]), "four of seven votes are a quorum")?;
     heal(world)
 }
 
-/// Without the three votes of the heavy node, the waiting ones are a quorum.
+/// The heavy node supports the quorum of host 0, restarts on the other side of a partition, and
+/// gives up its votes there. That makes the three waiting nodes a quorum, but they must not act
+/// before the lease of host 0 has ended.
 fn departure_after_a_restart(world: &mut World) -> Check {
     settle(world)?;
-    let (within, waiting) = (token(world) * 4, [1, 2, 3]);
+    let within = token(world) * 4;
+    let waiting = [1, 2, 3];
     let paths = split(world, &waiting);
     wait_together(world, within, &waiting)?;
     wait_together(world, within, &[0, HEAVY])?;
     world.run_for(within)?;
+
     world.crash(HEAVY);
     world.mend(&paths);
     split(world, &[0]);
     world.start(HEAVY);
     wait_together(world, within, &[1, 2, 3, HEAVY])?;
+
     leave_remove(world, HEAVY)?;
-    // The checkers notice if the first node still acts then.
+
     until(world, within, "three of four votes are a quorum", |world| all_claim(world, &waiting))?;
     heal(world)
 }
 
+/// The coordinator gives itself a majority of the votes, but only it learns of the plan. The quorum
+/// device votes for it first, and later for the other two. The device's vote must not complete the
+/// change, or the coordinator would go on acting without the device.
 fn with_device(world: &mut World) -> Check {
     settle(world)?;
-    let hub = coordinator(world);
-    let rest = others(world, &[hub]);
-    give_votes(world, hub, 6)?;
-    // The proposal is on its way, and the answers arrive.
-    world.cut(&world.paths_of(hub, true, false));
+    let coordinator = coordinator(world);
+    let rest = others(world, &[coordinator]);
+    give_votes(world, coordinator, 6)?;
+
+    // The proposal has left already, and the answers still arrive, but the plan does not get out.
+    world.cut(&paths_from(world, coordinator));
     world.run_for(token(world) / 10)?;
-    split(world, &[hub]);
+    split(world, &[coordinator]);
+
     let within = token(world) * 40;
     world.run_for(token(world) * 4)?;
-    until(world, within, "the device votes for the one", |world| all_claim(world, &[hub]))?;
-    // The checkers notice if the one still acts then.
+    until(world, within, "the device votes for the one", |world| all_claim(world, &[coordinator]))?;
+
     until(world, within, "the device votes for the two", |world| all_claim(world, &rest))?;
     heal(world)
 }
 
-/// The ballot is decided, and the others forget it with their restart.
+/// As in [`with_device`], but the ballot is decided. The other two cannot store the change, and
+/// forget it when they restart, so it must not count as complete.
 fn not_stored_with_device(world: &mut World) -> Check {
     settle(world)?;
-    let (hub, span) = (coordinator(world), token(world));
-    let rest = others(world, &[hub]);
-    rest.iter().for_each(|&host| world.trouble_disk(span * 8, host, DiskMode::Fails));
-    give_votes(world, hub, 6)?;
-    world.run_for(span * 2)?;
-    split(world, &[hub]);
+    let coordinator = coordinator(world);
+    let token = token(world);
+    let rest = others(world, &[coordinator]);
+
+    for &host in &rest {
+        world.trouble_disk(token * 8, host, DiskMode::Fails);
+    }
+
+    give_votes(world, coordinator, 6)?;
+    world.run_for(token * 2)?;
+
+    split(world, &[coordinator]);
     world.crash_together(&rest);
-    world.run_for(span * 4)?;
-    rest.iter().for_each(|&host| world.start(host));
-    // The checkers notice if the one still acts then.
-    until(world, span * 80, "the device votes for the two", |world| all_claim(world, &rest))?;
+    world.run_for(token * 4)?;
+
+    for &host in &rest {
+        world.start(host);
+    }
+
+    until(world, token * 80, "the device votes for the two", |world| all_claim(world, &rest))?;
     heal(world)
 }
 
@@ -188,84 +240,118 @@ fn change_votes(world: &mut World, host: usize, change: VoteChange) -> Check {
     expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))
 }
 
+/// Requests on `host` that its own node gets this number of votes.
 fn give_votes(world: &mut World, host: usize, votes: u32) -> Check {
     change_votes(world, host, VoteChange::Votes { node: world.hosts[host].node, votes })
 }
 
-/// The coordinator alone stores that it has so many votes, and is cut off. Returns the cut paths.
-fn store_votes_alone(world: &mut World, hub: usize, votes: u32) -> Result<Paths, Violation> {
+/// Lets `coordinator` give itself `votes`, which only it stores because the plan is lost. Then cuts
+/// it off, and returns the paths that were cut.
+fn store_votes_alone(
+    world: &mut World,
+    coordinator: usize,
+    votes: u32,
+) -> Result<Paths, Violation> {
     lose_frames(world, "RecoveryPlan", None);
-    give_votes(world, hub, votes)?;
+    give_votes(world, coordinator, votes)?;
     world.run_for(token(world) / 10)?;
-    let paths = split(world, &[hub]);
-    world.script = None;
+    let paths = split(world, &[coordinator]);
+    stop_losing_frames(world);
     Ok(paths)
 }
 
-///
+/// Two coordinators in turn store a change of votes that nobody else learns of. The first one
+/// returns, and its change is completed. The second change is newer, but must not give the others a
+/// quorum when the first node is cut off again.
 fn two_changes(world: &mut World) -> Check {
     settle(world)?;
-    let (first, span) = (coordinator(world), token(world) * 10);
-    let paths_of_first = store_votes_alone(world, first, 10)?;
-    wait_together(world, span, &others(world, &[first]))?;
-    world.run_for(span)?;
-    let second = coordinator(world);
-    let paths_of_second = store_votes_alone(world, second, 2)?;
+    let first_coordinator = coordinator(world);
+    let long = token(world) * 10;
+    let paths_of_first = store_votes_alone(world, first_coordinator, 10)?;
+    wait_together(world, long, &others(world, &[first_coordinator]))?;
+    world.run_for(long)?;
+
+    let second_coordinator = coordinator(world);
+    let paths_of_second = store_votes_alone(world, second_coordinator, 2)?;
+
+    // The first coordinator returns, and the members adopt its ten votes.
     world.mend(&paths_of_first);
-    wait_together(world, span, &others(world, &[second]))?;
-    world.run_for(span)?;
-    split(world, &[first]);
+    wait_together(world, long, &others(world, &[second_coordinator]))?;
+    world.run_for(long)?;
+
+    // The second coordinator returns in place of the first one.
+    split(world, &[first_coordinator]);
     world.mend(&paths_of_second);
-    wait_together(world, span, &others(world, &[first]))?;
-    // The checkers notice if the four act, too.
-    world.run_for(span)?;
-    expect(world, all_claim(world, &[first]), "ten of fourteen votes are a quorum")?;
+    wait_together(world, long, &others(world, &[first_coordinator]))?;
+
+    world.run_for(long)?;
+    expect(world, all_claim(world, &[first_coordinator]), "ten of fourteen votes are a quorum")?;
     heal(world)
 }
 
-///
+/// A coordinator with quorum is asked to lower the expected votes, and stalls before its proposal
+/// gets out. It has lost quorum when it wakes. Without quorum, such a request would be a
+/// declaration that the absent nodes are off, so it must now be dropped.
 fn late_expected_votes(world: &mut World) -> Check {
     settle(world)?;
-    let (first, span) = (coordinator(world), token(world) * 10);
-    let rest = others(world, &[first]);
-    let (away, heavy) = (&rest[2..], rest[2]);
+    let coordinator = coordinator(world);
+    let long = token(world) * 10;
+    let rest = others(world, &[coordinator]);
+    let away = &rest[2..];
+    let heavy = rest[2];
     let paths = split(world, away);
-    wait_together(world, span, &others(world, away))?;
-    world.run_for(span)?;
+    wait_together(world, long, &others(world, away))?;
+    world.run_for(long)?;
+
     lose_frames(world, "Propose", None);
-    change_votes(world, first, VoteChange::Expected { votes: 4 })?;
-    world.stall(first, span * 4);
+    change_votes(world, coordinator, VoteChange::Expected { votes: 4 })?;
+    world.stall(coordinator, long * 4);
     world.run_for(token(world) / 10)?;
-    world.script = None;
+    stop_losing_frames(world);
+
+    // During the stall, the others give ten votes to a node that the coordinator has evicted.
     world.mend(&paths);
-    wait_together(world, span, &rest)?;
-    world.run_for(span / 2)?;
+    wait_together(world, long, &rest)?;
+    world.run_for(long / 2)?;
     give_votes(world, heavy, 10)?;
-    world.run_for(span / 2)?;
+    world.run_for(long / 2)?;
+
+    // The coordinator wakes with its former members, apart from that node.
     split(world, away);
-    // The checkers notice if the first node and its members act when it wakes.
-    world.run_for(span * 4)?;
+
+    world.run_for(long * 4)?;
     expect(world, all_claim(world, away), "eleven of fourteen votes are a quorum")?;
     heal(world)
 }
 
-/// The heavy coordinator and one member are a quorum, and so are the other two without it.
+/// The coordinator has half of the votes, and gives them up. One member, `holder`, is evicted right
+/// afterwards, while it still has a lease under the old votes. The remaining two are a quorum by
+/// the new votes, but must wait for that lease to end.
 fn lease_by_the_earlier_count(world: &mut World) -> Check {
     let heavy = 0;
     world.start(heavy);
     wait_together(world, token(world) * 4, &[heavy])?;
     settle(world)?;
-    let (second, holder) = (deputy(world), member(world));
+
+    // Only `holder` keeps getting its lease renewed, so it ends later than all others.
+    let deputy = deputy(world);
+    let holder = member(world);
     let staying = others(world, &[heavy, holder]);
-    staying.iter().for_each(|&host| lose_frames(world, "Heartbeat", Some((heavy, host))));
+
+    for &host in &staying {
+        lose_frames(world, "Heartbeat", Some((heavy, host)));
+    }
+
     world.run_for(token(world) / 5)?;
-    lose_frames(world, "Install", Some((second, holder)));
-    lose_frames(world, "Heartbeat", Some((second, holder)));
+
+    // It does not learn of the view without the coordinator.
+    lose_frames(world, "Install", Some((deputy, holder)));
+    lose_frames(world, "Heartbeat", Some((deputy, holder)));
     leave_remove(world, heavy)?;
     world.run_for(token(world) / 200)?;
     split(world, &[holder]);
-    kill(world, second, holder)?;
+    kill(world, deputy, holder)?;
     wait_together(world, token(world) * 2, &staying)?;
-    world.script = None;
+    stop_losing_frames(world);
     heal(world)
 }

@@ -1,4 +1,15 @@
-//! The witness, with its real state machine and a faulty store (W-02 to W-08, W-11, DW-06).
+//! Scenarios for the witness, with its real state machine and a faulty store (W-02 to W-08, W-11,
+//! DW-06).
+//!
+//! The *witness* decides between two equal halves of a cluster. It is a log on shared storage, the
+//! *store*, whose last *record* names the nodes that have its vote. Only a node that the last
+//! record names may write the next one. A *program* on each node reads the log once per poll
+//! period, and reports the vote to its daemon. If the record names a single node, that node has a
+//! *sole vote*, which it keeps even without the store.
+//!
+//! A `Way` describes the connection of one host to the store, with its delays and faults. A node
+//! *acts* while it has quorum and an unexpired lease. Throughout each run, the simulator's checkers
+//! verify that no two partitions have quorum at the same time.
 
 use super::{
     Scenario,
@@ -21,21 +32,26 @@ use cman_witness_log::Standing;
 use core::time::Duration;
 use std::rc::Rc;
 
-/// The defaults of the product.
+/// The default token timeout of the product.
 const TOKEN: Duration = Duration::from_millis(1800);
+/// The default poll period of the product.
 const POLL: Duration = Duration::from_secs(1);
 /// Longer than all waits of these scenarios.
 const LONG: Duration = Duration::from_secs(40);
+
+/// One side of a split must act in a view of its own within this time.
+const TAKEOVER_MAX: Duration = ms(7000);
 
 const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
+/// A connection on which no request reaches the store.
 pub(super) fn away() -> Way {
     Way { is_away: true, ..Way::default() }
 }
 
-/// A scenario that begins with a whole cluster on which the vote counts.
+/// A scenario whose witness is on an ordinary store, and not on a shared disk.
 fn scenario(
     name: &str,
     text: &'static str,
@@ -45,6 +61,8 @@ fn scenario(
     on_store(witness::add, name, text, cluster, play)
 }
 
+/// A scenario that begins when the cluster has formed and the vote counts on all nodes. `add`
+/// creates the witness.
 pub(super) fn on_store(
     add: fn(&mut World),
     name: &str,
@@ -66,6 +84,7 @@ fn pair() -> Cluster {
 
 pub(super) fn all() -> Vec<Scenario> {
     let good = Way::default();
+    // The rates `lost` and `failing` are per million requests.
     let stores = [
         ("fast", good),
         ("slow", Way { there: ms(150), back: ms(150), ..good }),
@@ -73,28 +92,38 @@ pub(super) fn all() -> Vec<Scenario> {
         ("failing", Way { failing: 1_000_000, there: ms(150), back: ms(150), ..good }),
     ];
     let text = "one of two nodes fails in each way: one continues in time, and keeps its quorum";
-    let tables = stores.map(|(name, way)| {
-        scenario(&format!("{name}-store"), text, pair(), move |world| each_failure(world, way))
+    let failures = stores.map(|(name, connection)| {
+        scenario(&format!("{name}-store"), text, pair(), move |world| {
+            each_failure(world, connection)
+        })
     });
+
     let text = "two equal halves lose each other: one continues, and keeps its quorum";
     let halves = [4, 6].map(|nodes| {
         scenario(&format!("halves-of-{nodes}"), text, witness::cluster(nodes, TOKEN, POLL), halves)
     });
+
     let text = "the same if the coordinator's clock is fast, and the wait for the vote is long";
     let drift = scenario("drift", text, witness::cluster(4, TOKEN / 3, POLL * 2), drifting_half);
-    let others = [with_faults(), with_other_times(), with_sole_votes(), with_a_disk()];
-    tables.into_iter().chain(halves).chain([drift]).chain(others.into_iter().flatten()).collect()
+
+    let groups = [with_faults(), with_other_times(), with_sole_votes(), with_a_disk()];
+    failures.into_iter().chain(halves).chain([drift]).chain(groups.into_iter().flatten()).collect()
 }
 
+/// Scenarios whose witness is on a shared disk.
 fn with_a_disk() -> Vec<Scenario> {
     type Case = (&'static str, &'static str, usize, fn(&mut World) -> Check);
     let cases: [Case; 9] = [
-        ("fast", "one of two nodes fails in each way", 2, |it| each_failure(it, Way::default())),
+        ("fast", "one of two nodes fails in each way", 2, |world| {
+            each_failure(world, Way::default())
+        }),
         ("slow", "the same if each access takes 5 to 15 ms", 2, |world| {
             each_failure(world, Way { there: ms(5), jitter: ms(5), ..Way::default() })
         }),
         ("loaded", "each access takes 150 ms: both nodes keep the vote", 2, |world| {
-            (0..2).for_each(|host| set_way(world, host, Way { there: ms(150), ..Way::default() }));
+            for host in 0..2 {
+                set_way(world, host, Way { there: ms(150), ..Way::default() });
+            }
             world.run_for(LONG)?;
             expect(world, all_have_votes(world), "the vote counts")
         }),
@@ -113,12 +142,15 @@ fn with_a_disk() -> Vec<Scenario> {
     cases.into_iter().map(on_disk).collect()
 }
 
-/// DW-06: host 0 proposes a record for itself, and cannot finish it. Long afterwards it dies.
+/// On a disk, a node first proposes a record and then decides it. During a short split, host 0
+/// proposes a record for itself alone, and cannot finish it. When host 0 dies long afterwards, that
+/// old proposal must not keep the vote from host 1 (DW-06).
 fn unfinished_proposal(world: &mut World) -> Check {
     let has_proposal = |world: &World| {
         let disk = world.witness.as_ref().and_then(|witness| witness.disk.as_ref());
-        disk.and_then(|disk| disk.slots[0].state()).is_some_and(|it| it.accepted.is_some())
+        disk.and_then(|disk| disk.slots[0].state()).is_some_and(|state| state.accepted.is_some())
     };
+
     let other_disk = Way { is_unmounted: true, ..Way::default() };
     set_way(world, 1, other_disk);
     split(world, &[0]);
@@ -126,14 +158,18 @@ fn unfinished_proposal(world: &mut World) -> Check {
     set_way(world, 0, other_disk);
     heal(world)?;
     expect(world, has_proposal(world), "the proposal is unfinished")?;
-    (0..2).for_each(|host| set_way(world, host, Way::default()));
+
+    for host in 0..2 {
+        set_way(world, host, Way::default());
+    }
+
     world.run_for(LONG)?;
     wait_for_votes(world)?;
     world.crash(0);
-    one_continues(world, ms(7000), &[&[1]])
+    one_continues(world, TAKEOVER_MAX, &[&[1]])
 }
 
-/// W-11.
+/// Scenarios at the feature level that allows sole votes (W-11).
 fn with_sole_votes() -> Vec<Scenario> {
     let pair = || Cluster { feature_level: FeatureLevel::SOLE_VOTE, ..pair() };
     vec![
@@ -154,10 +190,10 @@ fn with_sole_votes() -> Vec<Scenario> {
             "the partner has returned and wins the next split: the former survivor stops",
             pair(),
             |world| {
-                first_wins(world)?;
+                host_0_wins_split(world)?;
                 heal(world)?;
                 until(world, LONG, "the vote counts on all nodes", all_have_votes)?;
-                second_wins(world)
+                host_1_wins_split(world)
             },
         ),
         scenario(
@@ -181,23 +217,32 @@ fn with_sole_votes() -> Vec<Scenario> {
     ]
 }
 
+/// Host 0 gets a sole vote, and must then keep quorum without the store through each of the
+/// following events.
 fn sole_survivor(world: &mut World) -> Check {
     world.configurations_change = true;
     world.crash(1);
     until(world, LONG, "one node acts", |world| acts_alone(world, &[0]))?;
+
+    // Its program restarts.
     set_way(world, 0, away());
     world.run_for(LONG)?;
     witness::restart(world, 0);
     world.run_for(LONG)?;
-    // A partner that reaches the store would get the vote (W-18).
+
+    // Its partner returns. That must not reach the store, or it would get the vote (W-18).
     set_way(world, 1, away());
     world.start(1);
     until(world, LONG, "the partner joins", |world| acts_alone(world, &[0, 1]))?;
     world.run_for(LONG / 4)?;
+
+    // The configuration changes.
     let next = Cluster { config_version: 2, ..(*world.cluster()).clone() };
     propose(world, 0, &Rc::new(next))?;
-    until(world, LONG, "both switch", |world| (0..2).all(|it| version(world, it) == Some(2)))?;
+    until(world, LONG, "both switch", |world| (0..2).all(|host| version(world, host) == Some(2)))?;
     world.run_for(LONG / 4)?;
+
+    // The partner is lost again, and the store returns.
     split(world, &[0]);
     until(world, LONG, "it acts alone again", |world| acts_alone(world, &[0]))?;
     set_way(world, 0, Way::default());
@@ -205,7 +250,9 @@ fn sole_survivor(world: &mut World) -> Check {
     kept_quorum(world, &[0])
 }
 
-/// W-08, R-209.
+/// Two of five nodes declare the others off, which lets them take the witness (W-08, R-209). Then
+/// they lose each other. The loser must not use that declaration to take the vote from the winner
+/// when it reaches the store again.
 fn split_after_declaration(world: &mut World) -> Check {
     world.crash_together(&[2, 3, 4]);
     until(world, LONG, "two nodes are left", |world| together(world, &[0, 1]))?;
@@ -213,29 +260,35 @@ fn split_after_declaration(world: &mut World) -> Check {
     let is_requested = world.command(0, Command::ChangeVotes { ticket: 1, change }).is_ok();
     expect(world, is_requested, "the others are declared off")?;
     world.run_for(LONG)?;
-    second_wins(world)?;
+
+    host_1_wins_split(world)?;
     set_way(world, 1, away());
     set_way(world, 0, Way::default());
     world.run_for(LONG)?;
     expect(world, acts_alone(world, &[1]) && !all_claim(world, &[0]), "only the winner acts")
 }
 
+/// Host 0 has a sole vote, and writes a record for both nodes, but that write is delayed. Its
+/// program restarts, and still finds the old record. It must not take a sole vote again, because
+/// the delayed record lets host 1 win the next split.
 fn late_shared_record(world: &mut World) -> Check {
-    first_wins(world)?;
+    host_0_wins_split(world)?;
     set_way(world, 0, Way { holds_writes: true, ..Way::default() });
     heal(world)?;
     until(world, LONG, "the partner joins", |world| acts_alone(world, &[0, 1]))?;
+
     split(world, &[0]);
     until(world, LONG, "it acts alone again", |world| acts_alone(world, &[0]))?;
     witness::restart(world, 0);
     world.run_for(LONG / 4)?;
     expect(world, acts_alone(world, &[0]), "reads alone give an ordinary vote")?;
+
     witness::execute_held_writes(world);
-    second_wins(world)
+    host_1_wins_split(world)
 }
 
-/// Only host 1 reaches the store during a split. The checkers notice if both act.
-fn second_wins(world: &mut World) -> Check {
+/// Splits the hosts while only host 1 reaches the store, and waits until that host acts.
+fn host_1_wins_split(world: &mut World) -> Check {
     set_way(world, 0, away());
     split(world, &[0]);
     until(world, LONG, "the node with the store acts", |world| acts_alone(world, &[1]))
@@ -271,7 +324,8 @@ fn with_faults() -> Vec<Scenario> {
     ]
 }
 
-/// W-07: in each, one of two nodes misses the switch.
+/// Scenarios in which only one of two nodes switches to another token timeout or poll period. The
+/// winner of the vote must wait for as long as the loser's times require (W-07).
 fn with_other_times() -> Vec<Scenario> {
     vec![
         scenario(
@@ -290,7 +344,8 @@ fn with_other_times() -> Vec<Scenario> {
             pair(),
             |world| {
                 missed_switch(world, (TOKEN, ms(10_000)), |world, new, _| {
-                    let _broken = world.run_for(ms(100));
+                    // If a check fails here, the next wait reports it.
+                    _ = world.run_for(ms(100));
                     set_way(world, new, away());
                 })
             },
@@ -311,7 +366,9 @@ fn with_other_times() -> Vec<Scenario> {
             pair(),
             |world| {
                 let host = coordinator(world);
-                world.witness.iter_mut().for_each(|witness| witness.hang(host, ms(1000)));
+                if let Some(witness) = &mut world.witness {
+                    witness.hang(host, ms(1000));
+                }
                 world.run_for(POLL / 2)?;
                 missed_switch(world, (TOKEN, ms(10_000)), |world, new, _| {
                     set_way(world, new, away())
@@ -321,6 +378,8 @@ fn with_other_times() -> Vec<Scenario> {
     ]
 }
 
+/// Waits until the witness's vote counts on all nodes, and forgets the views and losses of quorum
+/// so far.
 pub(super) fn wait_for_votes(world: &mut World) -> Check {
     until(world, LONG, "the vote counts on all nodes", all_have_votes)?;
     world.installed.clear();
@@ -328,13 +387,15 @@ pub(super) fn wait_for_votes(world: &mut World) -> Check {
     Ok(())
 }
 
+/// Whether exactly these hosts share a view, and have quorum in it.
 pub(super) fn acts_alone(world: &World, hosts: &[usize]) -> bool {
     together(world, hosts) && all_claim(world, hosts)
 }
 
-/// One of the parts acts in its own view in time, and has never lost its quorum.
+/// Checks that one of `parts` acts in a view of its own in time, and has never lost quorum. Then
+/// ends all faults.
 pub(super) fn one_continues(world: &mut World, within: Duration, parts: &[&[usize]]) -> Check {
-    until(world, within, "a part acts", |world| parts.iter().any(|it| acts_alone(world, it)))?;
+    until(world, within, "a part acts", |world| parts.iter().any(|part| acts_alone(world, part)))?;
     world.run_for(LONG / 4)?;
     let winner = parts.iter().find(|part| acts_alone(world, part)).copied().unwrap_or_default();
     expect(world, !winner.is_empty(), "it still acts")?;
@@ -342,32 +403,54 @@ pub(super) fn one_continues(world: &mut World, within: Duration, parts: &[&[usiz
     heal(world)
 }
 
-/// W-04, W-05.
-fn each_failure(world: &mut World, way: Way) -> Check {
-    for (failure, victim) in (0..6).flat_map(|failure| [(failure, 0), (failure, 1)]) {
-        (0..2).for_each(|host| set_way(world, host, way));
-        world.run_for(LONG / 4 + POLL * failure / 7)?;
-        wait_for_votes(world)?;
-        let other = [1 - victim];
-        let (mut within, mut parts) = (ms(7000), vec![&other[..]]);
-        match failure {
-            0 => world.crash(victim),
-            1 => world.stall(victim, LONG),
-            2 => {
-                set_way(world, victim, away());
-                split(world, &[victim]);
+/// How one of two nodes fails.
+enum Failure {
+    Crash,
+    Stall,
+    /// It loses both its partner and the store.
+    Isolation,
+    /// It loses only its partner, so either node may win.
+    Split,
+    Departure,
+    DaemonKilled,
+}
+
+/// Lets each of two nodes fail in each way, while both have this connection to the store. One node
+/// must continue in time, without losing quorum (W-04, W-05).
+fn each_failure(world: &mut World, connection: Way) -> Check {
+    use Failure::{Crash, DaemonKilled, Departure, Isolation, Split, Stall};
+
+    let failures = [Crash, Stall, Isolation, Split, Departure, DaemonKilled];
+
+    for (index, failure) in (0..).zip(failures) {
+        for victim in [0, 1] {
+            for host in 0..2 {
+                set_way(world, host, connection);
             }
-            3 => {
-                split(world, &[victim]);
-                parts = vec![&[0], &[1]];
+            // The offset spreads the failures over the poll period.
+            world.run_for(LONG / 4 + POLL * index / 7)?;
+            wait_for_votes(world)?;
+
+            match failure {
+                Crash => world.crash(victim),
+                Stall => world.stall(victim, LONG),
+                Isolation => {
+                    set_way(world, victim, away());
+                    split(world, &[victim]);
+                }
+                Split => _ = split(world, &[victim]),
+                Departure => leave(world, victim)?,
+                DaemonKilled => world.kill_daemon(victim),
             }
-            4 => within = leave(world, victim).map(|()| ms(1000))?,
-            _ => {
-                world.kill_daemon(victim);
-                within = ms(1000);
+
+            let partner = [1 - victim];
+            match failure {
+                Crash | Stall | Isolation => one_continues(world, TAKEOVER_MAX, &[&partner])?,
+                Split => one_continues(world, TAKEOVER_MAX, &[&[0], &[1]])?,
+                // The partner is told that the node has ended, so it need not wait.
+                Departure | DaemonKilled => one_continues(world, ms(1000), &[&partner])?,
             }
         }
-        one_continues(world, within, &parts)?;
     }
     Ok(())
 }
@@ -376,61 +459,83 @@ fn halves(world: &mut World) -> Check {
     let half: Vec<usize> = (0..world.hosts.len()).step_by(2).collect();
     let rest = others(world, &half);
     split(world, &half);
-    one_continues(world, ms(7000), &[&half, &rest])
+    one_continues(world, TAKEOVER_MAX, &[&half, &rest])
 }
 
-/// W-04.
+/// Two of four nodes crash. The other two must keep quorum during the wait for the vote, although
+/// their clocks drift apart as fast as they may (W-04).
 fn drifting_half(world: &mut World) -> Check {
     let fast = coordinator(world);
     let slow = others(world, &[fast]);
     world.set_rate(fast, PERFECT + ERROR_MAX);
     world.set_rate(slow[0], PERFECT - ERROR_MAX);
-    slow[1..].iter().for_each(|&host| world.crash(host));
+
+    for &host in &slow[1..] {
+        world.crash(host);
+    }
+
     let mut half = [fast, slow[0]];
     half.sort_unstable();
-    one_continues(world, ms(7000), &[&half])
+    one_continues(world, TAKEOVER_MAX, &[&half])
 }
 
-/// W-03.
+/// An hour without the store must not disturb a healthy cluster (W-03).
 fn store_away(world: &mut World) -> Check {
-    (0..2).for_each(|host| set_way(world, host, away()));
+    for host in 0..2 {
+        set_way(world, host, away());
+    }
+
     world.run_for(Duration::from_secs(3600))?;
     expect(world, standing(world, 0) == Some(Standing::Unconfirmed), "that is known")?;
-    (0..2).for_each(|host| set_way(world, host, Way::default()));
+
+    for host in 0..2 {
+        set_way(world, host, Way::default());
+    }
+
     until(world, ms(5000), "the vote returns", all_have_votes)?;
     nothing_changed(world)
 }
 
-/// W-05, W-08.
+/// Host 0 goes on alone and then crashes. Host 1 has missed that, so it must not get the vote by
+/// itself (W-05), but only from an operator (W-08).
 fn was_away(world: &mut World) -> Check {
     world.crash(1);
     until(world, LONG, "one node acts", |world| acts_alone(world, &[0]))?;
+
     world.crash(0);
     world.start(1);
     world.run_for(LONG)?;
     let is_behind = matches!(standing(world, 1), Some(Standing::Behind(_)));
     expect(world, is_behind && !all_claim(world, &[1]), "the node that was away waits")?;
+
+    // Host 0, in contrast, may start alone.
     world.crash(1);
     world.start(0);
     until(world, LONG, "the last node starts alone", |world| acts_alone(world, &[0]))?;
+
     split(world, &[0]);
     world.start(1);
     world.run_for(LONG / 4)?;
     taken_by(world, 1, |_| Ok(()))
 }
 
-/// An operator takes the witness although the other node runs. The checkers notice if both act.
+/// An operator takes the vote for `host`, although the other node is still running. `meanwhile`
+/// runs as soon as the new record exists. The other node must stop before `host` acts.
 fn taken_by(world: &mut World, host: usize, meanwhile: impl Fn(&mut World) -> Check) -> Check {
     let records = |world: &World| world.witness.as_ref().map(|witness| witness.records.len());
-    let (before, end) = (records(world), world.now + nanos(LONG));
-    world.witness.iter_mut().for_each(|witness| witness.take(host));
+    let before = records(world);
+    let end = world.now + nanos(LONG);
+    if let Some(witness) = &mut world.witness {
+        witness.take(host);
+    }
     world.run_while(end, |world| records(world) == before)?;
     meanwhile(world)?;
     until(world, LONG, "the node acts that has taken it", |world| acts_alone(world, &[host]))
 }
 
-/// Only host 0 reaches the store during a split, and then both do.
-fn first_wins(world: &mut World) -> Check {
+/// Splits the hosts while only host 0 reaches the store. When that host acts, host 1 gets the store
+/// back.
+fn host_0_wins_split(world: &mut World) -> Check {
     set_way(world, 1, away());
     split(world, &[0]);
     until(world, LONG, "one node acts", |world| acts_alone(world, &[0]))?;
@@ -438,13 +543,17 @@ fn first_wins(world: &mut World) -> Check {
     world.run_for(POLL * 2)
 }
 
-/// W-04: the answers come more and more slowly, so a vote by their arrival would never end.
+/// The store's answers to host 0 take longer and longer, so they still confirm its vote after an
+/// operator has taken it. The vote must expire by when each request was sent, and not by when its
+/// answer arrives (W-04).
 fn late_answers(world: &mut World) -> Check {
-    first_wins(world)?;
+    host_0_wins_split(world)?;
+
     for back in [ms(600), ms(1300)] {
         set_way(world, 0, Way { back, ..Way::default() });
         world.run_for(POLL * 5)?;
     }
+
     taken_by(world, 1, |world| {
         world.run_for(ms(1300))?;
         set_way(world, 0, away());
@@ -452,41 +561,57 @@ fn late_answers(world: &mut World) -> Check {
     })
 }
 
-/// W-03.
+/// Host 0 sees an empty store, and so no newer record. It must not take that as a confirmation of
+/// its vote (W-03).
 fn unmounted(world: &mut World) -> Check {
-    first_wins(world)?;
+    host_0_wins_split(world)?;
     set_way(world, 0, Way { is_unmounted: true, ..Way::default() });
     taken_by(world, 1, |_| Ok(()))
 }
 
-/// W-02.
+/// Three nodes cannot split evenly, so the witness makes no difference: two nodes have quorum
+/// without it, and one node has none with it (W-02).
 fn odd_votes(world: &mut World) -> Check {
-    (0..3).for_each(|host| set_way(world, host, away()));
+    for host in 0..3 {
+        set_way(world, host, away());
+    }
+
     world.crash(2);
     one_continues(world, TOKEN * 2, &[&[0, 1]])?;
-    (0..3).for_each(|host| set_way(world, host, Way::default()));
+
+    for host in 0..3 {
+        set_way(world, host, Way::default());
+    }
+
     wait_for_votes(world)?;
     world.crash_together(&[1, 2]);
     world.run_for(LONG)?;
     expect(world, !all_claim(world, &[0]), "one of three nodes does not act")
 }
 
-/// The coordinator switches to this token and period, and is cut off before the other node does.
-/// `then` gets the hosts with the new times and with the old ones. The checkers notice if both act.
+/// The coordinator switches to this token timeout and poll period, and is cut off before the other
+/// node does. Then `disconnect` takes the store from one of them. It is called with the host that
+/// has the new times, and the host that has the old ones.
 fn missed_switch(
     world: &mut World,
     (token, device_poll): (Duration, Duration),
-    then: fn(&mut World, usize, usize),
+    disconnect: fn(&mut World, usize, usize),
 ) -> Check {
     world.configurations_change = true;
-    world.hosts.iter_mut().for_each(|host| host.observed = false);
-    let (new, end) = (coordinator(world), world.now + nanos(LONG));
+
+    for host in &mut world.hosts {
+        host.observed = false;
+    }
+
+    let new = coordinator(world);
+    let end = world.now + nanos(LONG);
     let next = Cluster { config_version: 2, token, device_poll, ..(*world.cluster()).clone() };
     withhold_installs(world);
     propose(world, new, &Rc::new(next))?;
     world.run_while(end, |world| version(world, new) == Some(1))?;
+
     split(world, &[new]);
-    then(world, new, 1 - new);
+    disconnect(world, new, 1 - new);
     until(world, LONG, "the node with the store acts", |world| {
         acts_alone(world, &[0]) || acts_alone(world, &[1])
     })?;

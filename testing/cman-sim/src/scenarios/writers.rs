@@ -1,5 +1,13 @@
-//! Who may be writing (FR-14 to FR-19). The scenarios play keepers, guards and agents themselves,
-//! so that a unit runs for as long as they like.
+//! Scenarios about what the cluster remembers of *writers*: machines that may be writing to shared
+//! storage because they hold the lock of a unit with fencing (FR-14 to FR-19).
+//!
+//! While a writer is absent and not fenced, no such unit may start elsewhere. The members keep that
+//! knowledge on their disks, so that it survives restarts. A *guard* is a program that promises to
+//! stop a node's work within a certain time after a loss of quorum, by a watchdog reset if
+//! necessary. The *witness* is a voter on shared storage that decides between two nodes.
+//!
+//! The scenarios request locks and report fencings themselves, in place of the real programs. So a
+//! unit "starts" when its lock is granted, and runs for as long as the scenario likes.
 
 use cman_node::{FenceRequest, FenceStep, Session};
 use cman_replicated::{
@@ -32,9 +40,10 @@ use crate::{
 
 /// Longer than all waits that end by themselves.
 const LONG: Duration = Duration::from_secs(30);
-/// Enough for a message, and for the disks.
+/// Long enough to deliver a message and to write it to the disks.
 const MOMENT: Duration = Duration::from_millis(500);
 const GUARD: GuardPromise = GuardPromise { within_ms: 8000, settings: None };
+/// The client that sends all requests.
 const SESSION: Session = Session(2_000_000);
 
 pub(super) fn all() -> Vec<Scenario> {
@@ -75,17 +84,21 @@ pub(super) fn all() -> Vec<Scenario> {
     cases.into_iter().map(scenario).collect()
 }
 
+/// Reports a step of fencing that concerns the host `about` to the daemon on the host `on`.
 fn report(world: &mut World, on: usize, about: usize, step: FenceStep) -> Check {
     world.client_request(on, SESSION, FenceRequest { node: world.hosts[about].node, step });
     world.run_for(MOMENT)
 }
 
-fn fenced_by(agent: &'static str, period: Option<u64>) -> FenceStep {
-    FenceStep::Done { at: 1, agent: agent.into(), period }
+/// The report of a successful fencing by `agent`. The agent "fence_cman" waits for the guard, and
+/// "administrator" stands for `cman node confirm-off`.
+fn fenced_by(agent: &'static str) -> FenceStep {
+    FenceStep::Done { at: 1, agent: agent.into(), period: None }
 }
 
-/// A whole cluster whose nodes have guards and their storage.
-fn begin(world: &mut World) -> Check {
+/// Forms the cluster. Each node then reports that it has a guard, and that it has checked its fence
+/// devices.
+fn form_with_guards(world: &mut World) -> Check {
     settle(world)?;
     for host in world.living() {
         report(world, host, host, FenceStep::Guarded { guard: Some(GUARD) })?;
@@ -94,7 +107,8 @@ fn begin(world: &mut World) -> Check {
     Ok(())
 }
 
-fn request(world: &mut World, host: usize, lock: usize, kind: LockKind) {
+/// Requests the lock with the number `lock` on `host`.
+fn request_lock(world: &mut World, host: usize, lock: usize, kind: LockKind) {
     if let Some(name) = name(lock) {
         let terms = LockTerms { kind, ..LockTerms::new(name) };
         world.client_request(host, SESSION, LockRequest::Acquire { id: lock as u64, terms });
@@ -106,16 +120,23 @@ fn is_granted(world: &World, host: usize) -> bool {
     events.any(|(on, _, event)| *on == host && matches!(event.outcome, LockOutcome::Granted(_)))
 }
 
-fn starts(world: &mut World, host: usize) -> Check {
+fn expect_start(world: &mut World, host: usize) -> Check {
     until(world, LONG, "the unit starts", |world| is_granted(world, host))
 }
 
-fn waits(world: &mut World, host: usize, span: Duration) -> Check {
+/// Checks that `host` is granted no lock within `span`.
+fn expect_no_start(world: &mut World, host: usize, span: Duration) -> Check {
     world.run_for(span)?;
     expect(world, !is_granted(world, host), "the unit waits")
 }
 
-fn knows(world: &mut World, on: usize, of: usize, holds: fn(&NodeFencing) -> bool) -> Check {
+/// Checks what the host `on` knows about the fencing of the host `of`.
+fn expect_record(
+    world: &mut World,
+    on: usize,
+    of: usize,
+    holds: fn(&NodeFencing) -> bool,
+) -> Check {
     let known = observe(world, on).map(|status| status.nodes[of]);
     expect(world, known.as_ref().is_some_and(holds), format!("host {on} knows {known:?}"))
 }
@@ -127,36 +148,45 @@ fn wait_for_quorum(world: &mut World, hosts: &[usize]) -> Check {
 }
 
 fn restart(world: &mut World, hosts: &[usize]) -> Check {
-    hosts.iter().for_each(|host| world.crash(*host));
-    hosts.iter().for_each(|host| world.start(*host));
+    for &host in hosts {
+        world.crash(host);
+    }
+    for &host in hosts {
+        world.start(host);
+    }
     wait_for_quorum(world, hosts)
 }
 
-/// The unit of host 2 runs on while that is cut off.
+/// Starts a unit on host 2, and cuts that host off while the unit keeps running.
 fn lose_holder(world: &mut World) -> Check {
-    begin(world)?;
-    request(world, 2, 0, LockKind::FencedUnit);
-    starts(world, 2)?;
+    form_with_guards(world)?;
+    request_lock(world, 2, 0, LockKind::FencedUnit);
+    expect_start(world, 2)?;
     split(world, &[2]);
     wait_for_quorum(world, &[0, 1])
 }
 
-/// FR-15
+/// A holder is fenced at the storage. Its daemon restarts, and finds the unit still running. The
+/// node must not restore its access to the storage until the unit has stopped (FR-15).
 fn left_over(world: &mut World) -> Check {
-    let may_unfence = |world: &World| observe(world, 2).is_some_and(|it| it.may_unfence());
+    let may_unfence = |world: &World| observe(world, 2).is_some_and(|status| status.may_unfence());
     lose_holder(world)?;
-    report(world, 0, 2, fenced_by("fence_scsi", None))?;
+    report(world, 0, 2, fenced_by("fence_scsi"))?;
+
     world.crash(2);
     world.hosts[2].unit_files.extend(name(0));
     world.heal();
     world.start(2);
     wait_for_quorum(world, &[0, 1, 2])?;
     expect(world, !may_unfence(world), "it stays fenced while the unit runs")?;
+
+    // A sweep with no remaining units tells the daemon that the unit has stopped.
     world.client_request(2, SESSION, LockRequest::Sweep { remaining: Vec::new() });
     until(world, LONG, "it unfences itself", may_unfence)
 }
 
-/// FR-15
+/// A fence agent cuts a node off from its storage, but never reports a result. After its return the
+/// node must find that out from the device, and start no unit until it is unfenced (FR-15).
 fn interrupted(world: &mut World) -> Check {
     settle(world)?;
     let mut machines = Machines::new(world, Method::Storage, 1);
@@ -164,40 +194,47 @@ fn interrupted(world: &mut World) -> Check {
     machines.run(world, LONG * 3)?;
     split(world, &[2]);
     machines.run(world, LONG / 3)?;
-    // No running daemon knows of the agent that has done this.
+
+    // No running daemon knows of the agent that does this.
     machines.cut_from_storage(world, 2);
     world.heal();
     machines.restore(world)?;
     machines.run(world, MOMENT)?;
-    request(world, 2, 0, LockKind::FencedUnit);
+
+    request_lock(world, 2, 0, LockKind::FencedUnit);
     machines.run(world, LONG)?;
     expect(world, !is_granted(world, 2), "a node without its storage gets no fenced unit")?;
     report(world, 2, 2, FenceStep::Unfenced)?;
-    starts(world, 2)
+    expect_start(world, 2)
 }
 
-/// FR-15
+/// A standby is fenced at the storage, and returns. It must start no unit until it has its storage
+/// back (FR-15).
 fn no_storage(world: &mut World) -> Check {
-    begin(world)?;
+    form_with_guards(world)?;
     split(world, &[2]);
     wait_for_quorum(world, &[0, 1])?;
-    report(world, 0, 2, fenced_by("fence_scsi", None))?;
+    report(world, 0, 2, fenced_by("fence_scsi"))?;
     world.heal();
     wait_for_quorum(world, &[0, 1, 2])?;
-    request(world, 2, 0, LockKind::FencedUnit);
-    waits(world, 2, LONG)?;
-    request(world, 0, 0, LockKind::FencedUnit);
+
+    // Its waiting request must not hold up another node.
+    request_lock(world, 2, 0, LockKind::FencedUnit);
+    expect_no_start(world, 2, LONG)?;
+    request_lock(world, 0, 0, LockKind::FencedUnit);
     until(world, MOMENT, "the next one need not overtake it", |world| is_granted(world, 0))?;
+
+    // After a restart of its daemon, it waits until it has checked its devices.
     world.crash(2);
     world.start(2);
     wait_for_quorum(world, &[0, 1, 2])?;
-    request(world, 2, 1, LockKind::FencedUnit);
-    waits(world, 2, LONG)?;
+    request_lock(world, 2, 1, LockKind::FencedUnit);
+    expect_no_start(world, 2, LONG)?;
     report(world, 2, 2, FenceStep::Checked { service: Some("".into()) })?;
-    starts(world, 2)
+    expect_start(world, 2)
 }
 
-/// Only this one of two hosts reaches the device.
+/// Lets only `host` of a pair reach the quorum device, and waits until it has quorum.
 fn give_device(world: &mut World, host: usize) -> Check {
     if let Some(device) = &mut world.quorum_device {
         device.heal();
@@ -206,35 +243,49 @@ fn give_device(world: &mut World, host: usize) -> Check {
     wait_for_quorum(world, &[host])
 }
 
-/// FR-14
+/// The quorum device votes for two separated nodes in turn, and each counts the other as fenced by
+/// its guard. A guard does not stop a node from working again when it has quorum. So when host 0
+/// regains quorum, it must wait for the guard of host 1 once more (FR-14).
 fn device_returns(world: &mut World) -> Check {
-    begin(world)?;
+    form_with_guards(world)?;
     split(world, &[0]);
+
     for host in [0, 1] {
         give_device(world, host)?;
         world.run_for(LONG)?;
-        report(world, host, 1 - host, fenced_by("fence_cman", None))?;
-        knows(world, host, 1 - host, |it| it.standing == Standing::Fenced)?;
+        report(world, host, 1 - host, fenced_by("fence_cman"))?;
+        expect_record(world, host, 1 - host, |record| record.standing == Standing::Fenced)?;
     }
-    [0, 1].into_iter().for_each(|host| request(world, host, 0, LockKind::FencedUnit));
-    starts(world, 1)?;
+
+    for host in [0, 1] {
+        request_lock(world, host, 0, LockKind::FencedUnit);
+    }
+
+    expect_start(world, 1)?;
+
     give_device(world, 0)?;
-    waits(world, 0, Duration::from_millis(GUARD.within_ms.into()) - MOMENT * 2)?;
-    knows(world, 0, 1, |it| it.standing == Standing::Lost)?;
-    starts(world, 0)
+    expect_no_start(world, 0, Duration::from_millis(GUARD.within_ms.into()) - MOMENT * 2)?;
+    expect_record(world, 0, 1, |record| record.standing == Standing::Lost)?;
+    expect_start(world, 0)
 }
 
-/// Another service waits, until the command of the alarm is given.
+/// Checks that a unit on host 0 waits for the machine that used to be host 2, until an
+/// administrator confirms that this former machine is off.
 fn waits_for_former_machine(world: &mut World) -> Check {
-    request(world, 0, 1, LockKind::FencedUnit);
-    waits(world, 0, LONG)?;
-    let is_named = status(world, 0).is_some_and(|it| it.former_machines == [world.hosts[2].node]);
+    request_lock(world, 0, 1, LockKind::FencedUnit);
+    expect_no_start(world, 0, LONG)?;
+    let is_named =
+        status(world, 0).is_some_and(|status| status.former_machines == [world.hosts[2].node]);
     expect(world, is_named, "the status names the machine")?;
-    report(world, 0, 2, fenced_by("administrator", Some(FORMER_MACHINE)))?;
-    starts(world, 0)
+
+    let confirmation =
+        FenceStep::Done { at: 1, agent: "administrator".into(), period: Some(FORMER_MACHINE) };
+    report(world, 0, 2, confirmation)?;
+    expect_start(world, 0)
 }
 
-/// FR-16
+/// Deleting a lost holder from the configuration does not make it stop writing. The others must
+/// still wait for it, even after a restart (FR-16).
 fn removed(world: &mut World) -> Check {
     lose_holder(world)?;
     let mut smaller = Cluster { config_version: 2, ..Cluster::clone(&world.cluster()) };
@@ -246,7 +297,8 @@ fn removed(world: &mut World) -> Check {
     waits_for_former_machine(world)
 }
 
-/// FR-16
+/// A new machine takes the node id of a lost holder, and leaves cleanly. That says nothing about
+/// the old machine, so the others must still wait for it (FR-16).
 fn replaced(world: &mut World) -> Check {
     lose_holder(world)?;
     world.crash(2);
@@ -259,158 +311,191 @@ fn replaced(world: &mut World) -> Check {
     waits_for_former_machine(world)
 }
 
-/// FR-16: as after the fence methods were removed, and fencing was switched off for the service.
+/// The others restart after losing a holder, and fencing is no longer configured for the service.
+/// Its lock must still wait for the holder, while other locks need not (FR-16).
 fn forgotten(world: &mut World) -> Check {
     lose_holder(world)?;
     restart(world, &[0, 1])?;
+
+    // The start-up phase ends without any absent node being fenced.
     report(world, 0, 0, FenceStep::Settle { unknown: NodeSet::new() })?;
-    request(world, 0, 0, LockKind::Unit);
-    request(world, 1, 1, LockKind::Unit);
-    waits(world, 0, LONG)?;
-    starts(world, 1)?;
-    knows(world, 0, 2, |it| it.standing == Standing::Lost)?;
-    report(world, 0, 2, fenced_by("administrator", None))?;
-    starts(world, 0)
+    request_lock(world, 0, 0, LockKind::Unit);
+    request_lock(world, 1, 1, LockKind::Unit);
+    expect_no_start(world, 0, LONG)?;
+    expect_start(world, 1)?;
+
+    expect_record(world, 0, 2, |record| record.standing == Standing::Lost)?;
+    report(world, 0, 2, fenced_by("administrator"))?;
+    expect_start(world, 0)
 }
 
-/// FR-18
+/// A unit may start only when another member has stored that its node is a writer (FR-18).
 fn slow_disks(world: &mut World) -> Check {
-    begin(world)?;
-    (0..3).for_each(|host| world.set_disk_mode(host, DiskMode::Hangs));
-    request(world, 2, 0, LockKind::FencedUnit);
-    waits(world, 2, LONG)?;
-    let are_named = status(world, 2).is_some_and(|it| it.awaited_disks.len() == 2);
+    form_with_guards(world)?;
+
+    for host in 0..3 {
+        world.set_disk_mode(host, DiskMode::Hangs);
+    }
+
+    request_lock(world, 2, 0, LockKind::FencedUnit);
+    expect_no_start(world, 2, LONG)?;
+    let are_named = status(world, 2).is_some_and(|status| status.awaited_disks.len() == 2);
     expect(world, are_named, "the status names the disks")?;
     world.set_disk_mode(0, DiskMode::Works(USUAL_LATENCY));
-    starts(world, 2)
+    expect_start(world, 2)
 }
 
-/// FR-18
+/// A guard may end only when another member has stored that its promise is withdrawn. Otherwise the
+/// others could rely on that promise after a restart (FR-18).
 fn withdrawal(world: &mut World) -> Check {
-    begin(world)?;
+    form_with_guards(world)?;
     world.fence_replies.clear();
-    (0..2).for_each(|host| world.set_disk_mode(host, DiskMode::Hangs));
+
+    for host in 0..2 {
+        world.set_disk_mode(host, DiskMode::Hangs);
+    }
+
     report(world, 2, 2, FenceStep::Guarded { guard: None })?;
     expect(world, world.fence_replies.is_empty(), "the guard waits")?;
+
     world.set_disk_mode(0, DiskMode::Works(USUAL_LATENCY));
     until(world, LONG, "the guard may end", |world| !world.fence_replies.is_empty())?;
-    (0..3).for_each(|host| world.crash(host));
+
+    for host in 0..3 {
+        world.crash(host);
+    }
+
     restart(world, &[0, 1])?;
-    knows(world, 1, 2, |it| it.guard_ms.is_none())
+    expect_record(world, 1, 2, |record| record.guard_ms.is_none())
 }
 
-/// FR-19
+/// A majority that restarts trusts what it has stored about an absent node (FR-19).
 fn majority(world: &mut World) -> Check {
     lose_holder(world)?;
     world.crash(2);
-    report(world, 0, 2, fenced_by("administrator", None))?;
+    report(world, 0, 2, fenced_by("administrator"))?;
     restart(world, &[0, 1])?;
-    knows(world, 0, 2, |it| it.standing == Standing::Fenced)?;
+    expect_record(world, 0, 2, |record| record.standing == Standing::Fenced)?;
+
+    // The same holds if the node has left cleanly.
     world.heal();
     world.start(2);
     wait_for_quorum(world, &[0, 1, 2])?;
     leave(world, 2)?;
     wait_for_quorum(world, &[0, 1])?;
     restart(world, &[0, 1])?;
-    knows(world, 0, 2, |it| it.standing == Standing::Left)?;
-    request(world, 0, 0, LockKind::FencedUnit);
-    starts(world, 0)
+    expect_record(world, 0, 2, |record| record.standing == Standing::Left)?;
+    request_lock(world, 0, 0, LockKind::FencedUnit);
+    expect_start(world, 0)
 }
 
-/// Host 0 has stored that host 2 has left. That returns, and only host 1 with this disk sees it.
+/// Host 2 leaves, and host 0 stores that and crashes. Host 2 returns and starts a unit, which only
+/// host 1 sees, whose disk is in the mode `disk`. When hosts 0 and 1 restart, they must not trust
+/// the outdated record of host 0.
 fn return_unseen(world: &mut World, disk: DiskMode) -> Check {
-    begin(world)?;
+    form_with_guards(world)?;
     leave(world, 2)?;
     wait_for_quorum(world, &[0, 1])?;
     world.crash(0);
+
     world.set_disk_mode(1, disk);
     world.start(2);
     wait_for_quorum(world, &[1, 2])?;
-    report(world, 1, 0, fenced_by("administrator", None))?;
-    request(world, 2, 0, LockKind::FencedUnit);
-    starts(world, 2)?;
+    report(world, 1, 0, fenced_by("administrator"))?;
+    request_lock(world, 2, 0, LockKind::FencedUnit);
+    expect_start(world, 2)?;
+
     split(world, &[2]);
     world.crash(1);
     world.set_disk_mode(1, DiskMode::Works(USUAL_LATENCY));
-    // The second time both remember.
+
+    // After the first restart, host 0 must have corrected its record too.
     for _ in 0..2 {
         restart(world, &[0, 1])?;
-        request(world, 0, 0, LockKind::FencedUnit);
-        waits(world, 0, LONG)?;
+        request_lock(world, 0, 0, LockKind::FencedUnit);
+        expect_no_start(world, 0, LONG)?;
     }
     Ok(())
 }
 
-/// FR-17
+/// Host 1 has stored the return, and its newer record must prevail (FR-17).
 fn returned(world: &mut World) -> Check {
     return_unseen(world, DiskMode::Works(USUAL_LATENCY))
 }
 
-/// FR-19
+/// Host 1 could not store the return, so the two do not have enough complete disks to trust any
+/// record (FR-19).
 fn lost_memory(world: &mut World) -> Check {
     return_unseen(world, DiskMode::Fails)
 }
 
-/// FR-19: both lose their power, and then the survivor boots again.
+/// Both nodes of a pair lose power, and only the standby boots again. It must remember that its
+/// partner has a guard, so that it can fence the partner by waiting (FR-19).
 fn with_witness(world: &mut World) -> Check {
     witness::add(world);
-    begin(world)?;
-    request(world, 1, 0, LockKind::FencedUnit);
-    starts(world, 1)?;
+    form_with_guards(world)?;
+    request_lock(world, 1, 0, LockKind::FencedUnit);
+    expect_start(world, 1)?;
+
     world.crash(1);
     restart(world, &[0])?;
-    request(world, 0, 0, LockKind::FencedUnit);
-    waits(world, 0, LONG)?;
-    knows(world, 0, 1, |it| it.guard_ms == Some(GUARD.within_ms))?;
-    report(world, 0, 1, fenced_by("fence_cman", None))?;
-    starts(world, 0)?;
+    request_lock(world, 0, 0, LockKind::FencedUnit);
+    expect_no_start(world, 0, LONG)?;
+    expect_record(world, 0, 1, |record| record.guard_ms == Some(GUARD.within_ms))?;
+    report(world, 0, 1, fenced_by("fence_cman"))?;
+    expect_start(world, 0)?;
 
+    // After another restart it remembers that fencing, and need not wait again.
     world.lock_events.clear();
     restart(world, &[0])?;
-    request(world, 0, 0, LockKind::FencedUnit);
-    starts(world, 0)
+    request_lock(world, 0, 0, LockKind::FencedUnit);
+    expect_start(world, 0)
 }
 
-/// FR-19: the survivor of a pair gets a state directory from before its partner had a guard.
+/// The survivor of a pair gets a state directory from before its partner had a guard. It then needs
+/// an administrator's confirmation, but only once (FR-19).
 fn restored(world: &mut World) -> Check {
     witness::add(world);
     settle(world)?;
     let backup = world.hosts[0].disk.content().map(|stored| stored.memory.clone());
-    begin(world)?;
+    form_with_guards(world)?;
     world.run_for(LONG)?;
     world.crash_together(&[0, 1]);
     world.hosts[0].disk.unwritten_memory = backup.map(|memory| (0, memory));
     world.hosts[0].disk.write_memory();
 
     restart(world, &[0])?;
-    knows(world, 0, 1, |partner| partner.guard_ms.is_none())?;
-    report(world, 0, 1, fenced_by("administrator", None))?;
+    expect_record(world, 0, 1, |partner| partner.guard_ms.is_none())?;
+    report(world, 0, 1, fenced_by("administrator"))?;
+
     for _ in 0..3 {
-        request(world, 0, 0, LockKind::FencedUnit);
-        starts(world, 0)?;
+        request_lock(world, 0, 0, LockKind::FencedUnit);
+        expect_start(world, 0)?;
         world.lock_events.clear();
         restart(world, &[0])?;
     }
     Ok(())
 }
 
-/// FR-19, W-20: host 0 has stored that host 1 has left. That returns, gets the vote and starts a
-/// unit. The vote comes back to host 0, whose disk has taken nothing of all this.
+/// Host 0 has stored that host 1 has left, and then its disk hangs. Host 1 returns, gets the
+/// witness's vote, and starts a unit. When host 0 later restarts alone, the witness's log shows
+/// that a node was added in between, so it must not trust its record (FR-19, W-20).
 fn broken_streak(world: &mut World) -> Check {
     witness::add(world);
-    begin(world)?;
+    form_with_guards(world)?;
     leave(world, 1)?;
     wait_for_quorum(world, &[0])?;
     world.run_for(LONG)?;
+
     world.set_disk_mode(0, DiskMode::Hangs);
     world.start(1);
     wait_for_quorum(world, &[0, 1])?;
     world.run_for(LONG)?;
     world.crash(0);
     wait_for_quorum(world, &[1])?;
-    report(world, 1, 0, fenced_by("administrator", None))?;
-    request(world, 1, 0, LockKind::FencedUnit);
-    starts(world, 1)?;
+    report(world, 1, 0, fenced_by("administrator"))?;
+    request_lock(world, 1, 0, LockKind::FencedUnit);
+    expect_start(world, 1)?;
 
     world.start(0);
     wait_for_quorum(world, &[0, 1])?;
@@ -418,79 +503,98 @@ fn broken_streak(world: &mut World) -> Check {
     // Only the daemon of host 1 ends, so its unit runs on.
     world.crash_together(&[0, 1]);
     world.set_disk_mode(0, DiskMode::Works(USUAL_LATENCY));
+
     for _ in 0..2 {
         restart(world, &[0])?;
-        request(world, 0, 0, LockKind::FencedUnit);
-        waits(world, 0, LONG)?;
+        request_lock(world, 0, 0, LockKind::FencedUnit);
+        expect_no_start(world, 0, LONG)?;
     }
     Ok(())
 }
 
-/// FR-19: host 0 leaves before its disk has stored that host 1 is back. Host 1 can go on for a
-/// moment by the vote that both had, although no record ever leaves host 0 out.
+/// Host 0 leaves before its disk has stored that host 1 is back. Host 1 can then work for a moment
+/// with the vote that both had, although no record of the witness ever leaves host 0 out. So after
+/// a restart, host 0 must not trust its record that host 1 has left (FR-19).
 fn inherited_vote(world: &mut World) -> Check {
     witness::add(world);
-    begin(world)?;
+    form_with_guards(world)?;
     leave(world, 1)?;
     world.run_for(LONG)?;
     world.set_disk_mode(0, DiskMode::Hangs);
     world.start(1);
     world.run_for(LONG)?;
+
     witness::set_way(world, 1, super::witness::away());
     leave(world, 0)?;
     world.run_for(LONG)?;
+
     world.crash_together(&[0, 1]);
     world.set_disk_mode(0, DiskMode::Works(USUAL_LATENCY));
     restart(world, &[0])?;
-    knows(world, 0, 1, |partner| partner.standing == Standing::Unknown)
+    expect_record(world, 0, 1, |partner| partner.standing == Standing::Unknown)
 }
 
-/// FR-19
+/// Unlike the witness, a quorum device cannot show who has had its vote. So a node that restarts
+/// alone must trust nothing that it has stored about its partner (FR-19).
 fn device_restart(world: &mut World) -> Check {
-    begin(world)?;
+    form_with_guards(world)?;
     leave(world, 1)?;
     wait_for_quorum(world, &[0])?;
     restart(world, &[0])?;
-    knows(world, 0, 1, |it| it.standing == Standing::Unknown && it.guard_ms.is_none())
+    expect_record(world, 0, 1, |record| {
+        record.standing == Standing::Unknown && record.guard_ms.is_none()
+    })
 }
 
-/// FR-19
+/// Host 0 sees host 2 leave, and is then cut off. Host 2 returns and starts a unit, which only host
+/// 1 sees, and cannot store. When the restarted host 1 joins host 0, they must wait for host 2,
+/// although host 0 has been running all along (FR-19).
 fn stale_member(world: &mut World) -> Check {
-    begin(world)?;
+    form_with_guards(world)?;
     world.set_disk_mode(1, DiskMode::Fails);
     leave(world, 2)?;
     wait_for_quorum(world, &[0, 1])?;
+
     split(world, &[0]);
     world.start(2);
     wait_for_quorum(world, &[1, 2])?;
-    report(world, 1, 0, fenced_by("fence_cman", None))?;
-    request(world, 2, 0, LockKind::FencedUnit);
-    starts(world, 2)?;
+    report(world, 1, 0, fenced_by("fence_cman"))?;
+    request_lock(world, 2, 0, LockKind::FencedUnit);
+    expect_start(world, 2)?;
+
     world.crash(1);
     world.heal();
     split(world, &[2]);
     world.start(1);
     wait_for_quorum(world, &[0, 1])?;
-    request(world, 0, 0, LockKind::FencedUnit);
-    waits(world, 0, LONG)
+    request_lock(world, 0, 0, LockKind::FencedUnit);
+    expect_no_start(world, 0, LONG)
 }
 
-/// FR-16
+/// The holder is replaced by a new machine, which meets only host 1 and then leaves cleanly. Host 1
+/// never knew of the unit. When it rejoins host 0, they must still wait for the old machine
+/// (FR-16).
 fn replaced_unseen(world: &mut World) -> Check {
-    begin(world)?;
+    form_with_guards(world)?;
     leave(world, 1)?;
     wait_for_quorum(world, &[0, 2])?;
-    request(world, 2, 0, LockKind::FencedUnit);
-    starts(world, 2)?;
+    request_lock(world, 2, 0, LockKind::FencedUnit);
+    expect_start(world, 2)?;
+
     world.crash(2);
     split(world, &[0]);
     world.hosts[2].disk.lose();
     world.hosts[2].machine += 1;
-    [1, 2].into_iter().for_each(|host| world.start(host));
+
+    for host in [1, 2] {
+        world.start(host);
+    }
+
     wait_together(world, LONG, &[1, 2])?;
     world.run_for(MOMENT)?;
     leave(world, 2)?;
     world.run_for(LONG)?;
+
     world.heal();
     wait_for_quorum(world, &[0, 1])?;
     waits_for_former_machine(world)
