@@ -280,3 +280,13 @@ pub(crate) fn paths_from(world: &World, host: usize) -> Vec<(usize, usize)> {
 pub(crate) fn paths_to_and_from(world: &World, host: usize) -> Vec<(usize, usize)> {
     world.paths_of(host, true, true)
 }
+
+/// All hosts, including those whose daemon is not running.
+pub(crate) fn all_hosts(world: &World) -> Vec<usize> {
+    (0..world.hosts.len()).collect()
+}
+
+/// Ends all losses of frames that `lose_frames` has set up.
+pub(crate) fn stop_losing_frames(world: &mut World) {
+    world.script = None;
+}

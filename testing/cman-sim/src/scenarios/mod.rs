@@ -37,7 +37,6 @@ mod missed_ends;
 pub(crate) mod missed_switches;
 mod multicast;
 mod mutant_cases;
-mod network_helpers;
 mod no_data;
 mod overtaken;
 mod passed_work;

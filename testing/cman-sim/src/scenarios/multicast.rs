@@ -8,9 +8,10 @@ use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
-    helpers::{coordinator, heal, member, nothing_changed, others, settle, token, wait_together},
+    helpers::{
+        all_hosts, coordinator, heal, member, nothing_changed, others, settle, token, wait_together,
+    },
     message_helpers::{send, send_after_pauses, wait_delivered},
-    network_helpers::all_hosts,
 };
 use crate::{random_run::crash_and_time, violation::Check, world::World};
 

@@ -14,9 +14,11 @@ use core::time::Duration;
 
 use super::{
     Scenario,
-    helpers::{coordinator, expect, few_views, heal, member, others, settle, token, wait_together},
+    helpers::{
+        coordinator, expect, few_views, heal, member, others, paths_from, paths_to,
+        paths_to_and_from, settle, token, wait_together,
+    },
     message_helpers::{send, wait_for_moment, wait_stage},
-    network_helpers::{all_paths_of, paths_from, paths_to},
 };
 use crate::{
     clock::nanos, cluster::Cluster, host::ProposalStage, schedules::members::heavy,
@@ -93,7 +95,7 @@ fn deaf_during_rejoin_delay(world: &mut World) -> Check {
     let host = member(world);
     let rest = others(world, &[host]);
     let all = world.living();
-    let away = all_paths_of(world, host);
+    let away = paths_to_and_from(world, host);
 
     // The node is lost twice, so that its rejoin is delayed by a minute.
     world.cut(&away);
@@ -193,7 +195,7 @@ fn completed_without_all(world: &mut World) -> Check {
     let within = token(world) * 3;
     world.crash(gone);
     wait_stage(world, within, &[coordinator], ProposalStage::Flush)?;
-    let away = all_paths_of(world, cut_off);
+    let away = paths_to_and_from(world, cut_off);
     world.cut(&away);
     world.mend(&[(cut_off, coordinator)]);
     wait_stage(world, within, &[coordinator], ProposalStage::Recover)?;
@@ -264,7 +266,7 @@ fn woken_in_silence(world: &mut World) -> Check {
     for percent_of_token in [90, 110, 150, 300] {
         heal(world)?;
         let coordinator = coordinator(world);
-        let paths = all_paths_of(world, coordinator);
+        let paths = paths_to_and_from(world, coordinator);
         let span = token(world) * percent_of_token / 100;
         world.stall(coordinator, span);
         world.cut(&paths);

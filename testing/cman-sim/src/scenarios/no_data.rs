@@ -14,11 +14,11 @@ use core::time::Duration;
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, few_views, heal, kept_quorum, lose_frames, member,
-        nothing_changed, others, settle, together, token, until, wait_together,
+        all_claim, all_hosts, coordinator, deputy, expect, few_views, heal, kept_quorum,
+        lose_frames, member, nothing_changed, others, settle, stop_losing_frames, together, token,
+        until, wait_together,
     },
     message_helpers::{send_after_pauses, wait_stage},
-    network_helpers::{all_hosts, stop_losing_frames},
 };
 use crate::{
     clock::nanos,

@@ -11,10 +11,10 @@ use super::{
     Scenario,
     helpers::{
         coordinator, deputy, expect, heal, hold_frames, is_holding, leave, lose_frames, member,
-        nothing_changed, others, settle, token, until, wait_together,
+        nothing_changed, others, paths_to_and_from, settle, stop_losing_frames, token, until,
+        wait_together,
     },
     message_helpers::wait_stage,
-    network_helpers::{all_paths_of, stop_losing_frames},
 };
 use crate::{cluster::Cluster, host::ProposalStage, violation::Check, world::World};
 
@@ -64,7 +64,7 @@ fn hello_of_former_incarnation(world: &mut World) -> Check {
 
     // The heavy node restarts in a view of its own. It has a majority of the votes, so it becomes
     // the coordinator when the views merge.
-    let paths = all_paths_of(world, heavy);
+    let paths = paths_to_and_from(world, heavy);
     world.cut(&paths);
     world.start(heavy);
     wait_together(world, within, &[heavy])?;

@@ -15,10 +15,9 @@ use core::time::Duration;
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        all_claim, coordinator, expect, few_views, kill, leave, others, settle, status, together,
-        token, until, wait_together,
+        all_claim, coordinator, expect, few_views, kill, leave, others, paths_to_and_from, settle,
+        status, together, token, until, wait_together,
     },
-    network_helpers::all_paths_of,
 };
 use crate::{
     clock::nanos,
@@ -148,7 +147,7 @@ fn outages(world: &mut World) -> Check {
         let silence = draw_silence(world);
         for &host in &all {
             let later = draw_time(world, token(world) / 2);
-            world.cut_for(silence + later, all_paths_of(world, host));
+            world.cut_for(silence + later, paths_to_and_from(world, host));
         }
         lose_quorum_during(world, silence)?;
         wait_for_quorum_of(world, &all)?;

@@ -13,9 +13,9 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        coordinator, expect, heal, member, others, settle, split, token, until, wait_together,
+        all_hosts, coordinator, expect, heal, member, others, settle, split, token, until,
+        wait_together,
     },
-    network_helpers::all_hosts,
 };
 use crate::{
     cluster::Cluster,

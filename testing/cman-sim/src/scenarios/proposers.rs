@@ -19,10 +19,10 @@ use super::{
     PlainPlay, Scenario,
     helpers::{
         coordinator, deputy, expect, few_views, heal, kept_quorum, kill, leave, leave_remove,
-        lose_frames, member, others, propose, settle, status, token, until, wait_together,
+        lose_frames, member, others, paths_to, paths_to_and_from, propose, settle, status,
+        stop_losing_frames, token, until, wait_together,
     },
     message_helpers::{send, wait_for_moment, wait_stage},
-    network_helpers::{all_paths_of, paths_to, stop_losing_frames},
 };
 use crate::{
     clock::nanos,
@@ -405,7 +405,7 @@ fn cut_off_with_some_answers(world: &mut World) -> Check {
     world.cut_for(token / 100, lost_answers);
     leave(world, leaving)?;
     world.run_for(token / 200)?;
-    world.cut_for(token * 7 / 10, all_paths_of(world, coordinator));
+    world.cut_for(token * 7 / 10, paths_to_and_from(world, coordinator));
 
     world.run_for(token * 4)?;
     kept_quorum(world, &others(world, &[coordinator, leaving]))?;

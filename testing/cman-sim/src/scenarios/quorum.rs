@@ -16,10 +16,10 @@ use core::{ops::Range, time::Duration};
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, heal, kill, lose_frames, member, others, settle,
-        split, token, until, wait_together,
+        all_claim, all_hosts, coordinator, deputy, expect, heal, kill, lose_frames, member, others,
+        paths_to, paths_to_and_from, settle, split, stop_losing_frames, token, until,
+        wait_together,
     },
-    network_helpers::{all_hosts, all_paths_of, paths_to, stop_losing_frames},
 };
 use crate::{
     clock::nanos,
@@ -160,7 +160,7 @@ fn forgotten_promise(world: &mut World, prng: &mut Prng) -> Check {
         let lone = 0;
         let voter = 1;
         let holder = 2;
-        let away = all_paths_of(world, lone);
+        let away = paths_to_and_from(world, lone);
         world.cut(&away);
         let within = token(world) * 3;
         wait_together(world, within, &[voter, holder])?;
@@ -168,7 +168,7 @@ fn forgotten_promise(world: &mut World, prng: &mut Prng) -> Check {
 
         // The voter crashes, and restarts on the other side of the partition.
         world.crash(voter);
-        let apart = all_paths_of(world, holder);
+        let apart = paths_to_and_from(world, holder);
         world.cut(&apart);
         world.mend(&[(lone, voter), (voter, lone)]);
         let down = draw_percent_of_token(world, prng, 0..30);
@@ -230,7 +230,7 @@ fn cut_off_at_proposal(world: &mut World, prng: &mut Prng) -> Check {
         let end = world.now + nanos(token(world));
         world.run_while(end, |world| world.hosts[coordinator].proposing == before)?;
 
-        let apart = all_paths_of(world, victim);
+        let apart = paths_to_and_from(world, victim);
         world.cut(&apart);
         let down = token(world) * (2 + u32::try_from(prng.below(3)).unwrap_or(0));
         world.run_for(down)?;
@@ -361,7 +361,7 @@ fn queued_heartbeats(world: &mut World, prng: &mut Prng) -> Check {
         world.stall(host, stall);
 
         world.run_for(stall * 9 / 10)?;
-        let paths = all_paths_of(world, host);
+        let paths = paths_to_and_from(world, host);
         world.cut(&paths);
         world.run_for(token(world) * 4)?;
         world.mend(&paths);

@@ -6,8 +6,9 @@
 
 use super::{
     Scenario,
-    helpers::{all_claim, expect, heal, others, settle, split, token, wait_together},
-    network_helpers::all_paths_of,
+    helpers::{
+        all_claim, expect, heal, others, paths_to_and_from, settle, split, token, wait_together,
+    },
 };
 use crate::{cluster::Cluster, violation::Check, world::World};
 
@@ -95,7 +96,7 @@ fn last_man_standing(world: &mut World) -> Check {
     // The crashed nodes restart, but cannot reach the last one. They must not get quorum, although
     // they are four of five.
     let last = 1;
-    let away = all_paths_of(world, last);
+    let away = paths_to_and_from(world, last);
     world.cut(&away);
     let restarted = others(world, &[last]);
 

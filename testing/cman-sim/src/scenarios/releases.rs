@@ -12,10 +12,9 @@ use cman_wire::{WIRE_VERSION, frame::RejectReason};
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        all_claim, coordinator, expect, few_views, kept_quorum, leave, member, others, settle,
-        split, status, token, until, wait_together, wait_whole,
+        all_claim, all_hosts, coordinator, expect, few_views, kept_quorum, leave, member, others,
+        settle, split, status, token, until, wait_together, wait_whole,
     },
-    network_helpers::all_hosts,
 };
 use crate::{
     cluster::Cluster,

@@ -15,10 +15,9 @@ use std::collections::BTreeSet;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, few_views, heal, member, nothing_changed, others, settle,
-        together, token, until, wait_whole,
+        all_claim, coordinator, expect, few_views, heal, member, nothing_changed, others,
+        paths_to_and_from, settle, together, token, until, wait_whole,
     },
-    network_helpers::all_paths_of,
 };
 use crate::{cluster::Cluster, host::StopReason, violation::Check, world::World};
 
@@ -273,7 +272,7 @@ fn replayed(world: &mut World) -> Check {
 /// still grow.
 fn restarts_in_isolation(world: &mut World) -> Check {
     settle(world)?;
-    let paths = all_paths_of(world, 0);
+    let paths = paths_to_and_from(world, 0);
 
     for round in 1..8 {
         world.cut(&paths);

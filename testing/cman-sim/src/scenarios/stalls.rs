@@ -11,10 +11,9 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        coordinator, deputy, expect, few_views, heal, member, nothing_changed, others, settle,
-        together, token, until, wait_together,
+        coordinator, deputy, expect, few_views, heal, member, nothing_changed, others,
+        paths_to_and_from, settle, together, token, until, wait_together,
     },
-    network_helpers::all_paths_of,
 };
 use crate::{
     clock::{ERROR_MAX, PERFECT, nanos},
@@ -182,7 +181,7 @@ fn drift(world: &mut World) -> Check {
 
     for _ in 0..6 {
         let host = coordinator(world);
-        let paths = all_paths_of(world, host);
+        let paths = paths_to_and_from(world, host);
         world.cut_for(token(world) * 3, paths);
         world.run_for(token(world) * 8)?;
     }

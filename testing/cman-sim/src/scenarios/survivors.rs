@@ -16,11 +16,10 @@ use super::{
     PlainPlay, Scenario,
     bad_member::without,
     helpers::{
-        all_claim, coordinator, expect, kept_quorum, others, propose, settle, split, together,
-        until,
+        all_claim, all_hosts, coordinator, expect, kept_quorum, others, propose, settle, split,
+        stop_losing_frames, together, until,
     },
     missed_switches::{act_together, until_exactly, version},
-    network_helpers::{all_hosts, stop_losing_frames},
     witness::away,
 };
 use crate::{

@@ -16,10 +16,9 @@ use cman_types::VoteChange;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, heal, kill, leave_remove, lose_frames, member,
-        others, settle, split, token, until, wait_together,
+        all_claim, all_hosts, coordinator, deputy, expect, heal, kill, leave_remove, lose_frames,
+        member, others, paths_from, settle, split, stop_losing_frames, token, until, wait_together,
     },
-    network_helpers::{all_hosts, paths_from, stop_losing_frames},
 };
 use crate::{
     clock::nanos,
