@@ -1,4 +1,5 @@
-//! Sets and removes the alert command.
+//! Sets and removes the `<alert>` element of `cluster.conf`, which names the command that the
+//! cluster runs to tell an administrator of a problem.
 
 use crate::{
     draft::{Draft, Edited},
@@ -17,17 +18,17 @@ pub struct NewAlert<'a> {
     pub repeat: Option<u32>,
 }
 
-/// Adds the alert, or replaces the present one.
-///
-/// # Errors
-/// The file is not XML.
+/// Adds the alert, or replaces the existing one. Raises the feature level if it is too low for
+/// alerts.
 pub fn set_alert(file: &EditableFile, alert: &NewAlert<'_>) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
+
     let element = Element::new("alert")
         .with("command", alert.command)
         .with_some("delay", alert.delay)
         .with_some("repeat", alert.repeat);
+
     let mut draft = Draft::new(file);
     match find::child(root, "alert") {
         Some(present) => draft.exchange(present, &element),
@@ -38,9 +39,6 @@ pub fn set_alert(file: &EditableFile, alert: &NewAlert<'_>) -> Result<Edited, Ed
 }
 
 /// Removes the alert, if there is one.
-///
-/// # Errors
-/// The file is not XML.
 pub fn remove_alert(file: &EditableFile) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();

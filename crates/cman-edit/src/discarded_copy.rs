@@ -1,4 +1,9 @@
-//! Marks one DRBD copy of a service as given up, and trusts it again (DR-08).
+//! Sets and removes the attribute `discarded_copy` of a service (DR-08).
+//!
+//! A service on DRBD has a copy of its data on each of two nodes. If the only current copy is lost,
+//! the operator can accept the loss of data and continue with the other copy. The attribute names
+//! the node whose copy was given up, so that this copy does not count as current if the node
+//! returns.
 
 use crate::{
     draft::{Draft, Edited},
@@ -7,14 +12,12 @@ use crate::{
 };
 use cman_config::{EditableFile, service_settings::DISCARDED_COPY};
 
-/// Gives up the copy on this node. `wall_seconds` is the time, in seconds since 1970.
+/// Gives up the copy on `node`. `wall_seconds` is the current time, in seconds since 1970.
 ///
-/// That node is usually off, and may have stored versions that this one has never seen. When nodes
-/// without quorum meet, the higher version wins (CF-06), and would erase this decision. The clock
-/// is all that the two nodes share, so the time becomes the new version.
-///
-/// # Errors
-/// There is no such service.
+/// `node` is usually off, and may have stored versions of the configuration that the local node has
+/// never seen. When nodes without quorum meet, the higher version wins (CF-06), which could undo
+/// this decision. So the version is not just incremented. It jumps to the current time, which is
+/// higher than any version that the absent node can have.
 pub fn discard_copy(
     file: &EditableFile,
     service: &str,
@@ -25,17 +28,16 @@ pub fn discard_copy(
     let root = document.root_element();
     let mut draft = Draft::new(file);
     draft.set(find_service(file, root, service)?, DISCARDED_COPY.name, node);
+
     let next = draft.next_version(root)?;
-    // A version that is ahead of the clock is probably a date, and those jump too.
+    // A version above the clock is probably a date, such as 2027010201. Such versions grow in large
+    // steps, so the whole time is added to get ahead of them.
     let version =
         if next <= wall_seconds { wall_seconds } else { next.saturating_add(wall_seconds) };
     draft.finish_as(root, version)
 }
 
-/// Ends the distrust of the copy that was given up.
-///
-/// # Errors
-/// There is no such service.
+/// Removes the attribute, so that the copy which was given up counts again.
 pub fn trust_both_copies(file: &EditableFile, service: &str) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
@@ -48,12 +50,13 @@ pub fn trust_both_copies(file: &EditableFile, service: &str) -> Result<Edited, E
 mod tests {
     use super::*;
 
-    /// DR-08
+    /// The version must jump even if the attribute is set already, because the absent node may have
+    /// a later version without it (DR-08).
     #[test]
     fn giving_a_copy_up_outranks_the_versions_that_an_absent_node_may_have() {
         let now = 1_800_000_000;
-        // The copy is given up already, but the absent node may have a version that says otherwise.
-        for (old, expected) in [(7, now), (2_027_010_201_u64, 3_827_010_202)] {
+        let date_as_version = 2_027_010_201_u64;
+        for (old, expected) in [(7, now), (date_as_version, date_as_version + 1 + now)] {
             let text = format!(
                 r#"<cluster name="a" config_version="{old}"><services>
                 <service name="db" discarded_copy="n1"/></services></cluster>"#

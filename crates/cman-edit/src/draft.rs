@@ -1,16 +1,18 @@
-//! Collects the pieces of a file to replace, and raises its version.
+//! Edits the text of a `cluster.conf` without disturbing its formatting.
+//!
+//! A [`Draft`] collects replacements of byte ranges in the original text, and applies them all at
+//! the end. The parsed document is never modified, so its nodes stay valid, but do not show the
+//! pending changes. The ranges of two replacements must not overlap.
 
 use crate::{element::Element, error::EditError, find, layout};
 use cman_config::{Code, Diagnostics, EditableFile, escape, written_name};
 use core::ops::Range;
 use roxmltree::Node;
 
-/// A node and its id.
+/// A cluster node, with the id that an edit has given it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NumberedNode {
-    /// The id.
     pub id: u32,
-    /// The name.
     pub name: String,
 }
 
@@ -19,15 +21,15 @@ pub struct NumberedNode {
 pub struct Edited {
     /// The new content.
     pub bytes: Vec<u8>,
-    /// Its version.
+    /// The `config_version` in the new content.
     pub config_version: u64,
     /// The nodes that were added, or received an id.
     pub nodes: Vec<NumberedNode>,
-    /// What was changed besides, one sentence each.
+    /// Sentences that tell the operator of side effects of the edit.
     pub notes: Vec<String>,
 }
 
-/// The changes of a file so far.
+/// The pending changes to a file. `notes` and `nodes` are passed on to [`Edited`].
 #[derive(Debug)]
 pub(crate) struct Draft<'f> {
     file: &'f EditableFile,
@@ -50,50 +52,62 @@ impl<'f> Draft<'f> {
         self.insert_all(parent, std::slice::from_ref(element));
     }
 
-    /// Adds elements after everything that `parent` contains.
+    /// Adds elements after everything that `parent` contains. Call this at most once for a
+    /// self-closing parent, because it rewrites the parent's `/>`.
     pub(crate) fn insert_all(&mut self, parent: Node<'_, '_>, elements: &[Element]) {
         if elements.is_empty() {
             return;
         }
         let text = self.file.text();
-        let unit = layout::indentation(text, parent.document().root_element());
-        let separator = layout::separator_within(text, parent, &unit);
-        let new: String = elements.iter().map(|it| it.text(&separator, &unit)).collect();
+        let indent = layout::indentation(text, parent.document().root_element());
+        let separator = layout::separator_within(text, parent, &indent);
+        let new: String =
+            elements.iter().map(|element| element.text(&separator, &indent)).collect();
+
+        // If the parent begins a line, then so does its end tag, with the same indentation.
+        let before_parent = layout::separator_before(text, parent);
+        let before_end_tag = if before_parent.contains(['\r', '\n']) { &before_parent } else { "" };
+
         let range = parent.range();
-        let whole = text.get(range.clone()).unwrap_or("");
-        let closing = layout::separator_before(text, parent);
-        let is_line = closing.contains(['\r', '\n']);
-        let closing = if is_line { closing.as_str() } else { "" };
-        if whole.ends_with("/>") {
+        let parent_text = text.get(range.clone()).unwrap_or("");
+        if parent_text.ends_with("/>") {
             let name = written_name(parent);
-            return self.replace(range.end - 2..range.end, format!(">{new}{closing}</{name}>"));
+            let self_closing = range.end - "/>".len()..range.end;
+            self.replace(self_closing, format!(">{new}{before_end_tag}</{name}>"));
+            return;
         }
-        let end = range.start + whole.rfind("</").unwrap_or(whole.len());
-        let at = text.get(..end).unwrap_or("").trim_end_matches(layout::BLANKS).len();
-        let closing = if parent.has_children() { "" } else { closing };
-        self.replace(at..at, new + closing);
+
+        // The new elements go in front of the whitespace that precedes the end tag. Only a
+        // completely empty parent needs new whitespace there.
+        let end_tag = range.start + parent_text.rfind("</").unwrap_or(parent_text.len());
+        let at = text.get(..end_tag).unwrap_or("").trim_end_matches(layout::BLANKS).len();
+        let trailer = if parent.has_children() { "" } else { before_end_tag };
+        self.replace(at..at, new + trailer);
     }
 
     /// Adds an element in front of `next`.
     pub(crate) fn insert_before(&mut self, next: Node<'_, '_>, element: &Element) {
-        let (start, (separator, text)) = (next.range().start, self.in_place_of(next, element));
+        let start = next.range().start;
+        let (separator, text) = self.in_place_of(next, element);
         self.replace(start..start, text + &separator);
     }
 
     /// Replaces an element by another one.
     pub(crate) fn exchange(&mut self, old: Node<'_, '_>, new: &Element) {
-        self.replace(old.range(), self.in_place_of(old, new).1);
+        let (_, text) = self.in_place_of(old, new);
+        self.replace(old.range(), text);
     }
 
-    /// The separator before `old`, and the text of `new` with the indentation of `old`.
+    /// Returns the whitespace before `old`, and the text of `new` indented to fit at that place.
     fn in_place_of(&self, old: Node<'_, '_>, new: &Element) -> (String, String) {
-        let unit = layout::indentation(self.file.text(), old.document().root_element());
+        let indent = layout::indentation(self.file.text(), old.document().root_element());
         let separator = layout::separator_before(self.file.text(), old);
-        let text = new.text(&separator, &unit).split_off(separator.len());
+        let text = new.text(&separator, &indent).split_off(separator.len());
         (separator, text)
     }
 
-    /// Adds an element to a list within the root, and the list if there is none.
+    /// Adds an element to a list such as `<clusternodes>`, which is created below `root` if
+    /// necessary.
     pub(crate) fn insert_into_list(
         &mut self,
         root: Node<'_, '_>,
@@ -106,16 +120,20 @@ impl<'f> Draft<'f> {
         }
     }
 
-    /// Removes an element with the line that it is on, unless something else is on that line.
+    /// Removes an element. If it has a line to itself, the line is removed too.
     pub(crate) fn remove(&mut self, element: Node<'_, '_>) {
-        let (text, range) = (self.file.text(), element.range());
+        let text = self.file.text();
+        let range = element.range();
         let rest = text.get(range.end..).unwrap_or("");
-        if layout::ends_line(rest) {
-            return self
-                .replace(layout::start_with_blanks(text, range.start)..range.end, String::new());
-        }
-        let blanks = rest.len() - rest.trim_start_matches([' ', '\t']).len();
-        self.replace(range.start..range.end + blanks, String::new());
+
+        let removed = if layout::ends_line(rest) {
+            layout::start_with_blanks(text, range.start)..range.end
+        } else {
+            // Whatever follows on the line, such as a comment, moves into the element's place.
+            let blanks = rest.len() - rest.trim_start_matches([' ', '\t']).len();
+            range.start..range.end + blanks
+        };
+        self.replace(removed, String::new());
     }
 
     /// Gives an attribute this value, and adds it if there is none.
@@ -137,35 +155,27 @@ impl<'f> Draft<'f> {
         self.replace(before.trim_end_matches(layout::BLANKS).len()..range.end, String::new());
     }
 
-    /// The changed file, with the next version; or the file as it is if nothing changes.
-    ///
-    /// # Errors
-    /// As for [`Self::raise_version`].
+    /// Applies the changes and raises the version. If they leave the text as it is, the file keeps
+    /// its version.
     pub(crate) fn finish(self, root: Node<'_, '_>) -> Result<Edited, EditError> {
         let text = self.file.text();
         let is_same = |(range, new): &(Range<usize>, String)| text.get(range.clone()) == Some(new);
         if !self.replacements.iter().all(is_same) {
             return self.raise_version(root);
         }
+
         let config_version = self.next_version(root)?.saturating_sub(1);
         let bytes = self.file.bytes().to_vec();
         Ok(Edited { bytes, config_version, nodes: self.nodes, notes: self.notes })
     }
 
-    /// The changed file, with the next version.
-    ///
-    /// # Errors
-    /// The version is no number, or the largest one; or the encoding of the file does not permit
-    /// changes.
+    /// Applies the changes, if there are any, and raises the version in any case.
     fn raise_version(self, root: Node<'_, '_>) -> Result<Edited, EditError> {
         let config_version = self.next_version(root)?;
         self.finish_as(root, config_version)
     }
 
-    /// The changed file, with this version.
-    ///
-    /// # Errors
-    /// The encoding of the file does not permit changes.
+    /// Applies the changes and sets the version to `config_version`.
     pub(crate) fn finish_as(
         mut self,
         root: Node<'_, '_>,
@@ -176,13 +186,12 @@ impl<'f> Draft<'f> {
         Ok(Edited { bytes, config_version, nodes: self.nodes, notes: self.notes })
     }
 
-    /// The changed file as it is, whatever its version.
-    ///
-    /// # Errors
-    /// The encoding of the file does not permit the changes.
+    /// Applies the changes without touching the version. Fails if the file's encoding does not
+    /// permit them.
     pub(crate) fn content(&mut self) -> Result<Vec<u8>, EditError> {
         let text = self.file.text();
         self.replacements.sort_by_key(|(range, _)| (range.start, range.end));
+
         let mut changed = String::with_capacity(text.len() + 1024);
         let mut copied = 0;
         for (range, new) in &self.replacements {
@@ -191,10 +200,12 @@ impl<'f> Draft<'f> {
             copied = range.end;
         }
         changed.push_str(text.get(copied..).unwrap_or(""));
+
         Ok(self.file.encode(&changed)?)
     }
 
-    /// The version after the present one. A file without a version, or with 0, has version 1.
+    /// The version that follows the file's present one. A missing version is followed by 1. Version
+    /// 0 counts as 1, and so is followed by 2.
     pub(crate) fn next_version(&self, root: Node<'_, '_>) -> Result<u64, Diagnostics> {
         let Some(found) = find::attribute(root, "config_version") else { return Ok(1) };
         let version = found.value().trim().parse::<u64>().ok();
@@ -207,9 +218,6 @@ impl<'f> Draft<'f> {
 }
 
 /// Raises the version of a file, and changes nothing else.
-///
-/// # Errors
-/// The file is no XML, or its version cannot be raised.
 pub fn raise_version(file: &EditableFile) -> Result<Edited, EditError> {
     let document = file.document()?;
     Draft::new(file).raise_version(document.root_element())

@@ -1,15 +1,15 @@
-//! Why a change is impossible.
+//! The error type for edits and conversions of configuration files.
 
 use cman_config::Diagnostics;
 
-/// Why a change is impossible. The text states what to do.
+/// Why an edit is impossible. Each message also tells the operator what to do.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EditError {
     /// The file is not text or not XML, or has a value that cannot be changed.
     #[error(transparent)]
     File(#[from] Diagnostics),
-    /// Something with this name exists.
+    /// The name for a new node, service or fence device is already in use.
     #[error("{what} {name} already exists in {file}; choose another name")]
     Exists {
         /// "node", "service" or "fence device".
@@ -19,7 +19,7 @@ pub enum EditError {
         /// The file.
         file: String,
     },
-    /// Nothing has this name.
+    /// The file has no node, service, fence device or fence method of this name.
     #[error("{what} {name} does not exist in {file}; {}", list_names(.known))]
     Unknown {
         /// "node", "service" or "fence device".
@@ -39,7 +39,7 @@ pub enum EditError {
         /// The name of the other node.
         owner: String,
     },
-    /// A service has no other node than the one that is to be removed.
+    /// The node that is to be removed is the only one on which this service may run.
     #[error("the service {0} would have no node left; first run `cman service set {0} --nodes`")]
     LastNodeOfService(String),
     /// All node ids are in use.
@@ -57,6 +57,8 @@ pub enum EditError {
     #[error(
         "{0} has other settings that contradict the change of corosync.conf; change it instead"
     )]
+    /// A change that a tool made to the exported `corosync.conf` would have no effect, because
+    /// other settings in this `cluster.conf` override it.
     Contradiction(String),
     /// A file lacks a part of a service that did not exist when the file was written.
     #[error(
@@ -64,14 +66,17 @@ pub enum EditError {
          service {service}; copy the service from `cman config show`, or write \
          feature_level=\"{level}\" in `<cluster>` if you mean to remove that"
     )]
+    /// A file that is to replace the configuration lacks a step of a service, such as a mount. That
+    /// kind of step did not exist when the file was written, so its removal is probably not
+    /// intended.
     LaterStep {
         /// The file.
         file: String,
         /// The name of the service.
         service: String,
-        /// The kind of the part, such as `mount`.
+        /// The kind of the step, such as `mount`.
         element: String,
-        /// The feature level that has added it.
+        /// The feature level that introduced this kind of step.
         level: cman_types::FeatureLevel,
     },
     /// A line of `corosync.conf` cannot be read.

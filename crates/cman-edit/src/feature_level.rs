@@ -1,4 +1,8 @@
-//! Raises the feature level of a file (CF-10).
+//! Raises the feature level of a `cluster.conf` (CF-10).
+//!
+//! The feature level is an attribute of `<cluster>` that says which features the cluster may use.
+//! Every node must run a release that supports this level, so edits raise it only as far as they
+//! need to.
 
 use crate::{
     draft::{Draft, Edited},
@@ -30,9 +34,6 @@ impl Draft<'_> {
 
 /// Raises the feature level of a file, for a feature that has no setting. A file whose level is
 /// high enough stays as it is.
-///
-/// # Errors
-/// The file is no XML, or its version cannot be raised.
 pub fn require_level(file: &EditableFile, level: FeatureLevel) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
@@ -41,11 +42,9 @@ pub fn require_level(file: &EditableFile, level: FeatureLevel) -> Result<Edited,
     draft.finish(root)
 }
 
-/// Gives `new` the feature level of `present` if its own is lower, because a cluster refuses a
-/// lower level (CF-11). The version stays as it is. An unusable `present` has no level to keep.
-///
-/// # Errors
-/// `new` is not XML.
+/// Prepares `new` to replace `present` by raising its feature level to that of `present`, because a
+/// cluster refuses a lower level (CF-11). The version stays as it is. If `present` is invalid,
+/// `new` is returned unchanged.
 pub fn keep_level(present: &EditableFile, new: &EditableFile) -> Result<EditableFile, EditError> {
     let Ok(parsed) = cman_config::parse(present.name(), present.bytes()) else {
         return Ok(new.clone());
@@ -66,16 +65,18 @@ mod tests {
         EditableFile::read("cluster.conf", text.as_bytes()).unwrap()
     }
 
-    /// CF-10
+    /// A file that states no level has level 1. The version rises only together with the level
+    /// (CF-10).
     #[test]
     fn the_level_rises_only_if_it_is_too_low() {
-        let (none, second) = ("config_version=\"4\"", "config_version=\"5\" feature_level=\"2\"");
+        let no_level = "config_version=\"4\"";
+        let level_2 = "config_version=\"5\" feature_level=\"2\"";
         for (before, needed, after) in [
-            (none, 1, none),
-            (none, 2, second),
-            (second, 1, second),
-            (second, 2, second),
-            (second, 3, "config_version=\"6\" feature_level=\"3\""),
+            (no_level, 1, no_level),
+            (no_level, 2, level_2),
+            (level_2, 1, level_2),
+            (level_2, 2, level_2),
+            (level_2, 3, "config_version=\"6\" feature_level=\"3\""),
         ] {
             let edited = require_level(&file(before), FeatureLevel(needed)).unwrap();
             assert_eq!(edited.bytes, file(after).bytes(), "{before}, level {needed}");
@@ -84,13 +85,16 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_and_its_level_are_one_version() {
+    fn adding_a_setting_and_its_level_raises_the_version_once() {
         let file = file("config_version=\"4\"");
         let document = file.document().unwrap();
-        let (root, mut draft) = (document.root_element(), Draft::new(&file));
+        let root = document.root_element();
+
+        let mut draft = Draft::new(&file);
         draft.insert(root, &Element::new("witness"));
         draft.require_level(root, FeatureLevel(2));
         let text = String::from_utf8(draft.finish(root).unwrap().bytes).unwrap();
+
         assert!(text.contains("config_version=\"5\" feature_level=\"2\""), "{text}");
         assert!(text.contains("<witness/>"), "{text}");
     }

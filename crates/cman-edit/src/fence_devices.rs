@@ -1,4 +1,5 @@
-//! Adds and removes fence devices.
+//! Adds and removes the `<fencedevice>` elements of `cluster.conf`. Each describes a device, such
+//! as a power switch, and names the agent that controls it.
 
 use crate::{
     draft::{Draft, Edited},
@@ -18,11 +19,11 @@ pub const NEW_JOIN_DELAY: &str = "180";
 pub const AUTOMATIC_FENCING: &str =
     "Automatic fencing is on: the cluster switches off each lost node that has a fence method.";
 
-/// Adds a fence device with the options of its agent, each as `NAME=VALUE`. The first one switches
-/// automatic fencing on, unless the file says something about that.
+/// Adds a fence device with the options of its agent, each as `NAME=VALUE`. Adding the first device
+/// also switches automatic fencing on, unless the file already has a `<fence_daemon>` element.
 ///
 /// # Errors
-/// Its name is in use, or an option is written in another way.
+/// The name is in use, or an option is malformed.
 pub fn add_fence_device(
     file: &EditableFile,
     name: &str,
@@ -33,9 +34,10 @@ pub fn add_fence_device(
     let root = document.root_element();
     let devices = find::listed(root, LIST, "fencedevice");
     if devices.iter().any(|&device| find::value(device, "name") == Some(name)) {
-        let (name, file) = (shown(name), file.name().to_owned());
-        return Err(EditError::Exists { what: "fence device", name, file });
+        let file = file.name().to_owned();
+        return Err(EditError::Exists { what: "fence device", name: shown(name), file });
     }
+
     let element = Element::new("fencedevice")
         .with("name", name)
         .with("agent", agent)
@@ -48,12 +50,12 @@ pub fn add_fence_device(
 
 /// Raises the feature level if the options of a device need that.
 pub(crate) fn require_level_of(draft: &mut Draft<'_>, root: Node<'_, '_>, options: &[String]) {
-    if options.iter().any(|it| it.split('=').next() == Some(OPTIONS_FILE)) {
+    if options.iter().any(|option| option.split('=').next() == Some(OPTIONS_FILE)) {
         draft.require_level(root, FeatureLevel::FENCE_OPTIONS_FILE);
     }
 }
 
-/// Adds the element of a device, and with the first one automatic fencing.
+/// Inserts a `<fencedevice>`, and switches automatic fencing on as [`add_fence_device`] describes.
 pub(crate) fn insert_device(draft: &mut Draft<'_>, root: Node<'_, '_>, device: Element) {
     let is_first = find::listed(root, LIST, "fencedevice").is_empty();
     if is_first && find::child(root, "fence_daemon").is_none() {
@@ -62,7 +64,7 @@ pub(crate) fn insert_device(draft: &mut Draft<'_>, root: Node<'_, '_>, device: E
     draft.insert_into_list(root, LIST, device);
 }
 
-/// Adds the element `fence_daemon` of a new cluster.
+/// Adds a `<fence_daemon>` element with the settings that a new cluster gets.
 pub(crate) fn switch_automatic_on(draft: &mut Draft<'_>, root: Node<'_, '_>) {
     let daemon = Element::new("fence_daemon").with("automatic", "1");
     draft.insert(root, &daemon.with("post_join_delay", NEW_JOIN_DELAY));

@@ -1,4 +1,19 @@
-//! Gives nodes fence methods, and removes them. The guard is one such method.
+//! Adds and removes the fence methods of nodes in `cluster.conf`.
+//!
+//! A *device* is defined once, in `<fencedevices>`. A node lists its *methods* in the order in
+//! which they are tried. Each method refers to one or more devices, with the options that are
+//! specific to that node:
+//!
+//! ```xml
+//! <clusternode name="n1">
+//!   <fence><method name="power"><device name="pdu" port="1"/></method></fence>
+//! </clusternode>
+//! <fencedevice name="pdu" agent="fence_apc" ip="10.0.0.9"/>
+//! ```
+//!
+//! The *guard* is a program on each node that stops the protected programs when the node loses
+//! quorum, or else lets the watchdog reset the machine. It appears in the file as one more device
+//! and method.
 
 use crate::{
     draft::{Draft, Edited},
@@ -10,14 +25,15 @@ use crate::{
     find, nodes, watchdog_timeout,
 };
 use cman_config::{EditableFile, GUARD_AGENT, is_storage_agent};
+use core::time::Duration;
 use roxmltree::Node;
 
-/// The name of the method, and of a new device, that rely on the guard.
+/// The name for a new method, and for a new device, that rely on the guard.
 const GUARD: &str = "guard";
 /// Options that tell a device which of its nodes is meant.
-const OPTIONS_OF_NODE: [&str; 2] = ["port=", "plug="];
+const NODE_OPTIONS: [&str; 2] = ["port=", "plug="];
 
-/// A device that is to fence a node.
+/// A request to let a device fence a node.
 #[derive(Clone, Copy, Debug)]
 pub struct NewMethod<'a> {
     /// The name of the node.
@@ -27,17 +43,17 @@ pub struct NewMethod<'a> {
     pub method: Option<&'a str>,
     /// The name of the device.
     pub device: &'a str,
-    /// The agent of a device that is made or replaced; `None` for a device that exists.
+    /// With an agent, the device is created or replaced. With `None`, it must exist already.
     pub agent: Option<&'a str>,
-    /// Each as `NAME=VALUE`. Without an agent, all are options for this node.
+    /// The options, each as `NAME=VALUE`. With an agent, they are divided between the device and
+    /// the node. Without one, they all belong to the node.
     pub options: &'a [String],
 }
 
-/// Lets a device fence a node. A repetition replaces the device and its use. A device that fences
-/// at the storage also unfences the node, which could not write to its disks otherwise.
+/// Lets a device fence a node. If the node already uses that device, its options are replaced.
 ///
-/// # Errors
-/// The node or the device does not exist, or an option is written in another way.
+/// A device that fences at the storage is also added to the node's `<unfence>` element, because the
+/// node could not write to its disks without being unfenced.
 pub fn add_fence_method(file: &EditableFile, new: &NewMethod<'_>) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
@@ -46,18 +62,22 @@ pub fn add_fence_method(file: &EditableFile, new: &NewMethod<'_>) -> Result<Edit
     let present = devices.iter().copied().find(|&device| is_named(device, new.device));
     let is_storage =
         new.agent.or_else(|| find::value(present?, "agent")).is_some_and(is_storage_agent);
-    let is_of_node = |option: &String| {
-        // For other agents, `key` can be a credential of the device.
+
+    let is_node_option = |option: &String| {
+        // A storage agent's `key` is the node's reservation key. For other agents, it can be a
+        // credential of the device.
         let is_reservation_key = is_storage && option.starts_with("key=");
         new.agent.is_none()
             || is_reservation_key
-            || OPTIONS_OF_NODE.iter().any(|name| option.starts_with(name))
+            || NODE_OPTIONS.iter().any(|name| option.starts_with(name))
     };
-    let (of_node, of_device): (Vec<_>, Vec<_>) = new.options.iter().cloned().partition(is_of_node);
+    let (node_options, device_options): (Vec<_>, Vec<_>) =
+        new.options.iter().cloned().partition(is_node_option);
+
     let mut draft = Draft::new(file);
     if let Some(agent) = new.agent {
-        let device = device_element(new.device, agent).with_options(&of_device)?;
-        require_level_of(&mut draft, root, &of_device);
+        let device = device_element(new.device, agent).with_options(&device_options)?;
+        require_level_of(&mut draft, root, &device_options);
         match present {
             Some(present) => draft.exchange(present, &device),
             None => insert_device(&mut draft, root, device),
@@ -65,23 +85,34 @@ pub fn add_fence_method(file: &EditableFile, new: &NewMethod<'_>) -> Result<Edit
     } else if present.is_none() {
         return Err(nodes::unknown("fence device", new.device, file, &devices));
     }
-    let used = Element::new("device").with("name", new.device).with_options(&of_node)?;
-    // These are inserted together, because an empty element can be opened only once.
+
+    // New `<fence>` and `<unfence>` elements are collected, because a draft can insert into a
+    // self-closing `<clusternode/>` only once.
     let mut new_children = Vec::new();
-    let name = new.method.unwrap_or(new.device);
-    let with_device = methods(node).find(|&it| new.method.is_none() && uses(it, new.device));
-    match with_device.or_else(|| methods(node).find(|&method| is_named(method, name))) {
-        Some(method) => put_device(&mut draft, method, new.device, &used),
-        None if find::child(node, "fence").is_none() => {
-            new_children.push(Element::new("fence").containing(method_element(name, used.clone())));
+    let reference = Element::new("device").with("name", new.device).with_options(&node_options)?;
+    let method_name = new.method.unwrap_or(new.device);
+    let method_with_device = match new.method {
+        Some(_) => None,
+        None => methods(node).find(|&method| uses(method, new.device)),
+    };
+    match method_with_device.or_else(|| methods(node).find(|&method| is_named(method, method_name)))
+    {
+        Some(method) => put_reference(&mut draft, method, new.device, &reference),
+        None => {
+            let method = method_element(method_name, reference.clone());
+            if find::child(node, "fence").is_some() {
+                insert_method(&mut draft, node, method);
+            } else {
+                new_children.push(Element::new("fence").containing(method));
+            }
         }
-        None => insert_method(&mut draft, node, method_element(name, used.clone())),
     }
+
     if is_storage {
-        // An action that was given for the device would fence the node instead.
-        let switched_on = used.lacking("action").with("action", "on");
+        // An `action` among the options is meant for fencing, so unfencing must override it.
+        let switched_on = reference.lacking("action").with("action", "on");
         match find::child(node, "unfence") {
-            Some(unfence) => put_device(&mut draft, unfence, new.device, &switched_on),
+            Some(unfence) => put_reference(&mut draft, unfence, new.device, &switched_on),
             None => new_children.push(Element::new("unfence").containing(switched_on)),
         }
     }
@@ -89,18 +120,17 @@ pub fn add_fence_method(file: &EditableFile, new: &NewMethod<'_>) -> Result<Edit
     draft.finish(root)
 }
 
-/// Adds the use of a device to a method or to `unfence`, or replaces the one that is there.
-fn put_device(draft: &mut Draft<'_>, parent: Node<'_, '_>, device: &str, used: &Element) {
+/// Puts a reference to a device into a `<method>` or `<unfence>`, replacing an existing reference
+/// to that device.
+fn put_reference(draft: &mut Draft<'_>, parent: Node<'_, '_>, device: &str, reference: &Element) {
     match find::children(parent, "device").find(|&present| is_named(present, device)) {
-        Some(present) => draft.exchange(present, used),
-        None => draft.insert(parent, used),
+        Some(present) => draft.exchange(present, reference),
+        None => draft.insert(parent, reference),
     }
 }
 
-/// Removes one method of a node or all, and the devices that only these used.
-///
-/// # Errors
-/// The node or the method does not exist.
+/// Removes the named method of a node, or all its methods if `method` is `None`. Devices that only
+/// these methods used are removed too.
 pub fn remove_fence_methods(
     file: &EditableFile,
     node: &str,
@@ -109,18 +139,23 @@ pub fn remove_fence_methods(
     let document = file.document()?;
     let root = document.root_element();
     let all: Vec<_> = methods(nodes::find_node(file, root, node)?).collect();
-    // A method without a name is known by its position.
-    let is_meant = |found: Node<'_, '_>, number: u32| {
-        let name = find::value(found, "name").map_or_else(|| number.to_string(), str::to_owned);
-        method.is_none_or(|method| method == name)
-    };
-    let numbered = all.iter().copied().zip(1..);
-    let gone: Vec<_> = numbered.filter_map(|(it, at)| is_meant(it, at).then_some(it)).collect();
-    if let (Some(method), []) = (method, gone.as_slice()) {
+
+    let mut selected = Vec::new();
+    for (&element, position) in all.iter().zip(1_u32..) {
+        // A method without a name is addressed by its position.
+        let name = find::value(element, "name").map_or_else(|| position.to_string(), str::to_owned);
+        if method.is_none_or(|wanted| wanted == name) {
+            selected.push(element);
+        }
+    }
+    if let Some(method) = method
+        && selected.is_empty()
+    {
         return Err(nodes::unknown("fence method", method, file, &all));
     }
+
     let mut draft = Draft::new(file);
-    remove_methods(&mut draft, root, &gone);
+    remove_methods(&mut draft, root, &selected);
     draft.finish(root)
 }
 
@@ -131,47 +166,24 @@ pub struct NewGuard<'a> {
     pub programs: &'a [String],
     /// The watchdog device.
     pub watchdog: Option<&'a str>,
-    /// The seconds after which the watchdog resets the machine. Without it, the timeout follows the
-    /// tolerance, unless the user has chosen one before.
+    /// The seconds after which the watchdog resets the machine. With `None`, the timeout is derived
+    /// from the cluster's tolerance for outages, unless the user has chosen a timeout before.
     pub timeout: Option<u32>,
     /// The seconds that programs have to stop.
     pub stop_time: Option<u32>,
 }
 
-/// Lets the guard fence each node that does not only vote, and switches automatic fencing on.
+/// Makes the guard a fence method of every node that may run services, and switches automatic
+/// fencing on.
 ///
 /// # Errors
-/// The file cannot be used, or another device has the name `guard`.
+/// The file is invalid, or another device has the name `guard`.
 pub fn add_guard(file: &EditableFile, new: &NewGuard<'_>) -> Result<Edited, EditError> {
     let parsed = cman_config::parse(file.name(), file.bytes())?;
     let document = file.document()?;
     let root = document.root_element();
     let mut draft = Draft::new(file);
-
-    let present = find::child(root, "guard");
-    let tolerance = parsed.config.tolerance.unwrap_or_default();
-    let mut timeout = new.timeout.map(u64::from);
-    if timeout.is_none() {
-        match present {
-            Some(guard) => watchdog_timeout::adjust(&mut draft, guard, tolerance, tolerance),
-            None => timeout = watchdog_timeout::for_new_guard(&mut draft, tolerance),
-        }
-    }
-
-    let settings = [
-        ("programs", (!new.programs.is_empty()).then(|| new.programs.join(" "))),
-        ("watchdog", new.watchdog.map(str::to_owned)),
-        ("timeout", timeout.map(|seconds| seconds.to_string())),
-        ("stop_time", new.stop_time.map(|it| it.to_string())),
-    ];
-    let settings = settings.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    match present {
-        Some(guard) => settings.for_each(|(name, value)| draft.set(guard, name, value)),
-        None => {
-            let guard = settings.fold(Element::new("guard"), |it, (name, to)| it.with(name, to));
-            draft.insert(root, &guard);
-        }
-    }
+    set_guard_settings(&mut draft, root, new, parsed.config.tolerance.unwrap_or_default());
 
     match find::child(root, "fence_daemon") {
         None => switch_automatic_on(&mut draft, root),
@@ -181,35 +193,68 @@ pub fn add_guard(file: &EditableFile, new: &NewGuard<'_>) -> Result<Edited, Edit
         }
         Some(_) => {}
     }
-    let device = guard_devices(root).first().copied().unwrap_or(GUARD);
-    if guard_devices(root).is_empty() {
-        if find::listed(root, LIST, "fencedevice").iter().any(|&it| is_named(it, GUARD)) {
-            let (name, file) = (GUARD.to_owned(), file.name().to_owned());
-            return Err(EditError::Exists { what: "fence device", name, file });
+
+    let present_device = guard_devices(root).first().copied();
+    if present_device.is_none() {
+        if find::listed(root, LIST, "fencedevice").iter().any(|&device| is_named(device, GUARD)) {
+            let file = file.name().to_owned();
+            return Err(EditError::Exists { what: "fence device", name: GUARD.to_owned(), file });
         }
         draft.insert_into_list(root, LIST, device_element(GUARD, GUARD_AGENT));
     }
+
     for node in parsed.config.working_nodes() {
         let node = nodes::find_node(file, root, &node.name)?;
         if guard_methods(node).is_empty() {
-            let used = Element::new("device").with("name", device);
-            insert_method(&mut draft, node, method_element(GUARD, used));
+            let reference = Element::new("device").with("name", present_device.unwrap_or(GUARD));
+            insert_method(&mut draft, node, method_element(GUARD, reference));
         }
     }
     draft.finish(root)
 }
 
+/// Writes the given settings into the `<guard>` element, which is created if necessary.
+fn set_guard_settings(
+    draft: &mut Draft<'_>,
+    root: Node<'_, '_>,
+    new: &NewGuard<'_>,
+    tolerance: Duration,
+) {
+    let present = find::child(root, "guard");
+    let mut timeout = new.timeout.map(u64::from);
+    if timeout.is_none() {
+        match present {
+            // The old and the new tolerance are the same, because this edit does not change it.
+            Some(guard) => watchdog_timeout::adjust(draft, guard, tolerance, tolerance),
+            None => timeout = watchdog_timeout::for_new_guard(draft, tolerance),
+        }
+    }
+
+    let wanted = Element::new("guard")
+        .with_some("programs", (!new.programs.is_empty()).then(|| new.programs.join(" ")))
+        .with_some("watchdog", new.watchdog)
+        .with_some("timeout", timeout)
+        .with_some("stop_time", new.stop_time);
+    match present {
+        Some(guard) => {
+            for (name, value) in &wanted.attributes {
+                draft.set(guard, name, value);
+            }
+        }
+        None => draft.insert(root, &wanted),
+    }
+}
+
 /// Removes the guard, and the methods that rely on it.
-///
-/// # Errors
-/// The file is no XML.
 pub fn remove_guard(file: &EditableFile) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
     let mut draft = Draft::new(file);
-    find::children(root, "guard").for_each(|guard| draft.remove(guard));
-    let gone: Vec<_> = nodes::nodes_of(root).into_iter().flat_map(guard_methods).collect();
-    remove_methods(&mut draft, root, &gone);
+    for guard in find::children(root, "guard") {
+        draft.remove(guard);
+    }
+    let methods: Vec<_> = nodes::nodes_of(root).into_iter().flat_map(guard_methods).collect();
+    remove_methods(&mut draft, root, &methods);
     draft.finish(root)
 }
 
@@ -221,7 +266,8 @@ fn method_element(name: &str, device: Element) -> Element {
     Element::new("method").with("name", name).containing(device)
 }
 
-/// The guard stays last: it takes longest, and works when the other devices have no power.
+/// Adds a method to a node, but before the guard. The guard stays the last resort, because it is
+/// the slowest method, and works even when the devices have no power.
 fn insert_method(draft: &mut Draft<'_>, node: Node<'_, '_>, method: Element) {
     match (guard_methods(node).first(), find::child(node, "fence")) {
         (Some(&guard), _) => draft.insert_before(guard, &method),
@@ -230,21 +276,28 @@ fn insert_method(draft: &mut Draft<'_>, node: Node<'_, '_>, method: Element) {
     }
 }
 
-fn remove_methods(draft: &mut Draft<'_>, root: Node<'_, '_>, gone: &[Node<'_, '_>]) {
+/// Removes these methods, each `<fence>` that they leave empty, and each device that they leave
+/// unused.
+fn remove_methods(draft: &mut Draft<'_>, root: Node<'_, '_>, methods: &[Node<'_, '_>]) {
     for fence in nodes::nodes_of(root).into_iter().filter_map(|node| find::child(node, "fence")) {
         let (removed, kept): (Vec<_>, Vec<_>) =
-            find::children(fence, "method").partition(|method| gone.contains(method));
+            find::children(fence, "method").partition(|method| methods.contains(method));
         if kept.is_empty() && !removed.is_empty() {
             draft.remove(fence);
         } else {
-            removed.into_iter().for_each(|method| draft.remove(method));
+            for method in removed {
+                draft.remove(method);
+            }
         }
     }
-    // `unfence` elements use devices, too.
-    let users = || root.descendants().filter(|it| it.is_element() && !gone.contains(it));
+
+    // All other elements are searched, because `<unfence>` refers to devices too.
+    let others =
+        || root.descendants().filter(|other| other.is_element() && !methods.contains(other));
     for device in find::listed(root, LIST, "fencedevice") {
         let name = find::value(device, "name").unwrap_or_default();
-        if gone.iter().any(|&method| uses(method, name)) && !users().any(|it| uses(it, name)) {
+        let was_used = methods.iter().any(|&method| uses(method, name));
+        if was_used && !others().any(|other| uses(other, name)) {
             draft.remove(device);
         }
     }
@@ -257,8 +310,8 @@ fn methods<'a, 'input>(node: Node<'a, 'input>) -> impl Iterator<Item = Node<'a, 
 /// The names of the devices whose agent relies on the guard.
 fn guard_devices<'a>(root: Node<'a, '_>) -> Vec<&'a str> {
     let devices = find::listed(root, LIST, "fencedevice").into_iter();
-    let guards =
-        devices.filter(|&it| matches!(find::value(it, "agent"), Some(GUARD_AGENT | "cman")));
+    let guards = devices
+        .filter(|&device| matches!(find::value(device, "agent"), Some(GUARD_AGENT | "cman")));
     guards.filter_map(|device| find::value(device, "name")).collect()
 }
 
@@ -289,21 +342,20 @@ mod tests {
         EditableFile::read("cluster.conf", bytes.as_ref()).unwrap()
     }
 
-    /// `NODE DEVICE AGENT METHOD OPTION...`, where `-` is none.
+    /// Calls `add_fence_method`. `line` has the form `NODE DEVICE AGENT METHOD OPTION...`, where
+    /// `-` leaves out the agent or the method.
     fn add(file: &EditableFile, line: &str) -> EditableFile {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let [node, device, agent, method, options @ ..] = words.as_slice() else { panic!() };
-        let [agent, method] = [agent, method].map(|it| Some(it.as_str()).filter(|it| *it != "-"));
+        let agent = if agent == "-" { None } else { Some(agent.as_str()) };
+        let method = if method == "-" { None } else { Some(method.as_str()) };
         let new = NewMethod { node, method, device, agent, options };
         read(add_fence_method(file, &new).unwrap().bytes)
     }
 
     fn guarded(file: &EditableFile) -> EditableFile {
-        read(
-            add_guard(file, &NewGuard { programs: &["db".to_owned()], ..NewGuard::default() })
-                .unwrap()
-                .bytes,
-        )
+        let guard = NewGuard { programs: &["db".to_owned()], ..NewGuard::default() };
+        read(add_guard(file, &guard).unwrap().bytes)
     }
 
     /// Each use of a device, as `NODE METHOD AGENT OPTION...`.
@@ -315,7 +367,9 @@ mod tests {
                 for device in method.devices.as_ref().unwrap() {
                     let mut words = vec![node.name.clone(), method.name.clone()];
                     words.push(device.agent().to_owned());
-                    words.extend(device.options().map(|it| format!("{}={}", it.name, it.value)));
+                    words.extend(
+                        device.options().map(|option| format!("{}={}", option.name, option.value)),
+                    );
                     found.push(words.join(" "));
                 }
             }
@@ -328,6 +382,8 @@ mod tests {
         let file = add(&add(&read(PLAIN), "n1 pdu apc - ip=a port=1"), "n2 pdu - - port=2");
         assert_eq!(uses_in(&file), ["n1 pdu apc ip=a port=1", "n2 pdu apc ip=a port=2"]);
         assert!(file.text().contains("automatic=\"1\""));
+
+        // Repeating the command changes nothing, and repeating it with other values corrects them.
         assert_eq!(add(&file, "n1 pdu apc - ip=a port=1").text(), file.text());
         let corrected = add(&file, "n1 pdu apc - ip=b port=3");
         assert_eq!(uses_in(&corrected), ["n1 pdu apc ip=b port=3", "n2 pdu apc ip=b port=2"]);
@@ -338,6 +394,8 @@ mod tests {
         let file = add(&read(PLAIN), "n1 san fence_mpath - devices=/dev/a key=1");
         let file = add(&add(&file, "n2 san - - plug=3"), "n2 san - - plug=2 action=off");
         let file = add(&file, "n3 bmc fence_ipmilan -");
+
+        // Each entry has a node, its action for unfencing, and its key or plug.
         let parsed = cman_config::parse("cluster.conf", file.bytes()).unwrap();
         let mut found = Vec::new();
         for node in &parsed.config.nodes {
@@ -346,6 +404,7 @@ mod tests {
                 found.push(format!("{} {} {key}", node.name, device.action().unwrap()));
             }
         }
+
         assert_eq!(found, ["n1 on 1", "n2 on 2"]);
         assert!(uses_in(&file).contains(&"n2 san fence_mpath devices=/dev/a plug=2".to_owned()));
     }
@@ -366,29 +425,44 @@ mod tests {
     }
 
     #[test]
-    fn the_guard_is_the_last_method_of_each_working_node() {
+    fn the_guard_is_the_last_method_of_each_node_that_may_run_services() {
+        let device_first = guarded(&add(&read(PLAIN), "n1 a apc -"));
+        let guard_first = add(&guarded(&read(PLAIN)), "n1 a apc -");
+
         let expected = ["n1 a apc", "n1 guard fence_cman", "n2 guard fence_cman"];
+        assert_eq!(uses_in(&device_first), expected);
+        assert_eq!(uses_in(&guard_first), expected);
+    }
+
+    #[test]
+    fn adding_the_guard_again_changes_only_the_given_settings() {
         let file = guarded(&add(&read(PLAIN), "n1 a apc -"));
-        assert_eq!(uses_in(&file), expected);
-        assert_eq!(uses_in(&add(&guarded(&read(PLAIN)), "n1 a apc -")), expected);
         assert_eq!(guarded(&file).text(), file.text());
         assert_eq!(add_guard(&file, &NewGuard::default()).unwrap().bytes, file.bytes());
+
         let slow = NewGuard { timeout: Some(10), stop_time: Some(4), ..NewGuard::default() };
         let slow = cman_config::parse("", &add_guard(&file, &slow).unwrap().bytes);
         let guard = slow.unwrap().config.guard.unwrap();
         assert_eq!((guard.timeout.as_secs(), guard.stop_time.as_secs()), (10, 4));
+    }
+
+    #[test]
+    fn removing_the_guard_keeps_the_other_methods() {
+        let file = guarded(&add(&read(PLAIN), "n1 a apc -"));
         let removed = read(remove_guard(&file).unwrap().bytes);
         assert_eq!(uses_in(&removed), ["n1 a apc"]);
         assert!(!removed.text().contains("guard"), "{}", removed.text());
     }
 
     #[test]
-    fn a_device_goes_with_its_last_use() {
+    fn a_device_is_removed_with_the_last_method_that_uses_it() {
         let file = add(&add(&read(PLAIN), "n1 pdu apc -"), "n2 pdu - -");
         let remove = |file, node| read(remove_fence_methods(file, node, None).unwrap().bytes);
+
         let one = remove(&file, "n1");
         assert_eq!(uses_in(&one), ["n2 pdu apc"]);
         assert!(!remove(&one, "n2").text().contains("pdu"));
+
         let unknown = remove_fence_methods(&file, "n1", Some("ipmi")).unwrap_err().to_string();
         assert!(unknown.ends_with("there are pdu"), "{unknown}");
     }

@@ -1,4 +1,4 @@
-//! Elements and attributes by name.
+//! Finds elements and attributes in a parsed `cluster.conf`.
 
 use cman_config::Diagnostic;
 pub(crate) use cman_config::attribute;
@@ -12,12 +12,12 @@ pub fn children<'a, 'input>(
     parent.children().filter(move |node| node.is_element() && node.tag_name().name() == name)
 }
 
-/// The first child element of this name. The others do not count.
+/// The first child element of this name. If an element is repeated, cman uses only the first.
 pub fn child<'a, 'input>(parent: Node<'a, 'input>, name: &str) -> Option<Node<'a, 'input>> {
     children(parent, name).next()
 }
 
-/// The elements of a list within the root, such as those named `clusternode` in `clusternodes`.
+/// The entries of a list below `root`, such as the `<clusternode>` elements in `<clusternodes>`.
 pub fn listed<'a, 'input>(
     root: Node<'a, 'input>,
     list: &str,
@@ -36,17 +36,21 @@ pub(crate) fn number(element: Node<'_, '_>, name: &str) -> Option<u32> {
     value(element, name)?.trim().parse().ok()
 }
 
-/// The names of the element and of its attribute in which a problem begins.
+/// Finds the attribute at which a diagnostic points. Returns the names of its element and of the
+/// attribute.
 #[must_use]
 pub fn place_of<'a>(
     document: &'a Document<'a>,
     problem: &Diagnostic,
 ) -> Option<(&'a str, &'a str)> {
+    // A diagnostic counts lines and characters from 1, while attributes have byte ranges.
     let mut lines = document.input_text().split_inclusive('\n');
-    let start: usize = lines.by_ref().take(problem.line.checked_sub(1)?).map(str::len).sum();
-    let at = start + lines.next()?.char_indices().nth(problem.column.checked_sub(1)?)?.0;
+    let line_start: usize = lines.by_ref().take(problem.line.checked_sub(1)?).map(str::len).sum();
+    let (offset_in_line, _) = lines.next()?.char_indices().nth(problem.column.checked_sub(1)?)?;
+    let offset = line_start + offset_in_line;
+
     document.descendants().find_map(|element| {
-        let found = element.attributes().find(|it| it.range().contains(&at))?;
+        let found = element.attributes().find(|attribute| attribute.range().contains(&offset))?;
         Some((element.tag_name().name(), found.name()))
     })
 }

@@ -1,5 +1,10 @@
-//! Fills in the values that cman generates, so that a file under version control needs none of
-//! them, and does not go out of date when they change.
+//! Fills the values that cman generates into a `cluster.conf` that an operator has written.
+//!
+//! An operator may keep a file under version control, and apply it to replace the whole
+//! configuration. That file should not have to contain generated values such as node ids, nor go
+//! out of date when they change. So these values are copied into it from the configuration in
+//! force. In this module, `present` and `old_root` refer to the configuration in force, and
+//! `wanted` and `root` to the operator's file.
 
 use crate::{
     draft::Draft,
@@ -25,8 +30,11 @@ pub fn fill_in_generated(
     present: &EditableFile,
     wanted: &EditableFile,
 ) -> Result<(EditableFile, Vec<String>), EditError> {
-    let (old_document, document) = (present.document()?, wanted.document()?);
-    let (old_root, root) = (old_document.root_element(), document.root_element());
+    let old_document = present.document()?;
+    let document = wanted.document()?;
+    let old_root = old_document.root_element();
+    let root = document.root_element();
+
     let mut draft = Draft::new(wanted);
     if !root.has_attribute("config_version") {
         draft.set(root, "config_version", 1);
@@ -36,6 +44,7 @@ pub fn fill_in_generated(
     if let Some((old, new)) = find::child(old_root, "witness").zip(find::child(root, "witness")) {
         fill_in_witness(&mut draft, old, new, &ids);
     }
+
     for service in find::listed(root, "services", "service") {
         let name = find::value(service, "name").unwrap_or("");
         let Ok(old) = find_service(present, old_root, name) else { continue };
@@ -52,14 +61,17 @@ fn ids_in(root: Node<'_, '_>) -> Vec<u32> {
     nodes_of(root).into_iter().filter_map(|node| find::number(node, "nodeid")).collect()
 }
 
-/// Matches nodes by name, and returns the ids of all nodes of the new file.
+/// Gives each node without an id the id of the present node of the same name, or else an id that
+/// was never used. Returns the ids of all nodes in the operator's file.
 fn fill_in_node_ids(
     draft: &mut Draft<'_>,
     old_root: Node<'_, '_>,
     root: Node<'_, '_>,
 ) -> Result<Vec<u32>, EditError> {
-    let (old_nodes, old_ids) = (nodes_of(old_root), ids_in(old_root));
+    let old_nodes = nodes_of(old_root);
+    let old_ids = ids_in(old_root);
     let first_unused = highest_id(old_root).max(highest_id(root)).saturating_add(1);
+
     let mut ids = Vec::new();
     for node in nodes_of(root) {
         let name = find::value(node, "name").unwrap_or("");
@@ -75,6 +87,7 @@ fn fill_in_node_ids(
                 ));
                 current
             }
+            // Any other id in the file stays, even a malformed one, which validation reports later.
             (written, _) if node.has_attribute("nodeid") => {
                 ids.extend(written);
                 continue;
@@ -88,16 +101,17 @@ fn fill_in_node_ids(
     Ok(ids)
 }
 
-/// `node replace` also changes the id in the list of tie-breakers. A list that differs from the
-/// present one only in retired ids is therefore not a change.
+/// `cman node replace` also updates the list of node ids that win a tie. If the operator's list
+/// differs from the present one only by still having retired ids, the present list is kept.
 fn update_tie_breakers(draft: &mut Draft<'_>, old_root: Node<'_, '_>, root: Node<'_, '_>) {
-    let list_in = |root| find::value(find::child(root, "cman")?, TIE_BREAKERS);
-    let (Some(present), Some(cman)) = (list_in(old_root), find::child(root, "cman")) else {
-        return;
-    };
+    let Some(old_cman) = find::child(old_root, "cman") else { return };
+    let Some(present) = find::value(old_cman, TIE_BREAKERS) else { return };
+    let Some(cman) = find::child(root, "cman") else { return };
     let written = find::value(cman, TIE_BREAKERS).unwrap_or("").split_whitespace();
+
     let old_ids = ids_in(old_root);
     let is_same_node = |(written, current): (&str, &str)| match (written.parse(), current.parse()) {
+        // No present node has the written id, so it is retired. Its replacement has a higher id.
         (Ok(written), Ok(current)) if !old_ids.contains(&written) => written < current,
         _ => written == current,
     };
@@ -108,13 +122,19 @@ fn update_tie_breakers(draft: &mut Draft<'_>, old_root: Node<'_, '_>, root: Node
     }
 }
 
+/// Completes the `<witness>` element `new` from `old`, if both describe the same witness. The
+/// witness is a tie-breaker on shared storage. On a disk it has a *slot* for each node, so each of
+/// `ids` needs one.
 fn fill_in_witness(draft: &mut Draft<'_>, old: Node<'_, '_>, new: Node<'_, '_>, ids: &[u32]) {
     let location = |witness: Node<'_, '_>| Location::parse(find::value(witness, "url")?).ok();
     let id = find::value(new, "id");
-    if location(old) != location(new) || id.is_some() && id != find::value(old, "id") {
+    let has_other_id = id.is_some() && id != find::value(old, "id");
+    if location(old) != location(new) || has_other_id {
         return;
     }
-    // An element with an id is a complete copy, in which a missing attribute means its default.
+
+    // An element with an id was copied in full from a configuration, so an attribute that it lacks
+    // is meant to have its default. Only an element without an id needs completing.
     if id.is_none() {
         for name in ["id", "endpoint", "poll", "credentials", "trial"] {
             if let (Some(value), None) = (find::value(old, name), find::value(new, name)) {
@@ -122,7 +142,9 @@ fn fill_in_witness(draft: &mut Draft<'_>, old: Node<'_, '_>, new: Node<'_, '_>, 
             }
         }
     }
-    // Slots are only ever appended (DW-09), so an older copy has the beginning of the list.
+
+    // Slots are only ever appended (DW-09), so the list in an outdated file is a prefix of the
+    // present list.
     let slots_of = |witness: Node<'_, '_>| -> Vec<String> {
         find::value(witness, "slots").unwrap_or("").split_whitespace().map(str::to_owned).collect()
     };
@@ -155,32 +177,36 @@ mod tests {
         EditableFile::read("", text.as_ref()).unwrap()
     }
 
-    fn with_new_n1(text: &str) -> EditableFile {
+    fn with_n1_replaced(text: &str) -> EditableFile {
         file(replace_node(&file(text), "n1", "n1", crate::NewAddress::Inherited).unwrap().bytes)
     }
 
     #[test]
-    fn missing_and_outdated_values_are_no_change() {
-        let tied = FULL.replace("<witness", "<cman auto_tie_breaker_node='1 2'/><witness");
+    fn missing_and_outdated_values_do_not_count_as_changes() {
+        let with_tie_breakers =
+            FULL.replace("<witness", "<cman auto_tie_breaker_node='1 2'/><witness");
         for (present, wanted) in [
             (file(FULL), SHORT),
-            (with_new_n1(FULL), SHORT),
-            (with_new_n1(FULL), FULL),
-            (with_new_n1(&tied), &tied),
+            (with_n1_replaced(FULL), SHORT),
+            (with_n1_replaced(FULL), FULL),
+            (with_n1_replaced(&with_tie_breakers), &with_tie_breakers),
         ] {
             let (filled, _) = fill_in_generated(&present, &file(wanted)).unwrap();
             assert_eq!(changed_settings(&present, &filled).unwrap(), [], "{wanted}");
         }
     }
 
-    /// DW-09
+    /// A removed machine might still write to its old slot, so ids and slots are never reused
+    /// (DW-09).
     #[test]
     fn new_nodes_get_ids_and_slots_that_no_machine_has_had() {
-        let present = with_new_n1(FULL);
+        let present = with_n1_replaced(FULL);
         let more = "<clusternodes><clusternode name='x'/><clusternode name='y'/>";
         let wanted = file(SHORT.replace("<clusternodes>", more));
         let (filled, _) = fill_in_generated(&present, &wanted).unwrap();
         let next = cman_config::parse("", &succeed(&present, &filled).unwrap().bytes).unwrap();
+
+        // x and y get 4 and 5, because the replacement of n1 has retired id 1 and taken id 3.
         assert_eq!(ids_in(filled.document().unwrap().root_element()), [4, 5, 3, 2]);
         assert!(next.config.witness.unwrap().slots.iter().map(|id| id.get()).eq(1..=5));
     }

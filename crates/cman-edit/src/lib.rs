@@ -1,4 +1,4 @@
-//! Changes, compares and converts configurations.
+//! Edits, compares and converts `cluster.conf`, the XML file that configures a cluster.
 //!
 //! A change replaces pieces of the text of a file, at places that the XML reader found. All other
 //! bytes stay as they are: comments, blanks, the order of attributes, line ends, the encoding and
@@ -14,7 +14,8 @@
 //! | `watchdog_timeout` | lets the timeout of the watchdog follow the tolerance |
 //! | `witness` | adds and removes the witness |
 //! | `maintenance` | begins and ends a maintenance |
-//! | `replacement` | a whole file that replaces the present one |
+//! | `replacement` | prepares a whole file to replace the present one |
+//! | `discarded_copy` | records that a DRBD copy of a service was given up |
 //! | `generated` | fills the values that cman generates into such a file |
 //! | `older_files` | keeps the settings that did not exist when such a file was written |
 //! | `services` | adds, changes and removes services, and drains nodes |
@@ -28,8 +29,8 @@
 //! | `path` | names elements in the notation of XPath |
 //! | `compare` | lists the differences between two files |
 //! | `alert` | sets and removes the alert command |
-//! | `masks` | refuses the mask of a secret as a new value |
-//! | `summary` | the same in a few words, for events |
+//! | `masks` | refuses `***`, the mask of a secret, as a new value |
+//! | `summary` | describes the differences between two files in a few words, for events |
 //! | `corosync` | converts from and to `corosync.conf` |
 //! | `error` | why a change is impossible |
 //!

@@ -1,4 +1,8 @@
-//! Begins and ends a maintenance, and keeps other changes from doing so.
+//! Adds and removes the `<maintenance>` element of `cluster.conf`.
+//!
+//! A *maintenance* announces work on the cluster, up to a given time. It covers all services or the
+//! named ones, which the cluster then leaves alone. It may also announce a network outage, for
+//! which the cluster lengthens its timeouts.
 
 use crate::{
     draft::{Draft, Edited},
@@ -24,8 +28,11 @@ pub fn begin_maintenance(
     let document = file.document()?;
     let root = document.root_element();
     if let Covered::Named(names) = &maintenance.services {
-        names.iter().try_for_each(|name| find_service(file, root, name).map(drop))?;
+        for name in names {
+            find_service(file, root, name)?;
+        }
     }
+
     let mut draft = Draft::new(file);
     draft.set_maintenance(root, Some(maintenance));
     draft.require_level(root, FeatureLevel::MAINTENANCE);
@@ -33,20 +40,16 @@ pub fn begin_maintenance(
 }
 
 /// Removes the maintenance. A file without one stays as it is.
-///
-/// # Errors
-/// The file is no XML.
 pub fn end_maintenance(file: &EditableFile) -> Result<Edited, EditError> {
     let document = file.document()?;
-    let (root, mut draft) = (document.root_element(), Draft::new(file));
+    let root = document.root_element();
+    let mut draft = Draft::new(file);
     draft.set_maintenance(root, None);
     draft.finish(root)
 }
 
-/// The same for a backup. Its version stays, so it cannot overtake a cluster that still runs.
-///
-/// # Errors
-/// The file is no XML.
+/// Removes the maintenance from a backup that is being restored. The version is not raised, so that
+/// the backup cannot supersede the configuration of a cluster that is still running.
 pub fn without_maintenance(file: &EditableFile) -> Result<Vec<u8>, EditError> {
     let document = file.document()?;
     let mut draft = Draft::new(file);
@@ -54,7 +57,8 @@ pub fn without_maintenance(file: &EditableFile) -> Result<Vec<u8>, EditError> {
     draft.content()
 }
 
-/// What remains of a maintenance when only these services do.
+/// Restricts a maintenance to the services for which `remains` is true. Returns `None` if it then
+/// neither covers a service nor announces an outage.
 pub(crate) fn narrowed(
     mut maintenance: Maintenance,
     remains: impl Fn(&str) -> bool,
@@ -64,13 +68,13 @@ pub(crate) fn narrowed(
     (!names.is_empty() || maintenance.outage().is_some()).then_some(maintenance)
 }
 
-/// The maintenance of a file that can be used.
+/// The maintenance in a file. Returns `None` if there is none, or if the file is invalid.
 pub(crate) fn of(file: &EditableFile) -> Option<Maintenance> {
     cman_config::parse("", file.bytes()).ok()?.config.maintenance
 }
 
 impl Draft<'_> {
-    /// Further elements are removed too, because the next one would count in place of the first.
+    /// Makes `wanted` the only maintenance in the file, or removes the maintenance if it is `None`.
     pub(crate) fn set_maintenance(&mut self, root: Node<'_, '_>, wanted: Option<&Maintenance>) {
         let mut present = find::children(root, ELEMENT);
         if let Some(wanted) = wanted.map(element) {
@@ -79,7 +83,11 @@ impl Draft<'_> {
                 None => self.insert(root, &wanted),
             }
         }
-        present.for_each(|further| self.remove(further));
+
+        // Only the first element counts, so a duplicate would take effect once the first is gone.
+        for element in present {
+            self.remove(element);
+        }
     }
 }
 
@@ -109,6 +117,7 @@ mod tests {
         EditableFile::read("cluster.conf", bytes.as_ref()).unwrap()
     }
 
+    /// A cluster with the services `web` and `db`, and no maintenance.
     fn plain() -> EditableFile {
         file(
             "<cluster name='a' config_version='1' feature_level='2'><clusternodes><clusternode \
@@ -117,9 +126,15 @@ mod tests {
         )
     }
 
+    /// A maintenance of all services that announces an outage.
     fn of_all() -> Maintenance {
-        let (token, reason) = (Some(Duration::from_secs(1500)), "a <new> \"switch\"".to_owned());
-        Maintenance { token, tolerance: None, until: 1_799_505_000, services: Covered::All, reason }
+        Maintenance {
+            token: Some(Duration::from_secs(1500)),
+            tolerance: None,
+            until: 1_799_505_000,
+            services: Covered::All,
+            reason: "a <new> \"switch\"".to_owned(),
+        }
     }
 
     fn of_services(names: &[&str]) -> Maintenance {
@@ -136,55 +151,83 @@ mod tests {
         let first = begun(&plain(), &of_all());
         let second = begun(&first, &of_services(&["db"]));
         let ended = file(end_maintenance(&second).unwrap().bytes);
+
         assert_eq!([of(&first), of(&second)], [of_all(), of_services(&["db"])].map(Some));
         assert_eq!(changed_settings(&ended, &plain()).unwrap(), []);
         assert_eq!(end_maintenance(&ended).unwrap().bytes, ended.bytes());
+
         let unknown = begin_maintenance(&ended, &of_services(&["bd"])).unwrap_err().to_string();
         assert!(unknown.ends_with("there are web, db"), "{unknown}");
 
-        let told = |old, new| summary(old, new).unwrap();
+        let summarize = |old, new| summary(old, new).unwrap();
         let begins = "maintenance begins, until 2027-01-09T14:30:00Z (a <new> \"switch\")";
-        assert_eq!(told(&ended, &first), begins);
-        assert_eq!(told(&first, &second), "maintenance of db goes on, until 2027-01-09T14:30:00Z");
-        assert_eq!(told(&second, &ended), "maintenance ends");
+        assert_eq!(summarize(&ended, &first), begins);
+        assert_eq!(
+            summarize(&first, &second),
+            "maintenance of db goes on, until 2027-01-09T14:30:00Z"
+        );
+        assert_eq!(summarize(&second, &ended), "maintenance ends");
     }
 
-    /// MT-05
+    /// Otherwise the maintenance would cover a later service of the same name (MT-05).
     #[test]
     fn a_removed_service_leaves_the_maintenance() {
         let without = |old: &EditableFile, name| file(remove_service(old, name).unwrap().bytes);
-        let one = without(&begun(&plain(), &of_services(&["web", "db"])), "db");
-        assert_eq!(of(&one), Some(of_services(&["web"])));
-        assert!(!without(&one, "web").text().contains(ELEMENT));
+
+        let only_web = without(&begun(&plain(), &of_services(&["web", "db"])), "db");
+        assert_eq!(of(&only_web), Some(of_services(&["web"])));
+
+        // The maintenance ends with its last service, unless it covers all services.
+        assert!(!without(&only_web, "web").text().contains(ELEMENT));
         assert_eq!(of(&without(&begun(&plain(), &of_all()), "db")), Some(of_all()));
+    }
+
+    /// An operator may apply a copy of the configuration weeks after making it (MT-05).
+    #[test]
+    fn an_older_file_neither_begins_nor_ends_a_maintenance() {
+        let all = begun(&plain(), &of_all());
+        let db = begun(&plain(), &of_services(&["db"]));
+        let ended = file(end_maintenance(&all).unwrap().bytes);
+
+        for (present, older) in [(&all, &plain()), (&ended, &all), (&db, &all)] {
+            let (kept, notes) = keep_maintenance(present, older).unwrap();
+            assert_eq!(changed_settings(present, &kept).unwrap(), []);
+            assert_eq!(notes.len(), 1);
+            assert_eq!(of(&file(succeed(present, &kept).unwrap().bytes)), of(present));
+        }
     }
 
     /// MT-05
     #[test]
-    fn an_older_file_neither_begins_nor_ends_a_maintenance() {
-        let (all, db) = (begun(&plain(), &of_all()), begun(&plain(), &of_services(&["db"])));
-        let ended = file(end_maintenance(&all).unwrap().bytes);
-        for (present, older) in [(&all, &plain()), (&ended, &all), (&db, &all)] {
-            let (kept, notes) = keep_maintenance(present, older).unwrap();
-            assert_eq!((changed_settings(present, &kept).unwrap(), notes.len()), (vec![], 1));
-            assert_eq!(of(&file(succeed(present, &kept).unwrap().bytes)), of(present));
-        }
+    fn a_file_without_the_only_covered_service_ends_the_maintenance() {
+        let present = begun(&plain(), &of_services(&["db"]));
         let lacks_db = file(remove_service(&plain(), "db").unwrap().bytes);
-        assert!(!keep_maintenance(&db, &lacks_db).unwrap().0.text().contains(ELEMENT));
-        let restored = cman_config::parse("", &without_maintenance(&all).unwrap()).unwrap().config;
-        assert_eq!((restored.maintenance, restored.config_version), (None, 2));
+        let (kept, _) = keep_maintenance(&present, &lacks_db).unwrap();
+        assert!(!kept.text().contains(ELEMENT));
     }
 
     /// MT-05
+    #[test]
+    fn a_restored_backup_loses_its_maintenance_and_keeps_its_version() {
+        let backup = begun(&plain(), &of_all());
+        let restored =
+            cman_config::parse("", &without_maintenance(&backup).unwrap()).unwrap().config;
+        assert_eq!((restored.maintenance, restored.config_version), (None, 2));
+    }
+
+    /// Tools such as pcs edit the exported `corosync.conf`. They must not make the long token
+    /// timeout of a maintenance permanent, nor end the maintenance (MT-05).
     #[test]
     fn corosync_conf_has_the_normal_token_and_its_changes_keep_the_maintenance() {
         let exported = |of: &EditableFile| file(to_corosync(of).unwrap().text);
         let present = begun(&plain(), &of_all());
         let written = exported(&present);
         assert!(is_same_corosync(&written, &exported(&plain())), "{}", written.text());
+
         let edited = file(written.text().replace("token: 1800", "token: 3000"));
         let changed = file(apply_corosync(&present, &written, &edited).unwrap().bytes);
         assert_eq!(of(&changed), Some(of_all()));
+
         let ended = cman_config::parse("", &end_maintenance(&changed).unwrap().bytes).unwrap();
         assert_eq!(ended.config.token, Duration::from_secs(3));
     }

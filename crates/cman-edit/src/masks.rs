@@ -1,4 +1,7 @@
-//! Keeps a copy without secrets from replacing the real ones.
+//! Keeps the mask `***` from overwriting a real secret.
+//!
+//! Where cman shows a configuration without its secrets, it prints `***` in their place. If an
+//! operator applied such a copy, the cluster would lose the passwords of its fence devices.
 
 use crate::path::steps;
 use cman_config::{EditableFile, shown};
@@ -17,27 +20,36 @@ pub struct MaskedValue {
     attribute: String,
 }
 
-/// Checks each attribute, because any can hold a secret, as a URL does. A mask that `old` has
-/// already blocks no other change.
+/// Fails if `new` has the mask as the value of an attribute. All attributes are checked, because
+/// any of them, such as a URL, can hold a secret.
 ///
-/// # Errors
-/// The first new mask. A file that is no XML has none.
+/// A mask that `old` already has at the same place is accepted, so that it does not block unrelated
+/// changes. A file that is not XML counts as having no masks.
 pub fn refuse_masks(old: &[u8], new: &[u8]) -> Result<(), MaskedValue> {
-    let files = [old, new].map(|bytes| EditableFile::read("", bytes).ok());
-    let [old, new] = files.each_ref().map(|file| file.as_ref()?.document().ok());
-    new.map_or(Ok(()), |new| check(old.as_ref().map(|old| old.root()), new.root()))
+    let old_file = EditableFile::read("", old).ok();
+    let old_document = old_file.as_ref().and_then(|file| file.document().ok());
+    let Ok(new_file) = EditableFile::read("", new) else { return Ok(()) };
+    let Ok(new_document) = new_file.document() else { return Ok(()) };
+    check(old_document.as_ref().map(|document| document.root()), new_document.root())
 }
 
-/// The reader of the files limits the depth of the recursion.
+/// Checks the element `new` and everything below it. `old` is the element with the same path in the
+/// old file. The recursion is bounded, because the parser rejects deeply nested files.
 fn check(old: Option<Node<'_, '_>>, new: Node<'_, '_>) -> Result<(), MaskedValue> {
-    let mut masked = new.attributes().filter(|it| it.value() == HIDDEN).map(|it| it.name());
-    if let Some(name) = masked.find(|name| old.and_then(|it| it.attribute(*name)) != Some(HIDDEN)) {
-        return Err(MaskedValue { element: shown(new.tag_name().name()), attribute: shown(name) });
+    for attribute in new.attributes() {
+        let name = attribute.name();
+        if attribute.value() == HIDDEN && old.and_then(|old| old.attribute(name)) != Some(HIDDEN) {
+            return Err(MaskedValue {
+                element: shown(new.tag_name().name()),
+                attribute: shown(name),
+            });
+        }
     }
-    let before: BTreeMap<_, _> =
+
+    let old_children: BTreeMap<_, _> =
         old.into_iter().flat_map(steps).map(|(child, step)| (step, child)).collect();
     for (child, step) in steps(new) {
-        check(before.get(&step).copied(), child)?;
+        check(old_children.get(&step).copied(), child)?;
     }
     Ok(())
 }

@@ -1,4 +1,10 @@
-//! Adds, replaces and removes nodes, and gives them ids.
+//! Adds, replaces and removes the nodes in `cluster.conf`, and assigns their ids.
+//!
+//! A removed machine may start again with its old configuration, and would then be taken for any
+//! new node that has its id. So ids are not reused while unused ones are left.
+//!
+//! Other parts of the file refer to nodes. The `follow_*` functions of the modules `votes`,
+//! `services` and `witness` update those parts.
 
 use crate::{
     draft::{Draft, Edited, NumberedNode},
@@ -16,14 +22,13 @@ use std::collections::BTreeMap;
 pub struct NewNode<'a> {
     /// Its host name or address.
     pub name: &'a str,
-    /// The address of its name, to be written into the file.
+    /// The IP address to which its name resolves, if that is to be written into the file.
     pub address: Option<IpAddr>,
-    /// Its id; by default one more than the highest in use, so that the id of a node that was
-    /// removed is not used again at once.
+    /// Its id. The default is one more than the highest id that any node has had.
     pub id: Option<u32>,
     /// Its votes; by default one, which is not written.
     pub votes: Option<u32>,
-    /// Whether it only votes.
+    /// Whether it only votes, and never runs services.
     pub votes_only: bool,
     /// Its name in a second network.
     pub altname: Option<&'a str>,
@@ -40,7 +45,7 @@ pub struct FenceUse<'a> {
     pub options: &'a [String],
 }
 
-/// The attribute of `clusternodes` that keeps the id of a removed node from being given again.
+/// The attribute of `<clusternodes>` that remembers the highest id after its node has been removed.
 pub(crate) const HIGHEST_ID: &str = "highest_nodeid";
 
 /// Adds a node.
@@ -59,6 +64,7 @@ pub fn add_node(file: &EditableFile, node: &NewNode<'_>) -> Result<Edited, EditE
         },
         None => unused_id(root)?,
     };
+
     let mut element = Element::new("clusternode")
         .with("name", node.name)
         .with("nodeid", id)
@@ -71,6 +77,7 @@ pub fn add_node(file: &EditableFile, node: &NewNode<'_>) -> Result<Edited, EditE
     if let Some(fence) = node.fence {
         element = element.containing(fence_element(file, root, fence)?);
     }
+
     let mut draft = Draft::new(file);
     draft.insert_into_list(root, "clusternodes", element);
     votes::follow_added(&mut draft, root, &nodes, node.votes.unwrap_or(1));
@@ -136,7 +143,8 @@ fn refuse_used_name(
     Err(EditError::Exists { what: "node", name: shown(name), file: file.name().to_owned() })
 }
 
-/// An id that no node has had, as long as there is one.
+/// The id after the highest one that any node has had. If that is out of range, it is the lowest id
+/// that is free now.
 fn unused_id(root: Node<'_, '_>) -> Result<u32, EditError> {
     let ids = nodes_of(root).into_iter().filter_map(|node| find::number(node, "nodeid"));
     let ids: Vec<u32> = ids.collect();
@@ -148,13 +156,14 @@ fn unused_id(root: Node<'_, '_>) -> Result<u32, EditError> {
 pub enum NewAddress {
     /// The new machine has the address of the old one.
     Inherited,
-    /// The new machine has the address of its name, which may not be known yet.
+    /// The new machine has the address to which its name resolves. With `None`, that address is not
+    /// known yet, and the attribute is removed.
     OfName(Option<IpAddr>),
 }
 
-/// Gives the place of a node to a new machine, which may have another name. It keeps the votes, the
-/// fence methods and the rank in each service, but gets a new id. With the same id, the members and
-/// the witness would take the old machine for the new one.
+/// Lets a new machine take the place of a node, possibly under another name. It inherits the votes,
+/// the fence methods and the node's rank in each service, but gets a new id. With the same id, the
+/// other nodes and the witness would mistake the old machine for the new one.
 ///
 /// # Errors
 /// There is no such node, or another node has the new name.
@@ -166,7 +175,9 @@ pub fn replace_node(
 ) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
-    let (node, id) = (find_node(file, root, name)?, unused_id(root)?);
+    let node = find_node(file, root, name)?;
+    let id = unused_id(root)?;
+
     let mut draft = Draft::new(file);
     draft.set(node, "nodeid", id);
     match address {
@@ -174,12 +185,14 @@ pub fn replace_node(
         NewAddress::OfName(Some(address)) => draft.set(node, "address", address),
         NewAddress::OfName(None) => draft.unset(node, "address"),
     }
+
     if !new_name.eq_ignore_ascii_case(name) {
         refuse_used_name(file, &nodes_of(root), new_name)?;
         draft.set(node, "name", new_name);
         services::follow_nodes(&mut draft, root, &[(name, Some(new_name))])?;
         rename_own_devices(&mut draft, root, name, new_name);
     }
+
     if let Some(old_id) = find::number(node, "nodeid") {
         votes::follow_replaced(&mut draft, root, old_id, id);
     }
@@ -188,20 +201,23 @@ pub fn replace_node(
     draft.finish(root)
 }
 
-/// `cman fence add` names a device and its method after the node. With the old names, it would add
-/// a second method for the new machine, and the first one would still switch the old machine off.
+/// Renames the fence devices and methods that are named after a node, such as `bmc-n1`.
+///
+/// `cman fence add` generates such names. If they kept the old node name, running that command for
+/// the new machine would add a second method, and the first method would still switch the old
+/// machine off.
 fn rename_own_devices(draft: &mut Draft<'_>, root: Node<'_, '_>, node: &str, new_node: &str) {
-    let is_of_fencing =
-        |it: &Node<'_, '_>| ["fencedevice", "method", "device"].contains(&it.tag_name().name());
-    let named = || {
-        root.descendants()
-            .filter(is_of_fencing)
-            .filter_map(|it| Some((it, find::value(it, "name")?)))
-    };
-    for (element, name) in named() {
+    let fencing_tags = ["fencedevice", "method", "device"];
+    let named_elements: Vec<_> = root
+        .descendants()
+        .filter(|element| fencing_tags.contains(&element.tag_name().name()))
+        .filter_map(|element| Some((element, find::value(element, "name")?)))
+        .collect();
+
+    for &(element, name) in &named_elements {
         let Some(agent) = name.strip_suffix(&format!("-{node}")) else { continue };
         let new_name = format!("{agent}-{new_node}");
-        if named().all(|(_, used)| used != new_name) {
+        if named_elements.iter().all(|&(_, used)| used != new_name) {
             draft.set(element, "name", new_name);
         }
     }
@@ -237,35 +253,36 @@ pub fn remove_node(file: &EditableFile, name: &str) -> Result<Edited, EditError>
     draft.finish(root)
 }
 
-/// Removes the element of a node.
+/// Removes the element of a node. If the node has the highest id, that id is remembered.
 pub(crate) fn remove(draft: &mut Draft<'_>, node: Node<'_, '_>) {
     draft.remove(node);
-    let id = find::number(node, "nodeid");
-    let highest = highest_id(node.document().root_element());
-    if let (Some(list), Some(id)) = (node.parent_element(), id.filter(|&id| id == highest)) {
-        // The machine may start again with its old file: a new node must not have its id.
+    if let Some(id) = find::number(node, "nodeid")
+        && id == highest_id(node.document().root_element())
+        && let Some(list) = node.parent_element()
+    {
         draft.set(list, HIGHEST_ID, id);
     }
 }
 
-/// Completes what an operator made of `old`: no later node may get the id of a node that was
-/// removed. Returns `None` if `new` is complete.
-///
-/// # Errors
-/// A file is no XML, or the encoding of `new` does not permit changes.
+/// An operator has edited `old` into `new` by hand. If that has removed the node with the highest
+/// id, this returns `new` with that id remembered. Otherwise it returns `None`.
 pub fn keep_removed_ids(
     old: &EditableFile,
     new: &EditableFile,
 ) -> Result<Option<Vec<u8>>, EditError> {
-    let (old, document) = (old.document()?, new.document()?);
+    let old_document = old.document()?;
+    let document = new.document()?;
     let root = document.root_element();
-    let before = nodes_of(old.root_element()).into_iter();
-    let before = before.filter_map(|node| find::number(node, "nodeid")).max().unwrap_or(0);
-    let Some(list) = find::child(root, "clusternodes").filter(|_| before > highest_id(root)) else {
+    let Some(list) = find::child(root, "clusternodes") else { return Ok(None) };
+
+    let old_nodes = nodes_of(old_document.root_element()).into_iter();
+    let old_highest = old_nodes.filter_map(|node| find::number(node, "nodeid")).max().unwrap_or(0);
+    if old_highest <= highest_id(root) {
         return Ok(None);
-    };
+    }
+
     let mut draft = Draft::new(new);
-    draft.set(list, HIGHEST_ID, before);
+    draft.set(list, HIGHEST_ID, old_highest);
     draft.content().map(Some)
 }
 
@@ -282,7 +299,8 @@ pub fn add_node_ids(
     let document = file.document()?;
     let root = document.root_element();
     let nodes = nodes_of(root);
-    // The cluster suite took 0 as not given.
+
+    // In files of the Red Hat Cluster Suite, id 0 means that the node has no id.
     let id_of = |node: Node<'_, '_>| find::number(node, "nodeid").filter(|&id| id != 0);
     let mut ids: Vec<u32> = nodes.iter().filter_map(|&node| id_of(node)).collect();
     let mut draft = Draft::new(file);
@@ -293,6 +311,7 @@ pub fn add_node_ids(
         draft.nodes.push(NumberedNode { id: next, name: name_of(node) });
         ids.push(next);
     }
+
     if let Some(address) = multicast {
         let element = || Element::new("multicast").with("addr", address);
         match find::child(root, "cman").map(|cman| (cman, find::child(cman, "multicast"))) {
@@ -326,7 +345,7 @@ pub(crate) fn find_node<'a, 'input>(
     named(&nodes, name).ok_or_else(|| unknown("node", name, file, &nodes))
 }
 
-/// The node with this name. Capitals do not count.
+/// The node with this name, ignoring case.
 pub(crate) fn named<'a, 'input>(
     nodes: &[Node<'a, 'input>],
     name: &str,
@@ -342,7 +361,8 @@ fn name_of(element: Node<'_, '_>) -> String {
     shown(find::value(element, "name").unwrap_or(""))
 }
 
-/// Nothing of a list has this name.
+/// The error for a `name` that none of the `known` elements has. `what` says what kind of element
+/// was wanted.
 pub(crate) fn unknown(
     what: &'static str,
     name: &str,
@@ -370,10 +390,10 @@ mod tests {
                     </fence></clusternode></clusternodes><fencedevices><fencedevice \
                     name='bmc-n1' agent='fence_bmc'/></fencedevices></cluster>";
         let file = EditableFile::read("a", text.as_bytes()).unwrap();
-        let new = String::from_utf8(
-            replace_node(&file, "n1", "n3", NewAddress::Inherited).unwrap().bytes,
-        )
-        .unwrap();
+
+        let replaced = replace_node(&file, "n1", "n3", NewAddress::Inherited).unwrap();
+
+        let new = String::from_utf8(replaced.bytes).unwrap();
         assert_eq!([new.matches("bmc-n3").count(), new.matches("n1").count()], [3, 0], "{new}");
     }
 }

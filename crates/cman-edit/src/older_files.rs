@@ -3,6 +3,11 @@
 //! A file replaces the whole configuration, so it removes every setting that it lacks. But a file
 //! under version control outlives many releases, and its author cannot have meant to remove a
 //! setting that only a later release has introduced.
+//!
+//! Each such setting belongs to a *feature level*, a number that grows with the releases. So this
+//! module estimates the level for which a file was written, and copies the settings of higher
+//! levels into it from `present`, the configuration in force. The *owner* of a setting is the
+//! element that contains it.
 
 use crate::{
     draft::Draft,
@@ -20,17 +25,16 @@ use cman_types::FeatureLevel;
 use core::net::IpAddr;
 use roxmltree::Node;
 
-/// Files could leave out their version and the node ids from the release with this level on.
+/// A *short* file leaves out its version or node ids. That is allowed since the release with this
+/// level, so such a file cannot be older.
 const LEVEL_OF_SHORT_FILES: FeatureLevel = FeatureLevel(4);
 
-/// The highest feature level that the author of a file is known to have had. Call this before any
-/// generated values are filled in.
+/// The highest feature level that the author of a file must have known, judging by the level that
+/// the file states and by the settings that it uses. Call this before any generated values are
+/// filled in.
 ///
-/// It is at least the second level, because the files for that release did not have to state it,
-/// and must still be able to remove their last service or their witness.
-///
-/// # Errors
-/// The file is not XML.
+/// The result is at least level 2. Files for that level did not have to state it, and they must
+/// still be able to remove their last service or their witness.
 pub fn level_written_for(file: &EditableFile) -> Result<FeatureLevel, EditError> {
     let document = file.document()?;
     let root = document.root_element();
@@ -48,7 +52,8 @@ pub fn level_written_for(file: &EditableFile) -> Result<FeatureLevel, EditError>
 }
 
 /// Copies the settings of `present` that are newer than `written_for` into `new`, together with the
-/// values that newer commands write. Returns the file, and a sentence about the copied settings.
+/// node addresses and the watchdog timeout that commands have derived. Returns the file, and a note
+/// that lists the copied settings.
 ///
 /// # Errors
 /// `new` is not XML, or lacks a step of a service that its author could not know.
@@ -64,17 +69,21 @@ pub fn keep_later_settings(
     let mut kept = Vec::new();
     for setting in later_settings() {
         // A maintenance is a state and not a setting, so it has its own rule (MT-05).
-        let is_unknown = setting.level > written_for && !setting.path.starts_with("maintenance");
-        if !is_unknown || u32::from(setting.level.0) > level(old_root) {
+        let is_maintenance = setting.path.starts_with("maintenance");
+        let is_known_to_author = setting.level <= written_for;
+        let is_above_cluster_level = u32::from(setting.level.0) > level(old_root);
+        if is_maintenance || is_known_to_author || is_above_cluster_level {
             continue;
         }
-        let (steps, name) = split_path(&setting);
-        for owner in elements_at(old_root, &steps) {
+
+        let (parents, name) = split_path(&setting);
+        for owner in elements_at(old_root, &parents) {
             let Some(completed) = with_setting(&file, owner, &setting)? else { continue };
-            // A setting goes together with the one that it refines, as a check's grace time does.
+            // A setting is not kept if it no longer fits. For example, `check_grace` makes no sense
+            // once the file has removed the service's `check`.
             let before = keep_level(present, &file)?;
             let after = keep_level(present, &completed)?;
-            if misfit_count(&after) <= misfit_count(&before) {
+            if problem_count(&after) <= problem_count(&before) {
                 file = after;
                 kept.push(describe(owner, name));
             }
@@ -96,16 +105,17 @@ pub fn keep_later_settings(
     Ok((EditableFile::read(new.name(), &draft.content()?)?, draft.notes))
 }
 
-/// The elements that lead to a setting, and its own name, which has an `@` if it is an attribute.
+/// Splits a path such as `services/service/@check_port` into the tags of the parent elements and
+/// the setting's own name. That name begins with `@` if the setting is an attribute.
 fn split_path(setting: &LaterSetting) -> (Vec<&str>, &str) {
-    let mut steps: Vec<&str> = setting.path.split('/').collect();
-    let name = steps.pop().unwrap_or_default();
-    (steps, name)
+    let mut parents: Vec<&str> = setting.path.split('/').collect();
+    let name = parents.pop().unwrap_or_default();
+    (parents, name)
 }
 
-fn elements_at<'a, 'input>(root: Node<'a, 'input>, steps: &[&str]) -> Vec<Node<'a, 'input>> {
+fn elements_at<'a, 'input>(root: Node<'a, 'input>, parents: &[&str]) -> Vec<Node<'a, 'input>> {
     let mut elements = vec![root];
-    for step in steps {
+    for step in parents {
         elements = elements.iter().flat_map(|&parent| find::children(parent, step)).collect();
     }
     elements
@@ -118,26 +128,28 @@ fn with_setting(
     owner: Node<'_, '_>,
     setting: &LaterSetting,
 ) -> Result<Option<EditableFile>, EditError> {
-    let (steps, name) = split_path(setting);
-    let value = name.strip_prefix('@').and_then(|name| Some((name, find::value(owner, name)?)));
+    let (parents, name) = split_path(setting);
+    // The setting is either an attribute of its owner, or a child element.
+    let attribute = name.strip_prefix('@').and_then(|name| Some((name, find::value(owner, name)?)));
     let child = find::child(owner, name);
-    if value.is_none() && child.is_none() {
+    if attribute.is_none() && child.is_none() {
         return Ok(None);
     }
 
     let document = file.document()?;
-    let mut candidates = elements_at(document.root_element(), &steps).into_iter();
+    let mut candidates = elements_at(document.root_element(), &parents).into_iter();
     let owner_name = find::value(owner, "name");
     let Some(target) = candidates.find(|&other| find::value(other, "name") == owner_name) else {
         return Ok(None);
     };
 
     let mut draft = Draft::new(file);
-    match (value, child) {
+    match (attribute, child) {
         (Some((name, value)), _) if !target.has_attribute(name) => draft.set(target, name, value),
-        (None, Some(child)) if steps.is_empty() => draft.insert(target, &copy_of(child)),
-        // The steps of a service have an order, so two lists of them cannot be merged. And without
-        // its mount, a database would start on an empty directory.
+        (None, Some(child)) if parents.is_empty() => draft.insert(target, &copy_of(child)),
+        // This child is a step of a service, such as a mount. It cannot be copied, because its
+        // place among the file's steps is unknown. Nor may it be dropped, because a database would
+        // then start on an empty directory.
         (None, Some(_)) => {
             return Err(EditError::LaterStep {
                 file: file.name().to_owned(),
@@ -160,16 +172,17 @@ fn copy_of(element: Node<'_, '_>) -> Element {
     copy
 }
 
-/// The number of errors in a file, and of settings that lack the one that they refine.
-fn misfit_count(file: &EditableFile) -> usize {
+/// Counts the errors in a file, and the options of services that have no effect because another
+/// setting is missing.
+fn problem_count(file: &EditableFile) -> usize {
     let problems = match cman_config::parse(file.name(), file.bytes()) {
         Ok(parsed) => parsed.warnings,
         Err(problems) => problems,
     };
-    let is_misfit = |problem: &&Diagnostic| {
+    let counts = |problem: &&Diagnostic| {
         problem.severity == Severity::Error || problem.code == Code::ServiceOptionUnused
     };
-    problems.iter().filter(is_misfit).count()
+    problems.iter().filter(counts).count()
 }
 
 /// Names a setting for the operator, such as "`check_port` of db".
@@ -219,7 +232,8 @@ mod tests {
         <witness url='file:///w' id='a1'/><services>\
         <service name='db' unit='db' fencing='off' check='true'/></services></cluster>";
 
-    /// The last names in the paths of the settings that `wanted` changes.
+    /// Applies `wanted` to a cluster whose configuration is `present`. Returns the names of the
+    /// attributes that change.
     fn changes(present: &str, wanted: &str) -> Result<Vec<String>, EditError> {
         let present = EditableFile::read("present", present.as_bytes())?;
         cman_config::parse("", present.bytes())?;
@@ -231,6 +245,7 @@ mod tests {
         Ok(changed.map(|change| change.path.rsplit('@').next().unwrap().to_owned()).collect())
     }
 
+    /// [`OLD`] with these attributes in place of its version.
     fn with_root(attributes: &str) -> String {
         OLD.replace("config_version='1'", attributes)
     }
@@ -245,6 +260,7 @@ mod tests {
 
         let up_to_fourth = ["command", "delay", "ping", "check_grace", "stop_timeout"];
         let uses_the_fourth = OLD.replace("check='true'", "check='true' check_port='80'");
+        // A file is known to be for level 4 if it says so, is short, or uses a setting of level 4.
         assert_eq!(changes(PRESENT, &with_root("feature_level='4'")).unwrap(), up_to_fourth);
         assert_eq!(changes(PRESENT, &with_root("")).unwrap(), up_to_fourth);
         assert_eq!(changes(PRESENT, &uses_the_fourth).unwrap()[..5], up_to_fourth);
@@ -263,6 +279,7 @@ mod tests {
     /// CF-18
     #[test]
     fn an_older_file_cannot_take_the_disk_from_a_service() {
+        // The service gets a mount, which in turn requires fencing for both nodes.
         let steps = "><mount device='/dev/db' directory='/srv/db' type='ext4'/><unit name='db'/>";
         let fenced = "<fence><method name='1'><device name='d'/></method></fence></clusternode>";
         let devices = "<fencedevices><fencedevice name='d' agent='fence_x'/></fencedevices>";
@@ -272,11 +289,12 @@ mod tests {
             .replace("'10.0.0.1'/>", &format!("'10.0.0.1'>{fenced}"))
             .replace("'10.0.0.2'/>", &format!("'10.0.0.2'>{fenced}"))
             .replace("<guard", &format!("{devices}<fence_daemon automatic='1'/><guard"));
+
         let refusal = changes(&present, OLD).unwrap_err().to_string();
         assert!(refusal.contains("would remove `<mount>` from the service db"), "{refusal}");
     }
 
-    /// CF-17, R-262
+    /// Node addresses (CF-17) and the watchdog timeout (R-262) are kept only if the file has none.
     #[test]
     fn written_values_win_over_those_that_commands_have_derived() {
         let moved = OLD.replace("name='n2'", "name='n2' address='n2'");

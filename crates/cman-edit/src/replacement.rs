@@ -1,4 +1,9 @@
-//! A whole file that replaces the present one.
+//! Prepares a file that an operator has written to replace the whole configuration, as with `cman
+//! config apply`.
+//!
+//! The configuration in force (`present`) contains state that the author of the `new` file cannot
+//! know, such as its version and which nodes are drained. That state must neither count as a
+//! difference nor get lost.
 
 use crate::{
     compare::{Difference, differences},
@@ -15,31 +20,28 @@ use cman_types::NodeId;
 /// Attributes that the tools maintain. The author of a file cannot know their present values.
 const MAINTAINED: [&str; 2] = ["/cluster/@config_version", "/cluster/clusternodes/@highest_nodeid"];
 
-const LEVEL: &str = "/cluster/@feature_level";
+const LEVEL_PATH: &str = "/cluster/@feature_level";
 
-/// The settings that `new` changes.
-///
-/// # Errors
-/// A file is no XML.
+/// The differences between the two files, without those in attributes that the tools maintain.
 pub fn changed_settings(
     present: &EditableFile,
     new: &EditableFile,
 ) -> Result<Vec<Difference>, EditError> {
     let mut changed = differences(present, new)?;
-    // A command may have raised the feature level, which never falls (CF-11).
+    // The feature level never falls (CF-11), so a lower level in `new` changes nothing.
     let raises_level =
         level(new.document()?.root_element()) > level(present.document()?.root_element());
-    let is_maintained = |path: &str| MAINTAINED.contains(&path) || path == LEVEL && !raises_level;
+    let is_maintained =
+        |path: &str| MAINTAINED.contains(&path) || (path == LEVEL_PATH && !raises_level);
     changed.retain(|difference| !is_maintained(&difference.path));
     Ok(changed)
 }
 
-/// Lets drained nodes and stopped services stay so, unless `new` has the attribute itself: its
-/// author cannot know of them. A maintenance always stays as it is (MT-05). Returns the file, and a
-/// sentence for each of them.
+/// Copies the temporary state of `present` into `new`. Drained nodes stay drained and stopped
+/// services stay stopped, unless `new` sets `drained` or `enabled` itself. A maintenance is always
+/// taken from `present`, and never from `new` (MT-05).
 ///
-/// # Errors
-/// A file is no XML.
+/// Returns the completed file, and a note for the operator about each piece of state.
 pub fn keep_maintenance(
     present: &EditableFile,
     new: &EditableFile,
@@ -48,24 +50,29 @@ pub fn keep_maintenance(
         return Ok((new.clone(), Vec::new()));
     };
     let document = new.document()?;
-    let (root, mut draft) = (document.root_element(), Draft::new(new));
-    let lacking = |list, entry, attribute| {
-        find::listed(root, list, entry).into_iter().filter(move |&it| !it.has_attribute(attribute))
+    let root = document.root_element();
+    let mut draft = Draft::new(new);
+
+    let entries_without = |list, tag, attribute| {
+        find::listed(root, list, tag)
+            .into_iter()
+            .filter(move |entry| !entry.has_attribute(attribute))
     };
-    for element in lacking("clusternodes", "clusternode", "drained") {
+    for element in entries_without("clusternodes", "clusternode", "drained") {
         let node = find::number(element, "nodeid").and_then(|id| config.node(NodeId::new(id)?));
         if let Some(NodeConfig { name, drained: true, .. }) = node {
             draft.set(element, "drained", 1);
             draft.notes.push(format!("{name} stays drained until `cman node resume {name}`."));
         }
     }
-    for element in lacking("services", "service", "enabled") {
+    for element in entries_without("services", "service", "enabled") {
         let name = find::value(element, "name").unwrap_or("");
-        if config.services.iter().any(|it| it.name == name && !it.enabled) {
+        if config.services.iter().any(|service| service.name == name && !service.enabled) {
             draft.set(element, "enabled", 0);
             draft.notes.push(format!("{name} stays stopped until `cman service start {name}`."));
         }
     }
+
     let remains = |name: &str| find_service(new, root, name).is_ok();
     let kept = config.maintenance.and_then(|present| maintenance::narrowed(present, remains));
     draft.set_maintenance(root, kept.as_ref());
@@ -81,26 +88,30 @@ pub fn keep_maintenance(
 /// Makes `new` the successor of `present`: it gets a higher version, keeps the feature level, and
 /// no later node gets the id of one that was removed. The result depends only on the two files, so
 /// nodes that do this separately write the same bytes.
-///
-/// # Errors
-/// A file is no XML, or its version cannot be raised.
 pub fn succeed(present: &EditableFile, new: &EditableFile) -> Result<Edited, EditError> {
-    let (before, after) = (present.document()?, new.document()?);
-    let (before, root) = (before.root_element(), after.root_element());
-    let own = find::value(root, "config_version").and_then(|it| it.trim().parse().ok());
-    let config_version = Draft::new(present).next_version(before)?.max(own.unwrap_or(0));
+    let old_document = present.document()?;
+    let document = new.document()?;
+    let old_root = old_document.root_element();
+    let root = document.root_element();
     let mut draft = Draft::new(new);
+
+    let stated_version =
+        find::value(root, "config_version").and_then(|text| text.trim().parse().ok());
+    let config_version =
+        Draft::new(present).next_version(old_root)?.max(stated_version.unwrap_or(0));
     draft.set(root, "config_version", config_version);
-    if level(before) > level(root) {
-        draft.set(root, LEVEL_ATTRIBUTE, level(before));
+    if level(old_root) > level(root) {
+        draft.set(root, LEVEL_ATTRIBUTE, level(old_root));
     }
     if let Some(list) = find::child(root, "clusternodes")
-        && highest_id(before) > highest_id(root)
+        && highest_id(old_root) > highest_id(root)
     {
-        draft.set(list, HIGHEST_ID, highest_id(before));
+        draft.set(list, HIGHEST_ID, highest_id(old_root));
     }
+
+    // The *mark* is a comment which says that a running cluster has written the file. Without it, a
+    // node that has lost its state could found the cluster a second time (R-208).
     let bytes = draft.content()?;
-    // R-208: without the mark, a node that has lost its state could found the cluster again.
     let bytes = if mark::is_marked(present.bytes()) { mark::marked(&bytes) } else { bytes };
     Ok(Edited { bytes, config_version, nodes: Vec::new(), notes: Vec::new() })
 }
@@ -109,38 +120,43 @@ pub fn succeed(present: &EditableFile, new: &EditableFile) -> Result<Edited, Edi
 mod tests {
     use super::*;
 
-    fn file(version: u64, list: &str, nodes: u32) -> EditableFile {
-        let nodes = (1..=nodes).map(|id| format!("<clusternode name='n{id}' nodeid='{id}'/>"));
+    /// A file with the nodes 1 to `node_count`. `list_attributes` go into `<clusternodes>`.
+    fn file(version: u64, list_attributes: &str, node_count: u32) -> EditableFile {
+        let nodes = (1..=node_count).map(|id| format!("<clusternode name='n{id}' nodeid='{id}'/>"));
         let text = format!(
-            "<cluster name='a' config_version='{version}'><clusternodes{list}>{}</clusternodes>\
-             </cluster>",
+            "<cluster name='a' config_version='{version}'><clusternodes{list_attributes}>{}\
+             </clusternodes></cluster>",
             nodes.collect::<String>()
         );
         EditableFile::read("cluster.conf", text.as_bytes()).unwrap()
     }
 
     #[test]
-    fn what_the_tools_maintain_is_no_change() {
+    fn attributes_that_the_tools_maintain_do_not_count_as_changes() {
         let present = file(9, " highest_nodeid='5'", 3);
         assert_eq!(changed_settings(&present, &file(1, "", 3)).unwrap(), []);
+
+        // A removed node counts twice, for its name and for its id.
         assert_eq!(changed_settings(&present, &file(1, "", 2)).unwrap().len(), 2);
     }
 
     /// CF-11
     #[test]
-    fn a_raised_feature_level_is_no_change_and_stays() {
+    fn a_file_can_raise_the_feature_level_but_not_lower_it() {
         let plain = file(9, "", 3);
         let raised = plain.text().replace("name='a'", "name='a' feature_level='2'");
         let raised = EditableFile::read("", raised.as_bytes()).unwrap();
+
         assert_eq!(changed_settings(&raised, &plain).unwrap(), []);
         assert_eq!(changed_settings(&plain, &raised).unwrap().len(), 1);
+
         let next = EditableFile::read("", &succeed(&raised, &file(1, "", 4)).unwrap().bytes);
         assert_eq!(level(next.unwrap().document().unwrap().root_element()), 2);
     }
 
     /// R-208
     #[test]
-    fn the_mark_of_a_running_cluster_is_no_change_and_stays() {
+    fn a_file_without_the_mark_of_a_running_cluster_does_not_remove_it() {
         let marked = EditableFile::read("", &mark::marked(file(9, "", 3).bytes())).unwrap();
         assert_eq!(changed_settings(&marked, &file(1, "", 3)).unwrap(), []);
         assert!(mark::is_marked(&succeed(&marked, &file(1, "", 4)).unwrap().bytes));

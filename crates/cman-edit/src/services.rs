@@ -1,4 +1,9 @@
-//! Adds, changes and removes services, and drains nodes.
+//! Adds, changes and removes the services in `cluster.conf`, and drains nodes.
+//!
+//! A service consists of IP addresses and of *steps*, such as mounts and systemd units. Both lists
+//! have two forms. A single plain address or a single unit is written in the *short form*, as the
+//! attribute `address` or `unit`. Anything else is written as child elements of `<service>`. The
+//! short form is preferred because release 0.3.0 can read it, so it needs a lower feature level.
 
 use crate::{
     draft::{Draft, Edited},
@@ -19,7 +24,8 @@ use std::{collections::BTreeSet, net::Ipv6Addr};
 
 const LIST: &str = "services";
 
-/// The settings of a service, or those that change. [`cman_config::parse`] checks the values.
+/// The settings of a new service, or the settings of an existing service that are to change.
+/// [`cman_config::parse`] checks the values later.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct NewService<'a> {
     /// Its name.
@@ -66,39 +72,56 @@ impl NewService<'_> {
         }
     }
 
-    /// What release 0.3.0 can run is written as an attribute, which it reads.
+    /// The value of the attribute `address`, if the addresses fit the short form.
     fn short_address(&self) -> Option<&str> {
         let [only] = self.addresses else { return None };
         let is_link_local = only.parse().is_ok_and(|ip: Ipv6Addr| ip.is_unicast_link_local());
         (!only.contains(['/', '@']) && !is_link_local).then_some(only)
     }
 
+    /// The value of the attribute `unit`, if the steps fit the short form.
     fn short_step(&self) -> Option<&str> {
         if let [only] = self.steps { only.unit() } else { None }
     }
 
+    /// The child elements for the lists that do not fit the short form.
     fn children(&self) -> Vec<Element> {
-        let addresses = self.addresses.iter().filter(|_| self.short_address().is_none());
-        let steps = self.steps.iter().filter(|_| self.short_step().is_none());
-        addresses.map(|text| address_element(text)).chain(steps.map(step_element)).collect()
+        let mut children = Vec::new();
+        if self.short_address().is_none() {
+            children.extend(self.addresses.iter().map(|text| address_element(text)));
+        }
+        if self.short_step().is_none() {
+            children.extend(self.steps.iter().map(step_element));
+        }
+        children
     }
 
+    /// The lowest feature level that supports all the given settings.
     fn level(&self) -> FeatureLevel {
-        let of_lists = if self.children().is_empty() {
+        let mut level = if self.children().is_empty() {
             FeatureLevel::SERVICES
         } else {
             FeatureLevel::SERVICE_STEPS
         };
-        let written =
-            service_settings::ALL.iter().filter(|setting| self.attribute_text(setting).is_some());
-        let steps = self.steps.iter().filter(|_| self.short_step().is_none()).map(Step::level);
-        written.map(|setting| setting.level).chain(steps).fold(of_lists, Ord::max)
+        for setting in service_settings::ALL {
+            if self.attribute_text(setting).is_some() {
+                level = level.max(setting.level);
+            }
+        }
+        if self.short_step().is_none() {
+            level = self.steps.iter().map(Step::level).fold(level, Ord::max);
+        }
+        level
     }
 }
 
 fn address_element(text: &str) -> Element {
-    let (ip, interface) = text.split_once('@').map_or((text, None), |(ip, it)| (ip, Some(it)));
-    Element::new("address").with("ip", ip).with_some("interface", interface)
+    match text.split_once('@') {
+        Some((ip, interface)) => {
+            Element::new("address").with("ip", ip).with("interface", interface)
+        }
+        None => Element::new("address").with("ip", text),
+    }
 }
 
 fn step_element(step: &Step) -> Element {
@@ -112,10 +135,13 @@ fn step_element(step: &Step) -> Element {
             .with_some("type", mount.file_system.as_ref())
             .with_some("options", mount.options.as_ref()),
         Step::Agent(agent) => {
-            let parameters = agent.parameters.iter();
-            parameters.fold(element.with("name", agent.full_name()), |element, (name, value)| {
-                element.containing(Element::new("param").with("name", name).with("value", value))
-            })
+            let mut element = element.with("name", agent.full_name());
+            for (name, value) in &agent.parameters {
+                element
+                    .children
+                    .push(Element::new("param").with("name", name).with("value", value));
+            }
+            element
         }
     }
 }
@@ -128,23 +154,25 @@ pub fn add_service(file: &EditableFile, service: &NewService<'_>) -> Result<Edit
     let document = file.document()?;
     let root = document.root_element();
     if find_service(file, root, service.name).is_ok() {
-        let (name, file) = (shown(service.name), file.name().to_owned());
-        return Err(EditError::Exists { what: "service", name, file });
+        let file = file.name().to_owned();
+        return Err(EditError::Exists { what: "service", name: shown(service.name), file });
     }
-    let named = Element { children: service.children(), ..Element::new("service") }
-        .with("name", service.name);
-    let element = service.attributes().fold(named, |it, (name, value)| it.with(name, value));
+
+    let mut element = Element::new("service").with("name", service.name);
+    for (name, value) in service.attributes() {
+        element = element.with(name, value);
+    }
+    element.children = service.children();
+
     let mut draft = Draft::new(file);
     draft.insert_into_list(root, LIST, element);
     draft.require_level(root, service.level());
     draft.finish(root)
 }
 
-/// Gives a service these settings, and removes those in `unset` with those that need them. The
-/// others stay. `address` stands for all addresses, and `unit` for all steps.
-///
-/// # Errors
-/// There is no such service.
+/// Writes the settings in `service`, and removes the settings in `unset` together with those that
+/// depend on them. All other settings stay. In `unset`, `address` stands for all addresses, and
+/// `unit` for all steps.
 pub fn change_service(
     file: &EditableFile,
     service: &NewService<'_>,
@@ -153,39 +181,62 @@ pub fn change_service(
     let document = file.document()?;
     let root = document.root_element();
     let element = find_service(file, root, service.name)?;
-    let mut gone: BTreeSet<&str> = unset.iter().copied().collect();
+    let mut to_remove = settings_to_remove(element, service, unset);
+    let mut draft = Draft::new(file);
+
+    // A list is always replaced completely, so both its short form and its child elements go.
+    for (attribute, child_tags) in [("address", &["address"][..]), ("unit", &Step::KINDS)] {
+        if service.has(attribute) || to_remove.contains(attribute) {
+            to_remove.insert(attribute);
+            for child in element.children() {
+                if child_tags.contains(&child.tag_name().name()) {
+                    draft.remove(child);
+                }
+            }
+        }
+    }
+
+    for (name, value) in service.attributes() {
+        to_remove.remove(name);
+        draft.set(element, name, value);
+    }
+    for name in to_remove {
+        draft.unset(element, name);
+    }
+    draft.insert_all(element, &service.children());
+    draft.require_level(root, service.level());
+    draft.finish(root)
+}
+
+/// The settings in `unset`, and those that would have no effect after the change. `element` is the
+/// service before the change.
+fn settings_to_remove<'a>(
+    element: Node<'_, '_>,
+    change: &NewService<'_>,
+    unset: &[&'a str],
+) -> BTreeSet<&'a str> {
+    let mut to_remove: BTreeSet<&str> = unset.iter().copied().collect();
+
+    // A prerequisite may have alternatives. For example, `check_interval` needs either `check` or
+    // `check_port`. The prerequisite is lost if the change removes one of these, and none remains.
     let is_unset = |setting: &Setting| unset.contains(&setting.name);
     let remains = |setting: &Setting| {
-        !is_unset(setting) && (service.has(setting.name) || element.has_attribute(setting.name))
+        !is_unset(setting) && (change.has(setting.name) || element.has_attribute(setting.name))
     };
     let is_lost = |needed: &&Setting| {
         needed.with_alternatives().any(is_unset) && !needed.with_alternatives().any(remains)
     };
     for setting in service_settings::ALL {
         if setting.needs.iter().any(is_lost) {
-            gone.insert(setting.name);
+            to_remove.insert(setting.name);
         }
     }
+
     // A stop time has an effect only while fencing is off, and fencing is on by default.
-    if service.value(&FENCING) == Some(Value::Switch(true)) || gone.contains(FENCING.name) {
-        gone.insert(STOP_TIME.name);
+    if change.value(&FENCING) == Some(Value::Switch(true)) || to_remove.contains(FENCING.name) {
+        to_remove.insert(STOP_TIME.name);
     }
-    let mut draft = Draft::new(file);
-    for (list, kinds) in [("address", &["address"][..]), ("unit", &Step::KINDS)] {
-        if service.has(list) || gone.contains(list) {
-            gone.insert(list);
-            let old = element.children().filter(|it| kinds.contains(&it.tag_name().name()));
-            old.for_each(|child| draft.remove(child));
-        }
-    }
-    for (name, value) in service.attributes() {
-        gone.remove(name);
-        draft.set(element, name, value);
-    }
-    gone.into_iter().for_each(|name| draft.unset(element, name));
-    draft.insert_all(element, &service.children());
-    draft.require_level(root, service.level());
-    draft.finish(root)
+    to_remove
 }
 
 /// Removes a service.
@@ -197,9 +248,13 @@ pub fn remove_service(file: &EditableFile, name: &str) -> Result<Edited, EditErr
     let root = document.root_element();
     let mut draft = Draft::new(file);
     draft.remove(find_service(file, root, name)?);
-    // MT-05: a later service of this name must not be covered.
-    if let Some(covering) = maintenance::of(file).filter(|it| it.covers(name)) {
-        draft.set_maintenance(root, maintenance::narrowed(covering, |it| it != name).as_ref());
+
+    // A maintenance that names this service must not cover a later one of the same name (MT-05).
+    if let Some(present) = maintenance::of(file)
+        && present.covers(name)
+    {
+        let narrowed = maintenance::narrowed(present, |service| service != name);
+        draft.set_maintenance(root, narrowed.as_ref());
     }
     draft.finish(root)
 }
@@ -246,10 +301,11 @@ pub fn drain_node(file: &EditableFile, name: &str, is_drained: bool) -> Result<E
 /// A node's former name, and its new one; `None` if the node is removed.
 pub(crate) type NodeChange<'a> = (&'a str, Option<&'a str>);
 
-/// Keeps the lists of nodes in all services in line with the nodes.
+/// Updates the node names in the settings of all services, after nodes have been renamed or
+/// removed.
 ///
 /// # Errors
-/// A service would have no node left. An empty list would admit all nodes.
+/// The list `nodes` of a service would become empty, which would let the service run on every node.
 pub(crate) fn follow_nodes(
     draft: &mut Draft<'_>,
     root: Node<'_, '_>,
@@ -257,6 +313,7 @@ pub(crate) fn follow_nodes(
 ) -> Result<(), EditError> {
     let change = |name: &str| changes.iter().find(|(old, _)| old.eq_ignore_ascii_case(name));
     let new_name = |name| change(name).map_or(Some(name), |&(_, new)| new);
+
     for service in find::listed(root, LIST, "service") {
         if let Some(order) = find::value(service, SPREAD_ORDER.name) {
             let order: Vec<_> = node_names(order).filter_map(new_name).collect();
@@ -265,12 +322,14 @@ pub(crate) fn follow_nodes(
         if let Some(node) = find::value(service, DISCARDED_COPY.name).and_then(new_name) {
             draft.set(service, DISCARDED_COPY.name, node);
         }
+
         let old: Vec<_> = node_names(find::value(service, "nodes").unwrap_or("")).collect();
         let new: Vec<_> = old.iter().copied().filter_map(new_name).collect();
         if new == old {
             continue;
         }
-        let (name, new) = (shown(find::value(service, "name").unwrap_or("")), new.join(","));
+        let name = shown(find::value(service, "name").unwrap_or(""));
+        let new = new.join(",");
         if new.is_empty() {
             return Err(EditError::LastNodeOfService(name));
         }
@@ -307,7 +366,8 @@ mod tests {
         cman_config::parse("cluster.conf", &edited.bytes).unwrap().config
     }
 
-    /// Four nodes, and the service `web` on these.
+    /// A cluster of four nodes, with the service `web` restricted to `nodes`. Its check command
+    /// needs escaping in XML.
     fn with_web(nodes: &[&str]) -> Edited {
         let all = [(1, "n1"), (2, "n2"), (3, "n3"), (4, "n4")];
         let text = cman_config::template("alpha", &all, None);
@@ -320,23 +380,33 @@ mod tests {
     }
 
     #[test]
-    fn a_service_raises_the_level_and_is_switched_and_removed() {
-        let added = with_web(&[]);
-        let Config { feature_level, services, .. } = config(&added);
+    fn adding_a_service_raises_the_feature_level_and_keeps_its_command_intact() {
+        let Config { feature_level, services, .. } = config(&with_web(&[]));
         assert_eq!(feature_level, FeatureLevel::SERVICES);
-        assert_eq!(
-            services[0].check.as_ref().unwrap().command.as_deref(),
-            Some("test \"$a\" < b && c")
-        );
+        let check = services[0].check.as_ref().unwrap();
+        assert_eq!(check.command.as_deref(), Some("test \"$a\" < b && c"));
+    }
+
+    #[test]
+    fn a_service_is_stopped_started_and_removed() {
+        let added = with_web(&[]);
         let stopped = enable_service(&file(&added.bytes), "web", false).unwrap();
         assert!(!config(&stopped).services[0].enabled);
-        let started = enable_service(&file(&stopped.bytes), "web", true).unwrap();
-        assert_eq!(config(&started).services, services);
-        assert_eq!(config(&remove_service(&file(&added.bytes), "web").unwrap()).services, []);
 
+        let started = enable_service(&file(&stopped.bytes), "web", true).unwrap();
+        assert_eq!(config(&started).services, config(&added).services);
+
+        let removed = remove_service(&file(&added.bytes), "web").unwrap();
+        assert_eq!(config(&removed).services, []);
+    }
+
+    #[test]
+    fn duplicate_and_unknown_service_names_are_refused() {
+        let file = file(&with_web(&[]).bytes);
         let again = NewService { name: "web", ..NewService::default() };
-        assert!(matches!(add_service(&file(&added.bytes), &again), Err(EditError::Exists { .. })));
-        let unknown = remove_service(&file(&added.bytes), "wbe").unwrap_err().to_string();
+        assert!(matches!(add_service(&file, &again), Err(EditError::Exists { .. })));
+
+        let unknown = remove_service(&file, "wbe").unwrap_err().to_string();
         assert!(unknown.ends_with("there are web"), "{unknown}");
     }
 
@@ -345,11 +415,14 @@ mod tests {
         let web = NewService { name: "web", ..NewService::default() };
         let change = |old: &Edited, new, unset| change_service(&file(&old.bytes), &new, unset);
         let old = with_web(&["n2"]);
+
         let values = &[(&CHECK_INTERVAL, Value::seconds(9))];
         let slow = change(&old, NewService { values, ..web }, &[]).unwrap();
         let mut expected = config(&old).services;
         expected[0].check.as_mut().unwrap().interval = core::time::Duration::from_secs(9);
         assert_eq!(config(&slow).services, expected);
+
+        // Removing `check` also removes `check_interval`.
         let values = &[(&FAILBACK, Value::Switch(true))];
         let plain = change(&slow, NewService { values, ..web }, &["check"]).unwrap();
         assert!(!file(&plain.bytes).text().contains("check"));
@@ -375,10 +448,11 @@ mod tests {
 
     #[test]
     fn lists_replace_the_short_forms_and_their_order_is_a_difference() {
+        // Sets both lists, and asserts that they are read back as they were given.
         let change = |old: &Edited, addresses: &[&str], units: &[&str]| {
             let addresses = &addresses.iter().map(ToString::to_string).collect::<Vec<_>>();
             let steps =
-                &units.iter().map(|it| Step::Unit(format!("{it}.service"))).collect::<Vec<_>>();
+                &units.iter().map(|unit| Step::Unit(format!("{unit}.service"))).collect::<Vec<_>>();
             let new = NewService {
                 name: "web",
                 addresses,
@@ -392,23 +466,30 @@ mod tests {
             assert!(service.addresses.iter().map(ToString::to_string).eq(addresses.clone()));
             edited
         };
+
         let short = change(&with_web(&[]), &["10.0.0.8"], &["a"]);
         assert_eq!(config(&short).feature_level, FeatureLevel::SERVICES);
+
         let both = ["10.0.0.8/24", "fe80::1@eth1"];
         let long = change(&short, &both, &["a", "b"]);
-        let turned = change(&long, &both, &["b", "a"]);
-        let found = crate::differences(&file(&long.bytes), &file(&turned.bytes)).unwrap();
-        assert_eq!(found.iter().filter(|it| it.path.contains("self::unit")).count(), 2);
+
+        let reordered = change(&long, &both, &["b", "a"]);
+        let found = crate::differences(&file(&long.bytes), &file(&reordered.bytes)).unwrap();
         assert_eq!(
-            config(&change(&turned, &["10.0.0.8"], &["a"])).services,
+            found.iter().filter(|difference| difference.path.contains("self::unit")).count(),
+            2
+        );
+        assert_eq!(
+            config(&change(&reordered, &["10.0.0.8"], &["a"])).services,
             config(&short).services
         );
     }
 
     /// CF-10
     #[test]
-    fn only_its_times_need_the_third_level() {
+    fn stop_time_and_check_grace_raise_the_feature_level_to_3() {
         let steps = &[Step::Unit("app".to_owned())];
+        // Adds a service, and returns the feature level, its stop time and its grace time.
         let added = |time| {
             let mut values = vec![(&FENCING, Value::Switch(false)), (&CHECK, Value::Text("true"))];
             values.extend(time);
@@ -419,6 +500,7 @@ mod tests {
             let grace = app.check.as_ref().unwrap().grace;
             (config.feature_level.0, app.stop_time.as_secs(), grace.as_secs())
         };
+
         assert_eq!(added(None), (2, 2, 30));
         assert_eq!(added(Some((&STOP_TIME, Value::seconds(15)))), (3, 15, 30));
         assert_eq!(added(Some((&CHECK_GRACE, Value::seconds(0)))), (3, 2, 0));
@@ -428,15 +510,17 @@ mod tests {
     fn a_node_is_drained_and_resumed() {
         let plain = file(cman_config::template("alpha", &[(1, "n1")], None).as_bytes());
         assert_eq!(drain_node(&plain, "n1", false).unwrap().bytes, plain.bytes());
+
         let drained = drain_node(&plain, "N1", true).unwrap();
         assert!(config(&drained).nodes[0].drained);
         assert!(!config(&drain_node(&file(&drained.bytes), "n1", false).unwrap()).nodes[0].drained);
     }
 
     #[test]
-    fn a_removed_node_leaves_the_lists_unless_it_is_the_last_one() {
+    fn a_removed_node_leaves_the_node_list_of_a_service_unless_it_is_the_last_one() {
         let removed = remove_node(&file(&with_web(&["n2", "n1"]).bytes), "n2").unwrap();
         assert_eq!(config(&removed).services[0].nodes, [cman_types::NodeId::new(1).unwrap()]);
+
         let last = remove_node(&file(&removed.bytes), "n1");
         assert!(matches!(last, Err(EditError::LastNodeOfService(_))), "{last:?}");
     }
@@ -446,6 +530,7 @@ mod tests {
         let before = with_web(&["n2", "n1", "*"]);
         let written = to_corosync(&file(&before.bytes)).unwrap().text;
         let edited = file(written.replace("n2", "m2").as_bytes());
+
         let after = apply_corosync(&file(&before.bytes), &file(written.as_bytes()), &edited);
         let after = config(&after.unwrap());
         assert_eq!(

@@ -1,8 +1,11 @@
-//! Gives each service that names no nodes its own order of preference, so that services spread
-//! over the cluster.
+//! Spreads services evenly over the nodes, both in normal operation and after a failover.
 //!
-//! The orders are stored. If they followed from the position of a service in the file, removing
-//! one service would change the preferred node of all later ones.
+//! Each service that names no nodes gets an *order* of preferred nodes, in its attribute
+//! `spread_order`. The first node is its *home*, where it normally runs. The second is its
+//! *standby*, which takes over if the home fails.
+//!
+//! The orders are stored in the file. If they followed from the position of a service in the file,
+//! removing one service would move all later ones.
 
 use crate::{
     draft::{Draft, Edited},
@@ -16,7 +19,7 @@ use cman_types::NodeId;
 use core::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// An order covers two failovers in a row. The nodes that it does not name come after them.
+/// Three nodes are enough for two failovers in a row. All other nodes rank below them.
 const ORDER_LENGTH_MAX: usize = 3;
 
 /// The services that have been placed so far.
@@ -47,8 +50,9 @@ impl Load {
     fn next_order(&mut self, file: &Parsed, service: &ServiceConfig, home: NodeId) -> Vec<NodeId> {
         let mut others: Vec<_> =
             file.config.working_nodes().filter(|node| node.id != home).collect();
-        // If the services do not divide evenly, the first nodes get one more of them. So the last
-        // nodes take one more in a failover, and 4/3/3 becomes 5/5 whichever node dies.
+        // If the services do not divide evenly, the nodes with the lowest ids are home to one more.
+        // To make up for that, the highest id wins a tie here. Ten services that are spread 4/3/3
+        // then end up as 5/5, whichever node dies.
         others.sort_by_key(|node| {
             let taken_over = self.failovers.get(&(home, node.id)).copied().unwrap_or(0);
             (is_excluded(file, service, node), taken_over, self.on(node.id), Reverse(node.id))
@@ -61,11 +65,12 @@ impl Load {
     }
 }
 
+/// Whether the configuration keeps the service off this node. Such a node is chosen last.
 fn is_excluded(file: &Parsed, service: &ServiceConfig, node: &NodeConfig) -> bool {
     service.obstacle(node, &file.fencing).is_some()
 }
 
-/// `None` if the file is invalid, or if its feature level is too low to store the orders.
+/// Returns `None` if the file is invalid, or if its feature level is too low to store the orders.
 fn parse(file: &EditableFile) -> Option<Parsed> {
     let parsed = cman_config::parse(file.name(), file.bytes()).ok()?;
     (parsed.config.feature_level >= SPREAD_ORDER.level).then_some(parsed)
@@ -76,14 +81,13 @@ fn names(file: &Parsed, order: &[NodeId]) -> String {
     nodes.map(|node| node.name.as_str()).collect::<Vec<_>>().join(",")
 }
 
-/// Completes a change of `present`: each service that it adds without naming nodes prefers the node
-/// with the fewest services. This never raises the feature level.
-///
-/// # Errors
-/// A file is not XML.
+/// Completes `change`, which is an edit of `present`. Each service that the edit adds without
+/// naming nodes gets an order, whose home is the node with the fewest services. This never raises
+/// the feature level.
 pub fn spread_new_services(present: &EditableFile, change: Edited) -> Result<Edited, EditError> {
     let file = EditableFile::read(present.name(), &change.bytes)?;
     let Some(parsed) = parse(&file) else { return Ok(change) };
+
     let mut load = Load::default();
     for service in parsed.config.services.iter().filter(|service| service.enabled) {
         if let Some(&home) = service.preferred_nodes().first() {
@@ -92,13 +96,15 @@ pub fn spread_new_services(present: &EditableFile, change: Edited) -> Result<Edi
         }
     }
 
-    let (old_document, document) = (present.document()?, file.document()?);
+    let old_document = present.document()?;
+    let document = file.document()?;
     let mut draft = Draft::new(&file);
     for service in &parsed.config.services {
         let is_new = find_service(present, old_document.root_element(), &service.name).is_err();
         if !is_new || !service.preferred_nodes().is_empty() {
             continue;
         }
+
         let least_busy = parsed
             .config
             .working_nodes()
@@ -112,11 +118,9 @@ pub fn spread_new_services(present: &EditableFile, change: Edited) -> Result<Edi
     Ok(Edited { bytes: draft.content()?, ..change })
 }
 
-/// Lets each service in `homes` that names no nodes prefer the node that is given for it, and
-/// chooses its standbys again. This never raises the feature level.
-///
-/// # Errors
-/// The file is not XML.
+/// Rewrites the orders after services have moved. `homes` gives the new home of each service, and
+/// the standbys are chosen anew. Services that name their nodes are left alone. This never raises
+/// the feature level.
 pub fn spread_failovers(
     file: &EditableFile,
     homes: &BTreeMap<&str, NodeId>,
@@ -137,6 +141,7 @@ pub fn spread_failovers(
             load.count_failover(home, &service.nodes);
         }
     }
+
     for (service, home) in to_spread {
         let order = load.next_order(&parsed, service, home);
         let element = find_service(file, root, &service.name)?;
@@ -154,13 +159,19 @@ mod tests {
         EditableFile::read("", &edited.unwrap().bytes).unwrap()
     }
 
-    fn cluster(nodes: usize, level: u16) -> EditableFile {
+    /// A cluster without services, at the feature level that can store orders.
+    fn cluster(nodes: usize) -> EditableFile {
+        cluster_at_level(nodes, 4)
+    }
+
+    fn cluster_at_level(nodes: usize, level: u16) -> EditableFile {
         let all = [(1, "n1"), (2, "n2"), (3, "n3"), (4, "n4"), (5, "n5")];
         let text = cman_config::template("alpha", &all[..nodes], None);
         let file = EditableFile::read("", text.as_bytes()).unwrap();
         read(crate::require_level(&file, cman_types::FeatureLevel(level)))
     }
 
+    /// Adds the service `s<number>`, restricted to `nodes` unless that list is empty.
     fn add(file: &EditableFile, number: usize, nodes: &[String]) -> EditableFile {
         let name = &format!("s{number}");
         let addresses = &[format!("10.0.0.{number}")];
@@ -169,7 +180,7 @@ mod tests {
     }
 
     /// How many services each node runs while the one with the id `dead` is off.
-    fn shares(file: &EditableFile, dead: Option<u32>) -> Vec<usize> {
+    fn services_per_node(file: &EditableFile, dead: Option<u32>) -> Vec<usize> {
         let config = parse(file).unwrap().config;
         let alive = || config.nodes.iter().filter(|node| Some(node.id.get()) != dead);
         let mut load = Load::default();
@@ -182,13 +193,14 @@ mod tests {
     #[test]
     fn any_number_of_services_is_even_before_and_after_the_loss_of_any_node() {
         for nodes in 2..=5 {
-            let mut file = cluster(nodes, 4);
+            let mut file = cluster(nodes);
             for number in 1..=25 {
                 file = add(&file, number, &[]);
                 for dead in (1..).map(Some).take(nodes).chain([None]) {
-                    let shares = shares(&file, dead);
-                    let difference = shares.iter().max().unwrap() - shares.iter().min().unwrap();
-                    assert!(difference <= 1, "{shares:?} without {dead:?}");
+                    let services_per_node = services_per_node(&file, dead);
+                    let difference = services_per_node.iter().max().unwrap()
+                        - services_per_node.iter().min().unwrap();
+                    assert!(difference <= 1, "{services_per_node:?} without {dead:?}");
                 }
             }
         }
@@ -196,35 +208,44 @@ mod tests {
 
     #[test]
     fn a_new_service_goes_where_there_is_room() {
-        assert_eq!(shares(&add(&cluster(3, 4), 1, &[]), None), [1, 0, 0]);
-        let named = add(&cluster(3, 4), 1, &["n1".into(), "*".into()]);
+        assert_eq!(services_per_node(&add(&cluster(3), 1, &[]), None), [1, 0, 0]);
+
+        // A service that names its nodes gets no order, but counts as load on its first node.
+        let named = add(&cluster(3), 1, &["n1".into(), "*".into()]);
         assert!(!named.text().contains(SPREAD_ORDER.name));
         let full = add(&add(&named, 2, &[]), 3, &[]);
-        assert_eq!(shares(&add(&read(remove_service(&full, "s2")), 4, &[]), None), [1, 1, 1]);
+        let without_s2 = read(remove_service(&full, "s2"));
+        assert_eq!(services_per_node(&add(&without_s2, 4, &[]), None), [1, 1, 1]);
+
         assert_eq!(
-            shares(&read(replace_node(&full, "n2", "m2", crate::NewAddress::Inherited)), None),
+            services_per_node(
+                &read(replace_node(&full, "n2", "m2", crate::NewAddress::Inherited)),
+                None
+            ),
             [1, 1, 1]
         );
+
         let grown = read(add_node(&full, &NewNode { name: "n4", ..NewNode::default() }));
-        assert_eq!(shares(&add(&grown, 4, &[]), None), [1, 1, 1, 1]);
+        assert_eq!(services_per_node(&add(&grown, 4, &[]), None), [1, 1, 1, 1]);
     }
 
     #[test]
     fn the_failovers_follow_the_nodes_on_which_services_run() {
-        let file = (1..=10).fold(cluster(3, 4), |file, number| add(&file, number, &[]));
+        let file = (1..=10).fold(cluster(3), |file, number| add(&file, number, &[]));
         let names: Vec<_> = (1..=10).map(|number| format!("s{number}")).collect();
         let nodes = [3, 3, 3, 3, 1, 1, 1, 2, 2, 2].map(|id| NodeId::new(id).unwrap());
         let homes = names.iter().map(String::as_str).zip(nodes).collect();
+
         let file = read(spread_failovers(&file, &homes));
-        assert_eq!(shares(&file, None), [3, 3, 4]);
+        assert_eq!(services_per_node(&file, None), [3, 3, 4]);
         for dead in 1..=3 {
-            assert_eq!(shares(&file, Some(dead)), [5, 5]);
+            assert_eq!(services_per_node(&file, Some(dead)), [5, 5]);
         }
         assert_eq!(read(spread_failovers(&file, &homes)).bytes(), file.bytes());
     }
 
     #[test]
     fn a_cluster_that_may_have_older_releases_gets_no_orders() {
-        assert!(!add(&cluster(3, 3), 1, &[]).text().contains(SPREAD_ORDER.name));
+        assert!(!add(&cluster_at_level(3, 3), 1, &[]).text().contains(SPREAD_ORDER.name));
     }
 }

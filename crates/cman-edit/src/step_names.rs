@@ -1,7 +1,14 @@
-//! Lets agents keep their instance names when the steps of a service change (KP-38).
+//! Lets the OCF agents of a service keep their instance names when its list of steps changes
+//! (KP-38).
 //!
-//! Without the parameter `cman_name`, an agent is named after its position. So the parameter is
-//! written for each agent whose position no longer gives its name.
+//! A service is a list of *steps*, such as mounts, systemd units and agents. Agents derive the
+//! names of containers and the serial numbers of LUNs from their *instance name*, so it must be
+//! stable. That name is the parameter `cman_name` if it is set. Otherwise it follows from the
+//! position, so the second step of the service `db` is `db-2`.
+//!
+//! A change brings only the new list of steps. So this module first guesses which old agent each
+//! new agent continues, which is called its *predecessor*. Then it writes `cman_name` wherever the
+//! position no longer gives the right name.
 
 use crate::{draft::Draft, element::Element, error::EditError, services::find_service};
 use cman_config::{
@@ -16,25 +23,34 @@ fn agents(steps: &[Step]) -> BTreeMap<usize, &Agent> {
     steps.iter().enumerate().filter_map(|(index, step)| Some((index, step.agent()?))).collect()
 }
 
-/// The steps `new`, in which each agent that `old` has too keeps its instance name.
+/// Returns the steps `new`, with `cman_name` set so that each agent keeps the instance name that it
+/// has in `old`.
 #[must_use]
 pub fn with_lasting_names(service: &str, old: &[Step], new: &[Step]) -> Vec<Step> {
-    let (old_agents, new_agents) = (agents(old), agents(new));
-    let predecessors = predecessors(service, &old_agents, &new_agents);
+    let old_agents = agents(old);
+    let new_agents = agents(new);
 
+    // The instance names, by index in `new`. A name that the user has written comes first.
     let mut names = BTreeMap::new();
     for (&index, agent) in &new_agents {
-        names.extend(agent.value(NAME).map(|name| (index, name.to_owned())));
+        if let Some(name) = agent.value(NAME) {
+            names.insert(index, name.to_owned());
+        }
     }
-    for (&index, &predecessor) in &predecessors {
-        let Some(old) = old_agents.get(&predecessor) else { continue };
-        let name = old.instance(service, predecessor);
+
+    // Other agents inherit the name of their predecessor, unless it is taken.
+    for (index, old_index) in predecessors(service, &old_agents, &new_agents) {
+        let Some(predecessor) = old_agents.get(&old_index) else { continue };
+        let name = predecessor.instance(service, old_index);
         if !names.values().any(|taken| *taken == name) {
             names.entry(index).or_insert(name);
         }
     }
+
+    // The remaining agents get the name for their position, or else for a position beyond the end
+    // of the list. The names of old agents of the same kind are avoided, because a client may still
+    // know the SCSI serial number of a removed LUN.
     for (&index, agent) in &new_agents {
-        // A client may still know the SCSI serial number of an agent that this change removes.
         let same_kind = old_agents.iter().filter(|(_, old)| old.full_name() == agent.full_name());
         let mut taken: BTreeSet<_> =
             same_kind.map(|(&index, old)| old.instance(service, index)).collect();
@@ -49,7 +65,7 @@ pub fn with_lasting_names(service: &str, old: &[Step], new: &[Step]) -> Vec<Step
     let mut steps = new.to_vec();
     for (index, name) in names {
         // A name that the position gives anyway is not stored, so that the change needs no higher
-        // feature level. One that is stored already stays, because its removal would be a restart.
+        // feature level. But a stored name stays, because removing it would restart the service.
         let was_stored = old_agents.values().any(|old| old.value(NAME) == Some(&name));
         let is_needed = was_stored || name != default_instance(service, index);
         if let Some(Step::Agent(agent)) = steps.get_mut(index) {
@@ -59,7 +75,25 @@ pub fn with_lasting_names(service: &str, old: &[Step], new: &[Step]) -> Vec<Step
     steps
 }
 
-/// Finds for each new agent the old one that it continues. The most similar ones are paired first.
+/// A possible pairing of a new agent with an old one. The derived order compares the fields from
+/// top to bottom, so the best pairing is the smallest.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Pairing {
+    /// False if the new agent's `cman_name` is the old agent's instance name, which settles the
+    /// matter.
+    is_guess: bool,
+    /// How many of the [`identifying_parameters`] differ.
+    identifying_changes: usize,
+    /// How many parameters differ in all.
+    changes: usize,
+    /// By how many positions the agent would have moved.
+    distance: usize,
+    new_index: usize,
+    old_index: usize,
+}
+
+/// Maps the index of each new agent that has a predecessor to the index of that predecessor. The
+/// most similar agents are paired first.
 fn predecessors(
     service: &str,
     old: &BTreeMap<usize, &Agent>,
@@ -68,35 +102,39 @@ fn predecessors(
     let mut candidates = Vec::new();
     for (&new_index, new_agent) in new {
         for (&old_index, old_agent) in old {
-            if old_agent.full_name() == new_agent.full_name() {
-                let is_named =
-                    new_agent.value(NAME) == Some(&old_agent.instance(service, old_index));
-                let changed = if is_named {
-                    BTreeSet::new()
-                } else {
-                    changed_parameters(old_agent, new_agent)
-                };
-                // The parameters that tell the old agents apart, such as the number of a LUN, say
-                // the most about which one this is. If several have all changed, it is a new one.
-                let identifying = identifying_parameters(old_agent, old);
-                if identifying.len() > 1 && identifying.is_subset(&changed) {
-                    continue;
-                }
-                let changes = (identifying.intersection(&changed).count(), changed.len());
-                let distance = new_index.abs_diff(old_index);
-                candidates.push((!is_named, changes, distance, new_index, old_index));
+            if old_agent.full_name() != new_agent.full_name() {
+                continue;
             }
+            let is_guess = new_agent.value(NAME) != Some(&old_agent.instance(service, old_index));
+            let changed =
+                if is_guess { changed_parameters(old_agent, new_agent) } else { BTreeSet::new() };
+
+            // If there are several identifying parameters and all differ, this is another resource.
+            let identifying = identifying_parameters(old_agent, old);
+            if identifying.len() > 1 && identifying.is_subset(&changed) {
+                continue;
+            }
+            candidates.push(Pairing {
+                is_guess,
+                identifying_changes: identifying.intersection(&changed).count(),
+                changes: changed.len(),
+                distance: new_index.abs_diff(old_index),
+                new_index,
+                old_index,
+            });
         }
     }
     candidates.sort_unstable();
 
     let mut pairs = BTreeMap::new();
-    for (_, (_, changes), _, new_index, old_index) in candidates {
-        let is_free = pairs.iter().all(|(&new, &old)| new != new_index && old != old_index);
-        // With several other values and on the other side of a step that stays, it is another
-        // resource: one LUN was removed, and one was added.
-        let has_moved = pairs.iter().any(|(&new, &old)| (new < new_index) != (old < old_index));
-        if is_free && (changes <= 1 || !has_moved) {
+    for Pairing { changes, new_index, old_index, .. } in candidates {
+        let are_unpaired = pairs.iter().all(|(&new, &old)| new != new_index && old != old_index);
+        // Suppose that an agent differs in several parameters, and has also swapped places with an
+        // agent that is already paired. Then probably one resource was removed and another one
+        // added.
+        let has_swapped = pairs.iter().any(|(&new, &old)| (new < new_index) != (old < old_index));
+        let is_other_resource = changes > 1 && has_swapped;
+        if are_unpaired && !is_other_resource {
             pairs.insert(new_index, old_index);
         }
     }
@@ -108,7 +146,8 @@ fn changed_parameters<'a>(old: &'a Agent, new: &'a Agent) -> BTreeSet<&'a str> {
     names.filter(|name| !is_for_cman(name) && old.value(name) != new.value(name)).collect()
 }
 
-/// The parameters in which an agent differs from others of its kind.
+/// The parameters that tell `agent` apart from the other agents of its kind in `all`, such as the
+/// number of a LUN.
 fn identifying_parameters<'a>(
     agent: &'a Agent,
     all: &BTreeMap<usize, &'a Agent>,
@@ -117,24 +156,22 @@ fn identifying_parameters<'a>(
     same_kind.flat_map(|other| changed_parameters(agent, other)).collect()
 }
 
-/// Does the same for a whole file that is to replace `present`. Returns the file, and a sentence
-/// for each name that was added to it. A file that cannot be used is returned as it is.
-///
-/// # Errors
-/// The encoding of the file does not permit the change.
+/// Applies [`with_lasting_names`] to all services of a file that is to replace `present`. Returns
+/// the file, and a note for each name that was added. If either file is invalid, `new` is returned
+/// unchanged.
 pub fn keep_step_names(
     present: &EditableFile,
     new: &EditableFile,
 ) -> Result<(EditableFile, Vec<String>), EditError> {
-    // A file may lack the level of the cluster, without which its steps would not be read.
+    // The new file may state too low a feature level, at which its steps would not be parsed.
     let leveled = crate::keep_level(present, new)?;
-    let [Ok(before), Ok(after)] =
-        [present, &leveled].map(|file| cman_config::parse("", file.bytes()))
-    else {
-        return Ok((new.clone(), Vec::new()));
-    };
+    let before = cman_config::parse("", present.bytes());
+    let after = cman_config::parse("", leveled.bytes());
+    let (Ok(before), Ok(after)) = (before, after) else { return Ok((new.clone(), Vec::new())) };
+
     let document = new.document()?;
-    let (root, mut draft) = (document.root_element(), Draft::new(new));
+    let root = document.root_element();
+    let mut draft = Draft::new(new);
     for service in &after.config.services {
         let Some(old) = before.config.services.iter().find(|old| old.name == service.name) else {
             continue;
@@ -145,8 +182,8 @@ pub fn keep_step_names(
         let pairs = agents(&service.steps).into_values().zip(agents(&named).into_values());
         for (element, (written, named)) in elements.zip(pairs) {
             if let (None, Some(name)) = (written.value(NAME), named.value(NAME)) {
-                draft
-                    .insert(element, &Element::new("param").with("name", NAME).with("value", name));
+                let parameter = Element::new("param").with("name", NAME).with("value", name);
+                draft.insert(element, &parameter);
                 draft.notes.push(format!(
                     "The agent {} of {} gets {NAME}={name}, so that no step changes its name.",
                     named.name, service.name
@@ -154,7 +191,10 @@ pub fn keep_step_names(
             }
         }
     }
-    if !draft.notes.is_empty() {
+
+    // `cman_name` needs a feature level that the file may not have.
+    let has_added_names = !draft.notes.is_empty();
+    if has_added_names {
         if before.config.feature_level < FeatureLevel::AGENT_EXTENSIONS {
             draft.require_level(root, FeatureLevel::AGENT_EXTENSIONS);
         } else if crate::feature_level::level(root) < before.config.feature_level.0.into() {
@@ -169,7 +209,8 @@ pub fn keep_step_names(
 mod tests {
     use super::*;
 
-    /// Steps are separated by commas. `-` is a unit.
+    /// Parses a list such as `-, lun n=1`. Each step is either `-` for a unit, or the name of an
+    /// agent followed by its parameters.
     fn steps(text: &str) -> Vec<Step> {
         let step = |text: &str| {
             let mut words = text.split(' ');
@@ -185,7 +226,8 @@ mod tests {
     #[test]
     fn agents_keep_their_names_when_the_list_changes() {
         let luns = "lun n=1 path=a, lun n=2 path=b";
-        // A name in brackets follows from the position, and is not stored.
+        // Each case has the old steps, the new steps, and the names of the new agents. A name in
+        // parentheses follows from the position, and is not stored.
         for (old, new, expected) in [
             (luns, luns, "(db-1) (db-2)"),
             (luns, "lun n=1 path=x, lun n=2 path=b, lun n=3", "(db-1) (db-2) (db-3)"),

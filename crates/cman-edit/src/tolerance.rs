@@ -1,4 +1,5 @@
-//! Sets how long an interruption is tolerated.
+//! Sets the attribute `tolerance` of `cluster.conf`. It is the longest network outage, or pause of
+//! a machine, that has no effect on the cluster.
 
 use crate::{
     draft::{Draft, Edited},
@@ -11,9 +12,6 @@ use core::time::Duration;
 
 /// Sets the tolerance of the cluster, and raises the feature level if necessary. The timeout of the
 /// watchdog follows, unless the user has chosen it.
-///
-/// # Errors
-/// The file is not XML.
 pub fn set_tolerance(file: &EditableFile, tolerance: Duration) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
@@ -34,8 +32,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_setting_comes_with_its_level_and_keeps_the_token_timeout() {
+    fn setting_the_tolerance_raises_the_feature_level_and_keeps_the_token_timeout() {
         let tolerance = Duration::from_millis(2500);
+        let default_token_ms = 1800;
         for token_ms in [None, Some(900)] {
             let text = cman_config::template("alpha", &[(1, "n1")], token_ms);
             let file = EditableFile::read("cluster.conf", text.as_bytes()).unwrap();
@@ -45,8 +44,9 @@ mod tests {
                 (config.tolerance, config.feature_level),
                 (Some(tolerance), FeatureLevel(5))
             );
-            assert_eq!(config.token, Duration::from_millis(token_ms.unwrap_or(1800)));
+            assert_eq!(config.token, Duration::from_millis(token_ms.unwrap_or(default_token_ms)));
 
+            // Setting the same tolerance again changes nothing.
             let file = EditableFile::read("cluster.conf", &edited.bytes).unwrap();
             assert_eq!(set_tolerance(&file, tolerance).unwrap().bytes, edited.bytes);
         }

@@ -1,4 +1,8 @@
-//! Keeps the expected votes and the tie-breakers in line with the nodes.
+//! Updates the quorum settings in the `<cman>` element of `cluster.conf` when a node is added,
+//! removed or replaced.
+//!
+//! In these functions, `before` has the elements of all nodes before the change, and `votes` are
+//! those of the added or removed node.
 
 use crate::{draft::Draft, find};
 use roxmltree::Node;
@@ -6,16 +10,12 @@ use roxmltree::Node;
 /// The attribute of `cman` that lists the ids of the nodes which win a tie.
 pub(crate) const TIE_BREAKERS: &str = "auto_tie_breaker_node";
 
-/// The votes of a node.
 pub(crate) fn votes_of(node: Node<'_, '_>) -> u32 {
     find::number(node, "votes").unwrap_or(1)
 }
 
-/// Adapts the file to a node that is added.
-///
-/// A number of expected votes that counts every node counts the new one as well: otherwise it would
-/// be too low, or, once nodes are removed, so high that the remaining ones have no quorum. Two
-/// nodes that may act alone are two no longer.
+/// Raises `expected_votes` for an added node. The mode `two_node`, in which either of two nodes has
+/// quorum alone, ends when a third node is added.
 pub(crate) fn follow_added(
     draft: &mut Draft<'_>,
     root: Node<'_, '_>,
@@ -24,9 +24,8 @@ pub(crate) fn follow_added(
 ) {
     let Some(cman) = find::child(root, "cman") else { return };
     if !is_two_node(cman) {
-        return follow(draft, cman, before, |expected| expected.saturating_add(votes));
-    }
-    if before.len() == 2 {
+        adjust_expected_votes(draft, cman, before, |expected| expected.saturating_add(votes));
+    } else if before.len() == 2 {
         draft.unset(cman, "two_node");
         draft.unset(cman, "expected_votes");
         draft.notes.push(
@@ -37,7 +36,8 @@ pub(crate) fn follow_added(
     }
 }
 
-/// Adapts the file to a node that is removed.
+/// Lowers `expected_votes` for a removed node. Otherwise it could become so high that the remaining
+/// nodes have no quorum.
 pub(crate) fn follow_removed(
     draft: &mut Draft<'_>,
     root: Node<'_, '_>,
@@ -46,11 +46,13 @@ pub(crate) fn follow_removed(
 ) {
     let Some(cman) = find::child(root, "cman") else { return };
     if !is_two_node(cman) {
-        follow(draft, cman, before, |expected| expected.saturating_sub(votes).max(1));
+        adjust_expected_votes(draft, cman, before, |expected| {
+            expected.saturating_sub(votes).max(1)
+        });
     }
 }
 
-/// Adapts a list of tie-breakers to a node that gets a new id.
+/// Replaces `old_id` by `id` in the list of tie-breakers.
 pub(crate) fn follow_replaced(draft: &mut Draft<'_>, root: Node<'_, '_>, old_id: u32, id: u32) {
     let Some(cman) = find::child(root, "cman") else { return };
     let Some(list) = find::value(cman, TIE_BREAKERS) else { return };
@@ -64,15 +66,20 @@ pub(crate) fn is_two_node(cman: Node<'_, '_>) -> bool {
     find::number(cman, "two_node").is_some_and(|number| number != 0)
 }
 
-fn follow(
+/// Applies `change` to `expected_votes`, if the file sets it to a number that counts all nodes. A
+/// number below the sum of their votes is left alone.
+fn adjust_expected_votes(
     draft: &mut Draft<'_>,
     cman: Node<'_, '_>,
     before: &[Node<'_, '_>],
     change: impl FnOnce(u32) -> u32,
 ) {
     let sum = before.iter().map(|&node| votes_of(node)).fold(0, u32::saturating_add);
-    let expected = find::number(cman, "expected_votes").filter(|&given| given >= sum);
-    let Some(expected) = expected else { return };
+    let Some(expected) = find::number(cman, "expected_votes") else { return };
+    if expected < sum {
+        return;
+    }
+
     let changed = change(expected);
     if changed != expected {
         draft.set(cman, "expected_votes", changed);

@@ -1,5 +1,10 @@
 //! Lets the timeout of the watchdog follow the tolerance, unless the user has chosen it.
 //!
+//! The *tolerance* is the longest network outage or pause of a machine that the cluster is to
+//! survive. The *guard* on each node feeds a watchdog, whose timeout is an attribute of `<guard>`.
+//! If that timeout were shorter than the tolerance, the watchdog could reset a machine that was
+//! only paused.
+//!
 //! The file does not record who wrote the attribute `timeout`. So it counts as chosen unless it is
 //! missing, or is exactly what this module writes for the present tolerance. The default is never
 //! written, which means that `timeout="5"` is always the user's choice.
@@ -111,7 +116,7 @@ mod tests {
         timeouts
     }
 
-    ///
+    /// The timeout is one second more than the tolerance, but between 5 and 30 seconds.
     #[test]
     fn the_timeout_rises_and_falls_with_the_tolerance() {
         let timeouts = timeouts_after(cluster("<guard/>"), &[5, 20, 300, 60, 10, 1, 8]);
@@ -120,7 +125,7 @@ mod tests {
 
     ///
     #[test]
-    fn a_chosen_timeout_survives_both_commands() {
+    fn a_chosen_timeout_survives_adding_the_guard_and_setting_the_tolerance() {
         for chosen in [2, 5, 10, 30] {
             let file = cluster(&format!("<guard timeout='{chosen}'/>"));
             assert_eq!(timeout_seconds(&add_guard(&file, &NewGuard::default()).unwrap()), chosen);

@@ -1,4 +1,8 @@
-//! Adds and removes the witness, and gives new nodes a slot on its disk.
+//! Adds and removes the `<witness>` element of `cluster.conf`.
+//!
+//! The *witness* is a log on shared storage that gives the deciding vote to one half of a split
+//! cluster. A new witness is first *on trial*: the nodes test their access to it, and it does not
+//! vote yet. A witness on a shared disk has one *slot* for each node to write to.
 
 use crate::{
     draft::{Draft, Edited},
@@ -11,10 +15,8 @@ use cman_config::{EditableFile, StoreKind, WitnessConfig};
 use cman_types::{FeatureLevel, NodeId};
 use roxmltree::Node;
 
-/// Adds the witness, or replaces the present one. Unless it is on trial, it replaces `two_node`.
-///
-/// # Errors
-/// The file is no XML.
+/// Adds the witness, or replaces the existing one. Once its trial is over, the witness breaks ties,
+/// so the setting `two_node` is removed.
 pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
@@ -25,9 +27,10 @@ pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edite
         .with("id", &witness.id)
         .with("poll", witness.poll.as_millis())
         .with_some("ping", witness.ping)
-        .with_some("trial", witness.trial.as_ref().map(|nodes| listed(nodes.iter())))
-        .with_some("slots", is_disk.then(|| listed(witness.slots.iter().copied())))
-        .with_some("credentials", witness.credentials.as_ref().map(|it| &it.0));
+        .with_some("trial", witness.trial.as_ref().map(|nodes| id_list(nodes.iter())))
+        .with_some("slots", is_disk.then(|| id_list(witness.slots.iter().copied())))
+        .with_some("credentials", witness.credentials.as_ref().map(|credentials| &credentials.0));
+
     let mut draft = Draft::new(file);
     match find::child(root, "witness") {
         Some(present) => draft.exchange(present, &element),
@@ -39,8 +42,11 @@ pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edite
         None => FeatureLevel::WITNESS,
     };
     draft.require_level(root, level);
-    let cman = find::child(root, "cman").filter(|&cman| is_two_node(cman));
-    if let Some(cman) = cman.filter(|_| witness.trial.is_none()) {
+
+    if witness.trial.is_none()
+        && let Some(cman) = find::child(root, "cman")
+        && is_two_node(cman)
+    {
         draft.unset(cman, "two_node");
         draft.unset(cman, "expected_votes");
         draft.notes.push("`two_node` was removed, because the witness now breaks ties.".to_owned());
@@ -48,11 +54,12 @@ pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edite
     draft.finish(root)
 }
 
-fn listed(nodes: impl Iterator<Item = NodeId>) -> String {
+fn id_list(nodes: impl Iterator<Item = NodeId>) -> String {
     nodes.map(|node| node.get().to_string()).collect::<Vec<_>>().join(" ")
 }
 
-/// DW-09: appends a slot for each of these nodes that has none, if the witness is a disk.
+/// Appends a slot for each of these nodes that has none, if the witness is a disk. Slots are never
+/// reused, because a removed machine might still write to its old one (DW-09).
 pub(crate) fn follow_nodes(
     draft: &mut Draft<'_>,
     root: Node<'_, '_>,
@@ -68,14 +75,13 @@ pub(crate) fn follow_nodes(
 }
 
 /// Removes the witness, with its credentials.
-///
-/// # Errors
-/// The file is no XML.
 pub fn remove_witness(file: &EditableFile) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
     let mut draft = Draft::new(file);
-    find::children(root, "witness").for_each(|witness| draft.remove(witness));
+    for witness in find::children(root, "witness") {
+        draft.remove(witness);
+    }
     draft.finish(root)
 }
 
@@ -84,7 +90,7 @@ mod tests {
     use super::*;
     use cman_config::{Config, Credentials, Location};
 
-    fn config(edited: &Edited) -> (EditableFile, Config) {
+    fn reread(edited: &Edited) -> (EditableFile, Config) {
         let config = cman_config::parse("", &edited.bytes).unwrap().config;
         (EditableFile::read("", &edited.bytes).unwrap(), config)
     }
@@ -98,22 +104,27 @@ mod tests {
             ..WitnessConfig::new(Location::parse("disk:///dev/w").unwrap(), "a1".into())
         };
         let file = EditableFile::read("", text.as_bytes()).unwrap();
-        let (file, added) = config(&set_witness(&file, &witness).unwrap());
+        let (file, added) = reread(&set_witness(&file, &witness).unwrap());
         assert_eq!(
             (added.witness, added.feature_level),
             (Some(witness), FeatureLevel::DISK_WITNESS)
         );
+
+        // The replacement of n1 gets id 3, and n4 gets id 4. The slot of the removed n2 stays.
         let (file, _) =
-            config(&crate::replace_node(&file, "n1", "n1", crate::NewAddress::Inherited).unwrap());
+            reread(&crate::replace_node(&file, "n1", "n1", crate::NewAddress::Inherited).unwrap());
         let new = crate::NewNode { name: "n4", ..Default::default() };
-        let (file, _) = config(&crate::add_node(&file, &new).unwrap());
-        let (file, _) = config(&crate::remove_node(&file, "n2").unwrap());
-        let written = crate::to_corosync(&file).unwrap().text;
-        let node = "nodelist {\nnode {\nring0_addr: n9\nnodeid: 9\n}";
-        let [written, edited] = [written.clone(), written.replace("nodelist {", node)]
-            .map(|text| EditableFile::read("", text.as_bytes()).unwrap());
-        let (_, grown) = config(&crate::apply_corosync(&file, &written, &edited).unwrap());
-        assert_eq!(listed(grown.witness.unwrap().slots.into_iter()), "1 2 3 4 9");
+        let (file, _) = reread(&crate::add_node(&file, &new).unwrap());
+        let (file, _) = reread(&crate::remove_node(&file, "n2").unwrap());
+
+        // Node 9 is added by editing the exported `corosync.conf`.
+        let exported = crate::to_corosync(&file).unwrap().text;
+        let with_n9 =
+            exported.replace("nodelist {", "nodelist {\nnode {\nring0_addr: n9\nnodeid: 9\n}");
+        let written = EditableFile::read("", exported.as_bytes()).unwrap();
+        let edited = EditableFile::read("", with_n9.as_bytes()).unwrap();
+        let (_, grown) = reread(&crate::apply_corosync(&file, &written, &edited).unwrap());
+        assert_eq!(id_list(grown.witness.unwrap().slots.into_iter()), "1 2 3 4 9");
     }
 
     #[test]
@@ -133,13 +144,16 @@ mod tests {
             slots: Vec::new(),
             fenced_disks: Vec::new(),
         };
-        let (file, tried) = config(&set_witness(&file, &witness).unwrap());
+
+        let (file, tried) = reread(&set_witness(&file, &witness).unwrap());
         assert_eq!((tried.two_node, tried.witness.as_ref()), (true, Some(&witness)));
+
         witness.trial = None;
-        let (file, added) = config(&set_witness(&file, &witness).unwrap());
+        let (file, added) = reread(&set_witness(&file, &witness).unwrap());
         assert_eq!((added.two_node, added.expected_votes), (false, 2));
         assert_eq!(added.voting_witness(), Some(&witness));
-        let (file, removed) = config(&remove_witness(&file).unwrap());
+
+        let (file, removed) = reread(&remove_witness(&file).unwrap());
         assert_eq!((removed.witness, removed.feature_level), (None, FeatureLevel::WITNESS));
         assert!(!cman_config::has_secrets(file.bytes()));
     }

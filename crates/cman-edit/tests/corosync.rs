@@ -1,4 +1,7 @@
-//! Conversions from and to `corosync.conf`.
+//! Tests of the conversions between `corosync.conf` and `cluster.conf`.
+//!
+//! A conversion returns the new file, and *lists* each setting that it has dropped or changed in
+//! `not_converted`.
 #![expect(clippy::unwrap_used, reason = "a file that cannot be read is a failed test")]
 
 use cman_config::{LinkMode, Parsed, parse};
@@ -44,29 +47,38 @@ logging {
 }
 ";
 
+/// corosync has no setting for the tolerance, so the export advises the token timeout that has the
+/// same effect.
 #[test]
 fn an_export_names_the_token_timeout_for_the_tolerance() {
     let original = pair("", "").replace("token: 900", "token: 30000");
     let imported = import_corosync(&file(&original)).unwrap().text;
     let not_converted = to_corosync(&file(&imported)).unwrap().not_converted;
     assert!(
-        not_converted.iter().any(|it| it.reason.contains("`token: 30000`")),
+        not_converted.iter().any(|note| note.reason.contains("`token: 30000`")),
         "{not_converted:?}"
     );
 }
 
+/// corosync survives an outage that is one second shorter than its token timeout plus `consensus`.
+/// By default, these are 3000 ms and 1.2 times the token timeout.
 #[test]
 fn an_import_keeps_the_tolerance_instead_of_the_token_timeout() {
-    let imported = |text: &str| {
+    const CMAN_DEFAULT_TOKEN_MS: u128 = 1800;
+    let tolerance_and_token = |text: &str| {
         let Converted { text, .. } = import_corosync(&file(text)).unwrap();
         let config = parse("", text.as_bytes()).unwrap().config;
         (config.tolerance.map(|time| time.as_millis()), config.token.as_millis())
     };
-    assert_eq!(imported(COROSYNC), (Some(1650 + 1980 - 1000), 1800));
-    let pair_with = |totem| imported(&pair("", "").replace("token: 900", totem));
-    assert_eq!(pair_with(""), (Some(3000 + 3600 - 1000), 1800));
-    assert_eq!(pair_with("consensus: 9000"), (Some(3000 + 9000 - 1000), 1800));
-    // cman has no tolerance that is so short or so long.
+
+    // corosync adds 650 ms to the token timeout of 1000 ms, because of the third node.
+    assert_eq!(tolerance_and_token(COROSYNC), (Some(1650 + 1980 - 1000), CMAN_DEFAULT_TOKEN_MS));
+
+    let pair_with = |totem| tolerance_and_token(&pair("", "").replace("token: 900", totem));
+    assert_eq!(pair_with(""), (Some(3000 + 3600 - 1000), CMAN_DEFAULT_TOKEN_MS));
+    assert_eq!(pair_with("consensus: 9000"), (Some(3000 + 9000 - 1000), CMAN_DEFAULT_TOKEN_MS));
+
+    // cman allows no tolerance that is this short or this long, so the token timeout is kept.
     assert_eq!(pair_with("token: 500"), (None, 500));
     assert_eq!(pair_with("token: 200000"), (None, 200_000));
 }
@@ -87,19 +99,21 @@ fn corosync_conf_becomes_cluster_conf() {
 </cluster>
 ";
     assert_eq!(converted.text, expected);
+
     let settings: Vec<&str> =
-        converted.not_converted.iter().map(|it| it.setting.as_str()).collect();
+        converted.not_converted.iter().map(|note| note.setting.as_str()).collect();
     assert_eq!(settings, ["totem.netmtu", "logging", "nodelist.node.nodeid"]);
 }
 
 /// The configuration that a `corosync.conf` becomes, and the settings that are listed.
-fn taken_over(text: &str) -> (Parsed, Vec<String>) {
+fn convert(text: &str) -> (Parsed, Vec<String>) {
     let Converted { text, not_converted } = from_corosync(&file(text)).unwrap();
     let parsed = parse("cluster.conf", text.as_bytes()).unwrap();
-    (parsed, not_converted.into_iter().map(|it| it.setting).collect())
+    (parsed, not_converted.into_iter().map(|note| note.setting).collect())
 }
 
-/// A file of two nodes with two networks.
+/// A `corosync.conf` with two nodes and two networks. `totem` is added to the section of that name,
+/// and `more` to the end of the file.
 fn pair(totem: &str, more: &str) -> String {
     format!(
         "totem {{
@@ -125,7 +139,7 @@ fn pair(totem: &str, more: &str) -> String {
 }
 
 #[test]
-fn authentication_stays_on() {
+fn encryption_is_on_if_corosync_authenticates() {
     for (totem, is_on) in [
         ("crypto_hash: sha256", true),
         ("crypto_cipher: none\n crypto_hash: sha1", true),
@@ -136,9 +150,10 @@ fn authentication_stays_on() {
         ("secauth: off\n transport: udpu", false),
         ("crypto_cipher: none\n crypto_hash: none", false),
         ("transport: knet", false),
+        // Only corosync 1 and 2 have `vsftype`, and they authenticate by default.
         ("vsftype: none", true),
     ] {
-        let (parsed, _) = taken_over(&pair(totem, ""));
+        let (parsed, _) = convert(&pair(totem, ""));
         assert_eq!(parsed.config.encryption, is_on, "{totem}");
     }
 }
@@ -154,42 +169,44 @@ fn encryption_that_depends_on_the_release_is_listed() {
     ] {
         let listed = from_corosync(&file(&pair(totem, ""))).unwrap().not_converted;
         let is_note = |reason: &str| reason.contains("NOT encrypted");
-        assert_eq!(listed.iter().any(|it| is_note(&it.reason)), is_listed, "{totem}");
+        assert_eq!(listed.iter().any(|note| is_note(&note.reason)), is_listed, "{totem}");
     }
 }
 
 #[test]
-fn the_class_of_service_is_converted() {
+fn dscp_names_and_numbers_are_converted() {
     for (value, number) in
         [("0", 0), ("40", 40), ("cs6", 48), ("af11", 10), ("af43", 38), ("ef", 46)]
     {
         let text = pair(&format!("secauth: on\n ip_dscp: {value}"), "");
-        let (parsed, settings) = taken_over(&text);
+        let (parsed, settings) = convert(&text);
         assert_eq!((parsed.config.dscp, settings.len()), (Some(number), 0), "{value}");
         let back = to_corosync(&file(&from_corosync(&file(&text)).unwrap().text)).unwrap();
         assert!(back.text.contains(&format!("    ip_dscp: {number}\n")), "{}", back.text);
         assert_eq!(back.not_converted, []);
     }
+
     let unknown = from_corosync(&file(&pair("ip_dscp: af51", ""))).unwrap().text;
     let error = parse("cluster.conf", unknown.as_bytes()).unwrap_err().to_string();
     assert!(error.contains("af51"), "{error}");
 }
 
 #[test]
-fn the_way_of_messages_is_taken_over() {
-    for (totem, mode, listed) in [
+fn the_link_mode_is_converted() {
+    for (totem, mode, listed_count) in [
         ("link_mode: passive", LinkMode::Passive, 0),
         ("link_mode: active", LinkMode::Active, 0),
         ("rrp_mode: passive", LinkMode::Passive, 0),
         ("rrp_mode: none", LinkMode::Active, 0),
         ("link_mode: rr", LinkMode::Active, 1),
     ] {
-        let (parsed, settings) = taken_over(&pair(&format!("secauth: on\n{totem}"), ""));
-        assert_eq!((parsed.config.link_mode, settings.len()), (mode, listed), "{settings:?}");
+        let (parsed, settings) = convert(&pair(&format!("secauth: on\n{totem}"), ""));
+        assert_eq!((parsed.config.link_mode, settings.len()), (mode, listed_count), "{settings:?}");
     }
 }
 
-/// Version 1.4 lists the members of each network. People write comments behind values.
+/// corosync 1.4 has no `nodelist`, but lists the members of each network. This file also has
+/// comments after values, and its networks in reverse order.
 #[test]
 fn members_of_version_1_become_nodes() {
     let interface = |number: u32| {
@@ -206,7 +223,8 @@ fn members_of_version_1_become_nodes() {
 "
         )
     };
-    let (second, first) = (interface(1), interface(0));
+    let first = interface(0);
+    let second = interface(1);
     let text = format!(
         "compatibility: whitetank
          totem{{ # all
@@ -217,26 +235,28 @@ fn members_of_version_1_become_nodes() {
          }}
 "
     );
-    let (Parsed { config, .. }, settings) = taken_over(&text);
+
+    let (Parsed { config, .. }, settings) = convert(&text);
     assert_eq!((config.cluster_name.as_str(), config.encryption), ("cluster", false));
     let addresses = config.nodes.iter().map(|node| (node.host(), node.further_names[0].as_deref()));
     let wanted = [("10.0.0.8", Some("10.1.0.8")), ("10.0.0.9", Some("10.1.0.9"))];
     assert_eq!(addresses.collect::<Vec<_>>(), wanted);
+
     let listed = ["compatibility", "totem.token", "totem.cluster_name", "nodelist.node.nodeid"];
     assert_eq!(settings, listed);
 }
 
-/// Such an id is the number of an IPv4 address.
+/// corosync derives such an id from an IPv4 address.
 #[test]
-fn ids_that_programs_cannot_use_are_replaced() {
+fn node_ids_that_are_too_large_are_replaced() {
     let text = pair("secauth: on", "").replace("nodeid: 4", "nodeid: 3232235521");
-    let (Parsed { config, .. }, settings) = taken_over(&text);
+    let (Parsed { config, .. }, settings) = convert(&text);
     assert_eq!(config.nodes.iter().map(|node| node.id.get()).collect::<Vec<_>>(), [1, 7]);
     assert_eq!(settings, ["nodelist.node.nodeid"]);
 }
 
 #[test]
-fn a_quorum_device_is_taken_over_without_its_heuristics() {
+fn a_quorum_device_is_converted_without_its_heuristics() {
     let quorum = "quorum {
         provider: corosync_votequorum
         two_node: 1
@@ -253,30 +273,35 @@ fn a_quorum_device_is_taken_over_without_its_heuristics() {
             }
         }
     }";
+
     let converted = from_corosync(&file(&pair("", quorum))).unwrap();
     let quorumd = "<quorumd model=\"net\" votes=\"1\" host=\"arbiter\" algorithm=\"ffsplit\"/>";
     assert!(converted.text.contains(quorumd), "{}", converted.text);
-    let (Parsed { config, disk_votes, .. }, settings) = taken_over(&pair("secauth: on", quorum));
+
+    let (Parsed { config, disk_votes, .. }, settings) = convert(&pair("secauth: on", quorum));
     assert_eq!((config.two_node, config.expected_votes, disk_votes), (false, 3, 1));
     assert_eq!(settings, ["quorum.device.heuristics", "quorum.two_node"]);
+
     let back = to_corosync(&file(&converted.text)).unwrap();
     assert_eq!(back.not_converted, []);
     assert!(back.text.contains("algorithm: ffsplit\n"), "{}", back.text);
+
     let without_votes = quorum.replace("votes: 1", "");
-    assert_eq!(taken_over(&pair("", &without_votes)).0.disk_votes, 1);
+    assert_eq!(convert(&pair("", &without_votes)).0.disk_votes, 1);
 }
 
 const PAIR: &str = include_str!("pair.conf");
 
 #[test]
-fn what_corosync_conf_cannot_say_is_listed() {
+fn an_export_lists_what_corosync_conf_cannot_express() {
     let with_more = PAIR.replace(
         "  <fencedevices/>",
         "  <rm><vm name=\"a\"/></rm><dlm log_debug=\"1\"/><totem token=\"900\" join=\"3\"/>",
     );
+
     let converted = to_corosync(&file(&with_more)).unwrap();
     let settings: Vec<&str> =
-        converted.not_converted.iter().map(|it| it.setting.as_str()).collect();
+        converted.not_converted.iter().map(|note| note.setting.as_str()).collect();
     assert_eq!(
         settings,
         ["/cluster/rm", "/cluster/dlm", "/cluster/totem/@join", "transport=\"udp\""]
@@ -286,7 +311,8 @@ fn what_corosync_conf_cannot_say_is_listed() {
     );
 }
 
-/// corosync calls it `ring1_addr`, and the second network is called `altname` here.
+/// A node's address in a further network is `ring1_addr` in corosync, and `<altname>` in cman. Both
+/// nodes here are in a second network, but only the first is in a third.
 #[test]
 fn further_networks_are_converted() {
     let of_node = |id: u32, more: &str| {
@@ -301,6 +327,7 @@ fn further_networks_are_converted() {
         of_node(1, "<altname name=\"10.2.0.1\"/>"),
         of_node(2, ""),
     );
+
     let converted = to_corosync(&file(&text)).unwrap();
     let words = ["link_mode: active", "ring1_addr: 10.1.0.2", "linknumber: 1", "mcastport: 5411"];
     for word in words {
@@ -309,6 +336,7 @@ fn further_networks_are_converted() {
     assert!(!converted.text.contains("10.2.0.1"), "corosync refuses a partial network");
     assert_eq!(converted.not_converted.len(), 1);
     assert_eq!(converted.not_converted[0].setting, "network 3");
+
     let back = from_corosync(&file(&converted.text)).unwrap();
     assert_eq!(back.not_converted, []);
     let names = |text: &str| {
@@ -317,14 +345,20 @@ fn further_networks_are_converted() {
         (names, config.further_links[0].clone())
     };
     assert_eq!(names(&back.text), names(&text));
+}
+
+/// The first node has an address in network 2, but none in network 1. `<altname>` cannot express
+/// that.
+#[test]
+fn an_address_after_a_skipped_network_is_listed() {
     let gap = "nodelist {\n node {\n ring0_addr: a\n ring2_addr: c\n }\n node {\n ring0_addr: d\n \
                ring1_addr: e\n }\n}\n";
     let gap = from_corosync(&file(gap)).unwrap().not_converted;
-    assert!(gap.iter().any(|it| it.setting == "nodelist.node.ring2_addr c"), "{gap:?}");
+    assert!(gap.iter().any(|note| note.setting == "nodelist.node.ring2_addr c"), "{gap:?}");
 }
 
 #[test]
-fn lines_that_are_no_corosync_conf_are_named() {
+fn syntax_errors_name_the_line_and_the_problem() {
     for (text, message) in [
         ("totem {\n  version\n}\n", "cluster.conf:2: `version`, expected `SECTION {`"),
         ("totem {\n", "the section `totem` does not end"),

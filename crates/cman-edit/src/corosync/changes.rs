@@ -1,12 +1,18 @@
-//! Takes the changes of a `corosync.conf` over into the `cluster.conf` behind it.
+//! Carries the changes of a `corosync.conf` over to the `cluster.conf` from which it was exported.
 //!
-//! Tools such as pcs edit the `corosync.conf` that was made from a `cluster.conf`. It lacks much,
-//! for example the fence devices. So only what they changed is changed here: both versions are
-//! converted back, and the differences between the results are applied.
+//! cman exports a `corosync.conf` so that tools such as pcs can edit it. The edited file cannot
+//! simply be converted back, because it lacks many settings, such as the fence devices. So this
+//! module does a three-way merge. It converts two versions of the file to the form of
+//! `cluster.conf`:
+//!
+//! - `written`, the `corosync.conf` as cman exported it, and
+//! - `edited`, the same file after the tool has changed it.
+//!
+//! Then it applies only the differences between the two results to the real `cluster.conf`.
 
 use super::{
     Converted, NotConverted,
-    from::{cluster, text_of},
+    from::{convert, text_of},
     to_corosync,
 };
 use crate::{
@@ -24,59 +30,65 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The name of the converted file in messages.
 const CONVERTED: &str = "the cluster.conf that corosync.conf becomes";
 
-/// Changes `file` as a `corosync.conf` was changed that was made from it. `written` is what that
-/// was, and `edited` what it is now. The notes of the result list the changes without an
-/// equivalent.
+/// Applies the change from `written` to `edited` to `file`, which is a `cluster.conf`. The notes of
+/// the result list the changes that have no equivalent in cman.
 ///
 /// # Errors
-/// A file cannot be read, or the result cannot be used.
+/// A file cannot be parsed, the result is invalid, or other settings in `file` override the change.
 pub fn apply_corosync(
     file: &EditableFile,
     written: &EditableFile,
     edited: &EditableFile,
 ) -> Result<Edited, EditError> {
-    let wanted = cman_config::parse(CONVERTED, text_of(&cluster(edited)?.0).as_bytes())?.config;
-    let edited = merged(file, written, edited)?;
-    let result = EditableFile::read(file.name(), &edited.bytes)?;
-    let Converted { text, .. } = to_corosync(&result)?;
-    let (result, _) = cluster(&EditableFile::read("corosync.conf", text.as_bytes())?)?;
-    let result = cman_config::parse(CONVERTED, text_of(&result).as_bytes())?.config;
-    let config_version = wanted.config_version;
-    if (Config { config_version, ..result }) != wanted {
+    let wanted = config_of(edited)?;
+    let merged = merge_change(file, written, edited)?;
+
+    // If the change has taken effect, an export of the result means the same as the tool's file.
+    let exported = to_corosync(&EditableFile::read(file.name(), &merged.bytes)?)?.text;
+    let achieved = config_of(&EditableFile::read("corosync.conf", exported.as_bytes())?)?;
+    if (Config { config_version: wanted.config_version, ..achieved }) != wanted {
         return Err(EditError::Contradiction(file.name().to_owned()));
     }
-    Ok(edited)
+    Ok(merged)
 }
 
-/// Repeats in `file` the changes that made `edited` of `written`. All three are a `corosync.conf`,
-/// and so is the result. Its notes list the changes without an equivalent.
-///
-/// # Errors
-/// A file cannot be read, or the result cannot be used.
+/// The configuration that a `corosync.conf` describes.
+fn config_of(corosync_conf: &EditableFile) -> Result<Config, EditError> {
+    let (cluster, _) = convert(corosync_conf)?;
+    Ok(cman_config::parse(CONVERTED, text_of(&cluster).as_bytes())?.config)
+}
+
+/// Like [`apply_corosync`], but `file` and the result are in the format of `corosync.conf`. This
+/// lets the daemon export a new version without overwriting a tool's change that it has not applied
+/// yet.
 pub fn repeat_corosync(
     file: &EditableFile,
     written: &EditableFile,
     edited: &EditableFile,
 ) -> Result<Edited, EditError> {
-    let file = EditableFile::read(CONVERTED, text_of(&cluster(file)?.0).as_bytes())?;
-    let merged = merged(&file, written, edited)?;
+    let (cluster, _) = convert(file)?;
+    let file = EditableFile::read(CONVERTED, text_of(&cluster).as_bytes())?;
+    let merged = merge_change(&file, written, edited)?;
     let Converted { text, .. } = to_corosync(&EditableFile::read(CONVERTED, &merged.bytes)?)?;
     Ok(Edited { bytes: text.into_bytes(), ..merged })
 }
 
-/// Changes a `cluster.conf` as a `corosync.conf` was changed.
-fn merged(
+/// Does the three-way merge into `file`, which is a `cluster.conf`. The result is not checked.
+fn merge_change(
     file: &EditableFile,
     written: &EditableFile,
     edited: &EditableFile,
 ) -> Result<Edited, EditError> {
-    let (old, lost_before) = cluster(written)?;
-    let (new, lost) = cluster(edited)?;
+    let (old, old_unconverted) = convert(written)?;
+    let (new, new_unconverted) = convert(edited)?;
     let document = file.document()?;
     let root = document.root_element();
+
     let mut draft = Draft::new(file);
-    merge(&mut draft, root, &old, &new);
-    draft.notes = new_losses(&lost_before, &lost);
+    merge_element(&mut draft, root, &old, &new);
+    draft.notes = notes_on_unconverted(&old_unconverted, &new_unconverted);
+
+    // The services and the witness refer to nodes, but are not part of `corosync.conf`.
     services::follow_nodes(&mut draft, root, &node_changes(root, &old, &new))?;
     witness::follow_nodes(&mut draft, root, nodes_in(&new).keys().filter_map(|(_, id)| *id));
     draft.finish(root)
@@ -87,85 +99,114 @@ fn nodes_in(cluster: &Element) -> BTreeMap<Key<'_>, &Element> {
     list.map(children).unwrap_or_default()
 }
 
-/// The nodes of a file that `new` renames or removes.
+/// The nodes under `root` that the change from `old` to `new` renames or removes.
 fn node_changes<'a>(root: Node<'a, '_>, old: &'a Element, new: &'a Element) -> Vec<NodeChange<'a>> {
-    let (old, new) = (nodes_in(old), nodes_in(new));
-    let change = |node: Node<'a, '_>| {
+    let old_nodes = nodes_in(old);
+    let new_nodes = nodes_in(new);
+
+    let mut changes = Vec::new();
+    for node in nodes::nodes_of(root) {
         let key = ("clusternode", find::number(node, "nodeid"));
-        let name = new.get(&key).and_then(|node| node.value("name"));
-        (old.get(&key)?.value("name") != name).then_some((find::value(node, "name")?, name))
-    };
-    nodes::nodes_of(root).into_iter().filter_map(change).collect()
+        let new_name = new_nodes.get(&key).and_then(|new_node| new_node.value("name"));
+        if let Some(old_node) = old_nodes.get(&key)
+            && old_node.value("name") != new_name
+            && let Some(name) = find::value(node, "name")
+        {
+            changes.push((name, new_name));
+        }
+    }
+    changes
 }
 
-/// Whether two `corosync.conf` become the same `cluster.conf`, apart from its version, and lack the
-/// same.
+/// Whether two `corosync.conf` files convert to the same `cluster.conf`, apart from its version,
+/// and have the same settings that cannot be converted.
 #[must_use]
 pub fn is_same_corosync(one: &EditableFile, other: &EditableFile) -> bool {
     let meaning = |file| {
-        let (cluster, lost) = cluster(file).ok()?;
-        Some((cluster.lacking("config_version"), lost))
+        let (cluster, unconverted) = convert(file).ok()?;
+        Some((cluster.lacking("config_version"), unconverted))
     };
     meaning(one).is_some_and(|one| Some(one) == meaning(other))
 }
 
-/// What is not converted, apart from settings that the file had before.
-fn new_losses(before: &[NotConverted], now: &[NotConverted]) -> Vec<String> {
-    let known: BTreeSet<&str> = before.iter().map(|it| it.setting.as_str()).collect();
-    let lost = now.iter().filter(|it| !known.contains(it.setting.as_str()));
-    lost.map(|it| format!("{} {}", it.setting, it.reason)).collect()
+/// A note for each setting that cannot be converted, unless the file had that setting before the
+/// change.
+fn notes_on_unconverted(before: &[NotConverted], after: &[NotConverted]) -> Vec<String> {
+    let known: BTreeSet<&str> = before.iter().map(|entry| entry.setting.as_str()).collect();
+    let added = after.iter().filter(|entry| !known.contains(entry.setting.as_str()));
+    added.map(|entry| format!("{} {}", entry.setting, entry.reason)).collect()
 }
 
-/// What an element is among those beside it: a node by its id, a further name by its position, and
-/// everything else by its name.
+/// Identifies an element among its siblings, so that it can be matched across files. The first part
+/// is the tag. The second part is the node id of a `clusternode`, the position of an `altname`, and
+/// `None` for all other elements, which occur only once.
 type Key<'e> = (&'e str, Option<u32>);
 
 fn children(element: &Element) -> BTreeMap<Key<'_>, &Element> {
-    let key = |(at, child): (u32, &Element)| match child.name.as_str() {
-        "clusternode" => child.value("nodeid").and_then(|id| id.parse().ok()),
-        "altname" => Some(at),
-        _ => None,
-    };
-    let children = (0..).zip(&element.children);
-    children.map(|(at, child)| ((child.name.as_str(), key((at, child))), child)).collect()
+    let mut by_key = BTreeMap::new();
+    for (position, child) in (0..).zip(&element.children) {
+        let number = match child.name.as_str() {
+            "clusternode" => child.value("nodeid").and_then(|id| id.parse().ok()),
+            "altname" => Some(position),
+            _ => None,
+        };
+        by_key.insert((child.name.as_str(), number), child);
+    }
+    by_key
 }
 
-/// The element of a file with this key.
-fn find<'a, 'input>(parent: Node<'a, 'input>, (name, key): Key<'_>) -> Option<Node<'a, 'input>> {
-    let mut children = find::children(parent, name);
-    match name {
-        "clusternode" => children.find(|child| find::number(*child, "nodeid") == key),
-        "altname" => children.nth(usize::try_from(key?).ok()?),
+/// Finds the child of `parent` that has this key.
+fn find_child<'a, 'input>(
+    parent: Node<'a, 'input>,
+    (tag, number): Key<'_>,
+) -> Option<Node<'a, 'input>> {
+    let mut children = find::children(parent, tag);
+    match tag {
+        "clusternode" => children.find(|child| find::number(*child, "nodeid") == number),
+        "altname" => children.nth(usize::try_from(number?).ok()?),
         _ => children.next(),
     }
 }
 
-/// Changes an element where `new` differs from `old`.
-fn merge(draft: &mut Draft<'_>, element: Node<'_, '_>, old: &Element, new: &Element) {
-    for (name, value) in new.attributes.iter().filter(|(name, _)| name != "config_version") {
-        if old.value(name) != Some(value) {
-            draft.set(element, name, value);
+/// Changes `target`, an element of the real `cluster.conf`, wherever `new` differs from `old`.
+fn merge_element(draft: &mut Draft<'_>, target: Node<'_, '_>, old: &Element, new: &Element) {
+    for (name, value) in &new.attributes {
+        // The draft raises the version itself.
+        if name != "config_version" && old.value(name) != Some(value) {
+            draft.set(target, name, value);
         }
     }
-    for (name, _) in old.attributes.iter().filter(|(name, _)| new.value(name).is_none()) {
-        draft.unset(element, name);
+    for (name, _) in &old.attributes {
+        if new.value(name).is_none() {
+            draft.unset(target, name);
+        }
     }
-    let (old, new) = (children(old), children(new));
+
+    let old_children = children(old);
+    let new_children = children(new);
     let mut added = Vec::new();
-    for (key, new) in new.iter().filter(|(key, new)| old.get(key) != Some(new)) {
-        let nothing = Element::new(&new.name);
-        let old = old.get(key).copied().unwrap_or(&nothing);
-        match find(element, *key) {
-            Some(found) => merge(draft, found, old, new),
-            None => added.extend(new.without(old)),
+    for (&key, &new_child) in &new_children {
+        let old_child = old_children.get(&key).copied();
+        if old_child == Some(new_child) {
+            continue;
+        }
+        let empty = Element::new(&new_child.name);
+        let old_child = old_child.unwrap_or(&empty);
+        match find_child(target, key) {
+            Some(child) => merge_element(draft, child, old_child, new_child),
+            // The export spells out defaults that the real file omits, so only the changed parts
+            // are added.
+            None => added.extend(new_child.without(old_child)),
         }
     }
-    for key in old.keys().filter(|key| !new.contains_key(key)) {
-        match find(element, *key) {
+
+    let removed_keys = old_children.keys().filter(|key| !new_children.contains_key(key));
+    for &key in removed_keys {
+        match find_child(target, key) {
             Some(node) if key.0 == "clusternode" => nodes::remove(draft, node),
-            Some(found) => draft.remove(found),
+            Some(child) => draft.remove(child),
             None => {}
         }
     }
-    draft.insert_all(element, &added);
+    draft.insert_all(target, &added);
 }

@@ -1,4 +1,8 @@
-//! The quorum device: `quorum.device` of corosync, and `quorumd` with `model="net"` here.
+//! Converts the settings of a network quorum device, in both directions.
+//!
+//! In `corosync.conf` they are the section `quorum.device`, with a subsection `net`. In
+//! `cluster.conf` they are the attributes of `<quorumd model="net">`. A `<quorumd>` without that
+//! model is a quorum disk, which corosync does not have.
 
 use super::NotConverted;
 use crate::{element::Element, find};
@@ -18,10 +22,11 @@ pub(super) const ATTRIBUTES: &[&str] = &[
     "connect_timeout",
     "force_ip_version",
 ];
-/// Those that are settings of `quorum.device.net`.
+/// The attributes that belong in the subsection `net`, which are all but `model` and `votes`.
 pub(super) const NET: &[&str] = ATTRIBUTES.split_at(2).1;
 
-/// The element for the quorum device, if there is one that votes here too.
+/// Builds `<quorumd>` from the section `quorum`. Returns `None` if the section has no device, or a
+/// device of an unsupported model.
 pub(super) fn from_corosync(
     quorum: &Element,
     not_converted: &mut Vec<NotConverted>,
@@ -33,23 +38,35 @@ pub(super) fn from_corosync(
         not_converted.push(NotConverted::new("quorum.device.model", reason));
         return None;
     }
+
+    // With the algorithm `lms` (last man standing), the device's votes follow from the number of
+    // nodes. With any other algorithm it has one vote.
     let net = device.merged("net");
-    // With `lms` the votes follow from the number of nodes, and else there has to be one.
-    let default = Some("1").filter(|_| net.value("algorithm") != Some("lms"));
-    let votes = device.value("votes").or(default);
-    let element = Element::new("quorumd").with("model", model).with_some("votes", votes);
-    Some(NET.iter().fold(element, |element, &key| element.with_some(key, net.value(key))))
+    let default_votes = if net.value("algorithm") == Some("lms") { None } else { Some("1") };
+    let votes = device.value("votes").or(default_votes);
+
+    let mut quorumd = Element::new("quorumd").with("model", model).with_some("votes", votes);
+    for key in NET {
+        quorumd = quorumd.with_some(key, net.value(key));
+    }
+    Some(quorumd)
 }
 
-/// Whether a `quorumd` is such a device, and no quorum disk.
+/// Whether a `<quorumd>` describes a network quorum device rather than a quorum disk.
 pub(super) fn is_network_device(quorumd: Node<'_, '_>) -> bool {
     find::value(quorumd, "model") == Some("net")
 }
 
-/// The section for the quorum device.
+/// Builds the section `device` from `<quorumd>`. Returns `None` for a quorum disk.
 pub(super) fn to_corosync(quorumd: Node<'_, '_>) -> Option<Element> {
-    let value = |key: &&str| find::value(quorumd, key);
-    let net = NET.iter().fold(Element::new("net"), |net, key| net.with_some(key, value(key)));
-    let device = Element::new("device").with("model", "net").with_some("votes", value(&"votes"));
-    is_network_device(quorumd).then(|| device.containing(net))
+    if !is_network_device(quorumd) {
+        return None;
+    }
+
+    let mut net = Element::new("net");
+    for key in NET {
+        net = net.with_some(key, find::value(quorumd, key));
+    }
+    let votes = find::value(quorumd, "votes");
+    Some(Element::new("device").with("model", "net").with_some("votes", votes).containing(net))
 }

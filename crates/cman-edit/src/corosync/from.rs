@@ -1,8 +1,15 @@
-//! From `corosync.conf` to `cluster.conf`.
+//! Converts a `corosync.conf` into a `cluster.conf`.
+//!
+//! Most functions here derive one setting of the result. When a setting is dropped or changes its
+//! meaning, they add a note for the operator to `not_converted`. A malformed value is copied as it
+//! is, so that the later validation of the result can report it.
+//!
+//! The *token timeout* is how long a node may be silent before it is suspected. The *tolerance* is
+//! the longest network outage that a cluster survives without losing a node.
 
 use super::{
     Converted, NotConverted, TOKEN_COEFFICIENT_MS, TOKEN_MS, device, from_nodes,
-    settings::{QUORUM_OPTIONS, list_unknown, path_of},
+    settings::{QUORUM_OPTIONS, list_unconverted, path_of},
 };
 use crate::{element::Element, error::EditError};
 use cman_config::{EditableFile, LEVEL_ATTRIBUTE, TOKEN_DEFAULT, TOLERANCES, shown};
@@ -10,45 +17,42 @@ use cman_types::FeatureLevel;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-/// The key of corosync, where the file names no other.
+/// The default path of corosync's key.
 const KEY_FILE: &str = "/etc/corosync/authkey";
-/// The name of a cluster that has none. Clusters of corosync 1 had none.
+/// The name for a cluster whose file gives none, as was usual with corosync 1.
 const UNNAMED: &str = "cluster";
-/// The token time of corosync 1 and 2, in milliseconds.
-const TOKEN_BEFORE_3_MS: u64 = 1000;
-/// About this long before corosync would give a node up, an interruption has to end for the nodes
-/// to find each other again in time.
-pub(super) const REUNION_MS: u64 = 1000;
-/// Only files that are older than corosync 3 have these. It neither authenticates nor sends
-/// multicasts unless its file says so, and versions 1 and 2 do both.
-const BEFORE_3: [&str; 6] =
+/// The default token timeout of corosync 1 and 2.
+const TOKEN_BEFORE_V3_MS: u64 = 1000;
+/// Roughly how long corosync's nodes need to find each other again after an outage.
+pub(super) const RECONNECT_MS: u64 = 1000;
+/// A file with any of these settings or sections was written for corosync 1 or 2. That matters
+/// because those versions authenticate and use multicast by default, while version 3 does neither.
+const PATHS_BEFORE_V3: [&str; 6] =
     ["aisexec", "amf", "compatibility", "service", "totem.interface.member", "totem.vsftype"];
-/// The notes for a file without a setting about encryption.
-const DEFAULT_BEFORE_3: &str = "is not given: datagrams are authenticated, as by corosync 1 and 2";
-const DEFAULT_OF_3: &str = "is not given: datagrams are NOT encrypted, as by corosync up to \
+/// The notes for a file that says nothing about encryption.
+const ENCRYPTION_NOTE_BEFORE_V3: &str =
+    "is not given: datagrams are authenticated, as by corosync 1 and 2";
+const ENCRYPTION_NOTE_V3: &str = "is not given: datagrams are NOT encrypted, as by corosync up to \
                             3.1.10; later releases encrypt, so set it to `on` or `off`";
 
-/// Converts a `corosync.conf` into a `cluster.conf`. The result may lack what a cluster needs, such
-/// as nodes: [`cman_config::parse`] checks it.
-///
-/// # Errors
-/// The file is no `corosync.conf`.
+/// Converts a `corosync.conf` into a `cluster.conf`. The result is not validated, and may for
+/// example have no nodes. Use [`cman_config::parse`] to check it.
 pub fn from_corosync(file: &EditableFile) -> Result<Converted, EditError> {
-    let (cluster, not_converted) = cluster(file)?;
+    let (cluster, not_converted) = convert(file)?;
     Ok(Converted { text: text_of(&cluster), not_converted })
 }
 
-/// Converts like [`from_corosync`], but keeps the tolerance of the cluster instead of its token
-/// timeout, which tolerates much less in cman. The result needs feature level 5.
+/// Converts like [`from_corosync`], but keeps the cluster's tolerance instead of its token timeout.
+/// With the same token timeout, cman would tolerate much shorter outages than corosync. The result
+/// needs feature level 5.
 ///
-/// The daemon must not use this for the files of pcs, of which all releases make the same text.
-///
-/// # Errors
-/// The file is no `corosync.conf`.
+/// The daemon must not use this function for files that pcs has written. All releases of the daemon
+/// have to convert those files to the same text.
 pub fn import_corosync(file: &EditableFile) -> Result<Converted, EditError> {
-    let (mut cluster, mut not_converted) = cluster(file)?;
+    let (mut cluster, mut not_converted) = convert(file)?;
     if let Some(tolerance_ms) = Source::of(&Element::parse(file)?).tolerance_ms() {
-        not_converted.retain(|it| !["totem.token", "totem.consensus"].contains(&&*it.setting));
+        let replaced_settings = ["totem.token", "totem.consensus"];
+        not_converted.retain(|note| !replaced_settings.contains(&note.setting.as_str()));
         cluster.children.retain(|child| child.name != "totem");
         cluster =
             cluster.with(LEVEL_ATTRIBUTE, FeatureLevel::TOLERANCE).with("tolerance", tolerance_ms);
@@ -56,20 +60,23 @@ pub fn import_corosync(file: &EditableFile) -> Result<Converted, EditError> {
     Ok(Converted { text: text_of(&cluster), not_converted })
 }
 
-/// The text of a file with this root.
+/// The text of a `cluster.conf` with this root element.
 pub(super) fn text_of(cluster: &Element) -> String {
     format!("<?xml version=\"1.0\"?>{}\n", cluster.text("\n", "  "))
 }
 
-/// The root of the `cluster.conf`, and what it lacks.
-pub(super) fn cluster(file: &EditableFile) -> Result<(Element, Vec<NotConverted>), EditError> {
+/// Returns the root element of the `cluster.conf`, and the notes about what was not converted.
+pub(super) fn convert(file: &EditableFile) -> Result<(Element, Vec<NotConverted>), EditError> {
     let root = Element::parse(file)?;
     let mut not_converted = Vec::new();
-    list_unknown(&root, "", &mut not_converted);
+    list_unconverted(&root, "", &mut not_converted);
+
     let source = Source::of(&root);
     let device = device::from_corosync(&source.quorum, &mut not_converted);
-    let cman = cman(&source, device.as_ref(), &mut not_converted);
+    let cman = cman_element(&source, device.as_ref(), &mut not_converted);
     let token = token(&source, &mut not_converted);
+
+    // In corosync, version 0 means that the file has no version.
     let version = source.totem.value("config_version").filter(|&version| version != "0");
     let mut cluster = Element::new("cluster")
         .with("name", cluster_name(&source.totem, &mut not_converted))
@@ -81,17 +88,19 @@ pub(super) fn cluster(file: &EditableFile) -> Result<(Element, Vec<NotConverted>
         }
     }
     let nodes = from_nodes::cluster_nodes(&source.totem, &source.nodes, &mut not_converted);
-    let mut listed = BTreeSet::new();
-    not_converted.retain(|it| listed.insert((it.setting.clone(), it.reason.clone())));
+
+    // A setting that several sections have is reported only once.
+    let mut seen = BTreeSet::new();
+    not_converted.retain(|note| seen.insert((note.setting.clone(), note.reason.clone())));
     Ok((cluster.containing(nodes), not_converted))
 }
 
-/// What a file contains.
+/// The sections of a `corosync.conf` that are converted.
 struct Source {
     totem: Element,
     quorum: Element,
     nodes: Vec<Element>,
-    is_before_3: bool,
+    is_before_v3: bool,
 }
 
 impl Source {
@@ -100,35 +109,38 @@ impl Source {
             totem: root.merged("totem"),
             quorum: root.merged("quorum"),
             nodes: from_nodes::nodes(root),
-            is_before_3: BEFORE_3.iter().any(|path| has(root, path)),
+            is_before_v3: PATHS_BEFORE_V3.iter().any(|path| has(root, path)),
         }
     }
 
-    /// A setting of `totem`, or its default. `None` if it is not a number.
+    /// A numeric setting of `totem`, or `default` if it is missing. Returns `None` if it is
+    /// malformed.
     fn number(&self, key: &str, default: u64) -> Option<u64> {
         self.totem.value(key).map_or(Some(default), |value| value.parse().ok())
     }
 
-    /// The token timeout that corosync uses, with what it adds for each node.
+    /// The token timeout that corosync really uses. It adds `token_coefficient` for each node after
+    /// the second.
     fn token_ms(&self) -> Option<u64> {
-        let default = if self.is_before_3 { TOKEN_BEFORE_3_MS } else { TOKEN_MS };
+        let default = if self.is_before_v3 { TOKEN_BEFORE_V3_MS } else { TOKEN_MS };
         let more_nodes = u64::try_from(self.nodes.len().saturating_sub(2)).unwrap_or(0);
         let coefficient = self.number("token_coefficient", TOKEN_COEFFICIENT_MS);
         let added = coefficient.unwrap_or(TOKEN_COEFFICIENT_MS).saturating_mul(more_nodes);
         Some(self.number("token", default)?.saturating_add(added))
     }
 
-    /// The longest interruption that corosync survives, if cman can be set to it. corosync gives a
-    /// node up only when the token timeout and then `consensus` have expired.
+    /// The longest outage that corosync survives, or `None` if cman has no such tolerance. corosync
+    /// drops a node only after both the token timeout and then `consensus` have expired.
     fn tolerance_ms(&self) -> Option<u64> {
         let token = self.token_ms()?;
+        // By default, `consensus` is 1.2 times the token timeout.
         let consensus = self.number("consensus", token.saturating_mul(6) / 5)?;
-        let tolerance = token.saturating_add(consensus).saturating_sub(REUNION_MS);
+        let tolerance = token.saturating_add(consensus).saturating_sub(RECONNECT_MS);
         TOLERANCES.contains(&Duration::from_millis(tolerance)).then_some(tolerance)
     }
 }
 
-/// Whether a setting or section with this path is given.
+/// Whether `section` contains a setting or section with this dotted path.
 fn has(section: &Element, path: &str) -> bool {
     match path.split_once('.') {
         Some((outer, rest)) => section.all(outer).any(|section| has(section, rest)),
@@ -150,8 +162,8 @@ fn cluster_name<'a>(totem: &'a Element, not_converted: &mut Vec<NotConverted>) -
     })
 }
 
-/// Transport, ports, encryption and votes.
-fn cman(
+/// Builds `<cman>`, which has the settings for votes, transport and encryption.
+fn cman_element(
     source: &Source,
     device: Option<&Element>,
     not_converted: &mut Vec<NotConverted>,
@@ -159,8 +171,9 @@ fn cman(
     let Source { totem, quorum, .. } = source;
     let is_multicast = is_multicast(source, not_converted);
     let is_two_node = is_two_node(source, device.is_some(), not_converted);
-    let interface = from_nodes::interface(totem, 0);
-    let interface = |key| interface.and_then(|interface| interface.value(key));
+    let first_interface = from_nodes::interface(totem, 0);
+    let interface = |key| first_interface.and_then(|interface| interface.value(key));
+
     let expected = if is_two_node { Some("1".to_owned()) } else { expected_votes(source, device) };
     let mut cman = Element::new("cman")
         .with_some("two_node", is_two_node.then_some(1))
@@ -178,6 +191,7 @@ fn cman(
     } else {
         cman.with("encryption", "off")
     };
+
     let multicast = Element::new("multicast")
         .with_some("addr", interface("mcastaddr"))
         .with_some("ttl", interface("ttl"));
@@ -191,6 +205,7 @@ fn is_multicast(source: &Source, not_converted: &mut Vec<NotConverted>) -> bool 
         not_converted.push(NotConverted::new("totem.interface.broadcast", reason));
         return false;
     }
+
     match source.totem.value("transport") {
         Some("udp") => true,
         Some("udpu" | "knet") => false,
@@ -199,24 +214,33 @@ fn is_multicast(source: &Source, not_converted: &mut Vec<NotConverted>) -> bool 
             not_converted.push(NotConverted::new("totem.transport", reason));
             true
         }
-        None => source.is_before_3 || interfaces().any(|it| it.value("mcastaddr").is_some()),
+        None => {
+            source.is_before_v3
+                || interfaces().any(|interface| interface.value("mcastaddr").is_some())
+        }
     }
 }
 
-/// A hash alone authenticates the datagrams, and a cipher implies that.
+/// Whether corosync authenticates its datagrams, in which case cman is to encrypt its own. corosync
+/// does so if it uses a hash or a cipher. `secauth` sets the default for both.
 fn is_authenticated(source: &Source, not_converted: &mut Vec<NotConverted>) -> bool {
     let Source { totem, .. } = source;
-    let given = totem.value("secauth");
-    let default = given.map_or(source.is_before_3, is_on);
-    let uses = |key| totem.value(key).map(is_on);
-    let uses = [uses("crypto_hash"), uses("crypto_cipher")];
-    if given.is_none() && uses == [None, None] {
-        // The default depends on the release of corosync. Since version 3, only knet encrypts.
-        let is_knet = totem.value("transport").is_none_or(|transport| transport == "knet");
-        let reason = if default { Some(DEFAULT_BEFORE_3) } else { is_knet.then_some(DEFAULT_OF_3) };
-        not_converted.extend(reason.map(|reason| NotConverted::new("totem.secauth", reason)));
+    let secauth = totem.value("secauth").map(is_on);
+    let uses_hash = totem.value("crypto_hash").map(is_on);
+    let uses_cipher = totem.value("crypto_cipher").map(is_on);
+
+    // If the file says nothing, the answer depends on the release of corosync, so the operator is
+    // told what was assumed. In version 3, only the transport knet can encrypt at all.
+    if secauth.is_none() && uses_hash.is_none() && uses_cipher.is_none() {
+        if source.is_before_v3 {
+            not_converted.push(NotConverted::new("totem.secauth", ENCRYPTION_NOTE_BEFORE_V3));
+        } else if totem.value("transport").is_none_or(|transport| transport == "knet") {
+            not_converted.push(NotConverted::new("totem.secauth", ENCRYPTION_NOTE_V3));
+        }
     }
-    let is_authenticated = uses.iter().any(|uses| uses.unwrap_or(default));
+
+    let default = secauth.unwrap_or(source.is_before_v3);
+    let is_authenticated = uses_hash.unwrap_or(default) || uses_cipher.unwrap_or(default);
     if is_authenticated && totem.value("keyfile").is_none() && totem.value("key").is_some() {
         let reason =
             format!("is not used: write it to a file, and name that instead of {KEY_FILE}");
@@ -225,8 +249,8 @@ fn is_authenticated(source: &Source, not_converted: &mut Vec<NotConverted>) -> b
     is_authenticated
 }
 
-/// The number of a class of service, which corosync also accepts by its name (RFC 2474, 2597 and
-/// 3246). Other values stay as they are, for the message of the check.
+/// Translates the name of a DSCP class, such as `cs6`, `af11` or `ef`, into its number (RFC 2474,
+/// 2597 and 3246). Any other value is returned unchanged.
 fn dscp(value: &str) -> String {
     let number = match *value.as_bytes() {
         [b'c', b's', class @ b'0'..=b'7'] => 8 * (class - b'0'),
@@ -239,7 +263,8 @@ fn dscp(value: &str) -> String {
     number.to_string()
 }
 
-/// How messages travel if there are several networks.
+/// Whether messages travel on all networks (`active`) or on one at a time (`passive`). Older files
+/// call this setting `rrp_mode`.
 fn link_mode<'a>(totem: &'a Element, not_converted: &mut Vec<NotConverted>) -> Option<&'a str> {
     let key = if totem.value("link_mode").is_some() { "link_mode" } else { "rrp_mode" };
     let mode = totem.value(key).filter(|&mode| is_on(mode))?;
@@ -251,12 +276,14 @@ fn link_mode<'a>(totem: &'a Element, not_converted: &mut Vec<NotConverted>) -> O
     None
 }
 
-/// corosync ignores the special mode of two nodes where there are more, or a quorum device.
+/// Whether `two_node` is in effect. corosync ignores it if there are more than two nodes, or if
+/// there is a quorum device.
 fn is_two_node(source: &Source, has_device: bool, not_converted: &mut Vec<NotConverted>) -> bool {
     let nodes = source.nodes.len();
     if !source.quorum.value("two_node").is_some_and(is_on) {
         return false;
     }
+
     let reason = match nodes {
         0..=2 if has_device => {
             "is left out: the quorum device decides between two nodes".to_owned()
@@ -268,26 +295,30 @@ fn is_two_node(source: &Source, has_device: bool, not_converted: &mut Vec<NotCon
     false
 }
 
-/// The expected votes. Here they include those of the quorum device.
+/// The value of `expected_votes`, if the file sets it. Unlike corosync, cman includes the votes of
+/// the quorum device in it.
 fn expected_votes(source: &Source, device: Option<&Element>) -> Option<String> {
     let given = source.quorum.value("expected_votes")?;
-    let (Some(device), Ok(expected)) = (device, given.parse::<u64>()) else {
-        return Some(given.to_owned());
-    };
+    let Some(device) = device else { return Some(given.to_owned()) };
+    let Ok(expected) = given.parse::<u64>() else { return Some(given.to_owned()) };
+
+    // A device without `votes` uses the algorithm `lms`, and has one vote less than there are
+    // nodes.
     let nodes = u64::try_from(source.nodes.len()).unwrap_or(0);
     let votes = device.value("votes").and_then(|votes| votes.parse().ok());
     let votes = votes.unwrap_or_else(|| nodes.saturating_sub(1));
     Some(expected.saturating_add(votes).to_string())
 }
 
-/// The token time with what corosync adds for each node.
+/// The token timeout for `cluster.conf`, or `None` if the file leaves it at the default.
 fn token(source: &Source, not_converted: &mut Vec<NotConverted>) -> Option<String> {
     let Some(given) = source.totem.value("token") else {
-        let (here, there) = (TOKEN_DEFAULT.as_millis(), source.token_ms()?);
-        let reason = format!("is not given: cman waits {here} ms, corosync waited {there} ms");
+        let cman_ms = TOKEN_DEFAULT.as_millis();
+        let corosync_ms = source.token_ms()?;
+        let reason =
+            format!("is not given: cman waits {cman_ms} ms, corosync waited {corosync_ms} ms");
         not_converted.push(NotConverted::new("totem.token", reason));
         return None;
     };
-    // What is no number stays as it is, for the message of the check.
     Some(source.token_ms().map_or_else(|| given.to_owned(), |token| token.to_string()))
 }

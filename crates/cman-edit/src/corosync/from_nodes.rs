@@ -1,27 +1,33 @@
-//! The nodes of a `corosync.conf`.
+//! Converts the nodes of a `corosync.conf` into the `<clusternodes>` element of `cluster.conf`.
+//!
+//! corosync numbers its networks from 0, and calls them rings or links. A node's address in network
+//! 0 becomes its `name` or `address`. Its addresses in the other networks become `<altname>`
+//! elements.
 
 use super::{NotConverted, RING_ADDRESSES};
 use crate::element::Element;
 use cman_config::{NODE_ID_MAX, shown};
 use core::net::IpAddr;
 
-/// The nodes of a file: those of `nodelist`, or of version 1.4, which lists the members of each
-/// network in the same order.
+/// Returns a `node` section for each node of the file.
 pub(super) fn nodes(root: &Element) -> Vec<Element> {
     let listed: Vec<Element> = root.merged("nodelist").all("node").cloned().collect();
     if !listed.is_empty() {
         return listed;
     }
+
+    // corosync 1.4 has no `nodelist`. Each network lists its members instead, all in the same
+    // order.
     let totem = root.merged("totem");
     let mut nodes: Vec<Element> = Vec::new();
     for (number, key) in (0..).zip(RING_ADDRESSES) {
         let Some(interface) = interface(&totem, number) else { continue };
         let members = interface.all("member").filter_map(|member| member.value("memberaddr"));
-        for (at, address) in members.enumerate() {
-            if nodes.len() == at {
+        for (position, address) in members.enumerate() {
+            if nodes.len() == position {
                 nodes.push(Element::new("node"));
             }
-            if let Some(node) = nodes.get_mut(at) {
+            if let Some(node) = nodes.get_mut(position) {
                 node.attributes.push((key.to_owned(), address.to_owned()));
             }
         }
@@ -29,7 +35,8 @@ pub(super) fn nodes(root: &Element) -> Vec<Element> {
     nodes
 }
 
-/// The settings of a network.
+/// The `interface` section of the network with this number. A section without a number describes
+/// network 0.
 pub(super) fn interface(totem: &Element, number: usize) -> Option<&Element> {
     let number_of = |interface: &Element| {
         let number = interface.value("linknumber").or_else(|| interface.value("ringnumber"));
@@ -38,6 +45,7 @@ pub(super) fn interface(totem: &Element, number: usize) -> Option<&Element> {
     totem.all("interface").find(|interface| number_of(interface) == Some(number))
 }
 
+/// Builds `<clusternodes>`. A node without a usable id gets the lowest free id.
 pub(super) fn cluster_nodes(
     totem: &Element,
     nodes: &[Element],
@@ -47,57 +55,67 @@ pub(super) fn cluster_nodes(
         let reason = "is missing: add each node with `cman node add`";
         not_converted.push(NotConverted::new("nodelist", reason));
     }
+
     let id_of = |node: &Element| node.value("nodeid").and_then(|id| id.parse::<u32>().ok());
-    let mut ids: Vec<u32> = nodes.iter().filter_map(id_of).collect();
-    ids.sort_unstable();
-    let mut free = (1..).filter(|id| ids.binary_search(id).is_err());
-    let mut numbered = Vec::new();
+    let mut used_ids: Vec<u32> = nodes.iter().filter_map(id_of).collect();
+    used_ids.sort_unstable();
+    let mut free_ids = (1..).filter(|id| used_ids.binary_search(id).is_err());
+
     let is_used = |key: &str| nodes.iter().any(|node| node.value(key).is_some());
-    let used = (0..).zip(RING_ADDRESSES).skip(1).filter(|(_, key)| is_used(key));
-    let networks: Vec<(usize, &str)> = used.collect();
+    let further_networks: Vec<(usize, &str)> =
+        (0..).zip(RING_ADDRESSES).skip(1).filter(|(_, key)| is_used(key)).collect();
+
     let mut list = Element::new("clusternodes");
+    let mut new_id_notes = Vec::new();
     for node in nodes {
         let (name, address) = name_and_address(node);
-        let given = node.value("nodeid").filter(|id| !is_unusable(id));
-        let id = given.map_or_else(
-            || {
-                let free = free.next().unwrap_or(1);
-                numbered.push(format!("{} has id {free} now", shown(name)));
-                free.to_string()
-            },
-            str::to_owned,
-        );
-        let element = Element::new("clusternode")
+        let id = match node.value("nodeid") {
+            Some(id) if !is_out_of_range(id) => id.to_owned(),
+            _ => {
+                let id = free_ids.next().unwrap_or(1);
+                new_id_notes.push(format!("{} has id {id} now", shown(name)));
+                id.to_string()
+            }
+        };
+        let mut element = Element::new("clusternode")
             .with("name", name)
             .with("nodeid", id)
             .with_some("address", address)
             .with_some("votes", node.value("quorum_votes").filter(|&votes| votes != "1"));
-        let names = altnames(totem, &networks, node, not_converted).into_iter();
-        list = list.containing(names.fold(element, Element::containing));
+        element.children = altnames(totem, &further_networks, node, not_converted);
+        list.children.push(element);
     }
-    if !numbered.is_empty() {
-        let reason = format!("is missing or too large: {}", numbered.join(", "));
+
+    if !new_id_notes.is_empty() {
+        let reason = format!("is missing or too large: {}", new_id_notes.join(", "));
         not_converted.push(NotConverted::new("nodelist.node.nodeid", reason));
     }
     list
 }
 
-/// Whether this is a number that no node can have here. corosync makes such ids from addresses.
-fn is_unusable(id: &str) -> bool {
+/// Whether this is a number that cman does not allow as a node id. corosync derives such large ids
+/// from IPv4 addresses.
+fn is_out_of_range(id: &str) -> bool {
     id.parse::<u64>().is_ok_and(|id| !(1..=NODE_ID_MAX.into()).contains(&id))
 }
 
-/// The name of a node, and its address if that has to be given. A node whose only name is its
-/// address has both, so that Pacemaker continues to use its host name.
+/// The attributes `name` and `address` of a node. The address is left out if it only repeats the
+/// name.
 fn name_and_address(node: &Element) -> (&str, Option<&str>) {
     match (node.value("name"), node.value("ring0_addr")) {
-        (Some(name), address) => (name, address.filter(|it| !it.eq_ignore_ascii_case(name))),
+        (Some(name), address) => (name, address.filter(|text| !text.eq_ignore_ascii_case(name))),
+        // Writing the IP address into both attributes records that the node has no name of its own,
+        // so Pacemaker goes on using its host name.
         (None, Some(address)) if address.parse::<IpAddr>().is_ok() => (address, Some(address)),
         (None, address) => (address.unwrap_or(""), None),
     }
 }
 
-/// The names of a node in further networks, in the order of their numbers.
+/// The `<altname>` elements of a node. `networks` has the number and the address key, such as
+/// `ring1_addr`, of each network after the first.
+///
+/// Only its position says to which network an `<altname>` belongs. So once the node lacks an
+/// address in one network, its addresses in the later networks cannot be converted.
 fn altnames(
     totem: &Element,
     networks: &[(usize, &str)],

@@ -1,16 +1,19 @@
-//! The notation of `corosync.conf`: sections in braces, and lines such as `key: value`.
+//! Reads and writes the syntax of `corosync.conf`, which consists of `key: value` lines in nested
+//! sections such as `totem { ... }`.
+//!
+//! A section is represented as an [`Element`], whose attributes are the settings and whose children
+//! are the subsections. The file itself is a section without a name.
 
 use super::NotConverted;
 use crate::{element::Element, error::EditError};
 use cman_config::{EditableFile, shown};
 use std::fmt::Write;
 
-/// The deepest section.
+/// How deeply sections may be nested.
 const DEPTH_MAX: usize = 16;
 
-/// An element as a section.
 impl Element {
-    /// All sections with this name as one: corosync reads them so.
+    /// Combines all subsections with this name into one, as corosync does when it reads a file.
     pub(super) fn merged(&self, name: &str) -> Self {
         self.all(name).fold(Self::new(name), |mut merged, section| {
             merged.attributes.extend(section.attributes.iter().cloned());
@@ -19,64 +22,73 @@ impl Element {
         })
     }
 
-    /// The sections with this name.
+    /// The subsections with this name.
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Self> {
         self.children.iter().filter(move |section| section.name == name)
     }
 
-    /// Reads a file.
-    ///
-    /// # Errors
-    /// A line is neither a section nor a setting, or a section does not end.
+    /// Parses a `corosync.conf`.
     pub(super) fn parse(file: &EditableFile) -> Result<Self, EditError> {
-        let mut open = vec![Self::default()];
+        // A line may end with LF, CRLF or CR.
         let lines =
             file.text().split('\n').flat_map(|line| line.trim_end_matches('\r').split('\r'));
-        let mut last = 0;
+        // The stack of sections that have begun and not yet ended. The file itself is at the
+        // bottom.
+        let mut open = vec![Self::default()];
+        let mut last_number = 0;
+
         for (line, number) in lines.zip(1_usize..) {
-            last = number;
+            last_number = number;
             let line = without_comment(line);
-            let wrong = |problem: String| {
+            if line.is_empty() {
+                continue;
+            }
+            let error = |problem: String| {
                 let file = file.name().to_owned();
                 EditError::Corosync { file, line: number, problem }
             };
-            if line.is_empty() {
-            } else if let Some(name) = line.strip_suffix('{') {
+
+            if let Some(name) = line.strip_suffix('{') {
                 if open.len() > DEPTH_MAX {
-                    return Err(wrong("too many sections within each other".to_owned()));
+                    return Err(error("too many sections within each other".to_owned()));
                 }
                 open.push(Self::new(name.trim()));
             } else if line == "}" {
                 let section = open.pop().unwrap_or_default();
                 let outer = open.last_mut().ok_or_else(|| {
-                    wrong("`}` without a section that it could end; remove it".to_owned())
+                    error("`}` without a section that it could end; remove it".to_owned())
                 })?;
                 outer.children.push(section);
             } else if line.split([':', '#']).next().is_some_and(|key| key.contains('{')) {
-                return Err(wrong(format!("`{}`, expected a new line after `{{`", shown(line))));
-            } else if let (Some((key, value)), Some(section)) =
-                (line.split_once(':'), open.last_mut())
+                return Err(error(format!("`{}`, expected a new line after `{{`", shown(line))));
+            } else if let Some((key, value)) = line.split_once(':')
+                && let Some(section) = open.last_mut()
             {
                 section.attributes.push((key.trim().to_owned(), value.trim().to_owned()));
             } else {
                 let found = shown(line);
-                return Err(wrong(format!(
+                return Err(error(format!(
                     "`{found}`, expected `SECTION {{`, `KEY: VALUE` or `}}`, as in corosync.conf"
                 )));
             }
         }
-        match (open.pop(), open.is_empty()) {
-            (Some(root), true) => Ok(root),
-            (unclosed, _) => {
-                let name = shown(&unclosed.unwrap_or_default().name);
-                let problem = format!("the section `{name}` does not end; add `}}`");
-                Err(EditError::Corosync { file: file.name().to_owned(), line: last, problem })
-            }
+
+        let innermost = open.pop().unwrap_or_default();
+        if !open.is_empty() {
+            let problem =
+                format!("the section `{}` does not end; add `}}`", shown(&innermost.name));
+            return Err(EditError::Corosync {
+                file: file.name().to_owned(),
+                line: last_number,
+                problem,
+            });
         }
+        Ok(innermost)
     }
 
-    /// Replaces the characters of values that would be read as something else, and lists these
-    /// values. The notation has no quotation marks. `path` leads to this section.
+    /// `corosync.conf` has no quoting, so some characters cannot appear in a value. This replaces
+    /// them in the whole section, and reports each changed value in `not_converted`. `path` is the
+    /// prefix for the keys in that report, such as `totem.`.
     pub(super) fn make_writable(&mut self, path: &str, not_converted: &mut Vec<NotConverted>) {
         for (key, value) in &mut self.attributes {
             let written = writable(value);
@@ -95,7 +107,8 @@ impl Element {
         }
     }
 
-    /// The text of all that is in this section.
+    /// The content of this section in the syntax of `corosync.conf`, without its own name and
+    /// braces.
     pub(super) fn section_text(&self) -> String {
         let mut text = String::new();
         self.write(&mut text, 0);
@@ -119,24 +132,32 @@ impl Element {
     }
 }
 
-/// The value with `_` for braces, control characters, blanks at its ends, and a `#` that would
-/// begin a comment.
+/// Replaces with `_` each character that would not be read back: braces, control characters,
+/// leading and trailing whitespace, and a `#` that would begin a comment.
 fn writable(value: &str) -> String {
-    let inside = value.len() - value.trim_start().len()..value.trim_end().len();
-    let before = [' '].into_iter().chain(value.chars());
-    let written = |((at, c), before): ((usize, char), char)| {
-        let is_syntax = matches!(c, '{' | '}') || c == '#' && before == ' ';
-        if is_syntax || c.is_control() || !inside.contains(&at) { '_' } else { c }
-    };
-    value.char_indices().zip(before).map(written).collect()
+    let trimmed_start = value.len() - value.trim_start().len();
+    let trimmed_range = trimmed_start..value.trim_end().len();
+
+    let mut written = String::new();
+    // In the file, a space precedes the value.
+    let mut previous = ' ';
+    for (offset, c) in value.char_indices() {
+        let is_syntax = matches!(c, '{' | '}') || (c == '#' && previous == ' ');
+        let is_unreadable = is_syntax || c.is_control() || !trimmed_range.contains(&offset);
+        written.push(if is_unreadable { '_' } else { c });
+        previous = c;
+    }
+    written
 }
 
-/// The line without blanks around it, and without a comment, which begins with the line or after a
-/// blank.
+/// Strips the comment and the surrounding whitespace from a line. A `#` begins a comment only at
+/// the start of the line, or after a space or tab.
 fn without_comment(line: &str) -> &str {
-    let begins = |(at, _): &(usize, &str)| {
-        line.get(..*at).is_some_and(|before| before.is_empty() || before.ends_with([' ', '\t']))
-    };
-    let comment = line.match_indices('#').find(begins);
-    comment.map_or(line, |(at, _)| line.get(..at).unwrap_or("")).trim()
+    for (offset, _) in line.match_indices('#') {
+        let before = line.get(..offset).unwrap_or("");
+        if before.is_empty() || before.ends_with([' ', '\t']) {
+            return before.trim();
+        }
+    }
+    line.trim()
 }

@@ -1,14 +1,16 @@
-//! The settings of `corosync.conf`, and what becomes of those that are not converted.
+//! Lists which settings of `corosync.conf` are converted to `cluster.conf`, and reports all other
+//! settings to the operator, with a reason where one is known.
 
 use super::{NO_EQUIVALENT, NotConverted, RING_ADDRESSES};
 use crate::element::Element;
 use cman_config::shown;
 
 const FOLLOWS_FROM_TOKEN: &str = "is not needed: it follows from the token";
-const ADAPTS: &str = "is not needed: senders adapt their rate to the network";
+const ADAPTIVE_RATE: &str = "is not needed: senders adapt their rate to the network";
 const FIXED_SIZE: &str = "is not needed: cman sends datagrams of at most 1400 bytes";
 const OWN_CIPHER: &str = "is not needed: cman has one way to encrypt and authenticate";
-const OF_THE_NAME: &str = "is not needed: the interface is the one with the address of the node";
+const FOLLOWS_FROM_ADDRESS: &str =
+    "is not needed: the interface is the one with the address of the node";
 
 /// Settings of the section `quorum` that `cluster.conf` has under the same names.
 pub(super) const QUORUM_OPTIONS: [&str; 6] = [
@@ -20,7 +22,8 @@ pub(super) const QUORUM_OPTIONS: [&str; 6] = [
     "expected_votes_tracking",
 ];
 
-/// The sections that are converted, each with those around it, and their converted settings.
+/// The dotted path of each section that is converted, with its converted settings. A section may
+/// have several entries.
 const CONVERTED: [(&str, &[&str]); 10] = [
     ("totem", TOTEM),
     (
@@ -52,7 +55,7 @@ const TOTEM: &[&str] = &[
     "crypto_hash",
     "keyfile",
     "key",
-    // pcs alone uses it.
+    // Only pcs uses this setting, so it is dropped without a report.
     "cluster_uuid",
 ];
 
@@ -67,7 +70,7 @@ const NOT_NEEDED: &[(&str, &str)] = &[
     ("totem.hold", FOLLOWS_FROM_TOKEN),
     ("totem.join", FOLLOWS_FROM_TOKEN),
     ("totem.knet_mtu", FIXED_SIZE),
-    ("totem.max_messages", ADAPTS),
+    ("totem.max_messages", ADAPTIVE_RATE),
     ("totem.max_network_delay", FOLLOWS_FROM_TOKEN),
     ("totem.merge", FOLLOWS_FROM_TOKEN),
     ("totem.miss_count_const", FOLLOWS_FROM_TOKEN),
@@ -78,27 +81,34 @@ const NOT_NEEDED: &[(&str, &str)] = &[
     ("totem.token_retransmit", FOLLOWS_FROM_TOKEN),
     ("totem.token_retransmits_before_loss_const", FOLLOWS_FROM_TOKEN),
     ("totem.vsftype", "is not needed"),
-    ("totem.window_size", ADAPTS),
-    ("totem.interface.bindnetaddr", OF_THE_NAME),
+    ("totem.window_size", ADAPTIVE_RATE),
+    ("totem.interface.bindnetaddr", FOLLOWS_FROM_ADDRESS),
     ("totem.interface.knet_ping_interval", FOLLOWS_FROM_TOKEN),
     ("totem.interface.knet_ping_precision", FOLLOWS_FROM_TOKEN),
     ("totem.interface.knet_ping_timeout", FOLLOWS_FROM_TOKEN),
     ("totem.interface.knet_pong_count", FOLLOWS_FROM_TOKEN),
 ];
 
-/// Lists all settings and sections that are not converted.
-pub(super) fn list_unknown(section: &Element, path: &str, not_converted: &mut Vec<NotConverted>) {
+/// Adds to `not_converted` all settings and subsections of `section` that are not in [`CONVERTED`].
+/// `path` is the dotted path of `section`, and is empty for the whole file.
+pub(super) fn list_unconverted(
+    section: &Element,
+    path: &str,
+    not_converted: &mut Vec<NotConverted>,
+) {
     let converted = CONVERTED.iter().filter(|(known, _)| *known == path);
     let is_converted = |key: &str| converted.clone().any(|(_, keys)| keys.contains(&key));
     for (key, _) in section.attributes.iter().filter(|(key, _)| !is_converted(key)) {
         let setting = path_of(path, key);
-        let reason = NOT_NEEDED.iter().find(|(known, _)| *known == setting);
-        not_converted.push(NotConverted::new(setting, reason.map_or(NO_EQUIVALENT, |it| it.1)));
+        let known = NOT_NEEDED.iter().find(|(known, _)| *known == setting);
+        let reason = known.map_or(NO_EQUIVALENT, |&(_, reason)| reason);
+        not_converted.push(NotConverted::new(setting, reason));
     }
+
     for inner in &section.children {
         let path = path_of(path, &inner.name);
         if CONVERTED.iter().any(|(known, _)| *known == path) {
-            list_unknown(inner, &path, not_converted);
+            list_unconverted(inner, &path, not_converted);
         } else {
             not_converted.push(NotConverted::new(path, NO_EQUIVALENT));
         }

@@ -1,7 +1,12 @@
-//! From `cluster.conf` to `corosync.conf`.
+//! Converts a `cluster.conf` into a `corosync.conf`, and lists the settings that corosync cannot
+//! express.
+//!
+//! Every node has an address in the first network. A cluster may have *further networks*, which
+//! this module refers to by their index in `Config::further_links`. So index 0 is the second
+//! network.
 
 use super::{
-    Converted, NO_EQUIVALENT, NotConverted, RING_ADDRESSES, device, from::REUNION_MS,
+    Converted, NO_EQUIVALENT, NotConverted, RING_ADDRESSES, device, from::RECONNECT_MS,
     settings::QUORUM_OPTIONS,
 };
 use crate::{element::Element, find, path::steps};
@@ -11,7 +16,7 @@ use cman_config::{
 };
 use roxmltree::Node;
 
-/// The elements that are converted: the name of the parent, the name, and the attributes.
+/// The elements that are converted, as (parent's tag, own tag, converted attributes).
 const CONVERTED: [(&str, &str, &[&str]); 8] = [
     ("cluster", "cman", CMAN),
     ("cman", "multicast", &["addr", "port", "ttl"]),
@@ -36,34 +41,25 @@ const CMAN: &[&str] = &[
     "two_node",
 ];
 
-/// Converts a `cluster.conf` into a `corosync.conf`.
-///
-/// # Errors
-/// The file cannot be used.
+/// Converts a `cluster.conf` into a `corosync.conf`. Fails if the `cluster.conf` is invalid.
 pub fn to_corosync(file: &EditableFile) -> Result<Converted, Diagnostics> {
     let Parsed { config, disk_votes, .. } = cman_config::parse(file.name(), file.bytes())?;
     let document = file.document()?;
-    let mut not_converted = Vec::new();
     let root = document.root_element();
-    // The feature level is not reported as lost: the settings that need it are.
-    list_unknown(
-        root,
-        "/cluster",
-        &["name", "config_version", LEVEL_ATTRIBUTE, "tolerance"],
-        &mut not_converted,
-    );
+
+    // The feature level itself is not worth a report, and the tolerance gets a special one.
+    let unreported = ["name", "config_version", LEVEL_ATTRIBUTE, "tolerance"];
+    let mut not_converted = Vec::new();
+    list_unconverted(root, "/cluster", &unreported, &mut not_converted);
     if let Some(tolerance) = config.tolerance {
-        // corosync waits for its token timeout, and then for `consensus`, which is 1.2 times that.
-        let token_ms = (tolerance.as_millis() + u128::from(REUNION_MS)) * 5 / 11;
+        // corosync waits for its token timeout, and then for `consensus`, which is 1.2 times as
+        // long. So it drops a node after 2.2, or 11/5, token timeouts.
+        let token_ms = (tolerance.as_millis() + u128::from(RECONNECT_MS)) * 5 / 11;
         let reason = format!("is left out: for the same tolerance, set `token: {token_ms}`");
         not_converted.push(NotConverted::new("/cluster/@tolerance", reason));
     }
-    let (networks, partial): (Vec<usize>, Vec<usize>) = (0..config.further_links.len())
-        .partition(|&at| config.nodes.iter().all(|node| further_name(node, at).is_some()));
-    for at in partial {
-        let reason = "is left out: corosync demands an address of every node there";
-        not_converted.push(NotConverted::new(format!("network {}", at + 2), reason));
-    }
+
+    let networks = exportable_networks(&config, &mut not_converted);
     let needs_knet = config.encryption || !networks.is_empty();
     let is_multicast = config.transport == Transport::Multicast && !needs_knet;
     if config.transport == Transport::Multicast && needs_knet {
@@ -71,41 +67,64 @@ pub fn to_corosync(file: &EditableFile) -> Result<Converted, Diagnostics> {
                       encryption and several networks only there";
         not_converted.push(NotConverted::new("transport=\"udp\"", reason));
     }
+
     let device = find::child(root, "quorumd").and_then(device::to_corosync);
-    let mut root = Element::default()
+    let mut sections = Element::default()
         .containing(totem(&config, &networks, is_multicast))
         .containing(node_list(&config, &networks))
         .containing(quorum(&config, disk_votes, device));
-    root.make_writable("", &mut not_converted);
-    Ok(Converted { text: root.section_text(), not_converted })
+    sections.make_writable("", &mut not_converted);
+    Ok(Converted { text: sections.section_text(), not_converted })
 }
 
-/// Lists all attributes and elements that are not converted.
-fn list_unknown(
+/// The indices of the further networks in which every node has an address. corosync accepts no
+/// others.
+fn exportable_networks(config: &Config, not_converted: &mut Vec<NotConverted>) -> Vec<usize> {
+    let mut networks = Vec::new();
+    for index in 0..config.further_links.len() {
+        if config.nodes.iter().all(|node| further_name(node, index).is_some()) {
+            networks.push(index);
+        } else {
+            // Messages count all networks from 1, so index 0 is "network 2".
+            let reason = "is left out: corosync demands an address of every node there";
+            not_converted.push(NotConverted::new(format!("network {}", index + 2), reason));
+        }
+    }
+    networks
+}
+
+/// Adds to `not_converted` the attributes of `element` that are not in `converted`, and everything
+/// below it that is not in [`CONVERTED`]. `path` leads to `element`.
+fn list_unconverted(
     element: Node<'_, '_>,
     path: &str,
     converted: &[&str],
     not_converted: &mut Vec<NotConverted>,
 ) {
-    let outer = element.tag_name().name();
-    let is_converted =
-        |name: &str| converted.contains(&name) || outer == "cman" && QUORUM_OPTIONS.contains(&name);
-    for attribute in element.attributes().filter(|it| !is_converted(it.name())) {
-        let setting = format!("{path}/@{}", attribute.name());
-        not_converted.push(NotConverted::new(setting, NO_EQUIVALENT));
+    let tag = element.tag_name().name();
+    for attribute in element.attributes() {
+        let name = attribute.name();
+        let is_quorum_option = tag == "cman" && QUORUM_OPTIONS.contains(&name);
+        if !converted.contains(&name) && !is_quorum_option {
+            not_converted.push(NotConverted::new(format!("{path}/@{name}"), NO_EQUIVALENT));
+        }
     }
+
     for (child, step) in steps(element) {
         let path = format!("{path}/{step}");
-        let name = child.tag_name().name();
-        // A quorum disk belongs to the cluster suite.
-        let is_disk = name == "quorumd" && !device::is_network_device(child);
-        match CONVERTED.iter().find(|known| (known.0, known.1) == (outer, name) && !is_disk) {
-            Some((.., converted)) => list_unknown(child, &path, converted, not_converted),
-            None => not_converted.push(NotConverted::new(path, NO_EQUIVALENT)),
+        let child_tag = child.tag_name().name();
+        // `<quorumd>` can also describe a quorum disk, which corosync does not have.
+        let is_quorum_disk = child_tag == "quorumd" && !device::is_network_device(child);
+        match CONVERTED.iter().find(|&&(parent, own, _)| parent == tag && own == child_tag) {
+            Some((.., attributes)) if !is_quorum_disk => {
+                list_unconverted(child, &path, attributes, not_converted);
+            }
+            _ => not_converted.push(NotConverted::new(path, NO_EQUIVALENT)),
         }
     }
 }
 
+/// Builds the section `totem`, which has the settings for transport, timeouts and encryption.
 fn totem(config: &Config, networks: &[usize], is_multicast: bool) -> Element {
     let (cipher, hash) = if config.encryption { ("aes256", "sha256") } else { ("none", "none") };
     let keyfile = config
@@ -117,12 +136,14 @@ fn totem(config: &Config, networks: &[usize], is_multicast: bool) -> Element {
         LinkMode::Active => Some("active"),
         LinkMode::Passive => Some("passive"),
     };
+
     let mut interface =
         Element::new("interface").with("linknumber", 0).with("mcastport", config.port);
     if is_multicast {
         let ttl = Some(config.multicast_ttl).filter(|&ttl| ttl != MULTICAST_TTL_DEFAULT);
         interface = interface.with_some("mcastaddr", config.multicast).with_some("ttl", ttl);
     }
+
     let mut totem = Element::new("totem")
         .with("version", 2)
         .with("cluster_name", &config.cluster_name)
@@ -135,48 +156,66 @@ fn totem(config: &Config, networks: &[usize], is_multicast: bool) -> Element {
         .with("crypto_cipher", cipher)
         .with("crypto_hash", hash)
         .with_some("keyfile", config.encryption.then_some(keyfile));
+
     totem.children.push(interface);
-    let further = networks.iter().filter_map(|&at| config.further_links.get(at));
+    let further = networks.iter().filter_map(|&index| config.further_links.get(index));
     totem.children.extend(further.zip(1..).map(|(link, number)| {
         Element::new("interface").with("linknumber", number).with("mcastport", link.port)
     }));
     totem
 }
 
-/// The name of a node on a network beside the first one.
-fn further_name(node: &NodeConfig, at: usize) -> Option<&str> {
-    node.further_names.get(at)?.as_deref()
+/// The host name or address of a node in the further network with this index.
+fn further_name(node: &NodeConfig, index: usize) -> Option<&str> {
+    node.further_names.get(index)?.as_deref()
 }
 
 fn node_list(config: &Config, networks: &[usize]) -> Element {
     let mut list = Element::new("nodelist");
-    list.children.extend(config.nodes.iter().map(|node| {
-        let further = networks.iter().filter_map(|&at| further_name(node, at));
-        let name = Some(&node.name).filter(|&name| node.address.as_ref() != Some(name));
-        let addresses = [node.host()].into_iter().chain(further).zip(RING_ADDRESSES);
-        addresses
-            .fold(Element::new("node"), |section, (address, key)| section.with(key, address))
-            .with_some("name", name)
-            .with("nodeid", node.id)
-            .with_some("quorum_votes", Some(node.votes).filter(|&votes| votes != 1))
-    }));
+    for node in &config.nodes {
+        let mut section = Element::new("node");
+        let further = networks.iter().filter_map(|&index| further_name(node, index));
+        for (address, key) in [node.host()].into_iter().chain(further).zip(RING_ADDRESSES) {
+            section = section.with(key, address);
+        }
+        if node.address.as_ref() != Some(&node.name) {
+            section = section.with("name", &node.name);
+        }
+        section = section.with("nodeid", node.id);
+        if node.votes != 1 {
+            section = section.with("quorum_votes", node.votes);
+        }
+        list.children.push(section);
+    }
     list
 }
 
-fn quorum(config: &Config, disk_votes: u32, device: Option<Element>) -> Element {
-    let sum = config.nodes.iter().map(|node| node.votes).fold(0, u32::saturating_add);
-    let expected = config.expected_votes.saturating_sub(disk_votes);
-    let expected = Some(expected).filter(|&expected| expected != sum && !config.two_node);
-    let waits = Some(config.wait_for_all).filter(|&waits| waits != config.two_node);
-    let mut quorum = Element::new("quorum")
-        .with("provider", "corosync_votequorum")
-        .with_some("expected_votes", expected)
-        .with_some("two_node", config.two_node.then_some(1))
-        .with_some("wait_for_all", waits.map(u8::from))
+/// Builds the section `quorum`, leaving out the settings that equal corosync's defaults.
+/// `device_votes` are the votes of `<quorumd>`, which cman includes in the expected votes and
+/// corosync does not.
+fn quorum(config: &Config, device_votes: u32, device: Option<Element>) -> Element {
+    let mut quorum = Element::new("quorum").with("provider", "corosync_votequorum");
+
+    let node_votes = config.nodes.iter().map(|node| node.votes).fold(0, u32::saturating_add);
+    let expected_votes = config.expected_votes.saturating_sub(device_votes);
+    if config.two_node {
+        quorum = quorum.with("two_node", 1);
+    } else if expected_votes != node_votes {
+        quorum = quorum.with("expected_votes", expected_votes);
+    }
+    // By default, `wait_for_all` is on exactly if `two_node` is on.
+    if config.wait_for_all != config.two_node {
+        quorum = quorum.with("wait_for_all", u8::from(config.wait_for_all));
+    }
+
+    quorum = quorum
         .with_some("auto_tie_breaker", config.auto_tie_breaker.as_ref().map(|_| 1))
         .with_some("auto_tie_breaker_node", config.auto_tie_breaker.as_ref())
         .with_some("last_man_standing", config.last_man_standing.map(|_| 1))
-        .with_some("last_man_standing_window", config.last_man_standing.map(|it| it.as_millis()))
+        .with_some(
+            "last_man_standing_window",
+            config.last_man_standing.map(|window| window.as_millis()),
+        )
         .with_some("expected_votes_tracking", config.expected_votes_tracking.then_some(1));
     quorum.children.extend(device);
     quorum
