@@ -1,4 +1,11 @@
-//! Whether a configuration may follow the one in force (CF-12).
+//! Decides whether a new configuration may replace the one in force (CF-12).
+//!
+//! Both configurations are valid by themselves. The checks here refuse changes that would be unsafe
+//! in the cluster's present state, above all changes that could let a service run on two nodes at
+//! once.
+//!
+//! A service runs on the node that holds its cluster-wide lock, the *holder*. Its *work* is what
+//! runs under that lock: its IP addresses and its *steps*, such as mounts and systemd units.
 
 mod dropped_nodes;
 mod new_work;
@@ -19,41 +26,46 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use refusal::{Obstacle, Refusal};
 
-/// Addresses, each with the name of its node.
+/// The IP addresses of the nodes, each with the name of its node.
 pub type NodeAddresses = BTreeMap<IpAddr, String>;
 
 /// How a configuration has reached a node.
 #[derive(Clone, Copy, Debug)]
 pub enum Arrival<'a> {
-    /// The coordinator proposes it to the members (CF-03).
+    /// The coordinator of the cluster proposes it to the members, any of which may refuse it
+    /// (CF-03).
     Proposed {
         /// Where the work of services may run.
         holders: &'a ServiceHolders,
         /// The addresses that no service may get.
         node_addresses: &'a NodeAddresses,
     },
-    /// The node has no quorum, and takes it over from others (CF-06).
+    /// The node has no quorum, and adopts the configuration that other nodes already use (CF-06).
     Adopted,
 }
 
-/// Decides whether a node on which `old` is in force may store `new`. Each member calls this, so it
-/// does not matter which node or release has proposed the change.
-///
-/// # Errors
-/// The first reason against it.
+/// Decides whether a node on which `old` is in force may store `new`, and returns the first reason
+/// against it. Each member calls this, so it does not matter which node or release has proposed the
+/// change.
 pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<(), Refusal> {
     if new.cluster_name != old.cluster_name {
-        let (found, expected) = (new.cluster_name.to_string(), old.cluster_name.to_string());
-        return Err(Refusal::OtherCluster { found, expected });
+        return Err(Refusal::OtherCluster {
+            found: new.cluster_name.to_string(),
+            expected: old.cluster_name.to_string(),
+        });
     }
-    // A configuration that is in force elsewhere must not keep this node out.
+    // An adopted configuration is already in force elsewhere. Refusing it would only keep this node
+    // out of the cluster.
     let Arrival::Proposed { holders, node_addresses } = arrival else { return Ok(()) };
+
     old.check_next_witness(new).map_err(Refusal::OtherDecidingVote)?;
-    // CF-16
+    // A quorum device cannot vote while a maintenance lengthens or restores the timeouts, so a lone
+    // survivor could never end that maintenance (CF-16).
     if new.has_quorumd && crate::timing(new).is_extended() {
         return Err(Refusal::LongTokenWithDevice);
     }
-    // Below this level no service has ever run.
+
+    // Below this feature level no service has ever run, so there is no running work to protect.
     if old.feature_level >= FeatureLevel::SERVICES {
         new_work::check(old, new, holders)?;
         dropped_nodes::check(old, new, holders)?;
@@ -62,12 +74,17 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
     check_discarded_copies(old, new, holders)?;
     check_units(old, new)?;
     check_source_agents(old, new)?;
-    // This comes last, because the address of a service that still stops is on its node, too.
+
+    // The address of a service that is still stopping looks like an address of its node. This check
+    // comes last, so that such a case gets the more helpful refusal from above.
     check_addresses(new, node_addresses)
 }
 
-/// A copy that was given up may still be marked as the latest one on its own disk. It is trusted
-/// again only after it has been resynchronized, unless the other copy is given up instead (DR-08).
+/// Refuses to trust a discarded DRBD copy again before it has been resynchronized (DR-08).
+///
+/// After the operator has given a copy up, its own disk may still claim that it is the latest. Only
+/// the attribute `discarded_copy` keeps the service from starting on that outdated data. The
+/// attribute may still be moved to the other copy.
 fn check_discarded_copies(
     old: &Config,
     new: &Config,
@@ -82,46 +99,57 @@ fn check_discarded_copies(
         });
         let copies = drbd::copies(service, &holders.listed);
         if is_trusted_again && copies.iter().any(|copy| copy.node == node && !copy.is_in_sync()) {
-            let (service, node) = (service.name.clone(), old.node_name(node));
+            let service = service.name.clone();
+            let node = old.node_name(node);
             return Err(Refusal::DiscardedCopy { service, node });
         }
     }
     Ok(())
 }
 
-/// Leaves out a unit that is in force already, so that it blocks no other change.
+/// Refuses to make one of cman's own systemd units a step of a service. A unit that `old` already
+/// has is accepted, so that it does not block unrelated changes.
 fn check_units(old: &Config, new: &Config) -> Result<(), Refusal> {
     let units = |config: &Config| -> BTreeSet<String> {
         let steps = config.services.iter().flat_map(|service| &service.steps);
         steps.filter_map(|step| step.unit().map(str::to_owned)).collect()
     };
-    let own = (&units(new) - &units(old)).into_iter().find(|unit| cman_config::is_own_unit(unit));
-    own.map_or(Ok(()), |unit| Err(Refusal::OwnUnit(unit)))
+    match units(new).difference(&units(old)).find(|unit| cman_config::is_own_unit(unit)) {
+        Some(unit) => Err(Refusal::OwnUnit(unit.clone())),
+        None => Ok(()),
+    }
 }
 
-/// Leaves out the services that have the agent already, so that they keep running (KP-40).
+/// Refuses to give a service the agent `IPsrcaddr`, which can leave a node without routes. Services
+/// that already have the agent may keep it (KP-40).
 fn check_source_agents(old: &Config, new: &Config) -> Result<(), Refusal> {
     let users = |config: &Config| -> BTreeSet<String> {
         let services = config.services.iter();
         let users = services.filter(|service| service.steps.iter().any(Step::rewrites_routes));
         users.map(|service| service.name.clone()).collect()
     };
-    let added = (&users(new) - &users(old)).pop_first();
-    added.map_or(Ok(()), |service| Err(Refusal::SourceAgent { service }))
+    match users(new).difference(&users(old)).next() {
+        Some(service) => Err(Refusal::SourceAgent { service: service.clone() }),
+        None => Ok(()),
+    }
 }
 
-/// The other nodes would send to the holder of the service, so the owner would drop out.
-fn check_addresses(new: &Config, owners: &NodeAddresses) -> Result<(), Refusal> {
-    let taken = new
-        .services
-        .iter()
-        .find_map(|it| Some((it, it.ips().find_map(|ip| owners.get_key_value(&ip))?)));
-    let Some((service, (&address, node))) = taken else { return Ok(()) };
-    Err(Refusal::AddressOfNode { service: service.name.clone(), address, node: node.clone() })
+/// Refuses a service that uses the address of a node. Traffic for that node would go to the
+/// service's holder, so the node would drop out of the cluster.
+fn check_addresses(new: &Config, node_addresses: &NodeAddresses) -> Result<(), Refusal> {
+    for service in &new.services {
+        for address in service.ips() {
+            if let Some(node) = node_addresses.get(&address) {
+                let service = service.name.clone();
+                return Err(Refusal::AddressOfNode { service, address, node: node.clone() });
+            }
+        }
+    }
+    Ok(())
 }
 
-/// Each grant under which work may be running on a member. After a merge, that includes the holders
-/// which are about to give way.
-fn held(holders: &ServiceHolders) -> impl Iterator<Item = (Report<'_>, Holder)> {
+/// Every service lock that a member holds, as the member's report about the service and the holder.
+/// After two partitions have merged, this includes holders that are about to lose their lock.
+fn held_locks(holders: &ServiceHolders) -> impl Iterator<Item = (Report<'_>, Holder)> {
     reports::all(&holders.listed).filter_map(|report| Some((report, report.as_holder()?)))
 }

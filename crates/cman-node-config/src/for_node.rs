@@ -1,4 +1,8 @@
-//! What the node needs of a configuration.
+//! Translates a parsed `cluster.conf` into the settings of the protocol code in `cman-node`.
+//!
+//! [`ClusterConfig`] is the part that is the same on all members. [`NodeConfig`] adds everything
+//! else that one node needs. In both, `id` identifies this version of the configuration, and `key`
+//! is the id of the encryption key, if there is one.
 
 use cman_config::{Config, Parsed, ServiceConfig};
 use cman_node::{ClusterConfig, NodeConfig, Safeguards, Timing, VoteRules};
@@ -13,52 +17,54 @@ use core::{
     net::{IpAddr, SocketAddr},
 };
 
-/// A configuration, as this node uses it. Names are resolved later in the background. IP addresses
-/// are used at once.
+/// The configuration of the node `own_node`, which has the address `own_ip`.
+///
+/// Other nodes get an address here only if the file gives it as an IP address. Host names are
+/// resolved later, in the background.
 #[must_use]
 pub fn node_config(
     parsed: &Parsed,
     id: ConfigId,
     key: Option<u8>,
     own_node: NodeId,
-    own: IpAddr,
+    own_ip: IpAddr,
 ) -> NodeConfig {
     let Parsed { config, fencing, .. } = parsed;
-    let address = |node: &cman_config::NodeConfig| {
-        let ip = if node.id == own_node { Some(own) } else { node.host().parse().ok() };
-        Some((node.id, SocketAddr::new(ip?, config.port)))
-    };
     let nodes = || config.nodes.iter();
-    let slow = config.services.iter().filter(|service| service.stop_time > STOP_TIME);
+    let node_ids = || nodes().map(|node| node.id);
+    let address = |node: &cman_config::NodeConfig| {
+        let ip = if node.id == own_node { own_ip } else { node.host().parse().ok()? };
+        Some((node.id, SocketAddr::new(ip, config.port)))
+    };
+    let long_stop_times =
+        config.services.iter().filter(|service| service.stop_time > STOP_TIME).filter_map(
+            |service| {
+                Some((LockName::of_service(&service.name).ok()?, StopTime(service.stop_time)))
+            },
+        );
+
     NodeConfig {
         names: nodes().map(|node| (node.id, node.name.clone())).collect(),
         votes_only: nodes().filter(|node| node.votes_only).map(|node| node.id).collect(),
         needs_quick_views: config.survivor_acts,
-        fenceable: nodes()
-            .map(|node| node.id)
-            .filter(|id| !fencing.methods(*id).is_empty())
-            .collect(),
-        stop_times: slow
-            .filter_map(|it| Some((LockName::of_service(&it.name).ok()?, StopTime(it.stop_time))))
-            .collect(),
-        unfencing: nodes()
-            .map(|node| node.id)
-            .filter(|id| fencing.is_unfenced_at_start(*id))
-            .collect(),
+        fenceable: node_ids().filter(|id| !fencing.methods(*id).is_empty()).collect(),
+        stop_times: long_stop_times.collect(),
+        unfencing: node_ids().filter(|id| fencing.is_unfenced_at_start(*id)).collect(),
         works: config.services.iter().filter_map(work).collect(),
         cluster: cluster_config(parsed, id, key),
         port: config.port,
-        multicast: config.multicast_group(own).is_some(),
-        addresses: config.nodes.iter().filter_map(address).collect(),
+        multicast: config.multicast_group(own_ip).is_some(),
+        addresses: nodes().filter_map(address).collect(),
     }
 }
 
+/// The lock of a service, and a hash of its *work*, which is the addresses and steps that run under
+/// that lock. The hash reveals when a change gives the service different work.
 fn work(service: &ServiceConfig) -> Option<(LockName, WorkId)> {
     let text = format!("{:?} {:?}", service.ips().collect::<Vec<_>>(), service.steps);
     Some((LockName::of_service(&service.name).ok()?, WorkId(fnv_1a(text.as_bytes()))))
 }
 
-/// What all members have in common.
 #[must_use]
 pub fn cluster_config(parsed: &Parsed, id: ConfigId, key: Option<u8>) -> ClusterConfig {
     let config = &parsed.config;
@@ -70,24 +76,39 @@ pub fn cluster_config(parsed: &Parsed, id: ConfigId, key: Option<u8>) -> Cluster
         wait_for_all: config.wait_for_all,
         options: config.vote_options(),
     };
-    let Config { device_poll, feature_level, .. } = *config;
-    let (timing, safeguards) = (timing(config), safeguards(parsed));
-    ClusterConfig { id, rules, timing, device_poll, key, feature_level, safeguards }
+    ClusterConfig {
+        id,
+        rules,
+        timing: timing(config),
+        device_poll: config.device_poll,
+        key,
+        feature_level: config.feature_level,
+        safeguards: safeguards(parsed),
+    }
 }
 
-/// The timers, with those of a maintenance.
+/// The timeouts of the protocol. They are longer during a maintenance that announces an outage
+///
 #[must_use]
 pub fn timing(config: &Config) -> Timing {
     Timing::of(config.timeouts())
 }
 
-/// CF-13
+/// Hashes the settings that prevent a split brain: what breaks a tie (`arbiter`), and what a node
+/// waits for before it takes over a service (`takeover`).
+///
+/// Members without a majority may change the configuration only as long as absent nodes can safely
+/// go on using the old one. Comparing these hashes is part of that decision (CF-13).
 fn safeguards(Parsed { config, fencing, .. }: &Parsed) -> Safeguards {
     let digest = |settings: &dyn Debug| fnv_1a(format!("{settings:?}").as_bytes());
-    let witness = config.voting_witness().map(|it| (&it.id, &it.location));
-    let services = config.services.iter().map(|it| (work(it), it.fencing, it.stop_time));
-    let nodes = config.working_nodes().map(|it| (it.id, fencing.methods(it.id)));
-    let (services, nodes): (Vec<_>, Vec<_>) = (services.collect(), nodes.collect());
+    let witness = config.voting_witness().map(|witness| (&witness.id, &witness.location));
+    let services: Vec<_> = config
+        .services
+        .iter()
+        .map(|service| (work(service), service.fencing, service.stop_time))
+        .collect();
+    let nodes: Vec<_> =
+        config.working_nodes().map(|node| (node.id, fencing.methods(node.id))).collect();
     Safeguards {
         arbiter: digest(&(witness, config.has_quorumd, &config.quorum_device, config.two_node)),
         takeover: digest(&(services, nodes, &config.guard)),
@@ -108,23 +129,30 @@ mod tests {
         cluster_config(&parsed, ConfigId { version: 1, hash: 0 }, None)
     }
 
-    /// CF-13: without a quorum device, and with one.
+    /// Absent nodes go on using the old configuration, so the two must be able to coexist. With a
+    /// quorum device, fewer changes are safe (CF-13).
     #[test]
     fn absent_nodes_need_not_know_of_a_change_that_keeps_their_safeguards() {
-        for (old, new, expected) in [
-            ("\"old\"", "\"new\"", [true, true]),
-            ("\"n2\"", "\"m2\" drained=\"1\"", [true, true]),
-            ("1800", "900", [true, false]),
-            ("a.service", "b.service", [true, false]),
-            ("\"off\"", "\"off\" stop_time=\"9\"", [true, false]),
-            ("\"n2\"", "\"n2\" votes_only=\"1\"", [true, false]),
-            ("\"n2\"", "\"n2\" votes=\"2\"", [false, false]),
-            ("nodeid=\"2\"", "nodeid=\"3\"", [false, false]),
-            ("\"w\"", "\"w\" trial=\"1\"", [false, false]),
+        // The expected answers without a quorum device, and with one.
+        const ALWAYS: [bool; 2] = [true, true];
+        const ONLY_WITHOUT_DEVICE: [bool; 2] = [true, false];
+        const NEVER: [bool; 2] = [false, false];
+
+        for (old_text, new_text, may_coexist) in [
+            ("\"old\"", "\"new\"", ALWAYS),
+            ("\"n2\"", "\"m2\" drained=\"1\"", ALWAYS),
+            ("1800", "900", ONLY_WITHOUT_DEVICE),
+            ("a.service", "b.service", ONLY_WITHOUT_DEVICE),
+            ("\"off\"", "\"off\" stop_time=\"9\"", ONLY_WITHOUT_DEVICE),
+            ("\"n2\"", "\"n2\" votes_only=\"1\"", ONLY_WITHOUT_DEVICE),
+            ("\"n2\"", "\"n2\" votes=\"2\"", NEVER),
+            ("nodeid=\"2\"", "nodeid=\"3\"", NEVER),
+            ("\"w\"", "\"w\" trial=\"1\"", NEVER),
         ] {
-            let next = config(&PAIR.replace(old, new));
-            let found = [false, true].map(|device| config(PAIR).may_coexist_with(&next, device));
-            assert_eq!(found, expected, "{new}");
+            let next = config(&PAIR.replace(old_text, new_text));
+            let found =
+                [false, true].map(|has_device| config(PAIR).may_coexist_with(&next, has_device));
+            assert_eq!(found, may_coexist, "{new_text}");
         }
     }
 }

@@ -1,17 +1,23 @@
-//! The id of a configuration (CF-08). Nodes form a cluster only if they compute the same one.
+//! Computes the id of a configuration, which is its version and a hash (CF-08). Nodes form a
+//! cluster only if they compute the same id, so the computation must stay the same in all releases.
 
 use crate::for_node::cluster_config;
 use cman_config::Parsed;
 use cman_types::{ConfigId, hash::fnv_1a};
 
-/// The id covers the text, the rules that this node derives from it with its defaults and its
-/// command line, and the key. `key_check`: the check text of that key.
+/// The hash covers the text of the file, the encryption key, and the rules for quorum and timing.
+/// The rules are included because defaults and the command line can make them differ for the same
+/// text.
+///
+/// `key_check` is the public fingerprint of the key, or `None` without encryption.
 #[must_use]
 pub fn identity(parsed: &Parsed, key_check: Option<&str>) -> ConfigId {
     let version = parsed.config.config_version;
-    let rules = cluster_config(parsed, ConfigId { version, hash: 0 }, None).rules_digest();
-    let (content, key) = (parsed.content_hash, key_check.unwrap_or(""));
-    let bytes = [&content.to_be_bytes(), &rules.to_be_bytes(), key.as_bytes()].concat();
+    let placeholder_id = ConfigId { version, hash: 0 };
+    let rules = cluster_config(parsed, placeholder_id, None).rules_digest();
+
+    let key = key_check.unwrap_or("");
+    let bytes = [&parsed.content_hash.to_be_bytes(), &rules.to_be_bytes(), key.as_bytes()].concat();
     ConfigId { version, hash: fnv_1a(&bytes) }
 }
 
@@ -34,7 +40,7 @@ mod tests {
         )
     }
 
-    /// CF-08: with other values, this release forms no cluster with release 0.2.0.
+    /// If these values changed, this release could not form a cluster with release 0.2.0 (CF-08).
     #[test]
     fn the_id_of_a_configuration_never_changes() {
         assert_eq!(identity(&plain(), None), ConfigId { version: 4, hash: 0xda7b_badb_65f7_b8f1 });
@@ -42,7 +48,8 @@ mod tests {
         assert_eq!(identity(&plain(), Some(&key)).hash, 0x0fe4_ebfe_0953_60a5);
     }
 
-    /// CF-08: these files rely on the defaults of the options, which are part of the feature level.
+    /// Each stored line has a hash that an earlier release computed, and the configuration for it.
+    /// These configurations rely on defaults, so this test also fails if a default changes (CF-08).
     #[test]
     fn the_configurations_of_releases_keep_their_ids() {
         let stored = concat!(
@@ -50,12 +57,13 @@ mod tests {
             include_str!("../../../testing/releases/0.6.0/configuration-ids.txt"),
         );
         let lines = stored.lines().filter(|line| !line.starts_with('#'));
-        let (hashes, texts): (Vec<_>, Vec<_>) = lines.map(|it| it.split_once(' ').unwrap()).unzip();
+        let (hashes, texts): (Vec<_>, Vec<_>) =
+            lines.map(|line| line.split_once(' ').unwrap()).unzip();
         let hash = |text: &&str| format!("{:016x}", identity(&parse(text), None).hash);
         assert_eq!(texts.iter().map(hash).collect::<Vec<_>>(), hashes);
     }
 
-    /// CF-08
+    /// Two releases with different default timeouts must not form a cluster (CF-08).
     #[test]
     fn the_same_text_with_another_default_has_another_id() {
         let mut later = plain();

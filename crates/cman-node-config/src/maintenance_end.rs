@@ -1,4 +1,9 @@
-//! When a node proposes the end of a maintenance (MT-03).
+//! Decides when a node proposes to end a maintenance that has expired (MT-03).
+//!
+//! A *maintenance* is an element of the configuration that lengthens timeouts or leaves services
+//! alone, up to a given time. It must not be forgotten, because it slows down failovers. So after
+//! that time the *coordinator*, the node that leads the current membership, proposes the
+//! configuration without it.
 
 use cman_config::Config;
 use cman_node::Status;
@@ -6,21 +11,22 @@ use cman_service::times::WallDeadline;
 use cman_types::Instant;
 use core::time::Duration;
 
-/// The time between two proposals of the end.
+/// The time after which a proposal that has had no effect is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Decides on the automatic end. Each node has one, and asks it about once a second.
+/// The state for this decision. Each node has one, and calls [`Self::is_due`] about once a second.
 #[derive(Clone, Debug, Default)]
 pub struct MaintenanceEnd {
-    /// When this node proposed it last, and which version was in force then.
+    /// When this node last proposed the end, and which version of the configuration was in force
+    /// then.
     proposed: Option<(Instant, u64)>,
     /// The end of the present maintenance, which a jump of the wall clock must not bring forward.
     deadline: Option<WallDeadline>,
 }
 
 impl MaintenanceEnd {
-    /// Whether this node is to propose `config` without its maintenance now. `wall_seconds` counts
-    /// from 1970.
+    /// Whether this node should now propose `config` without its maintenance. If so, the proposal
+    /// is recorded as made. `wall_seconds` is the time in seconds since 1970.
     pub fn is_due(
         &mut self,
         now: Instant,
@@ -33,13 +39,17 @@ impl MaintenanceEnd {
             self.deadline = until.map(|until| WallDeadline::new(until, now, wall_seconds));
         }
         let is_over = self.deadline.is_some_and(|deadline| deadline.has_passed(now, wall_seconds));
-        let coordinates = status.view.as_ref().is_some_and(|it| it.id.coordinator == status.me);
-        // The announced outage may still last.
-        let is_calm = status.working && status.quorate && status.patience.late.is_empty();
+
+        let is_coordinator =
+            status.view.as_ref().is_some_and(|view| view.id.coordinator == status.me);
+        // While heartbeats are late, the announced outage may still be going on. `working` means
+        // that no change of the membership is in progress.
+        let is_stable = status.working && status.quorate && status.patience.late.is_empty();
         let has_just_tried = self.proposed.is_some_and(|(at, version)| {
             version == config.config_version && now.since(at) < RETRY_INTERVAL
         });
-        let is_due = is_over && coordinates && is_calm && !has_just_tried;
+
+        let is_due = is_over && is_coordinator && is_stable && !has_just_tried;
         if is_due {
             self.proposed = Some((now, config.config_version));
         }
@@ -53,6 +63,7 @@ mod tests {
     use cman_node::{ClusterConfig, Node, NodeConfig, Setup};
     use cman_types::{Epoch, MemberId, NodeId, View, ViewId};
 
+    /// The status of a coordinator whose cluster is stable.
     fn coordinator() -> Status {
         let config = NodeConfig::plain(ClusterConfig::plain(2, Duration::from_secs(2)));
         let cipher = Box::new(cman_crypto::Plain::new("a"));
@@ -68,6 +79,7 @@ mod tests {
         proposals_with_clock(status, |second| second)
     }
 
+    /// Like [`proposals`], where `wall` maps the elapsed seconds to the time on the wall clock.
     fn proposals_with_clock(status: &Status, wall: fn(u64) -> u64) -> Vec<u64> {
         let text = "<cluster name='a' config_version='1' feature_level='3'><clusternodes>\
                     <clusternode name='n1' nodeid='1'/></clusternodes>\
@@ -82,19 +94,22 @@ mod tests {
     #[test]
     fn a_jump_of_the_wall_clock_does_not_end_it_early() {
         let jumping = |second| if second < 2 { second } else { second + 3600 };
+        // The monotonic clock still has to reach the end. It allows one second for the rounding of
+        // the wall clock.
         assert_eq!(proposals_with_clock(&coordinator(), jumping)[0], 9);
     }
 
     /// MT-03
     #[test]
-    fn only_the_coordinator_of_a_calm_cluster_proposes_the_end_once_a_minute() {
+    fn only_the_coordinator_of_a_stable_cluster_proposes_the_end_once_a_minute() {
         assert_eq!(proposals(&coordinator()), [10, 70, 130]);
+
         let node = NodeId::new(2).unwrap();
-        let mut waiting = coordinator();
-        waiting.patience.late.insert(node);
+        let mut with_late_member = coordinator();
+        with_late_member.patience.late.insert(node);
         for status in [
             Status { me: MemberId { node, ..coordinator().me }, ..coordinator() },
-            waiting,
+            with_late_member,
             Status { quorate: false, ..coordinator() },
             Status { working: false, ..coordinator() },
         ] {

@@ -1,4 +1,4 @@
-//! Why a configuration does not come into force.
+//! The reasons for which a node refuses a new configuration. The operator sees their texts.
 
 use cman_node::VoteChangeError;
 use core::net::IpAddr;
@@ -11,8 +11,10 @@ pub enum Refusal {
          change"
     )]
     OtherCluster { found: String, expected: String },
+    /// The witness, which breaks ties, cannot be changed like this in one step.
     #[error("{0}")]
     OtherDecidingVote(&'static str),
+    /// A maintenance would lengthen the timeouts of a cluster that has a quorum device.
     #[error("{}", VoteChangeError::LongTokenWithDevice)]
     LongTokenWithDevice,
     #[error("{address} is the address of {node}; give the service {service} a free one")]
@@ -54,11 +56,14 @@ pub enum Refusal {
     DiscardedCopy { service: String, node: String },
     #[error("a node has just joined, and has not reported its services yet; try again")]
     Syncing,
+    /// The change would shorten the time that the next node waits for the service's unit to stop,
+    /// while that unit may still be running.
     #[error("it would shorten the wait of {seconds} s for the service {service}, which {obstacle}")]
     ShorterWait { service: String, seconds: u64, obstacle: Obstacle },
 }
 
-/// Why the unit of a service may run. Its text is a clause without its subject.
+/// Why the unit of a service may still be running. Its text completes that of
+/// [`Refusal::ShorterWait`], after "which".
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Obstacle {
     #[error("is not stopped; run `cman service stop {service}` first")]

@@ -1,4 +1,7 @@
-//! Which changes are refused, and with which advice.
+//! Tests of which changes of the configuration are refused, and with which advice.
+//!
+//! The cluster has three nodes, and n2 is the one whose state varies. It may hold the lock of the
+//! service `app`, and so be running it. Or it may be absent, and either fenced or not.
 
 use super::*;
 use cman_ipc::locks::ListedLock;
@@ -10,11 +13,19 @@ fn n2() -> NodeId {
     NodeId::new(2).unwrap()
 }
 
-/// Three nodes. The arguments are attributes; the steps of a service follow after `|`.
-fn config(second_node: &str, services: &[&str]) -> Config {
-    let parts = services.iter().map(|it| it.split_once('|').unwrap_or((it, "")));
-    let services: Vec<_> =
-        parts.map(|(it, steps)| format!("<service {it}>{steps}</service>")).collect();
+/// A configuration with these services. Each is given as the attributes of `<service>`, optionally
+/// followed by `|` and its child elements. Services have fencing unless they turn it off.
+fn config(services: &[&str]) -> Config {
+    config_with_n2("", services)
+}
+
+/// Like [`config`], with further attributes for the node n2.
+fn config_with_n2(n2_attributes: &str, services: &[&str]) -> Config {
+    let service_element = |service: &&str| {
+        let (attributes, steps) = service.split_once('|').unwrap_or((service, ""));
+        format!("<service {attributes}>{steps}</service>")
+    };
+    let services: Vec<_> = services.iter().map(service_element).collect();
     let node = |(id, more): (u32, &str)| {
         format!(
             "<clusternode name='n{id}' nodeid='{id}' {more}><fence><method name='1'>\
@@ -25,130 +36,181 @@ fn config(second_node: &str, services: &[&str]) -> Config {
         "<cluster name='a' config_version='1' feature_level='4'><fence_daemon automatic='1'/>\
          <clusternodes>{}</clusternodes><services>{}</services><fencedevices>\
          <fencedevice name='power' agent='fence_apc'/></fencedevices></cluster>",
-        [(1, ""), (2, second_node), (3, "")].map(node).concat(),
+        [(1, ""), (2, n2_attributes), (3, "")].map(node).concat(),
         services.concat()
     );
     cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config
 }
 
-/// n2 holds the service `app`.
-fn held_with(note: &str) -> ServiceHolders {
+/// n2 holds the lock of the service `app`.
+fn app_held() -> ServiceHolders {
+    app_held_with_note("")
+}
+
+/// Like [`app_held`]. The note is what n2 reports about the state of the service.
+fn app_held_with_note(note: &str) -> ServiceHolders {
     let name = LockName::of_service("app").unwrap();
     let terms = LockTerms { note: note.to_owned(), ..LockTerms::new(name) };
     let listed = vec![ListedLock { node: n2(), terms, token: Some(1), hindrance: None }];
     ServiceHolders { listed, ..ServiceHolders::default() }
 }
 
+/// n2 has been absent for this long, and does not have to be fenced.
 fn absent_for(seconds: u64) -> ServiceHolders {
     let unlisted = vec![(n2(), Duration::from_secs(seconds))];
     ServiceHolders { unlisted, ..ServiceHolders::default() }
 }
 
-/// The text of the refusal; empty without one.
+/// Proposes the change from `old` to `new`. Returns the text of the refusal, or an empty string if
+/// the change is accepted. n2 has the address 10.0.0.2.
 fn refusal(old: &Config, new: &Config, holders: &ServiceHolders) -> String {
     let node_addresses = &NodeAddresses::from([([10, 0, 0, 2].into(), "n2".to_owned())]);
     let checked = check_change(old, new, Arrival::Proposed { holders, node_addresses });
-    checked.err().map(|it| it.to_string()).unwrap_or_default()
+    checked.err().map(|refusal| refusal.to_string()).unwrap_or_default()
 }
 
-/// CF-12
+/// A configuration that other nodes already use must not keep a node out of the cluster (CF-12).
 #[test]
-fn a_node_takes_over_what_it_would_refuse_as_a_proposal() {
-    let (old, new) = (config("", &[]), config("", &["name='web' address='10.0.0.2'"]));
+fn a_node_adopts_a_configuration_that_it_would_refuse_as_a_proposal() {
+    let old = config(&[]);
+    let new = config(&["name='web' address='10.0.0.2'"]);
     assert!(refusal(&old, &new, &ServiceHolders::default()).contains("is the address of n2"));
     assert_eq!(check_change(&old, &new, Arrival::Adopted), Ok(()));
 }
 
-/// LK-13
+/// After the loss of a node, the next holder waits for the service's stop time. A unit that was
+/// started with a long stop time relies on that wait (LK-13).
 #[test]
 fn a_wait_is_shortened_only_when_no_unit_needs_it() {
-    let app = |node, more| config(node, &[&format!("name='app' unit='app' fencing='off' {more}")]);
-    let (running, stopped) = (app("", "stop_time='60'"), app("", "stop_time='60' enabled='0'"));
-    let (lower, voter) = (app("", ""), app("votes_only='1'", "stop_time='60'"));
-    let (removed, none, held) = (config("", &[]), ServiceHolders::default(), held_with(""));
+    let app =
+        |n2, more| config_with_n2(n2, &[&format!("name='app' unit='app' fencing='off' {more}")]);
+    let slow = app("", "stop_time='60'");
+    let slow_disabled = app("", "stop_time='60' enabled='0'");
+    let slow_without_n2 = app("votes_only='1'", "stop_time='60'");
+    let fast = app("", "");
+    let removed = config(&[]);
 
-    assert!(refusal(&running, &lower, &none).contains("cman service stop app"));
-    for (old, new) in [(&stopped, &lower), (&stopped, &removed), (&running, &voter)] {
-        assert!(refusal(old, new, &held).contains("has not stopped on n2"));
+    assert!(refusal(&slow, &fast, &ServiceHolders::default()).contains("cman service stop app"));
+
+    // These changes shorten the wait for n2. With its margins, that wait is between 61 and 62 s.
+    for (old, new) in
+        [(&slow_disabled, &fast), (&slow_disabled, &removed), (&slow, &slow_without_n2)]
+    {
+        assert!(refusal(old, new, &app_held()).contains("has not stopped on n2"));
         assert!(refusal(old, new, &absent_for(60)).contains("n2; try again in 2 s"));
         assert_eq!(refusal(old, new, &absent_for(62)), "");
     }
-    for (old, new) in [(&lower, &running), (&running, &stopped), (&lower, &removed)] {
-        assert_eq!([&held, &absent_for(60)].map(|it| refusal(old, new, it)), ["", ""]);
+
+    // These changes do not shorten it.
+    for (old, new) in [(&fast, &slow), (&slow, &slow_disabled), (&fast, &removed)] {
+        assert_eq!(refusal(old, new, &app_held()), "");
+        assert_eq!(refusal(old, new, &absent_for(60)), "");
     }
 }
 
 const APP: &str = "name='app' unit='app'";
 const RENAMED: &str = "name='new' unit='app'";
 
-fn lost() -> ServiceHolders {
+/// n2 has been absent for a long time, but is not fenced, and so may still be writing to shared
+/// storage.
+fn n2_unfenced() -> ServiceHolders {
     let nodes = || [n2()].into_iter().collect();
     ServiceHolders { unfenced: nodes(), possible_writers: nodes(), ..absent_for(100) }
 }
 
-/// LK-15
+/// A lock is named after its service, so a renamed service would run the same unit under another
+/// lock (LK-15).
 #[test]
 fn a_unit_gets_another_lock_only_when_no_member_can_run_it() {
-    let (none, renamed) = (ServiceHolders::default(), config("", &[RENAMED]));
-    assert!(refusal(&config("", &[APP]), &renamed, &none).contains("cannot pass"));
-    for old in [config("", &[]), config("", &["name='app' unit='app' enabled='0'"])] {
-        assert!(refusal(&old, &renamed, &held_with("")).contains("app still stops on n2"));
-        let syncing = ServiceHolders { is_syncing: true, ..none.clone() };
+    let no_holders = ServiceHolders::default();
+    let renamed = config(&[RENAMED]);
+    assert!(refusal(&config(&[APP]), &renamed, &no_holders).contains("cannot pass"));
+
+    // Once `app` is removed or disabled, only a remaining or unknown holder is in the way.
+    for old in [config(&[]), config(&["name='app' unit='app' enabled='0'"])] {
+        assert!(refusal(&old, &renamed, &app_held()).contains("app still stops on n2"));
+        let syncing = ServiceHolders { is_syncing: true, ..no_holders.clone() };
         assert!(refusal(&old, &renamed, &syncing).contains("has just joined"));
-        assert_eq!(refusal(&old, &renamed, &none), "");
+        assert_eq!(refusal(&old, &renamed, &no_holders), "");
     }
+}
+
+/// `app` has been given another unit, and a new service is to get its former unit (LK-15).
+#[test]
+fn a_former_unit_is_not_reused_while_the_holder_may_still_run_it() {
     let changed = "name='app' unit='other'";
-    let (old, new) = (config("", &[changed]), config("", &[changed, RENAMED]));
-    let unnoticed = ServiceHolders { redefined: vec![1], ..held_with("") };
-    let mut inherited = held_with("stopping: its daemon has ended");
+    let old = config(&[changed]);
+    let new = config(&[changed, RENAMED]);
+
+    // n2 got its lock, whose token is 1, before `app` was changed.
+    let redefined = ServiceHolders { redefined: vec![1], ..app_held() };
+    // Token 0 means that a restarted daemon holds the lock for a unit that it did not start.
+    let mut inherited = app_held_with_note("stopping: its daemon has ended");
     inherited.listed[0].token = Some(0);
-    for holders in [unnoticed, inherited] {
+    for holders in [redefined, inherited] {
         assert!(refusal(&old, &new, &holders).contains("app still stops on n2"));
     }
-    assert_eq!(refusal(&old, &new, &held_with("")), "");
+
+    assert_eq!(refusal(&old, &new, &app_held()), "");
 }
 
 /// LK-15
 #[test]
 fn a_service_can_be_added_while_an_unrelated_one_is_stopping() {
     for app in [APP, "name='app' unit='app' enabled='0'"] {
-        let old = config("", &[app]);
-        let new = config("", &[app, "name='web' unit='web'"]);
+        let old = config(&[app]);
+        let new = config(&[app, "name='web' unit='web'"]);
         for note in ["stopping: it moves", "stopping: delayed: app.service", "cannot stop: app"] {
-            assert_eq!(refusal(&old, &new, &held_with(note)), "", "{note}");
+            assert_eq!(refusal(&old, &new, &app_held_with_note(note)), "", "{note}");
         }
     }
 }
 
-/// LK-15
+/// An absent node that is not fenced may be running any unit (LK-15).
 #[test]
 fn a_unit_gets_another_lock_only_when_no_absent_node_can_run_it() {
-    let (empty, fenced) = (config("", &[]), config("", &[APP]));
-    let unfenced = config("", &["name='app' unit='app' fencing='off'"]);
-    for (old, new) in [(&empty, &fenced), (&empty, &unfenced), (&fenced, &unfenced)] {
-        assert!(refusal(old, new, &lost()).contains("cman node confirm-off n2"));
+    let empty = config(&[]);
+    let with_fencing = config(&[APP]);
+    let without_fencing = config(&["name='app' unit='app' fencing='off'"]);
+
+    // Adding a unit, or turning its fencing off, has to wait until n2 is fenced.
+    for (old, new) in
+        [(&empty, &with_fencing), (&empty, &without_fencing), (&with_fencing, &without_fencing)]
+    {
+        assert!(refusal(old, new, &n2_unfenced()).contains("cman node confirm-off n2"));
         assert_eq!(refusal(old, new, &absent_for(0)), "");
     }
-    let address = config("", &["name='web' address='10.0.0.9'"]);
-    for (old, new) in [(&fenced, &empty), (&unfenced, &fenced), (&empty, &address)] {
-        assert_eq!(refusal(old, new, &lost()), "");
+
+    // Removing a unit, turning its fencing on, and adding an address are harmless.
+    let address = config(&["name='web' address='10.0.0.9'"]);
+    for (old, new) in
+        [(&with_fencing, &empty), (&without_fencing, &with_fencing), (&empty, &address)]
+    {
+        assert_eq!(refusal(old, new, &n2_unfenced()), "");
     }
-    let replaced = ServiceHolders { replaced: lost().unfenced, ..lost() };
-    assert!(refusal(&empty, &unfenced, &replaced).contains("confirm-off --former 2"));
-    let without_methods = ServiceHolders { possible_writers: Default::default(), ..lost() };
-    assert_eq!(refusal(&empty, &unfenced, &without_methods), "");
+
+    // If a new machine has taken over the id of n2, the advice refers to the former machine.
+    let replaced = ServiceHolders { replaced: n2_unfenced().unfenced, ..n2_unfenced() };
+    assert!(refusal(&empty, &without_fencing, &replaced).contains("confirm-off --former 2"));
+
+    // A unit without fencing waits only for nodes that may be writing to shared storage.
+    let no_writers = ServiceHolders { possible_writers: Default::default(), ..n2_unfenced() };
+    assert_eq!(refusal(&empty, &without_fencing, &no_writers), "");
 }
 
-/// LK-15
+/// No service waits for the fencing of a node that is removed or only votes (LK-15).
 #[test]
-fn a_node_that_may_run_a_fenced_unit_stays_one_that_is_waited_for() {
-    let (old, voter) = (config("", &[APP]), config("votes_only='1'", &[APP]));
-    let (mut removed, mut held) = (old.clone(), held_with(""));
-    removed.nodes.remove(1);
+fn a_node_is_not_dropped_while_it_may_run_a_unit_with_fencing() {
+    let old = config(&[APP]);
+    let n2_only_votes = config_with_n2("votes_only='1'", &[APP]);
+    let mut n2_removed = old.clone();
+    n2_removed.nodes.remove(1);
+    let mut held = app_held();
     held.listed[0].terms.kind = LockKind::FencedUnit;
-    for new in [&voter, &removed] {
+
+    for new in [&n2_only_votes, &n2_removed] {
         assert!(refusal(&old, new, &held).contains("cman node drain n2"));
-        assert!(refusal(&old, new, &lost()).contains("cman node confirm-off n2"));
+        assert!(refusal(&old, new, &n2_unfenced()).contains("cman node confirm-off n2"));
         assert_eq!(refusal(&old, new, &absent_for(0)), "");
     }
 }
@@ -156,64 +218,77 @@ fn a_node_that_may_run_a_fenced_unit_stays_one_that_is_waited_for() {
 /// CF-12
 #[test]
 fn no_change_adds_a_unit_of_cman() {
-    let (own, holders) = (config("", &["name='a' unit='cman-witness'"]), ServiceHolders::default());
-    assert!(refusal(&config("", &[]), &own, &holders).contains("part of the cluster itself"));
+    let own = config(&["name='a' unit='cman-witness'"]);
+    let holders = ServiceHolders::default();
+    assert!(refusal(&config(&[]), &own, &holders).contains("part of the cluster itself"));
     assert_eq!(refusal(&own, &own, &holders), "");
 }
 
-/// KP-40
+/// This agent can leave a node without routes, but existing services must keep running (KP-40).
 #[test]
 fn only_a_service_that_has_ipsrcaddr_may_keep_it() {
     let holders = ServiceHolders::default();
-    let with_agent = config("", &["name='a'|<agent name='IPsrcaddr'/>"]);
-    assert!(refusal(&config("", &[]), &with_agent, &holders).contains("`--address-source`"));
+    let with_agent = config(&["name='a'|<agent name='IPsrcaddr'/>"]);
+    assert!(refusal(&config(&[]), &with_agent, &holders).contains("`--address-source`"));
     assert_eq!(refusal(&with_agent, &with_agent, &holders), "");
 }
 
-/// LK-15
+/// `LABEL=a` and `/dev/sdb` may be the same disk (LK-15).
 #[test]
 fn a_disk_does_not_pass_to_another_service_under_another_name() {
     let app = "name='app'|<mount device='LABEL=a' directory='/a'/><unit name='app'/>";
     let other = "name='new'|<mount device='/dev/sdb' directory='/b'/>";
-    let (old, held) = (config("", &[app]), held_with(""));
-    assert!(refusal(&old, &config("", &[APP, other]), &held).contains("cannot pass"));
-    assert_eq!(refusal(&old, &config("", &[app, other]), &held), "");
-    assert!(refusal(&config("", &[APP]), &old, &lost()).contains("n2"));
+    let old = config(&[app]);
+
+    // The new service may get its mount only if `app` does not give one up at the same time.
+    assert!(refusal(&old, &config(&[APP, other]), &app_held()).contains("cannot pass"));
+    assert_eq!(refusal(&old, &config(&[app, other]), &app_held()), "");
+
+    // Like a new unit, a new mount has to wait until absent nodes are fenced.
+    assert!(refusal(&config(&[APP]), &old, &n2_unfenced()).contains("n2"));
 }
 
-/// CF-16
+/// A maintenance may lengthen the token timeout, which a quorum device cannot follow. The refusal
+/// advises a witness instead (CF-16).
 #[test]
 fn a_quorum_device_permits_a_maintenance_only_without_a_longer_token() {
-    let old = Config { has_quorumd: true, ..config("", &[]) };
+    let old = Config { has_quorumd: true, ..config(&[]) };
     for (token, is_refused) in
         [(None, false), (Some(old.token), false), (Some(old.token * 2), true)]
     {
-        let (services, reason) = (cman_config::Covered::All, String::new());
-        let maintenance =
-            Some(cman_config::Maintenance { token, tolerance: None, until: 0, services, reason });
+        let maintenance = Some(cman_config::Maintenance {
+            token,
+            tolerance: None,
+            until: 0,
+            services: cman_config::Covered::All,
+            reason: String::new(),
+        });
         let new = Config { maintenance, ..old.clone() };
         let text = refusal(&old, &new, &ServiceHolders::default());
         assert_eq!(text.contains("cman witness add"), is_refused, "{text}");
     }
 }
 
-/// DR-08
+/// The operator has given up the DRBD copy on n2, which may still claim to be the latest (DR-08).
 #[test]
 fn a_discarded_copy_is_trusted_again_only_when_it_is_in_sync() {
-    let db = |attributes| config("", &[&format!("name='db' {attributes}|<drbd resource='r0'/>")]);
+    let db = |attributes| config(&[&format!("name='db' {attributes}|<drbd resource='r0'/>")]);
     let check = |new: &Config, holders: &ServiceHolders| {
         let arrival = Arrival::Proposed { holders, node_addresses: &NodeAddresses::new() };
         check_change(&db("nodes='n1,n2' discarded_copy='n2'"), new, arrival)
     };
-    let trusted = db("nodes='n1,n2'");
-    let silent = ServiceHolders::default();
-    assert!(matches!(check(&trusted, &silent), Err(Refusal::DiscardedCopy { .. })));
-    assert_eq!(check(&db("nodes='n1,n2' discarded_copy='n1'"), &silent), Ok(()));
-    assert_eq!(check(&db("nodes='n1,n3'"), &silent), Ok(()));
 
+    // While n2 reports nothing, the attribute can only move to n1, or go together with n2.
+    let trusted = db("nodes='n1,n2'");
+    let no_reports = ServiceHolders::default();
+    assert!(matches!(check(&trusted, &no_reports), Err(Refusal::DiscardedCopy { .. })));
+    assert_eq!(check(&db("nodes='n1,n2' discarded_copy='n1'"), &no_reports), Ok(()));
+    assert_eq!(check(&db("nodes='n1,n3'"), &no_reports), Ok(()));
+
+    // n2 reports that its copy is in sync. Such a report travels as the note of a lock request.
     let name = LockName::new("service/?/drbd/report/db").unwrap();
     let note = r#"{"copy":{"node":2,"state":"Current","link":"Connected"}}"#.to_owned();
     let terms = LockTerms { note, ..LockTerms::new(name) };
     let listed = vec![ListedLock { node: n2(), terms, token: None, hindrance: None }];
-    assert_eq!(check(&trusted, &ServiceHolders { listed, ..silent }), Ok(()));
+    assert_eq!(check(&trusted, &ServiceHolders { listed, ..no_reports }), Ok(()));
 }
