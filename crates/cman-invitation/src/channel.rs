@@ -1,9 +1,13 @@
-//! The encrypted connection between a new machine and a member.
+//! The encrypted connection over which a new machine fetches its files from a member of the
+//! cluster.
 //!
-//! The handshake is the pattern `NNpsk0` of the Noise protocol with the secret of the line: neither
-//! side learns anything from one that does not have it, and a recorded connection cannot be opened
-//! later, not even with the secret. It also covers the rest of the line, so no part of that can be
-//! changed. Each message follows its length, in two bytes, big endian.
+//! Both sides know the [`Invitation`], a line of text that the operator has copied from the member
+//! to the new machine. Its secret is the pre-shared key of a Noise handshake with the pattern
+//! `NNpsk0`. So a peer without the secret learns nothing, and a recorded connection cannot be
+//! decrypted later, even with the secret. The whole line is the prologue of the handshake, so the
+//! handshake fails if any part of it was changed.
+//!
+//! On the stream, each message is preceded by its length, as two bytes in big-endian order.
 
 use crate::{line::Invitation, primitives::Primitives};
 use snow::{Builder, HandshakeState, TransportState};
@@ -14,22 +18,23 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// The protocol by the rules for names of Noise.
+/// The name of the protocol, in the notation of Noise.
 const PROTOCOL: &str = "Noise_NNpsk0_25519_AESGCM_SHA256";
 /// The time limit until the other side has proved that it has the secret.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time limit for everything after that.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
-/// The longest message of the handshake, in bytes: a public key and a checksum.
+/// The longest message of the handshake, in bytes: a public key and an authentication tag.
 const HANDSHAKE_BYTES_MAX: usize = 48;
 /// The longest message, in bytes.
 const MESSAGE_BYTES_MAX: usize = 65_535;
-/// The most content of a message, in bytes. The checksum needs some space.
+/// Longer content is split into parts of this size, which leaves room in a message for the
+/// authentication tag.
 const PART_BYTES_MAX: usize = 32 << 10;
 
 /// The stream below a channel.
 pub trait Connection: Read + Write {
-    /// All that follows, reads and writes together, may take this time.
+    /// Sets a deadline, `time` from now, for all following reads and writes together.
     fn limit(&mut self, time: Duration);
 }
 
@@ -39,7 +44,7 @@ pub struct Channel<C> {
     noise: TransportState,
 }
 
-/// Never the keys.
+/// Hides the keys.
 impl<C> fmt::Debug for Channel<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Channel(..)")
@@ -47,36 +52,36 @@ impl<C> fmt::Debug for Channel<C> {
 }
 
 impl<C: Connection> Channel<C> {
-    /// Connects the new machine.
-    ///
-    /// # Errors
-    /// The member does not accept the invitation, or does not answer in time.
+    /// Performs the handshake on the new machine. Fails if the member does not accept the
+    /// invitation, or does not answer in time.
     pub fn to_member(mut stream: C, invitation: &Invitation) -> io::Result<Self> {
         stream.limit(HANDSHAKE_TIMEOUT);
         let mut noise = handshake(invitation, |builder| builder.build_initiator())?;
-        write_greeting(&mut stream, &mut noise)?;
-        read_greeting(&mut stream, &mut noise)?;
+        write_handshake_message(&mut stream, &mut noise)?;
+        read_handshake_message(&mut stream, &mut noise)?;
+
+        // Our first message could have been a replay. An empty message under the new session key
+        // proves to the member that it was not.
         let mut channel = Self::new(stream, noise)?;
-        // Proves that the greeting was not recorded earlier.
         channel.write(&[])?;
         Ok(channel)
     }
 
-    /// Accepts a connection on the member.
-    ///
-    /// # Errors
-    /// The other side does not prove in time that it has the invitation.
+    /// Performs the handshake on the member. Fails unless the other side proves in time that it has
+    /// the invitation.
     pub fn to_machine(mut stream: C, invitation: &Invitation) -> io::Result<Self> {
         stream.limit(HANDSHAKE_TIMEOUT);
         let mut noise = handshake(invitation, |builder| builder.build_responder())?;
-        read_greeting(&mut stream, &mut noise)?;
-        write_greeting(&mut stream, &mut noise)?;
+        read_handshake_message(&mut stream, &mut noise)?;
+        write_handshake_message(&mut stream, &mut noise)?;
+
+        // The long timeout applies only after the empty message that rules out a replay.
         let mut channel = Self::new(stream, noise)?;
-        if channel.read(HANDSHAKE_BYTES_MAX)?.is_empty() {
-            channel.stream.limit(TRANSFER_TIMEOUT);
-            return Ok(channel);
+        if !channel.read(HANDSHAKE_BYTES_MAX)?.is_empty() {
+            return Err(ErrorKind::InvalidData.into());
         }
-        Err(ErrorKind::InvalidData.into())
+        channel.stream.limit(TRANSFER_TIMEOUT);
+        Ok(channel)
     }
 
     fn new(stream: C, noise: HandshakeState) -> io::Result<Self> {
@@ -84,23 +89,20 @@ impl<C: Connection> Channel<C> {
         Ok(Self { stream, noise })
     }
 
-    /// Sends a content of any length.
-    ///
-    /// # Errors
-    /// The connection is closed or too slow.
+    /// Sends content of any length.
     pub fn send(&mut self, content: &[u8]) -> io::Result<()> {
-        content.chunks(PART_BYTES_MAX).try_for_each(|part| self.write(part))?;
-        // The end. A connection that is cut off earlier is an error.
+        for part in content.chunks(PART_BYTES_MAX) {
+            self.write(part)?;
+        }
+        // An empty part marks the end, so that the receiver notices if the content is cut short.
         self.write(&[])
     }
 
-    /// Receives a content of at most `bytes_max`.
-    ///
-    /// # Errors
-    /// The connection is closed or too slow, or the content is longer.
+    /// Receives the content of one [`Self::send`]. Fails if it is longer than `bytes_max`.
     pub fn receive(&mut self, bytes_max: usize) -> io::Result<Zeroizing<Vec<u8>>> {
         self.stream.limit(TRANSFER_TIMEOUT);
-        // Allocated at once: growing would leave parts of a key in freed memory.
+        // The buffer must never grow, because reallocating would leave parts of a key in freed
+        // memory.
         let mut content = Zeroizing::new(Vec::with_capacity(bytes_max));
         loop {
             let part = self.read(MESSAGE_BYTES_MAX)?;
@@ -140,13 +142,13 @@ fn handshake(
     build(builder.psk(0, &invitation.secret.0).map_err(refused)?).map_err(refused)
 }
 
-fn write_greeting(stream: &mut impl Write, noise: &mut HandshakeState) -> io::Result<()> {
+fn write_handshake_message(stream: &mut impl Write, noise: &mut HandshakeState) -> io::Result<()> {
     let mut message = [0; HANDSHAKE_BYTES_MAX];
     let length = noise.write_message(&[], &mut message).map_err(refused)?;
     write_message(stream, message.get(..length).unwrap_or_default())
 }
 
-fn read_greeting(stream: &mut impl Read, noise: &mut HandshakeState) -> io::Result<()> {
+fn read_handshake_message(stream: &mut impl Read, noise: &mut HandshakeState) -> io::Result<()> {
     let message = read_message(stream, HANDSHAKE_BYTES_MAX)?;
     noise.read_message(&message, &mut [0; HANDSHAKE_BYTES_MAX]).map(drop).map_err(refused)
 }

@@ -1,5 +1,8 @@
-//! Invitations: how a machine that has only one line of text gets the configuration and the key of
-//! a cluster from a member.
+//! Invitations, with which a new machine joins a cluster.
+//!
+//! A member of the cluster prints an invitation as one line of text, and the operator copies it to
+//! the new machine. With it, that machine connects to the member, and fetches the configuration and
+//! the key of the cluster.
 //!
 //! | module | content |
 //! |---|---|

@@ -1,27 +1,28 @@
-//! The line that the operator copies from the member to the new machine.
+//! The text form of an invitation, which the operator copies from a member of the cluster to a new
+//! machine.
 //!
-//! It is one word: `cman-invite-1-`, then letters and digits. These are an [`Invitation`], encoded
-//! with postcard, and a checksum, in groups of five bits.
+//! The line is a single word. It begins with `cman-invite-1-`, followed by the base32 encoding of
+//! the [`Invitation`] (serialized with postcard) and of a CRC-32 that detects typing errors.
 
 use data_encoding::{BASE32_NOPAD, Encoding, Specification};
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr, sync::LazyLock};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-/// The beginning of every version.
+/// The prefix of an invitation, in every version of the format.
 pub const WORD: &str = "cman-invite-";
 /// The version of the format, with the dash that follows.
 const VERSION: &str = "1-";
 /// The most characters that are decoded.
 pub const LINE_BYTES_MAX: usize = 1024;
 
-/// Why there is no invitation. Advice may follow in the second line.
+/// Why an invitation cannot be read or created. A message may have advice in a second line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LineError {
-    /// It is another text.
+    /// The text does not contain the prefix of an invitation.
     #[error("This is not an invitation.")]
     OtherText,
-    /// A character is missing, or another one.
+    /// A character is missing, extra or wrong.
     #[error("This invitation is incomplete or has a typing error.\nCopy the line again, whole.")]
     Damaged,
     /// The format has another version.
@@ -30,7 +31,7 @@ pub enum LineError {
          again; if that does not help, install the same release here as on the member."
     )]
     OtherRelease,
-    /// There is no secret for a new one.
+    /// No secret could be generated for a new invitation.
     #[error("The system provides no random numbers: {0}.")]
     NotRandom(getrandom::Error),
 }
@@ -44,22 +45,18 @@ pub struct Invitation {
     pub cluster: String,
     /// The name of the new node.
     pub node: String,
-    /// The end, in seconds since 1970 by the clock of the member. It is for messages: the member
-    /// itself ends the invitation.
+    /// When the invitation expires, in seconds since 1970 by the member's clock. The new machine
+    /// uses this only in messages, because the member enforces the expiry.
     pub expires: u64,
     /// The secret that both sides prove to have.
     pub secret: Secret,
 }
 
-/// A secret that works once.
+/// The random secret of an invitation, which is good for one join.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
 pub struct Secret(pub [u8; 32]);
 
 impl Secret {
-    /// A random one.
-    ///
-    /// # Errors
-    /// The system provides no random numbers.
     pub fn random() -> Result<Self, LineError> {
         let mut secret = Self([0; 32]);
         getrandom::fill(&mut secret.0).map_err(LineError::NotRandom)?;
@@ -67,7 +64,7 @@ impl Secret {
     }
 }
 
-/// Never the secret itself.
+/// Hides the secret.
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret(..)")
@@ -75,7 +72,7 @@ impl fmt::Debug for Secret {
 }
 
 impl Invitation {
-    /// The line.
+    /// Encodes the invitation as a line of text.
     #[must_use]
     pub fn to_line(&self) -> String {
         // Strings and numbers can always be encoded.
@@ -86,13 +83,10 @@ impl Invitation {
         line
     }
 
-    /// Reads a line as an operator pastes it: perhaps behind its command, in quotes, or wrapped by
-    /// a terminal or a mail program.
-    ///
-    /// # Errors
-    /// It is no invitation, or was not copied correctly.
+    /// Decodes a line as an operator pastes it. It may follow a command, be in quotes, or have been
+    /// wrapped by a terminal or a mail program.
     pub fn parse(line: &str) -> Result<Self, LineError> {
-        let is_added = |it: char| it.is_whitespace() || ['"', '\'', '`', '\\', '>'].contains(&it);
+        let is_added = |c: char| c.is_whitespace() || ['"', '\'', '`', '\\', '>'].contains(&c);
         let line = Zeroizing::new(line.replace(is_added, ""));
         let (_command, rest) = line.split_once(WORD).ok_or(LineError::OtherText)?;
         let digits = rest.strip_prefix(VERSION).ok_or(LineError::OtherRelease)?;
@@ -106,15 +100,17 @@ fn decode(digits: &str) -> Option<Invitation> {
     }
     let bytes = DIGITS.decode(digits.as_bytes()).ok()?;
     let (content, checksum) = bytes.split_last_chunk()?;
-    let is_intact = crc32fast::hash(content) == u32::from_be_bytes(*checksum);
-    is_intact.then(|| postcard::from_bytes(content).ok()).flatten()
+    if crc32fast::hash(content) != u32::from_be_bytes(*checksum) {
+        return None;
+    }
+    postcard::from_bytes(content).ok()
 }
 
-/// Groups of five bits, without digits that look alike.
+/// Lowercase base32 without padding. It lacks 0, 1 and 8, which look like letters.
 static DIGITS: LazyLock<Encoding> = LazyLock::new(|| {
     let mut digits = Specification::new();
     digits.symbols.push_str("abcdefghijklmnopqrstuvwxyz234567");
-    // 32 different symbols are always an encoding.
+    // The fallback is never used, because 32 different symbols are always a valid encoding.
     digits.encoding().unwrap_or(BASE32_NOPAD)
 });
 
@@ -137,8 +133,8 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_one_word_and_is_read_again() {
-        let v6 = Invitation { address: "[fd00::1]:5405".parse().unwrap(), ..invitation() };
+    fn a_line_is_one_short_word_that_parses_to_the_same_invitation() {
+        let v6 = Invitation { address: "[2001:db8::1]:5405".parse().unwrap(), ..invitation() };
         for invitation in [invitation(), v6] {
             let line = invitation.to_line();
             assert!(line.len() < 130, "{line}");
@@ -163,7 +159,8 @@ mod tests {
         let line = invitation().to_line();
         let start = WORD.len() + VERSION.len();
         for at in start..line.len() {
-            let (before, after) = (&line[..at], &line[at + 1..]);
+            let before = &line[..at];
+            let after = &line[at + 1..];
             for other in "abcdefghijklmnopqrstuvwxyz234567A-\u{e9}".chars() {
                 let changed = format!("{before}{other}{after}");
                 assert!(changed == line || refusal(&changed).contains("typing error"), "{changed}");
@@ -175,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn other_text_is_no_invitation() {
+    fn other_text_and_other_versions_are_refused() {
         for text in ["", "hello", "cman-key-1 00", "CMAN-INVITE-1-a"] {
             assert!(refusal(text).starts_with("This is not an invitation."), "{text}");
         }

@@ -1,4 +1,6 @@
-//! The cryptographic functions of the Noise protocol, by the library that the daemon uses too.
+//! Implements the cryptographic traits of `snow`, the library for the Noise protocol, with
+//! `aws-lc-rs`. The daemon uses that library too, so cman needs no second implementation of these
+//! algorithms.
 
 use aws_lc_rs::{
     aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey},
@@ -13,17 +15,17 @@ use snow::{
 };
 use zeroize::Zeroizing;
 
-/// Bytes of keys, and of the hash.
+/// The length of all keys, and of a SHA-256 hash.
 const KEY_BYTES: usize = 32;
-/// Bytes by which encryption extends a text.
+/// The length of the authentication tag that encryption appends.
 const TAG_BYTES: usize = 16;
 
-/// Provides the functions of [`super::channel`]'s protocol, and no others.
+/// Provides only the algorithms that [`super::channel`] uses.
 pub(super) struct Primitives;
 
 impl CryptoResolver for Primitives {
     fn resolve_rng(&self) -> Option<Box<dyn Random>> {
-        Some(Box::new(System))
+        Some(Box::new(SystemRandom))
     }
 
     fn resolve_dh(&self, choice: &DHChoice) -> Option<Box<dyn Dh>> {
@@ -39,10 +41,9 @@ impl CryptoResolver for Primitives {
     }
 }
 
-/// The random numbers of the system.
-struct System;
+struct SystemRandom;
 
-impl Random for System {
+impl Random for SystemRandom {
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Error> {
         getrandom::fill(bytes).map_err(|_| Error::Rng)
     }
@@ -59,8 +60,7 @@ impl Curve25519 {
         PrivateKey::from_private_key(&X25519, self.private.as_slice()).map_err(|_| Error::Dh)
     }
 
-    /// Computes the public key.
-    fn complete(&mut self) -> Result<(), Error> {
+    fn derive_public_key(&mut self) -> Result<(), Error> {
         let public = self.key()?.compute_public_key().map_err(|_| Error::Dh)?;
         self.public = public.as_ref().try_into().map_err(|_| Error::Dh)?;
         Ok(())
@@ -81,14 +81,16 @@ impl Dh for Curve25519 {
     }
 
     fn set(&mut self, private: &[u8]) {
-        self.private.iter_mut().zip(private).for_each(|(to, from)| *to = *from);
-        // Without a public key the handshake fails.
-        let _unusable = self.complete();
+        for (to, from) in self.private.iter_mut().zip(private) {
+            *to = *from;
+        }
+        // This method cannot return an error. If the key is unusable, the handshake fails later.
+        let _ignored = self.derive_public_key();
     }
 
     fn generate(&mut self, random: &mut dyn Random) -> Result<(), Error> {
         random.try_fill_bytes(self.private.as_mut_slice())?;
-        self.complete()
+        self.derive_public_key()
     }
 
     fn pubkey(&self) -> &[u8] {
@@ -133,11 +135,13 @@ impl Hash for Sha256 {
 
     fn result(&mut self, out: &mut [u8]) {
         let hash = self.0.clone().finish();
-        out.iter_mut().zip(hash.as_ref()).for_each(|(to, from)| *to = *from);
+        for (to, from) in out.iter_mut().zip(hash.as_ref()) {
+            *to = *from;
+        }
     }
 }
 
-/// No key before the handshake sets one.
+/// The key is `None` until the handshake sets it.
 struct AesGcm(Option<LessSafeKey>);
 
 /// The nonce of the Noise protocol: 32 bits of zeros, then the counter, big endian.
@@ -150,14 +154,22 @@ fn nonce(counter: u64) -> Nonce {
 }
 
 impl AesGcm {
-    fn seal(&self, counter: u64, clear: &[u8], plain: &[u8], out: &mut [u8]) -> Option<usize> {
+    /// Writes the ciphertext and the tag to `out`, and returns their length.
+    fn seal(
+        &self,
+        counter: u64,
+        associated_data: &[u8],
+        plain: &[u8],
+        out: &mut [u8],
+    ) -> Option<usize> {
         let (sealed, rest) = out.split_at_mut_checked(plain.len())?;
         let tag_place = rest.get_mut(..TAG_BYTES)?;
         let key = self.0.as_ref()?;
         sealed.copy_from_slice(plain);
-        let tag = key.seal_in_place_separate_tag(nonce(counter), Aad::from(clear), sealed);
+        let tag =
+            key.seal_in_place_separate_tag(nonce(counter), Aad::from(associated_data), sealed);
         let Ok(tag) = tag else {
-            // The content must not be sent in clear.
+            // The content must not be sent unencrypted.
             sealed.fill(0);
             return None;
         };
@@ -175,15 +187,16 @@ impl Cipher for AesGcm {
         self.0 = UnboundKey::new(&AES_256_GCM, key).ok().map(LessSafeKey::new);
     }
 
-    /// Without a result the other side receives a message that it refuses.
-    fn encrypt(&self, counter: u64, clear: &[u8], plain: &[u8], out: &mut [u8]) -> usize {
-        self.seal(counter, clear, plain, out).unwrap_or(0)
+    /// This method cannot return an error. On failure it produces an empty message, which the other
+    /// side refuses.
+    fn encrypt(&self, counter: u64, associated_data: &[u8], plain: &[u8], out: &mut [u8]) -> usize {
+        self.seal(counter, associated_data, plain, out).unwrap_or(0)
     }
 
     fn decrypt(
         &self,
         counter: u64,
-        clear: &[u8],
+        associated_data: &[u8],
         sealed: &[u8],
         out: &mut [u8],
     ) -> Result<usize, Error> {
@@ -191,7 +204,7 @@ impl Cipher for AesGcm {
         let length = sealed.len().checked_sub(TAG_BYTES).ok_or(Error::Decrypt)?;
         let (sealed, tag) = sealed.split_at_checked(length).ok_or(Error::Decrypt)?;
         let out = out.get_mut(..length).ok_or(Error::Decrypt)?;
-        key.open_separate_gather(nonce(counter), Aad::from(clear), sealed, tag, out)
+        key.open_separate_gather(nonce(counter), Aad::from(associated_data), sealed, tag, out)
             .map_err(|_| Error::Decrypt)?;
         Ok(length)
     }
@@ -202,11 +215,12 @@ mod tests {
     use super::*;
     use snow::{Builder, HandshakeState};
 
-    fn message(text: &str) -> Vec<u8> {
+    fn from_hex(text: &str) -> Vec<u8> {
         let digits = |at| text.get(at..at + 2).unwrap();
         (0..text.len()).step_by(2).map(|at| u8::from_str_radix(digits(at), 16).unwrap()).collect()
     }
 
+    /// One side of a handshake, whose ephemeral key consists of the byte `ephemeral`.
     fn side(
         ephemeral: u8,
         build: impl FnOnce(Builder<'_>) -> Result<HandshakeState, Error>,
@@ -217,35 +231,42 @@ mod tests {
         build(builder.fixed_ephemeral_key_for_testing_only(&[ephemeral; 32])).unwrap()
     }
 
-    /// The messages were computed by a program in another language, with another library.
+    /// The expected messages come from an independent implementation, in another language and with
+    /// another library.
     #[test]
     fn messages_are_those_of_the_specification() {
-        let (mut first, mut second) = (
-            side(1, |builder| builder.build_initiator()),
-            side(2, |builder| builder.build_responder()),
-        );
-        let (mut sent, mut received) = ([0; 100], [0; 100]);
-        let length = first.write_message(&[], &mut sent).unwrap();
-        let greeting = "a4e09292b651c278b9772c569f5fa9bb13d906b46ab68c9df9dc2b4409f8a209\
-                        4bb47490fba6a2ec8727bfd6f875dbeb";
-        assert_eq!(sent[..length], message(greeting));
-        second.read_message(&sent[..length], &mut received).unwrap();
-        let length = second.write_message(&[], &mut sent).unwrap();
-        let greeting = "ce8d3ad1ccb633ec7b70c17814a5c76ecd029685050d344745ba05870e587d59\
+        let mut initiator = side(1, |builder| builder.build_initiator());
+        let mut responder = side(2, |builder| builder.build_responder());
+        let mut sent = [0; 100];
+        let mut received = [0; 100];
+
+        let length = initiator.write_message(&[], &mut sent).unwrap();
+        let request = "a4e09292b651c278b9772c569f5fa9bb13d906b46ab68c9df9dc2b4409f8a209\
+                       4bb47490fba6a2ec8727bfd6f875dbeb";
+        assert_eq!(sent[..length], from_hex(request));
+        responder.read_message(&sent[..length], &mut received).unwrap();
+
+        let length = responder.write_message(&[], &mut sent).unwrap();
+        let response = "ce8d3ad1ccb633ec7b70c17814a5c76ecd029685050d344745ba05870e587d59\
                         0cc0b302eb066b05b3932ab28ebabeeb";
-        assert_eq!(sent[..length], message(greeting));
-        first.read_message(&sent[..length], &mut received).unwrap();
-        let (mut first, mut second) =
-            (first.into_transport_mode().unwrap(), second.into_transport_mode().unwrap());
-        let length = first.write_message(b"from the initiator", &mut sent).unwrap();
+        assert_eq!(sent[..length], from_hex(response));
+        initiator.read_message(&sent[..length], &mut received).unwrap();
+
+        // The handshake is complete, and each side sends one encrypted message.
+        let mut initiator = initiator.into_transport_mode().unwrap();
+        let mut responder = responder.into_transport_mode().unwrap();
+        let length = initiator.write_message(b"from the initiator", &mut sent).unwrap();
         let sealed = "8c400661018ecc5796d772880a447997980bceee361647ed6ab7c3932ca0b82bf315";
-        assert_eq!(sent[..length], message(sealed));
-        let length = second.read_message(&sent[..length], &mut received).unwrap();
+        assert_eq!(sent[..length], from_hex(sealed));
+        let length = responder.read_message(&sent[..length], &mut received).unwrap();
         assert_eq!(&received[..length], b"from the initiator");
-        let length = second.write_message(b"from the responder", &mut sent).unwrap();
+
+        let length = responder.write_message(b"from the responder", &mut sent).unwrap();
         let sealed = "ddbc968ccf4e9054c6977d0ce3770f8bea81f3eae41367467051a91490aab561e222";
-        assert_eq!(sent[..length], message(sealed));
+        assert_eq!(sent[..length], from_hex(sealed));
+
+        // A message with a flipped bit is refused.
         sent[3] ^= 1;
-        assert!(first.read_message(&sent[..length], &mut received).is_err());
+        assert!(initiator.read_message(&sent[..length], &mut received).is_err());
     }
 }

@@ -1,7 +1,8 @@
 //! The key map of a node: names with typed values, which clients read, change and track.
 //!
-//! The map belongs to one node and lives as long as its daemon. Types, limits and names are those
-//! of corosync's map, so its programs find what they know. This crate does no I/O.
+//! The map belongs to one node and lives as long as its daemon. It has the same types, limits and
+//! key names as corosync's `cmap`, so that programs written for corosync can use it. This crate
+//! does no I/O.
 //!
 //! ```
 //! use cman_keymap::{KeyMap, Tracker, Value, changes};
@@ -34,7 +35,7 @@ pub use value::{Kind, Value};
 /// Why a request was refused. Nothing has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum KeyError {
-    /// No key can have this name.
+    /// The name is not valid for a key.
     #[error(
         "a key has {} to {} letters, digits and characters of `._-/:`",
         names::SIZE_MIN,

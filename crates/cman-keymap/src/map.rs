@@ -1,4 +1,10 @@
-//! The keys in order, and changes by clients and by the daemon.
+//! [`KeyMap`], the equivalent of corosync's `cmap`: a sorted map from names to typed values.
+//!
+//! The daemon may change any key, while clients may change only the writable ones. A client can
+//! register a *tracker* to be notified when a key, or any key with a prefix, changes.
+//!
+//! Keys that begin with `stats.` are *statistics*. corosync keeps them in a separate map, so a
+//! prefix matches them only if it begins with `stats.` itself.
 
 use crate::{
     KeyError, Value,
@@ -24,15 +30,16 @@ impl KeyMap {
         self.values.get(key)
     }
 
-    /// The first key after `after`, in the order of bytes, that begins with `prefix`. If `after` is
-    /// empty, the first of all. Statistics are listed only if the prefix names them.
+    /// Iterates over the keys that begin with `prefix`, in byte order. Returns the first such key
+    /// after `after`. Pass an empty `after` to begin.
     #[must_use]
     pub fn next(&self, prefix: &str, after: &str) -> Option<(&str, &Value)> {
         let from = if after < prefix { Included(prefix) } else { Excluded(after) };
         let mut following = self.values.range::<str, _>((from, Unbounded));
-        let (key, value) = following
-            .find(|(key, _)| prefix.starts_with(STATISTICS) || !key.starts_with(STATISTICS))?;
-        covers(prefix, key).then_some((key, value))
+        let wants_statistics = prefix.starts_with(STATISTICS);
+        let (key, value) =
+            following.find(|(key, _)| wants_statistics || !key.starts_with(STATISTICS))?;
+        if covers(prefix, key) { Some((key, value)) } else { None }
     }
 
     /// Whether a client is notified of changes of statistics.
@@ -95,9 +102,8 @@ impl KeyMap {
         Ok(self.set(key, sum))
     }
 
-    /// Notifies a client of these changes of a key from now on, see
-    /// [`changes`]. The key need not exist; an empty name stands for all
-    /// keys.
+    /// Registers a tracker for `key`, which need not exist. An empty `key` stands for all keys.
+    /// `bits` is a combination of the constants in [`changes`].
     ///
     /// # Errors
     /// `bits` has an unknown bit.
@@ -109,7 +115,8 @@ impl KeyMap {
         Ok(())
     }
 
-    /// Notifications of the keys that a tracker covers, as if they were created now.
+    /// Returns an `ADD` notification for each existing key that a tracker covers, so that its
+    /// client learns the current values.
     #[must_use]
     pub fn present(&self, tracker: Tracker) -> Vec<Notification> {
         let Some(filter) = self.trackers.get(&tracker) else { return Vec::new() };
@@ -137,12 +144,16 @@ impl KeyMap {
         new: Option<&Value>,
         old: Option<&Value>,
     ) -> Vec<Notification> {
-        let covering = self.trackers.iter().filter(|(_, filter)| filter.covers(key));
-        let wanted = |(tracker, filter): (&Tracker, &Filter)| {
-            Some(Notification::new(*tracker, key, new, old))
-                .filter(|it| filter.changes & it.change != 0)
-        };
-        covering.filter_map(wanted).collect()
+        let mut notifications = Vec::new();
+        for (&tracker, filter) in &self.trackers {
+            if filter.covers(key) {
+                let notification = Notification::new(tracker, key, new, old);
+                if filter.changes & notification.change != 0 {
+                    notifications.push(notification);
+                }
+            }
+        }
+        notifications
     }
 }
 
@@ -150,6 +161,7 @@ impl KeyMap {
 mod tests {
     use super::*;
 
+    /// A map in which each of these keys has the value 1.
     fn map(keys: &[&str]) -> KeyMap {
         let mut map = KeyMap::default();
         for key in keys {
@@ -176,14 +188,18 @@ mod tests {
     }
 
     #[test]
-    fn statistics_are_listed_only_on_request() {
+    fn statistics_are_listed_and_tracked_only_on_request() {
         let mut map = map(&["a.1", "stats.1", "stats.2", "totem.1"]);
         assert_eq!(walk(&map, ""), ["a.1", "totem.1"]);
         assert_eq!(walk(&map, "stats."), ["stats.1", "stats.2"]);
+
         map.track(Tracker { client: 5, track: 1 }, "", changes::MODIFY).unwrap();
-        assert_eq!((map.set("stats.1", 2_u32.into()), map.tracks_statistics()), (vec![], false));
+        assert_eq!(map.set("stats.1", 2_u32.into()), []);
+        assert!(!map.tracks_statistics());
+
         map.track(Tracker { client: 5, track: 2 }, "stats.1", changes::MODIFY).unwrap();
-        assert_eq!((map.set("stats.1", 3_u32.into()).len(), map.tracks_statistics()), (1, true));
+        assert_eq!(map.set("stats.1", 3_u32.into()).len(), 1);
+        assert!(map.tracks_statistics());
     }
 
     #[test]
@@ -205,29 +221,36 @@ mod tests {
         let seen = |changed: Vec<Notification>| -> Vec<_> {
             changed.iter().map(|one| (one.tracker.track, one.change)).collect()
         };
+
         assert_eq!(seen(map.set("b.1", Value::from(1_u32))), [], "the same value");
         assert_eq!(seen(map.set("b.1", Value::from(1_u64))), [(1, changes::MODIFY)]);
         assert_eq!(seen(map.set("b.2", "x".into())), [(1, changes::ADD), (3, changes::ADD)]);
+
         let deleted = map.delete("b.1");
         assert_eq!((&deleted[0].new, &deleted[0].old), (&None, &Some(Value::from(1_u64))));
         assert_eq!(seen(deleted), [(1, changes::DELETE), (2, changes::DELETE)]);
+
         assert_eq!(map.untrack(tracker(1)), Ok(()));
         assert_eq!(map.untrack(tracker(1)), Err(KeyError::NotFound));
         map.remove_client(5);
         assert_eq!(seen(map.set("b.3", "x".into())), []);
-        assert_eq!(map.track(tracker(1), "b.", 16), Err(KeyError::BadValue));
+
+        let unknown_bit = 16;
+        assert_eq!(map.track(tracker(1), "b.", unknown_bit), Err(KeyError::BadValue));
     }
 
     #[test]
-    fn clients_cannot_change_everything() {
+    fn clients_change_only_writable_keys_with_valid_names() {
         let mut map = map(&["nodelist.node.0.nodeid", "abc"]);
-        let fixed = "nodelist.node.0.nodeid";
-        assert_eq!(map.set_as_client(fixed, 1_u8.into()), Err(KeyError::ReadOnly));
-        assert_eq!(map.delete_as_client(fixed), Err(KeyError::ReadOnly));
-        assert_eq!(map.add_as_client(fixed, 1), Err(KeyError::ReadOnly));
+        let read_only = "nodelist.node.0.nodeid";
+        assert_eq!(map.set_as_client(read_only, 1_u8.into()), Err(KeyError::ReadOnly));
+        assert_eq!(map.delete_as_client(read_only), Err(KeyError::ReadOnly));
+        assert_eq!(map.add_as_client(read_only, 1), Err(KeyError::ReadOnly));
+
         assert_eq!(map.set_as_client("a b c", 1_u8.into()), Err(KeyError::BadName));
         assert_eq!(map.delete_as_client("abcd"), Err(KeyError::NotFound));
         assert_eq!(map.add_as_client("abcd", 1), Err(KeyError::NotFound));
+
         assert_eq!(map.add_as_client("abc", 1), Ok(Vec::new()));
         assert_eq!(map.get("abc"), Some(&Value::from(2_u32)));
     }

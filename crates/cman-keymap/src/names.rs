@@ -1,4 +1,5 @@
-//! The names of keys.
+//! The rules for the names in the key map: which names are valid, and which keys are read-only for
+//! clients. The rules are those of corosync's `cmap`.
 
 use crate::KeyError;
 
@@ -7,10 +8,11 @@ pub const SIZE_MIN: usize = 3;
 /// The longest name in bytes.
 pub const SIZE_MAX: usize = 255;
 
-/// The beginning of the names of statistics. Programs see these keys as a map of their own.
+/// The prefix of the keys that are statistics. Clients see these keys as a separate map, as in
+/// corosync.
 pub const STATISTICS: &str = "stats.";
 
-/// The beginnings of names that only the daemon changes.
+/// Only the daemon may change keys with these prefixes.
 const READ_ONLY_PREFIXES: &[&str] = &[
     "internal_configuration.",
     "runtime.services.",
@@ -50,16 +52,14 @@ const READ_ONLY: &[&str] = &[
     "quorum.auto_tie_breaker_node",
 ];
 
-/// Checks whether clients may change this key.
-///
-/// # Errors
-/// Only the daemon changes it.
+/// Fails if clients may not change this key.
 pub fn check_writable(key: &str) -> Result<(), KeyError> {
-    let is_below = READ_ONLY_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
-    if is_below || READ_ONLY.contains(&key) { Err(KeyError::ReadOnly) } else { Ok(()) }
+    let has_read_only_prefix = READ_ONLY_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
+    if has_read_only_prefix || READ_ONLY.contains(&key) { Err(KeyError::ReadOnly) } else { Ok(()) }
 }
 
-/// Returns whether a prefix stands for this key. It stands for statistics only if it names them.
+/// Whether `prefix` matches `key`. A statistics key is matched only by a prefix that itself begins
+/// with [`STATISTICS`].
 pub(crate) fn covers(prefix: &str, key: &str) -> bool {
     let in_same_map = key.starts_with(STATISTICS) == prefix.starts_with(STATISTICS);
     in_same_map && key.starts_with(prefix)
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_have_few_characters_and_a_limited_length() {
+    fn names_have_a_restricted_alphabet_and_length() {
         for good in ["a.b", "uidgid.gid.107", "A-Z/0:9_", &"x".repeat(255)] {
             assert_eq!(check(good), Ok(()), "{good}");
         }

@@ -1,4 +1,5 @@
-//! Which clients are notified of which changes.
+//! The types with which clients track changes of the key map. A client registers a [`Tracker`] for
+//! a key or a prefix, and gets a [`Notification`] for each matching change.
 
 use crate::{Value, names};
 
@@ -10,13 +11,14 @@ pub mod changes {
     pub const MODIFY: u8 = 2;
     /// A key was created.
     pub const ADD: u8 = 4;
-    /// Not a change: the tracker covers all keys that begin with its name.
+    /// This bit is an option rather than a kind of change. It makes a tracker cover all keys that
+    /// begin with the given name.
     pub const PREFIX: u8 = 8;
     /// All bits.
     pub(crate) const ALL: u8 = DELETE | MODIFY | ADD | PREFIX;
 }
 
-/// A request to be notified.
+/// Identifies one request of a client to be notified.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Tracker {
     /// The client.
@@ -40,11 +42,12 @@ pub struct Notification {
     pub old: Option<Value>,
 }
 
-/// The keys and changes of a tracker.
+/// What a tracker is interested in.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Filter {
-    /// Empty for all keys.
+    /// The name of a key, or a prefix. An empty name stands for all keys.
     pub(crate) key: String,
+    /// A combination of the bits in [`changes`].
     pub(crate) changes: u8,
 }
 
@@ -57,7 +60,7 @@ impl Filter {
 }
 
 impl Notification {
-    /// The values differ, and at most one is missing.
+    /// Describes the change of `key` from `old` to `new`. The caller ensures that the two differ.
     pub(crate) fn new(
         tracker: Tracker,
         key: &str,

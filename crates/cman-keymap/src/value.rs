@@ -1,4 +1,5 @@
-//! Typed values.
+//! The values in the key map. As in corosync's `cmap`, a value is a C type together with the bytes
+//! that represent it in memory.
 
 use crate::KeyError;
 
@@ -29,7 +30,7 @@ pub enum Kind {
     Float = 9,
     /// `double`
     Double = 10,
-    /// A text with a zero at its end.
+    /// A NUL-terminated string.
     Text = 11,
     /// Any bytes.
     Binary = 12,
@@ -57,7 +58,7 @@ impl Kind {
         self as u8
     }
 
-    /// The size of its values in bytes; `None` if they differ.
+    /// The size of a value of this type in bytes, or `None` if the size varies.
     #[must_use]
     pub const fn size(self) -> Option<usize> {
         match self {
@@ -82,7 +83,8 @@ pub struct Value {
 }
 
 impl Value {
-    /// A value from its memory. A text ends before its first zero byte, and may have none.
+    /// Builds a value from the number of its [`Kind`] and from its bytes. A text is cut at its
+    /// first NUL byte, and gets one if it has none.
     ///
     /// # Errors
     /// [`KeyError::BadValue`] if there is no such type, or the bytes do not fit it.
@@ -93,6 +95,7 @@ impl Value {
             bytes.truncate(bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len()));
             bytes.push(0);
         }
+
         let fits = kind.size().is_none_or(|size| size == bytes.len());
         // The zero at the end of a text does not count.
         let size_max = VALUE_SIZE_MAX + usize::from(kind == Kind::Text);
@@ -103,13 +106,12 @@ impl Value {
         }
     }
 
-    /// Its type.
     #[must_use]
     pub const fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// Its memory. A text includes the zero at its end.
+    /// The bytes of the value. A text includes its terminating NUL.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
@@ -135,7 +137,8 @@ impl Value {
         if !self.kind.is_integer() {
             return Err(KeyError::BadValue);
         }
-        // Signed numbers have the same bytes: two's complement.
+        // In two's complement, wrapping addition is the same for signed and unsigned integers, so
+        // only the size matters.
         let bytes = match *self.bytes.as_slice() {
             [a] => vec![a.wrapping_add_signed(number)],
             [a, b] => {
@@ -192,37 +195,57 @@ impl From<&str> for Value {
 mod tests {
     use super::*;
 
+    fn value(kind: Kind, bytes: &[u8]) -> Result<Value, KeyError> {
+        Value::new(kind.number(), bytes.to_vec())
+    }
+
     #[test]
     fn numbers_have_the_size_of_their_type() {
-        assert_eq!(Value::new(6, vec![0; 4]), Ok(Value::from(0_u32)));
-        for (kind, size) in [(6, 3), (6, 5), (2, 0), (10, 4), (0, 1), (13, 1)] {
-            assert_eq!(Value::new(kind, vec![0; size]), Err(KeyError::BadValue), "{kind} {size}");
+        assert_eq!(value(Kind::Uint32, &[0; 4]), Ok(Value::from(0_u32)));
+        for (kind, size) in
+            [(Kind::Uint32, 3), (Kind::Uint32, 5), (Kind::Uint8, 0), (Kind::Double, 4)]
+        {
+            assert_eq!(value(kind, &vec![0; size]), Err(KeyError::BadValue), "{kind:?} {size}");
         }
     }
 
     #[test]
+    fn unknown_types_are_refused() {
+        for number in [0, 13] {
+            assert_eq!(Value::new(number, vec![0]), Err(KeyError::BadValue), "{number}");
+        }
+    }
+
+    /// The numbers are part of the C interface.
+    #[test]
+    fn types_have_the_numbers_of_corosync() {
+        let kinds =
+            [Kind::Uint8, Kind::Uint16, Kind::Uint32, Kind::Double, Kind::Text, Kind::Binary];
+        assert_eq!(kinds.map(Kind::number), [2, 4, 6, 10, 11, 12]);
+    }
+
+    #[test]
     fn texts_end_at_their_first_zero() {
-        let text = |bytes: &[u8]| Value::new(11, bytes.to_vec()).unwrap().bytes().to_vec();
-        assert_eq!(
-            (text(b"ab"), text(b"ab\0cd"), text(b"")),
-            (b"ab\0".into(), b"ab\0".into(), [0].into())
-        );
-        assert_eq!(Value::from("ab\0cd"), Value::new(11, b"ab".to_vec()).unwrap());
+        let text = |bytes: &[u8]| value(Kind::Text, bytes).unwrap();
+        assert_eq!(text(b"ab").bytes(), b"ab\0");
+        assert_eq!(text(b"ab\0cd").bytes(), b"ab\0");
+        assert_eq!(text(b"").bytes(), b"\0");
+        assert_eq!(Value::from("ab\0cd"), text(b"ab"));
     }
 
     #[test]
     fn values_have_a_largest_size() {
-        assert!(Value::new(12, vec![7; VALUE_SIZE_MAX]).is_ok());
-        assert!(Value::new(11, vec![7; VALUE_SIZE_MAX]).is_ok());
-        assert_eq!(Value::new(12, vec![7; VALUE_SIZE_MAX + 1]), Err(KeyError::BadValue));
-        assert_eq!(Value::new(11, vec![7; VALUE_SIZE_MAX + 1]), Err(KeyError::BadValue));
+        for kind in [Kind::Binary, Kind::Text] {
+            assert!(value(kind, &[7; VALUE_SIZE_MAX]).is_ok());
+            assert_eq!(value(kind, &[7; VALUE_SIZE_MAX + 1]), Err(KeyError::BadValue));
+        }
     }
 
     #[test]
     fn integers_wrap_around() {
         assert_eq!(Value::from(0_u8).add(-1), Ok(Value::from(255_u8)));
         assert_eq!(Value::from(u32::MAX).add(1), Ok(Value::from(0_u32)));
-        let uint16 = |number: u16| Value::new(4, number.to_ne_bytes().to_vec());
+        let uint16 = |number: u16| value(Kind::Uint16, &number.to_ne_bytes());
         assert_eq!(uint16(255).unwrap().add(1), uint16(256));
         assert_eq!(Value::from(u64::MAX).add(1), Ok(Value::from(0_u64)));
         assert_eq!(Value::from("7").add(1), Err(KeyError::BadValue));

@@ -1,37 +1,37 @@
-//! Command lines.
+//! Parses command lines with Clap, in the same way for all of cman's tools.
 
 use clap::{Arg, Command, Parser, builder::Resettable};
 use clap_complete::Shell;
 use std::ffi::OsString;
 
-/// Reads a command line and the environment.
+/// Parses a command line, together with the environment variables of its options.
 ///
 /// # Errors
-/// The options are invalid, or the user requests help: see [`usage`].
+/// The options are invalid, or the user has asked for help. [`usage`] tells these cases apart.
 pub fn read<T: Parser>(args: &[OsString]) -> Result<T, clap::Error> {
     let command = tolerant(T::command());
     T::from_arg_matches(&command.try_get_matches_from(args)?)
 }
 
-/// Words from a list of choices may have any case, as in the configuration.
+/// Makes a command and its subcommands accept enumerated values in any case, as the configuration
+/// does, and ignore empty environment variables.
 fn tolerant(command: Command) -> Command {
     let any_case = |arg: Arg| {
         let has_value = arg.get_action().takes_values();
         arg.ignore_case(has_value)
     };
-    command.mut_args(unless_empty).mut_args(any_case).mut_subcommands(tolerant)
+    command.mut_args(ignore_empty_variable).mut_args(any_case).mut_subcommands(tolerant)
 }
 
-/// An empty variable of the environment counts as none: scripts set all of them.
-fn unless_empty(arg: Arg) -> Arg {
+/// Treats an empty environment variable as unset, because scripts often export every variable, even
+/// without a value.
+fn ignore_empty_variable(arg: Arg) -> Arg {
     let value = arg.get_env().and_then(std::env::var_os);
     if value.is_some_and(|value| value.is_empty()) { arg.env(Resettable::Reset) } else { arg }
 }
 
-/// The help or the version that a command line requests.
-///
-/// # Errors
-/// The command line is wrong for this reason.
+/// Clap reports a request for help or for the version as an error. This returns the requested text
+/// as `Ok`, and the message of a real error as `Err`.
 pub fn usage(error: &clap::Error) -> Result<String, String> {
     let text = error.render().to_string();
     if !error.use_stderr() {
@@ -40,16 +40,17 @@ pub fn usage(error: &clap::Error) -> Result<String, String> {
     Err(text.strip_prefix("error: ").unwrap_or(&text).trim_end().to_owned())
 }
 
-/// Whether a command line requests JSON, also if it is invalid.
+/// Whether a command line has `--json`. This works even if the rest cannot be parsed.
 #[must_use]
 pub fn requests_json(args: &[OsString]) -> bool {
     args.iter().any(|arg| arg == "--json")
 }
 
-/// The script with which a shell completes this command line.
+/// The completion script for this command line in the given shell.
 #[must_use]
 pub fn completions<T: Parser>(shell: Shell) -> Vec<u8> {
-    let (mut command, mut script) = (T::command(), Vec::new());
+    let mut command = T::command();
+    let mut script = Vec::new();
     let name = command.get_name().to_owned();
     clap_complete::generate(shell, &mut command, name, &mut script);
     script

@@ -1,4 +1,8 @@
-//! Why a tool ends before its work is done.
+//! [`Failure`], the error type of cman's command-line tools. It has a message, advice for the
+//! operator, and an exit status.
+//!
+//! The *classic tools*, such as `cman_tool`, keep the interface of the original cman. They share
+//! their code with the `cman` command, but their advice has to name classic commands.
 
 use cman_client::{Error, ipc::paths};
 use cman_config::Diagnostics;
@@ -8,6 +12,7 @@ use std::fmt;
 /// The exit status of a tool that was refused, failed, or was used wrongly.
 pub const FAILED: u8 = 1;
 
+/// The advice of the classic tools when the daemon is not running.
 const CLASSIC_START: &str = "Start it with `cman_tool join` or `systemctl start cman`; if it uses \
                              another run directory, name that with --run-dir.";
 
@@ -18,15 +23,17 @@ pub struct Failure {
     pub sentence: String,
     /// Advice for the operator. May be empty.
     pub advice: String,
-    /// The advice of the classic tools, if it names other commands.
+    /// The advice that the classic tools print instead, if it differs.
     pub classic_advice: Option<String>,
     /// The exit status.
     pub status: u8,
-    /// Whether no daemon runs in the run directory of the command.
+    /// Whether the tool found no daemon, whichever run directory it used.
     pub lacks_daemon: bool,
-    /// Whether no daemon runs in the default run directory.
+    /// Whether the tool found no daemon, and used the default run directory. Only then may a caller
+    /// shorten the message to say that cman is not running, because otherwise it must name the
+    /// directory.
     pub is_not_running: bool,
-    /// Whether another change of the configuration came first.
+    /// Whether a change of the configuration failed because a concurrent change came first.
     pub is_overtaken: bool,
 }
 
@@ -36,14 +43,16 @@ impl Failure {
         Self { sentence: sentence.into(), advice: advice.into(), ..Self::silent(FAILED) }
     }
 
-    /// The same for a text that has its advice from the second line on.
+    /// Like [`Self::new`], for an error whose first line is the message and whose other lines are
+    /// the advice.
     pub fn of(error: impl ToString) -> Self {
         let text = error.to_string();
         let (sentence, advice) = text.trim_end().split_once('\n').unwrap_or((text.trim_end(), ""));
         Self::new(sentence, advice)
     }
 
-    /// An end without a message: the result is printed already, or its reader has gone.
+    /// A failure without a message. This fits if the result has been printed already, or if
+    /// standard output was closed.
     #[must_use]
     pub fn silent(status: u8) -> Self {
         Self { status, ..Self::default() }
@@ -55,7 +64,8 @@ impl Failure {
         Self { advice: advice.into(), classic_advice: None, ..self }
     }
 
-    /// Adds how to continue, after a command that has done a part of its work.
+    /// Appends a line to the advice, which says how to continue after a command has done only part
+    /// of its work.
     #[must_use]
     pub fn then(self, next: &str) -> Self {
         Self { advice: format!("{}\n{next}", self.advice).trim_start().to_owned(), ..self }
@@ -89,7 +99,6 @@ impl fmt::Display for Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        // In another run directory the text must name it.
         let is_not_running = matches!(&error, Error::NotRunning { socket } | Error::Stale { socket }
             if socket.starts_with(paths::RUN_DIR));
         let lacks_daemon = matches!(error, Error::NotRunning { .. } | Error::Stale { .. });

@@ -1,5 +1,8 @@
-//! The interface of a fence agent, as Pacemaker and `dlm_controld` use it. `fence_node` and
-//! `fence_cman` both have it.
+//! The standard interface of a fence agent, as Pacemaker and `dlm_controld` call it. The programs
+//! `fence_node` and `fence_cman` both implement it.
+//!
+//! A caller passes the options either as arguments, or as `name=value` lines on standard input. It
+//! can also ask for an XML description of the agent, which is called its metadata.
 
 use crate::Failure;
 use clap::{CommandFactory, FromArgMatches, Parser, ValueEnum};
@@ -11,12 +14,13 @@ use std::{
 
 /// The exit status of the action `status` for a node that is off.
 pub const IS_OFF: u8 = 2;
-/// `fence_node` sets this variable for its agents if the victim was absent at its decision.
+/// `fence_node` sets this environment variable for the agents that it runs, if the node was absent
+/// from the cluster when the decision to fence it was made.
 pub const ONLY_ABSENT_ENV: &str = "CMAN_FENCE_ONLY_ABSENT";
 
 const INPUT_BYTES_MAX: u64 = 64 << 10;
-/// Names that callers use for the node, the most specific first.
-const NODE: [&str; 4] = ["node", "nodename", "plug", "port"];
+/// The names of the options in which callers pass the node, the most specific first.
+const NODE_OPTIONS: [&str; 4] = ["node", "nodename", "plug", "port"];
 
 /// What a caller wants.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -82,23 +86,25 @@ impl Options {
         Self::from_arg_matches(&command.try_get_matches_from(arguments)?)
     }
 
-    /// Callers add lines that are not for this agent, such as `fail_time`, so these are skipped.
+    /// Parses `name=value` lines by translating them into arguments. Unknown names are skipped,
+    /// because callers add lines that are not meant for this agent, such as `fail_time`.
     fn of_lines(program: &'static str, input: &str) -> Result<Self, clap::Error> {
-        // As for other agents, the last value of an option counts.
-        let argument = |name: &&str| {
+        // As in other agents, the last value of an option counts. An empty value counts as none.
+        let argument_for = |name: &&str| {
             let mut options = input.lines().rev().filter_map(|line| line.split_once('='));
-            let (_, value) = options.find(|(known, _)| known.trim().eq_ignore_ascii_case(name))?;
+            let (_, value) = options.find(|(found, _)| found.trim().eq_ignore_ascii_case(name))?;
             let value = value.trim();
             (!value.is_empty()).then(|| format!("--{name}={value}").into())
         };
-        let names = [&NODE[..], &["action", "option"], &["timeout"], &["config"], &["run_dir"]];
-        Self::of_arguments(program, names.into_iter().filter_map(|it| it.iter().find_map(argument)))
+
+        // Each group has the synonyms for one option. The first synonym that has a value is used.
+        let groups =
+            [&NODE_OPTIONS[..], &["action", "option"], &["timeout"], &["config"], &["run_dir"]];
+        let arguments = groups.into_iter().filter_map(|names| names.iter().find_map(argument_for));
+        Self::of_arguments(program, arguments)
     }
 
-    /// The node.
-    ///
-    /// # Errors
-    /// The caller has named none.
+    /// The node to act on. Fails if the caller has named none.
     pub fn node(&self) -> Result<&str, Failure> {
         let sentence =
             "No node is named: not as an argument, and not by `node=` on standard input.";
@@ -131,6 +137,7 @@ impl Metadata {
                  </parameter>\n"
             )
         };
+
         let timeout = format!(" default=\"{timeout_seconds}\"");
         let parameters = [
             parameter("action", "-o, --action=[action]", " default=\"off\"", "Fencing action"),
@@ -138,6 +145,7 @@ impl Metadata {
             parameter("nodename", "-N, --nodename=[node]", "", "The same"),
             parameter("timeout", "--timeout=[seconds]", &timeout, "Time for each device"),
         ];
+
         let actions = ["off", "reboot", "status", "monitor", "list", "metadata", "validate-all"];
         format!(
             "<?xml version=\"1.0\"?>\n<resource-agent name=\"{name}\" shortdesc=\"{purpose}\">\n\
@@ -175,11 +183,14 @@ mod tests {
         let read = |input| Options::of_lines("agent", input);
         let options = read("timeout=90\nnode=3\nfail_time=1766286000\n").unwrap();
         assert_eq!((options.node(), options.timeout), (Ok("3"), Some(90)));
+
         let options = read("action=on\nport=n2\r\nnodename = n3\naction=Reboot").unwrap();
         assert_eq!((options.node(), options.action), (Ok("n3"), Action::Off));
+
         for input in ["node=3\naction=diag", "node=3\noption=enable", "node=3\ntimeout=x"] {
             assert!(read(input).is_err(), "{input}");
         }
+
         for input in ["", "\n", "node=\n", "#node=3\n", "fail_time=1\n"] {
             assert!(read(input).unwrap().node().is_err(), "{input}");
         }

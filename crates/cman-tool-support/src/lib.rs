@@ -21,7 +21,8 @@ pub fn print(data: impl AsRef<[u8]>) -> io::Result<()> {
     out.flush()
 }
 
-/// Prints a line for people on standard error. If that is closed, the exit status must be enough.
+/// Prints a line on standard error. A failure is ignored, because there is nowhere left to report
+/// it.
 pub fn message(line: &str) {
     let _lost = writeln!(io::stderr().lock(), "{line}");
 }
