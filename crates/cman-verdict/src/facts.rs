@@ -1,4 +1,4 @@
-//! What a verdict follows from.
+//! The input from which the health of a cluster is judged, and simple questions about node.
 
 use crate::words;
 use cman_ipc::{
@@ -12,7 +12,7 @@ use cman_ipc::{
 };
 use cman_types::NodeId;
 
-/// The replies of one daemon.
+/// What the daemon of one node has replied about the cluster. "This node" is that daemon's node.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts<'a> {
     pub status: &'a StatusReply,
@@ -29,13 +29,14 @@ impl Facts<'_> {
         words::name(node, self.nodes)
     }
 
-    /// Whether the daemon reports such a problem of this node.
+    /// Whether the daemon reports a problem with this code about `node`.
     #[must_use]
     pub fn reports(&self, code: ProblemCode, node: NodeId) -> bool {
-        self.diagnosis.problems.iter().any(|it| (it.code, it.node) == (code, Some(node)))
+        let alarms = &self.diagnosis.problems;
+        alarms.iter().any(|alarm| alarm.code == code && alarm.node == Some(node))
     }
 
-    /// Whether this node is alone, and receives packets of its cluster that its key does not open.
+    /// Whether this node is alone, and receives packets of its cluster that it cannot decrypt.
     pub(crate) fn has_other_key(&self) -> bool {
         let is_alone = self.nodes.len() > 1 && self.absent().count() + 1 == self.nodes.len();
         is_alone && self.reports(ProblemCode::WrongKey, self.status.node)
@@ -45,7 +46,9 @@ impl Facts<'_> {
     #[must_use]
     pub fn is_unhealthy(&self, service: &ServiceStatus) -> bool {
         match service.state {
+            // A running service has a reason only if something is wrong with node.
             ServiceState::Running => !service.reason.is_empty(),
+            // A service whose check fails is listed as down, even though its processes are running.
             ServiceState::Down => self.diagnosis.problems.iter().any(|problem| {
                 problem.code == ProblemCode::ServiceUnhealthy
                     && problem.service.as_ref() == Some(&service.name)
@@ -54,33 +57,38 @@ impl Facts<'_> {
         }
     }
 
-    /// The failure of a service that is not over yet.
+    /// The record of the service's current outage, if a failure has caused one that is not over
+    /// yet.
     pub(crate) fn open_failure(&self, service: &ServiceStatus) -> Option<&ServiceOutage> {
         let latest = self.outages.iter().rfind(|outage| outage.service == service.name);
         latest.filter(|outage| outage.is_open_failure())
     }
 
     /// Whether a maintenance covers this service.
-    pub(crate) fn is_left_alone(&self, service: &ServiceStatus) -> bool {
-        self.diagnosis.maintenance.iter().any(|it| it.services.contains(&service.name))
+    pub(crate) fn is_in_maintenance(&self, service: &ServiceStatus) -> bool {
+        self.diagnosis
+            .maintenance
+            .iter()
+            .any(|maintenance| maintenance.services.contains(&service.name))
     }
 
-    /// The other nodes that are no members, or that stay in the view although they are silent.
+    /// The other nodes that are not members, or that are still members although they are silent.
     pub(crate) fn absent(&self) -> impl Iterator<Item = &NodeStatus> {
         let others = self.nodes.iter().filter(|node| node.id != self.status.node);
-        others.filter(|it| {
-            it.state != NodeState::Member || self.reports(ProblemCode::NodeSilent, it.id)
+        others.filter(|node| {
+            node.state != NodeState::Member || self.reports(ProblemCode::NodeSilent, node.id)
         })
     }
 
-    /// Whether an absent node has left at the request of an operator.
+    /// Whether an absent node has left at the request of an operator, rather than failing or
+    /// withdrawing by itself.
     pub(crate) fn was_stopped(&self, node: &NodeStatus) -> bool {
         let has_left = matches!(node.left_reason.as_deref(), Some("left" | "removed"));
         has_left && !self.reports(ProblemCode::NodeWithdrew, node.id)
     }
 
     /// The word for an absent node, as long as the others have quorum.
-    pub(crate) fn absence(&self, node: &NodeStatus) -> &'static str {
+    pub(crate) fn absence_word(&self, node: &NodeStatus) -> &'static str {
         if self.was_stopped(node) { "stopped" } else { "down" }
     }
 

@@ -1,4 +1,8 @@
-//! A problem together with its outlook, and the words for an outlook.
+//! Completes the text of a problem by telling the operator whether they have to act.
+//!
+//! The *outlook* of a problem says whether it ends by itself, and when. If it does, the text ends
+//! with a *promise*, such as "This ends within 10 s. No action is needed". Otherwise it ends with
+//! "This needs your attention".
 
 use cman_ipc::{
     forecast::Outlook,
@@ -23,14 +27,18 @@ pub struct Finding {
 impl Finding {
     pub(crate) fn new(problem: Problem, outlook: Outlook) -> Self {
         use ProblemCode::{Maintenance, RejoinDelayed, SlowTimes, VoteDelayed};
-        // These texts have their times already, because commands print them too.
+
+        // The texts of these problems already say when they end, so the promise omits the time.
         let has_time =
             matches!(problem.code, Maintenance | RejoinDelayed | SlowTimes | VoteDelayed);
-        let worded = if has_time { outlook.max(Outlook::Ends) } else { outlook };
-        Self::with_promise(problem, outlook, promise("This ends", worded))
+        let promised = match outlook {
+            Outlook::EndsWithin(_) if has_time => Outlook::Ends,
+            _ => outlook,
+        };
+        Self::with_promise(problem, outlook, promise("This ends", promised))
     }
 
-    pub(crate) fn lasting(problem: Problem) -> Self {
+    pub(crate) fn needing_attention(problem: Problem) -> Self {
         Self::new(problem, Outlook::NeedsAttention)
     }
 
@@ -39,11 +47,11 @@ impl Finding {
         outlook: Outlook,
         promise: Option<String>,
     ) -> Self {
-        // Other programs have written parts of the text.
+        // Other programs have written parts of the text, so it may contain line breaks.
         let text = one_line(&problem.text);
-        let stop = if text.ends_with(['.', '?']) { "" } else { "." };
+        let full_stop = if text.ends_with(['.', '?']) { "" } else { "." };
         let ending = promise.as_deref().unwrap_or("This needs your attention");
-        problem.text = format!("{text}{stop} {ending}");
+        problem.text = format!("{text}{full_stop} {ending}");
         Self { problem, outlook, log: Vec::new() }
     }
 }
@@ -74,6 +82,8 @@ pub fn start_promise(next_node: Option<&str>, outlook: Outlook) -> Option<String
     promise(&format!("It will start{place}"), outlook)
 }
 
+/// The time in whole seconds, for display.
 pub(crate) fn rounded_up(time: Duration) -> Span {
-    Span(Duration::from_secs(time.as_secs().saturating_add(u64::from(time.subsec_nanos() > 0))))
+    let has_fraction = time.subsec_nanos() > 0;
+    Span(Duration::from_secs(time.as_secs().saturating_add(u64::from(has_fraction))))
 }

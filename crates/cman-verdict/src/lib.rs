@@ -1,14 +1,15 @@
-//! Whether a cluster does its work, and what the loss of a node would stop. Every program that
-//! judges a cluster does so with these functions, which do no I/O.
+//! Judges whether a cluster is doing its job, and what the loss of a node would stop. That
+//! judgement is the *verdict*. Every program that shows one computes it with these functions, which
+//! do no I/O.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`planned`] | the redundancy that a configuration gives if everything works |
 //! | [`losses`] | what a loss of members stops, and how many may fail |
 //! | [`problems`] | the problems that follow from the state of nodes, paths and services |
-//! | [`verdict`] | [`Verdict::of`]: the health, the problems and the reserve, and their sentences |
-//! | [`alerts`] | when the operator is told of a verdict, and by which node |
-//! | [`words`] | lists of names, and a loss as a clause |
+//! | [`verdict`] | [`Verdict::of`]: the health, the problems, and the text that describes them |
+//! | [`alerts`] | when the operator is told about problems, and by which node |
+//! | [`words`] | formats lists of names, and the effect of a loss |
 #![forbid(unsafe_code)]
 
 pub mod alerts;

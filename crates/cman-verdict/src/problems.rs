@@ -1,4 +1,8 @@
-//! The problems that follow from the state of nodes, paths and services.
+//! Collects all problems of a cluster, as one node sees it, and words them for the operator.
+//!
+//! The daemon reports some problems itself, as *alarms*. The others are derived here from the state
+//! of quorum, nodes and network paths, and in `service_problems.rs` from the state of services.
+//! Each problem becomes a [`Finding`], which adds an *outlook*: whether it will end by itself.
 
 use crate::{
     Facts, Finding,
@@ -13,44 +17,55 @@ use cman_ipc::{
     problems::{Problem, ProblemCode, confirm_off},
     status::{HoldDown, State},
 };
+use cman_types::NodeId;
 use core::{cmp::Reverse, time::Duration};
 
-/// A path that loses more is a problem. With several links, the daemon avoids it, too.
+/// A path that loses more of its probes is a problem. With several links, the daemon also avoids
+/// such a path.
 const LOSS_PERCENT_MAX: u8 = 12;
 
-/// These and the alarms of the daemon, the most urgent ones first.
+/// All problems, the most urgent ones first.
 pub(crate) fn all(facts: &Facts<'_>) -> Vec<Finding> {
     let mut problems = Vec::from_iter(no_quorum(facts));
-    problems.extend(facts.absent().map(|node| Finding::lasting(absent(facts, node))));
+    problems.extend(facts.absent().map(|node| Finding::needing_attention(absent(facts, node))));
     problems.extend(unresponsive(facts));
     problems.extend(facts.diagnosis.problems.iter().map(|alarm| of_alarm(facts, alarm)));
-    // All paths to a late member fail, and nobody relays for it.
+
+    // While a member does not respond, all paths to it fail. That is no fault of the network.
     if problems.iter().all(|problem| problem.code != ProblemCode::NodeLate) {
         problems.extend(of_paths(facts));
     }
+
     for service in facts.services {
         problems.extend(service_problems::of_state(facts, service));
         problems.extend(service_problems::of_obstacles(facts, service));
     }
-    // Without quorum the others decide, and one node has no partner that could take over.
+
+    // A node without quorum cannot judge the redundancy, and a single member cannot have any.
     if facts.status.quorum.quorate && facts.diagnosis.redundancy.members.len() > 1 {
-        let services = facts.services.iter();
-        problems
-            .extend(services.filter_map(|service| service_problems::no_standby(facts, service)));
-        problems.extend(not_fenceable(facts).map(Finding::lasting));
+        for service in facts.services {
+            problems.extend(service_problems::no_standby(facts, service));
+        }
+        problems.extend(not_fenceable(facts).map(Finding::needing_attention));
     }
+
     for finding in &mut problems {
         finding.log = service_problems::log(facts, finding);
     }
-    // `check` shows only the first. Of all warnings, clients notice only an unhealthy service.
-    problems.sort_by_key(|it| {
-        (Reverse(it.severity), it.code.is_planned(), it.code != ProblemCode::ServiceUnhealthy)
+
+    // The order matters, because `cman check` shows only the first problem. Within a severity,
+    // planned states come last. An unhealthy service comes first, because it is the only warning
+    // that clients notice.
+    problems.sort_by_key(|problem| {
+        let is_unhealthy_service = problem.code == ProblemCode::ServiceUnhealthy;
+        (Reverse(problem.severity), problem.code.is_planned(), !is_unhealthy_service)
     });
     problems
 }
 
 fn of_alarm(facts: &Facts<'_>, alarm: &Problem) -> Finding {
-    // One node can have a copy that is catching up, and another service's copy that is not.
+    // The forecast has one outlook for each code and node. But a node can have the DRBD copy of one
+    // service catching up, while the copy of another service is not.
     let copy = alarm.service.as_ref().zip(alarm.node);
     let copy = copy.and_then(|(service, node)| service_problems::copy_state(facts, service, node));
     let is_catching_up =
@@ -82,48 +97,69 @@ fn no_quorum(facts: &Facts<'_>) -> Option<Finding> {
         let problem = Problem::new(ProblemCode::NoQuorum, text).on(own);
         Finding::with_promise(problem, outlook, promise("Quorum will return", outlook))
     };
-    // `confirm-off` does not shorten this wait.
-    let mut problems = facts.diagnosis.problems.iter();
-    if let Some(wait) = problems.find(|it| it.code == ProblemCode::VoteDelayed && it.node == own) {
-        return Some(without_advice(format!("{}; {}", why(facts), wait.text)));
+
+    // The usual advice is `confirm-off`, with which the operator declares that the absent nodes are
+    // off. That does not help while this node is only waiting for a vote to count.
+    let mut alarms = facts.diagnosis.problems.iter();
+    let vote_delay =
+        alarms.find(|alarm| alarm.code == ProblemCode::VoteDelayed && alarm.node == own);
+    if let Some(delay) = vote_delay {
+        return Some(without_advice(format!("{}; {}", why(facts), delay.text)));
     }
-    // The absent nodes may well be running then, so `confirm-off` would cause a split brain.
+
+    // If the keys differ, the absent nodes may well be running, and `confirm-off` would cause a
+    // split brain.
     if facts.has_other_key() {
         let text = "the packets of another node are encrypted with a different key. If the key was \
                     replaced while a node was off, or restored from a backup, copy the key file of \
                     an up-to-date node to that machine, and restart cman there";
-        return Some(Finding::lasting(Problem::new(ProblemCode::NoQuorum, text).on(own)));
+        return Some(Finding::needing_attention(Problem::new(ProblemCode::NoQuorum, text).on(own)));
     }
-    let [fenced, stopped, unreachable] =
-        ["fenced", "stopped", "unreachable, and may still be running"];
-    let state_of = |node: &NodeStatus| match node {
-        _ if facts.diagnosis.fenced.contains(&node.id) => fenced,
-        _ if facts.was_stopped(node) => stopped,
-        _ => unreachable,
-    };
-    let mut text = why(facts).to_owned();
-    for state in [fenced, stopped, unreachable] {
-        let those = facts.absent().filter(|node| state_of(node) == state);
-        let names: Vec<_> = those.map(|node| node.name.clone()).collect();
-        if !names.is_empty() {
-            text.push_str(&format!(". {} {} {state}", listed(&names), is_or_are(&names)));
-        }
-    }
+
+    // A node without a view has just started, and has not had the time to find the others.
+    let text = format!("{}{}", why(facts), describe_absent_nodes(facts));
     let absent = facts.absent_names();
-    // A node that has just started has not had the time to find the others.
     if absent.is_empty() || outlook.ends_by_itself() || facts.status.view.is_none() {
         return Some(without_advice(text));
     }
+
     let (them, they_are) = if absent.len() == 1 { ("it", "it is") } else { ("them", "they are") };
     let advice = format!(
         ". Start {them}, or repair the network. If that is impossible and {they_are} certainly \
          off, run"
     );
     let problem = Problem::new(ProblemCode::NoQuorum, text).on(own);
-    Some(Finding::lasting(problem.advising(&advice, confirm_off(&absent))))
+    Some(Finding::needing_attention(problem.advising(&advice, confirm_off(&absent))))
 }
 
-/// The members that are being removed. With a long token, the daemon has an alarm for them.
+/// Sentences to append to a text, such as `. n2 is fenced. n3 and n4 are stopped`.
+fn describe_absent_nodes(facts: &Facts<'_>) -> String {
+    const FENCED: &str = "fenced";
+    const STOPPED: &str = "stopped";
+    const UNREACHABLE: &str = "unreachable, and may still be running";
+    let state_of = |node: &NodeStatus| {
+        if facts.diagnosis.fenced.contains(&node.id) {
+            FENCED
+        } else if facts.was_stopped(node) {
+            STOPPED
+        } else {
+            UNREACHABLE
+        }
+    };
+
+    let mut text = String::new();
+    for state in [FENCED, STOPPED, UNREACHABLE] {
+        let nodes = facts.absent().filter(|node| state_of(node) == state);
+        let names: Vec<_> = nodes.map(|node| node.name.clone()).collect();
+        if !names.is_empty() {
+            text.push_str(&format!(". {} {} {state}", listed(&names), is_or_are(&names)));
+        }
+    }
+    text
+}
+
+/// The members that are being evicted because they do not respond. If the timeout for that is long,
+/// the daemon already has an alarm for them, which is not repeated.
 fn unresponsive(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
     let nodes = facts.forecast.unresponsive.iter().copied();
     nodes.filter(|node| !facts.reports(ProblemCode::NodeLate, *node)).map(|node| {
@@ -135,7 +171,7 @@ fn unresponsive(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
 fn absent(facts: &Facts<'_>, node: &NodeStatus) -> Problem {
     let NodeStatus { id, name, .. } = node;
     let state = if facts.status.quorum.quorate || facts.was_stopped(node) {
-        facts.absence(node)
+        facts.absence_word(node)
     } else {
         "unreachable"
     };
@@ -144,32 +180,43 @@ fn absent(facts: &Facts<'_>, node: &NodeStatus) -> Problem {
         .with_command(format!("cman why {name}"))
 }
 
+/// The problems of the network paths from this node, and of nodes that may not rejoin yet.
 fn of_paths(facts: &Facts<'_>) -> Vec<Finding> {
-    let broken = facts.status.path_troubles.iter();
-    let broken = broken.map(|it| (it.node, format!("{}: {}", facts.name(it.node), it.text)));
-    let lossy = facts.paths.iter().filter(|path| path.up && path.loss > LOSS_PERCENT_MAX);
-    let lossy = lossy.map(|&NetworkPath { link, node, loss, .. }| {
-        (node, format!("link {link} loses {loss} % of the probes to {}", facts.name(node)))
-    });
-    let impaired = broken.chain(lossy).map(|(node, text)| {
-        Problem::new(ProblemCode::PathImpaired, text).on(node).advising("; see", "cman links")
-    });
-    let delayed = facts.status.hold_downs.iter().map(|held| {
-        let text = rejoin_delay(held, &facts.name(held.node));
-        let outlook = Outlook::EndsWithin(Duration::from_millis(held.left_ms));
-        Finding::new(Problem::new(ProblemCode::RejoinDelayed, text).on(held.node), outlook)
-    });
-    impaired.map(Finding::lasting).chain(delayed).collect()
+    let impaired_path = |node: NodeId, text: String| {
+        let problem = Problem::new(ProblemCode::PathImpaired, text).on(node);
+        Finding::needing_attention(problem.advising("; see", "cman links"))
+    };
+
+    let mut findings = Vec::new();
+    for path in &facts.status.path_troubles {
+        findings
+            .push(impaired_path(path.node, format!("{}: {}", facts.name(path.node), path.text)));
+    }
+    for &NetworkPath { link, node, loss, up, .. } in facts.paths {
+        if up && loss > LOSS_PERCENT_MAX {
+            let text = format!("link {link} loses {loss} % of the probes to {}", facts.name(node));
+            findings.push(impaired_path(node, text));
+        }
+    }
+    for delay in &facts.status.hold_downs {
+        let text = rejoin_delay(delay, &facts.name(delay.node));
+        let problem = Problem::new(ProblemCode::RejoinDelayed, text).on(delay.node);
+        let outlook = Outlook::EndsWithin(Duration::from_millis(delay.left_ms));
+        findings.push(Finding::new(problem, outlook));
+    }
+    findings
 }
 
 /// Why the node with this name does not become a member yet.
 #[must_use]
-pub fn rejoin_delay(held: &HoldDown, name: &str) -> String {
-    let seconds = held.left_ms.div_ceil(1000);
-    format!("the rejoin of {name} is delayed for another {seconds} s: {}", held.why)
+pub fn rejoin_delay(delay: &HoldDown, name: &str) -> String {
+    let seconds = delay.left_ms.div_ceil(1000);
+    format!("the rejoin of {name} is delayed for another {seconds} s: {}", delay.why)
 }
 
-/// One problem for all such members, because they mostly share the cause.
+/// The members that would need fencing, and cannot be fenced automatically. They get one problem
+/// together, because they mostly share the cause. A member whose watchdog program is missing is
+/// left out, because it has an alarm of its own.
 fn not_fenceable(facts: &Facts<'_>) -> Option<Problem> {
     let redundancy = &facts.diagnosis.redundancy;
     let nodes = redundancy.need_fencing.iter().copied().filter(|node| {

@@ -1,4 +1,8 @@
-//! The problems that follow from the state of a service.
+//! The problems that follow from the state of a service, worded for the operator.
+//!
+//! A service has a problem if it is not running well, if a node that should be able to take it over
+//! has an *obstacle*, or if it has no standby at all. Each problem comes with an *outlook*, which
+//! says whether it will end by itself.
 
 use crate::{
     Facts, Finding,
@@ -12,6 +16,7 @@ use cman_ipc::{
 };
 use cman_types::NodeId;
 
+/// A problem with the text "service NAME WHAT: WHY".
 fn problem(service: &ServiceStatus, code: ProblemCode, what: &str, why: &str) -> Problem {
     let name = &service.name;
     let colon = if why.is_empty() { "" } else { ": " };
@@ -28,16 +33,20 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
     let place = service.node.map(|node| format!(" on {}", facts.name(node))).unwrap_or_default();
     let in_state =
         |code, state| problem(service, code, &format!("is {state}{place}"), &service.reason);
-    // An outage is not over just because a node is having another try (OU-06).
+
+    // An outage is not over just because a node is trying again. So after a failure, a service that
+    // is starting or stopping still counts as down (OU-06).
     let has_failed = facts.open_failure(service).is_some();
-    let of_change =
+    let change_code =
         if has_failed { ProblemCode::ServiceDown } else { ProblemCode::ServiceChanging };
+
     let problem = match service.state {
         ServiceState::Running | ServiceState::Stopped if service.reason.is_empty() => return None,
-        ServiceState::Running | ServiceState::Stopped if facts.is_left_alone(service) => {
+        ServiceState::Running | ServiceState::Stopped if facts.is_in_maintenance(service) => {
             let outlook = facts.forecast.of_alarm(ProblemCode::Maintenance, None);
             let problem = in_state(ProblemCode::Maintenance, "in maintenance");
-            // The operator may be the cause. If not, nothing repairs the service meanwhile.
+            // The operator's work may be the cause. If it is not, the operator must know that
+            // nothing repairs the service meanwhile.
             let ending = "cman will not restart or move it before the maintenance ends";
             return Some(Finding::with_promise(problem, outlook, Some(ending.to_owned())));
         }
@@ -45,25 +54,26 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
         ServiceState::Down | ServiceState::Waiting => {
             return Some(down(facts, service, in_state(ProblemCode::ServiceDown, "down"), outlook));
         }
-        // A service that fails on one node after the other is starting for most of the time.
+        // A service that fails on one node after the other is starting for most of the time. So it
+        // counts as down if it is starting while another node has an obstacle.
         ServiceState::Starting => match unintended_obstacles(service).next() {
-            Some(failed) => {
+            Some(obstacle) => {
                 let what =
-                    format!("is starting{place}, and cannot run on {}", facts.name(failed.node));
-                problem(service, ProblemCode::ServiceDown, &what, &failed.text)
+                    format!("is starting{place}, and cannot run on {}", facts.name(obstacle.node));
+                problem(service, ProblemCode::ServiceDown, &what, &obstacle.text)
             }
-            // What has made it fail may well make this start fail too.
+            // The cause of the failure may well make this start fail too, so nothing is promised.
             None if has_failed => {
                 let ending = "If this start fails, cman will try again".to_owned();
                 return Some(Finding::with_promise(
-                    in_state(of_change, "starting"),
+                    in_state(change_code, "starting"),
                     outlook,
                     Some(ending),
                 ));
             }
-            None => in_state(of_change, "starting"),
+            None => in_state(change_code, "starting"),
         },
-        ServiceState::Stopping => in_state(of_change, "stopping"),
+        ServiceState::Stopping => in_state(change_code, "stopping"),
         ServiceState::Running => in_state(ProblemCode::ServiceUnhealthy, "unhealthy"),
     };
     Some(Finding::new(problem, outlook))
@@ -76,6 +86,7 @@ fn down(
     mut problem: Problem,
     outlook: Outlook,
 ) -> Finding {
+    // If no node has the service or would take it, the text says what could change that.
     if service.node.is_none() && service.standby.is_empty() && !outlook.ends_by_itself() {
         if let Some(node) = drained(facts, service) {
             problem = problem.advising("; run", format!("cman node resume {node}"));
@@ -85,6 +96,7 @@ fn down(
             problem.text.push_str(&format!(". cman will try again within {}", rounded_up(left)));
         }
     }
+
     let next_node = service.standby.first().map(|node| facts.name(*node));
     Finding::with_promise(problem, outlook, start_promise(next_node.as_deref(), outlook))
 }
@@ -99,13 +111,14 @@ pub(crate) fn of_obstacles(facts: &Facts<'_>, service: &ServiceStatus) -> Vec<Fi
         let promise = promise(&format!("{node} will be a standby again"), outlook);
         Finding::with_promise(problem.on(obstacle.node), outlook, promise)
     };
-    // If the state of a copy is unknown, only the obstacle says why, for example that DRBD cannot
-    // be brought up.
-    let is_news = |obstacle: &&ServiceObstacle| {
+
+    // An alarm about a node's DRBD copy already explains its obstacle. But if the state of the copy
+    // is unknown, only the obstacle says why, for example that DRBD cannot be brought up.
+    let adds_information = |obstacle: &&ServiceObstacle| {
         !has_copy_alarm(facts, service, Some(obstacle.node))
             || copy_state(facts, &service.name, obstacle.node) == Some(CopyState::Unknown)
     };
-    unintended_obstacles(service).filter(is_news).map(finding).collect()
+    unintended_obstacles(service).filter(adds_information).map(finding).collect()
 }
 
 /// The state of a node's DRBD copy, if the service has one there.
@@ -114,7 +127,7 @@ pub(crate) fn copy_state(facts: &Facts<'_>, service: &str, node: NodeId) -> Opti
     copies.iter().find(|copy| copy.node == node).map(|copy| copy.state)
 }
 
-/// Whether an alarm about a DRBD copy, on this node or on any, explains why it is no standby.
+/// Whether there is an alarm about the service's DRBD copy on `node`, or with `None` on any node.
 fn has_copy_alarm(facts: &Facts<'_>, service: &ServiceStatus, node: Option<NodeId>) -> bool {
     facts.diagnosis.problems.iter().any(|alarm| {
         matches!(alarm.code, ProblemCode::CopyOutOfDate | ProblemCode::CopyDiskFailed)
@@ -123,7 +136,8 @@ fn has_copy_alarm(facts: &Facts<'_>, service: &ServiceStatus, node: Option<NodeI
     })
 }
 
-/// A service without a holder has none, because its reason has the obstacles that matter.
+/// The obstacles that the operator has not asked for. This is empty for a service that no node
+/// holds, because the reason why it is down already names the obstacles that matter.
 fn unintended_obstacles(service: &ServiceStatus) -> impl Iterator<Item = &ServiceObstacle> {
     service.obstacles.iter().filter(|obstacle| !obstacle.is_intended && service.node.is_some())
 }
@@ -132,8 +146,9 @@ fn failures<'a>(facts: &Facts<'a>, service: &str) -> impl Iterator<Item = &'a Se
     facts.forecast.of_service(service).into_iter().flat_map(|forecast| &forecast.failures)
 }
 
-/// When a member with an obstacle counts as a standby again. After a failed start it does not,
-/// even when its pause is over (KP-17).
+/// When a member with an obstacle will be a standby again. After a failure, a node pauses before it
+/// offers to take the service again. If the service had run there, the node is a standby when that
+/// pause is over. If it did not even start there, the cluster cannot count on the node (KP-17).
 fn standby_outlook(facts: &Facts<'_>, service: &ServiceStatus, node: NodeId) -> Outlook {
     let failure = failures(facts, &service.name).find(|failure| failure.node == node);
     match failure.and_then(|failure| failure.pause) {
@@ -142,7 +157,7 @@ fn standby_outlook(facts: &Facts<'_>, service: &ServiceStatus, node: NodeId) -> 
     }
 }
 
-/// The lines of the failed units that a problem is about.
+/// The log lines of the failed units that a problem is about.
 pub(crate) fn log(facts: &Facts<'_>, problem: &Problem) -> Vec<(NodeId, String)> {
     let (ProblemCode::ServiceDown | ProblemCode::ServiceObstacle, Some(service)) =
         (problem.code, &problem.service)
@@ -161,6 +176,8 @@ fn drained(facts: &Facts<'_>, service: &ServiceStatus) -> Option<String> {
     hindered.find(|node| facts.diagnosis.drained.contains(node)).map(|node| facts.name(node))
 }
 
+/// The problem of a running service that no other node could take over, unless that is intended, or
+/// an alarm about a DRBD copy already says so.
 pub(crate) fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Finding> {
     let ServiceStatus { name, state, .. } = service;
     let places = facts.diagnosis.redundancy.services.iter().find(|places| places.name == *name)?;
@@ -171,6 +188,7 @@ pub(crate) fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<F
     if has_copy_alarm(facts, service, None) {
         return None;
     }
+
     let (lead, command) = match drained(facts, service) {
         Some(node) => (
             format!("{node} is drained; when it is ready, run"),
@@ -181,6 +199,8 @@ pub(crate) fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<F
         }
         None => ("no other member can run it; see".to_owned(), format!("cman service show {name}")),
     };
+
+    // The problem ends as soon as any node is a standby again.
     let obstacles = service.obstacles.iter();
     let outlook = obstacles.map(|obstacle| standby_outlook(facts, service, obstacle.node)).min();
     let problem = Problem::new(ProblemCode::NoStandby, format!("service {name} has no standby: "));

@@ -1,4 +1,8 @@
-//! How the cluster is, for people and for monitoring.
+//! The *verdict*: one node's judgement of how the cluster is doing, for people and for monitoring.
+//!
+//! The status that an operator sees begins with a headline, which consists of a title such as
+//! "DEGRADED" and an explanation such as "n3 is down. One more failure stops the cluster." The
+//! remaining problems are listed below it.
 
 use crate::{
     Facts, Finding,
@@ -52,8 +56,8 @@ pub struct Verdict<'a> {
     pub health: Health,
     /// All problems, the most urgent ones first.
     pub problems: Vec<Finding>,
-    /// How many more nodes may fail, whichever they are: the others then have quorum, fence them,
-    /// and run each service.
+    /// How many more nodes may fail, whichever they are, so that the others still have quorum,
+    /// fence the failed nodes, and run each service.
     pub may_fail: usize,
     /// A smallest loss that the cluster would not survive.
     pub weak_point: Loss,
@@ -69,24 +73,26 @@ impl<'a> Verdict<'a> {
             Some(Severity::Warning) => Health::Warning,
             Some(Severity::Critical) => Health::Critical,
         };
+
         let weak_point = Loss::smallest(&facts.diagnosis.redundancy);
-        let is_in_doubt = problems.iter().any(|it| it.code == ProblemCode::NodeLate);
+        // A member that does not respond may be dead already, so no further failure is allowed for.
+        let has_late_member = problems.iter().any(|problem| problem.code == ProblemCode::NodeLate);
         let may_fail =
-            if health == Health::Critical || is_in_doubt { 0 } else { weak_point.reserve() };
+            if health == Health::Critical || has_late_member { 0 } else { weak_point.reserve() };
         Self { facts, health, problems, may_fail, weak_point }
     }
 
-    fn with(&self, code: ProblemCode) -> impl Iterator<Item = &Finding> {
+    fn problems_with(&self, code: ProblemCode) -> impl Iterator<Item = &Finding> {
         self.problems.iter().filter(move |problem| problem.code == code)
     }
 
-    /// The problems that are listed below the headline, which states the others in full.
+    /// The problems that are listed below the headline. The headline itself covers the others.
     pub fn troubles(&self) -> impl Iterator<Item = &Finding> {
         let in_headline = [ProblemCode::NoQuorum, ProblemCode::NodeAbsent, ProblemCode::NodeSilent];
         self.problems.iter().filter(move |problem| !in_headline.contains(&problem.code))
     }
 
-    /// How many of these no operator has planned.
+    /// How many of the listed problems no operator has planned.
     #[must_use]
     pub fn unplanned_count(&self) -> usize {
         self.troubles().filter(|problem| !problem.code.is_planned()).count()
@@ -109,56 +115,79 @@ impl<'a> Verdict<'a> {
     /// The sentences that explain the title.
     #[must_use]
     pub fn explanation(&self) -> String {
-        let Facts { status, nodes, .. } = self.facts;
-        if !status.quorum.quorate {
-            return self.without_quorum();
+        if !self.facts.status.quorum.quorate {
+            return self.explanation_without_quorum();
         }
-        let absent = self.facts.absent_names();
-        let late = self.with(ProblemCode::NodeLate).filter_map(|it| it.node);
-        let late: Vec<_> = late.map(|node| self.facts.name(node)).collect();
-        let nodes = match nodes.len() {
-            _ if !late.is_empty() => {
-                // A node that has just been removed may still be reported as late.
-                let members = late.iter().filter(|name| !absent.contains(name));
-                let silent: Vec<_> = members.chain(&absent).cloned().collect();
-                format!("{} {} not responding", listed(&silent), is_or_are(&silent))
-            }
-            _ if !absent.is_empty() => {
-                let states = self.facts.absent().map(|node| self.facts.absence(node));
-                let state = states.reduce(|a, b| if a == b { a } else { "down" }).unwrap_or("down");
-                format!("{} {} {state}", listed(&absent), is_or_are(&absent))
-            }
-            1 => format!("{} is up", status.node_name),
-            2 => "Both nodes are up".to_owned(),
-            all => format!("All {all} nodes are up"),
-        };
-        let down: Vec<_> =
-            self.with(ProblemCode::ServiceDown).filter_map(|it| it.service.clone()).collect();
-        if !down.is_empty() {
-            let any_still_runs =
-                self.facts.services.iter().any(|service| {
-                    down.contains(&service.name) && self.facts.is_unhealthy(service)
-                });
-            let state = if any_still_runs { "not working" } else { "not running" };
-            return format!("{} {} {state}. {nodes}.", listed(&down), is_or_are(&down));
+
+        let nodes = self.describe_nodes();
+        if let Some(services) = self.describe_down_services() {
+            return format!("{services}. {nodes}.");
         }
-        if self.health == Health::Critical || !late.is_empty() {
+        if self.health == Health::Critical || !self.late_names().is_empty() {
             return format!("{nodes}.");
         }
+
+        let has_absent_node = self.facts.absent().next().is_some();
         let problems = match self.unplanned_count() {
-            count if count == 0 || !absent.is_empty() => String::new(),
+            count if count == 0 || has_absent_node => String::new(),
             1 => ", but there is a problem".to_owned(),
             count => format!(", but there are {count} problems"),
         };
-        format!(
-            "{nodes}{problems}. {}.",
-            self.reserve(if absent.is_empty() { "" } else { " more" })
-        )
+        format!("{nodes}{problems}. {}.", self.describe_reserve(has_absent_node))
+    }
+
+    /// The names of the members that are not responding.
+    fn late_names(&self) -> Vec<String> {
+        let late = self.problems_with(ProblemCode::NodeLate).filter_map(|problem| problem.node);
+        late.map(|node| self.facts.name(node)).collect()
+    }
+
+    /// Which nodes are missing, or that all are up.
+    fn describe_nodes(&self) -> String {
+        let absent = self.facts.absent_names();
+        let late = self.late_names();
+
+        if !late.is_empty() {
+            // A node that has just been evicted may be in both lists, and is named only once.
+            let members = late.iter().filter(|name| !absent.contains(name));
+            let silent: Vec<_> = members.chain(&absent).cloned().collect();
+            return format!("{} {} not responding", listed(&silent), is_or_are(&silent));
+        }
+        if !absent.is_empty() {
+            let state = if self.were_all_absent_stopped() { "stopped" } else { "down" };
+            return format!("{} {} {state}", listed(&absent), is_or_are(&absent));
+        }
+        match self.facts.nodes.len() {
+            1 => format!("{} is up", self.facts.status.node_name),
+            2 => "Both nodes are up".to_owned(),
+            all => format!("All {all} nodes are up"),
+        }
+    }
+
+    fn were_all_absent_stopped(&self) -> bool {
+        self.facts.absent().all(|node| self.facts.was_stopped(node))
+    }
+
+    /// Which services are down; `None` if none is.
+    fn describe_down_services(&self) -> Option<String> {
+        let problems = self.problems_with(ProblemCode::ServiceDown);
+        let down: Vec<_> = problems.filter_map(|problem| problem.service.clone()).collect();
+        if down.is_empty() {
+            return None;
+        }
+
+        let mut services = self.facts.services.iter();
+        let any_still_runs = services
+            .any(|service| down.contains(&service.name) && self.facts.is_unhealthy(service));
+        let state = if any_still_runs { "not working" } else { "not running" };
+        Some(format!("{} {} {state}", listed(&down), is_or_are(&down)))
     }
 
     /// How many nodes may fail, or what the next failure stops.
-    fn reserve(&self, more: &str) -> String {
-        let (loss, name) = (&self.weak_point, |node| self.facts.name(node));
+    fn describe_reserve(&self, has_absent_node: bool) -> String {
+        let more = if has_absent_node { " more" } else { "" };
+        let loss = &self.weak_point;
+        let name = |node| self.facts.name(node);
         match (self.may_fail, loss.nodes.iter().next()) {
             (0, _) if loss.ends_quorum => format!("One{more} failure stops the cluster"),
             (0, Some(node)) => format!("A failure of {} {}", name(node), effect(loss, name)),
@@ -168,8 +197,9 @@ impl<'a> Verdict<'a> {
         }
     }
 
-    fn without_quorum(&self) -> String {
-        let (own, absent) = (&self.facts.status.node_name, self.facts.absent_names());
+    fn explanation_without_quorum(&self) -> String {
+        let own = &self.facts.status.node_name;
+        let absent = self.facts.absent_names();
         if absent.is_empty() {
             return format!("{own} cannot run services.");
         }
@@ -178,27 +208,31 @@ impl<'a> Verdict<'a> {
                 "{own} cannot run services, because another node uses a different key."
             );
         }
+
+        let absent_are = format!("{} {}", listed(&absent), is_or_are(&absent));
         if let Some(arbiter) = self.arbiter_failure() {
-            let (nodes, are) = (listed(&absent), is_or_are(&absent));
-            return format!("{arbiter}, and {nodes} {are} absent, so {own} cannot run services.");
+            return format!("{arbiter}, and {absent_are} absent, so {own} cannot run services.");
         }
-        if self.facts.absent().all(|node| self.facts.was_stopped(node)) {
-            let (nodes, are) = (listed(&absent), is_or_are(&absent));
-            return format!("{nodes} {are} stopped, so {own} cannot run services.");
+        if self.were_all_absent_stopped() {
+            return format!("{absent_are} stopped, so {own} cannot run services.");
         }
-        let has_lost = self.facts.absent().any(|node| node.state != NodeState::NeverSeen);
-        match (absent.len() + 1 == self.facts.nodes.len(), has_lost) {
-            (true, true) => {
-                format!("{own} is cut off from all other nodes, and cannot run services.")
-            }
-            (true, false) => format!("{own} has found no other node yet, and cannot run services."),
-            (false, _) => format!("{own} cannot run services."),
+
+        let is_alone = absent.len() + 1 == self.facts.nodes.len();
+        let has_seen_others = self.facts.absent().any(|node| node.state != NodeState::NeverSeen);
+        if !is_alone {
+            format!("{own} cannot run services.")
+        } else if has_seen_others {
+            format!("{own} is cut off from all other nodes, and cannot run services.")
+        } else {
+            format!("{own} has found no other node yet, and cannot run services.")
         }
     }
 
-    /// Why this node lacks the vote of the witness or the quorum device.
+    /// Why this node lacks the vote of the *arbiter*, which is a witness on shared storage or
+    /// another quorum device.
     fn arbiter_failure(&self) -> Option<&'static str> {
-        let mut own = self.problems.iter().filter(|it| it.node == Some(self.facts.status.node));
+        let mut own =
+            self.problems.iter().filter(|problem| problem.node == Some(self.facts.status.node));
         Some(match own.find(|problem| problem.code.concerns_arbiter())?.code {
             ProblemCode::WitnessDenied => "The witness refuses the keys",
             ProblemCode::WitnessUnreachable => "The witness does not answer",
@@ -215,16 +249,17 @@ impl<'a> Verdict<'a> {
         format!("{}: {}: {}", self.title(), self.facts.status.cluster, self.explanation())
     }
 
-    /// The votes that give this node its quorum; without quorum, why, and what helps.
+    /// With quorum, the votes that provide it. Without quorum, the cause and what helps.
     #[must_use]
     pub fn reason(&self) -> String {
-        match self.with(ProblemCode::NoQuorum).next() {
+        match self.problems_with(ProblemCode::NoQuorum).next() {
             Some(problem) => format!("Cause: {}.", problem.text),
             None => format!("Quorum: {}", problems::why(&self.facts)),
         }
     }
 
-    /// The state of quorum with the absent nodes and the first problem. Scripts read these words.
+    /// One line for monitoring: the health, the state of quorum, the absent nodes and the first
+    /// problem. Scripts parse this text.
     #[must_use]
     pub fn line(&self) -> String {
         let Facts { status, nodes, .. } = self.facts;
@@ -239,10 +274,15 @@ impl<'a> Verdict<'a> {
         } else {
             format!("no quorum: {}", problems::why(&self.facts))
         };
+
         let absent = self.facts.absent_names();
-        let absent = (!absent.is_empty()).then(|| format!("absent: {}", some(&absent)));
-        let trouble = self.troubles().next().map(|problem| problem.text.clone());
-        let parts: Vec<_> = [quorum].into_iter().chain(absent).chain(trouble).collect();
+        let mut parts = vec![quorum];
+        if !absent.is_empty() {
+            parts.push(format!("absent: {}", some(&absent)));
+        }
+        if let Some(problem) = self.troubles().next() {
+            parts.push(problem.text.clone());
+        }
         format!("{}: {}: {}", self.health.name().to_uppercase(), status.cluster, parts.join("; "))
     }
 }

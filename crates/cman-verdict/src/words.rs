@@ -1,13 +1,13 @@
-//! Lists of names, and a loss as a clause.
+//! Formats lists of names, and the effect of losing nodes, for messages to the operator.
 
 use crate::losses::Loss;
 use cman_ipc::NodeStatus;
 use cman_types::NodeId;
 
-/// The most names in a list.
+/// A list shows at most this many names, and only counts the rest.
 const NAMES_MAX: usize = 4;
 
-/// The first names, and how many more there are.
+/// The names separated by spaces: `n1 n2 n3 n4 and 2 more`.
 #[must_use]
 pub fn some(names: &[String]) -> String {
     match names.split_at_checked(NAMES_MAX) {
@@ -16,7 +16,7 @@ pub fn some(names: &[String]) -> String {
     }
 }
 
-/// The same as a part of a sentence: `n1, n2 and n3`.
+/// The names as a part of a sentence: `n1, n2 and n3`, or `n1, n2, n3, n4 and 2 more`.
 #[must_use]
 pub fn listed(names: &[String]) -> String {
     match (names.split_at_checked(NAMES_MAX), names) {
@@ -40,7 +40,8 @@ pub fn name(node: NodeId, nodes: &[NodeStatus]) -> String {
     found.map_or_else(|| format!("node {node}"), |found| found.name.clone())
 }
 
-/// What a loss that is not survived does, as the predicate of a sentence: `stops web`.
+/// The effect of a loss of nodes that the cluster does not survive. It completes a sentence such as
+/// "A failure of n1 ...", for example with `stops web`.
 pub fn effect(loss: &Loss, name: impl Fn(NodeId) -> String) -> String {
     let unfenced = listed(&loss.unfenced.iter().copied().map(name).collect::<Vec<_>>());
     let stopped = if loss.ends_quorum { "the cluster".to_owned() } else { listed(&loss.stopped) };

@@ -1,4 +1,9 @@
-//! Tells the problems that an operator expects from those that are news (AL-05).
+//! Tells the problems that follow from an operator's own work from those that are unexpected
+//! (AL-05).
+//!
+//! An operator who reboots a node needs no alert that it is absent. Planned work can affect a
+//! problem in two ways. If it *explains* the problem, the alert is only delayed, in case the
+//! operator forgets to finish. If it *silences* the problem, there is no alert at all.
 
 use crate::Facts;
 use cman_ipc::{
@@ -12,7 +17,7 @@ use cman_types::{NodeId, NodeSet};
 /// Finds the nodes that have been added to the configuration, and are still to join.
 #[derive(Debug, Default)]
 pub struct Newcomers {
-    /// The nodes that were configured at the first look, or have been seen since.
+    /// The nodes that were configured at the first call, or have been seen since.
     established: Option<NodeSet>,
 }
 
@@ -35,25 +40,31 @@ pub struct PlannedWork {
     pub stopped_nodes: NodeSet,
     /// Whether a node is drained.
     pub has_drained_node: bool,
-    /// The services that are being moved, started or stopped on purpose.
+    /// The services that have not failed. If one of them is not running, it is being added, moved,
+    /// started or stopped on purpose.
     pub changing_services: Vec<String>,
     /// The maintenance in force.
     pub maintenance: Option<MaintenanceStatus>,
 }
 
 impl PlannedWork {
-    /// The work that the replies of a daemon show. `left` are the nodes that have left cleanly,
-    /// and the [`Newcomers`].
+    /// Infers the planned work from the replies of a daemon. `left` are the nodes that have left
+    /// the cluster cleanly, and the [`Newcomers`].
     #[must_use]
     pub fn of(facts: &Facts<'_>, left: impl Iterator<Item = NodeId>) -> Self {
+        // A node that has withdrawn by itself, because of a fault, was not stopped by an operator.
         let leaving = facts.nodes.iter().filter(|node| node.state == NodeState::Leaving);
-        let stopped = leaving.map(|node| node.id).chain(left);
-        // A service that changes without a failure is being added, moved, started or stopped.
-        let changing = facts.services.iter().filter(|it| facts.open_failure(it).is_none());
+        let stopped = leaving
+            .map(|node| node.id)
+            .chain(left)
+            .filter(|node| !facts.reports(ProblemCode::NodeWithdrew, *node));
+
+        // If a service has no failure on record, any change of its state is intended.
+        let changing =
+            facts.services.iter().filter(|service| facts.open_failure(service).is_none());
+
         Self {
-            stopped_nodes: stopped
-                .filter(|node| !facts.reports(ProblemCode::NodeWithdrew, *node))
-                .collect(),
+            stopped_nodes: stopped.collect(),
             has_drained_node: !facts.diagnosis.drained.is_empty(),
             changing_services: changing.map(|service| service.name.clone()).collect(),
             maintenance: facts.diagnosis.maintenance.clone(),
@@ -66,10 +77,12 @@ impl PlannedWork {
         use ProblemCode::*;
         let maintenance = self.maintenance.as_ref();
         match problem.code {
+            // These are expected if the operator has announced an outage of the network.
             LinkDown | MulticastBlocked | PathImpaired | NodeLate | ViewChangeWaits
             | VoteDelayed | WitnessUnreachable => {
                 maintenance.is_some_and(|work| work.outage_ms.is_some())
             }
+            // These are expected for the services on which the operator is working.
             ServiceChanging | ServiceUnhealthy => {
                 maintenance.is_some_and(|work| concerns(problem, &work.services))
             }
@@ -86,7 +99,7 @@ impl PlannedWork {
             NoStandby => self.has_drained_node || !self.stopped_nodes.is_empty(),
             NotFenceable => !self.stopped_nodes.is_empty(),
             NodeWithdrew => false,
-            // These follow the end of a maintenance, and the addition of a witness.
+            // These appear only after the end of a maintenance, or the addition of a witness.
             VoteDelayed | WitnessTrial | WitnessVoteNew => true,
             _ => problem.node.is_some_and(|node| self.stopped_nodes.contains(node)),
         }
@@ -101,6 +114,8 @@ fn concerns(problem: &Problem, services: &[String]) -> bool {
 mod tests {
     use super::*;
     use NodeState::{Member, NeverSeen};
+
+    const NO_NODES: [u32; 0] = [];
 
     fn node(id: u32, state: NodeState) -> NodeStatus {
         NodeStatus {
@@ -127,10 +142,15 @@ mod tests {
             let nodes: Vec<_> = (1..).zip(states).map(|(id, state)| node(id, *state)).collect();
             newcomers.among(&nodes).into_iter().map(NodeId::get).collect()
         };
-        // n2 may have died before this daemon started.
-        assert_eq!(among(&[Member, NeverSeen]), [0_u32; 0]);
+
+        // n2 is not new: it may have died before the first call.
+        assert_eq!(among(&[Member, NeverSeen]), NO_NODES);
+
+        // n3 is added to the configuration, and then joins.
         assert_eq!(among(&[Member, NeverSeen, NeverSeen]), [3]);
-        assert_eq!(among(&[Member, NeverSeen, Member]), [0_u32; 0]);
-        assert_eq!(among(&[Member, NeverSeen, NeverSeen]), [0_u32; 0]);
+        assert_eq!(among(&[Member, NeverSeen, Member]), NO_NODES);
+
+        // A restarted daemon has not seen n3, but that does not make n3 new again.
+        assert_eq!(among(&[Member, NeverSeen, NeverSeen]), NO_NODES);
     }
 }

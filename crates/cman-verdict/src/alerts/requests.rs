@@ -1,8 +1,13 @@
-//! What the senders of all nodes tell each other (AL-02, AL-07, AL-09).
+//! How the nodes coordinate the sending of alerts (AL-02, AL-07, AL-09).
 //!
-//! Like the questions to the keepers (KP-16), it travels as lock requests that can never win. All
-//! members list them in the same order, and they vanish with their process or their node. Unlike a
-//! lock that is held, they need no fencing, and delay neither a drain nor a shutdown.
+//! Every node can run the operator's alert command, but only one of them, the *sender*, should do
+//! so. The nodes therefore publish *notices*: an offer to be the sender, a failure of the command,
+//! or a message about a test of the command.
+//!
+//! A notice travels as a lock request that can never win, like the questions that commands ask
+//! about services (KP-16). All members list such requests in the same order, and a request vanishes
+//! with its process or its node. Unlike a lock that is held, it needs no fencing, and delays
+//! neither a drain nor a shutdown.
 
 use cman_config::Config;
 use cman_ipc::{
@@ -21,15 +26,16 @@ pub fn notices(locks: &[ListedLock]) -> impl Iterator<Item = (NodeId, Notice)> {
     })
 }
 
-/// Whether `own` leaves the alerts to another node. The oldest offer wins, so a node that returns
-/// does not displace the sender, which still has to report that return.
+/// Whether the node `own` leaves the alerts to another node. A node without quorum never does,
+/// because it cannot rely on the others. The oldest offer wins, so a node that returns does not
+/// displace the sender, which still has to report that return.
 #[must_use]
 pub fn is_standby(own: NodeId, is_quorate: bool, locks: &[ListedLock]) -> bool {
     let first_offer = notices(locks).find(|(_, notice)| *notice == Notice::Offer);
     is_quorate && first_offer.is_some_and(|(sender, _)| sender != own)
 }
 
-/// An alarm for each node on which the command has failed.
+/// An alarm for each node on which the alert command has failed.
 #[must_use]
 pub fn alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
     let alarm = |(node, notice)| {

@@ -1,4 +1,18 @@
-//! Turns a series of verdicts into few messages (AL-01, AL-03 to AL-06).
+//! Turns the problems of a cluster into few alert messages (AL-01, AL-03 to AL-06).
+//!
+//! Every few seconds, the caller passes in the current problems and the recorded outages of
+//! services, and then asks with [`Schedule::poll`] whether a message should be sent.
+//!
+//! A problem becomes *due*, which means that it justifies a message, when it has lasted for the
+//! configured `delay`, or keeps coming back. It takes longer if the operator's planned work
+//! explains it. The end of a reported problem becomes due too.
+//!
+//! Messages are rate-limited, depending on what is due:
+//!
+//! - A new critical problem is sent without a pause.
+//! - Other *news* waits until a minute after the last message.
+//! - A *repetition* only concerns problems or services that were reported within the last hour.
+//!   Each one doubles the pause before the next, so that a flapping link cannot flood the operator.
 
 use super::planned::PlannedWork;
 use cman_config::AlertConfig;
@@ -10,14 +24,16 @@ use cman_types::{Instant, NodeId};
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
-/// One fault causes several problems, which should arrive in one message.
+/// How long a message waits for further problems. One fault causes several, which should arrive
+/// together.
 const COLLECT_TIME: Duration = Duration::from_secs(10);
+/// The limits of the pause between two messages.
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
-/// A critical problem that lasts for so long is news, even if it has been reported before. An
-/// outage is news as soon as it is due.
-const LASTING: Duration = Duration::from_secs(2 * 60);
-/// Long enough for the reboot of a server.
+/// A critical problem that lasts for this long is news, even if it has been reported before. A
+/// service that is down is news as soon as it is due.
+const CRITICAL_IS_NEWS_AFTER: Duration = Duration::from_secs(2 * 60);
+/// The delay for a problem that planned work explains. It is long enough to reboot a server.
 const PLANNED_DELAY: Duration = Duration::from_secs(15 * 60);
 /// A problem that begins this often within [`FLAP_WINDOW`] is reported, however short it is.
 const FLAP_COUNT: usize = 3;
@@ -33,10 +49,11 @@ struct Key {
 
 impl Key {
     fn of(problem: &Problem) -> Self {
-        // These name the holder. A service that fails on one node after the other has one outage.
+        // These problems name the node that has the service, but continue when it moves. A service
+        // that fails on one node after the other has a single outage.
         let follows_service =
             matches!(problem.code, ProblemCode::ServiceDown | ProblemCode::NoStandby);
-        let node = problem.node.filter(|_| !follows_service);
+        let node = if follows_service { None } else { problem.node };
         Self { code: problem.code.name(), node, service: problem.service.clone() }
     }
 }
@@ -44,23 +61,25 @@ impl Key {
 /// A problem that is present, or was within the last [`PAUSE_MAX`].
 #[derive(Debug)]
 struct Tracked {
-    /// Its latest form.
+    /// The problem as it was last seen.
     problem: Problem,
     since: Instant,
-    /// `None` while planned work explains it.
+    /// Since when no planned work has explained the problem; `None` while some does.
     unexplained_since: Option<Instant>,
+    /// `None` while the problem is present.
     ended_at: Option<Instant>,
-    /// Its last beginnings that were neither planned nor reported.
+    /// When the problem has recently begun, not counting planned or reported occurrences.
     beginnings: VecDeque<Instant>,
-    /// It has become due. It stays so if it ends before the message goes out.
+    /// Whether the problem is due. It stays due even if it ends before the message goes out.
     is_due: bool,
-    /// The last message listed it as present.
+    /// Whether the last message listed the problem as present.
     is_reported: bool,
-    /// Some message has listed it, so a further change is a repetition.
-    is_familiar: bool,
+    /// Whether any message has listed the problem, so that a further change is not news.
+    is_repetition: bool,
 }
 
 impl Tracked {
+    /// The problem starts out as ended, so that [`Self::on_present`] records its first beginning.
     fn new(now: Instant, problem: &Problem) -> Self {
         Self {
             problem: problem.clone(),
@@ -70,45 +89,66 @@ impl Tracked {
             beginnings: VecDeque::new(),
             is_due: false,
             is_reported: false,
-            is_familiar: false,
+            is_repetition: false,
         }
     }
 
+    /// Records that the problem is present, and decides whether it is due.
     fn on_present(&mut self, now: Instant, problem: &Problem, is_planned: bool, delay: Duration) {
         self.problem = problem.clone();
-        // A problem that returns before its end was reported simply continues.
-        if self.ended_at.take().is_some() && !self.is_reported {
-            self.since = now;
-            self.unexplained_since = None;
-            // Short outages are reported from their records.
-            let is_of_outage =
-                matches!(problem.code, ProblemCode::ServiceDown | ProblemCode::ServiceChanging);
-            if !is_planned && !is_of_outage {
-                self.beginnings.push_front(now);
-                self.beginnings.truncate(FLAP_COUNT);
-            }
+
+        // A reported problem that returns before its end was reported simply continues.
+        let had_ended = self.ended_at.take().is_some();
+        if had_ended && !self.is_reported {
+            self.on_beginning(now, is_planned);
         }
         self.beginnings.retain(|began| now.since(*began) <= FLAP_WINDOW);
-        self.unexplained_since = (!is_planned).then(|| self.unexplained_since.unwrap_or(now));
+        self.unexplained_since =
+            if is_planned { None } else { self.unexplained_since.or(Some(now)) };
 
-        let planned_delay = if self.is_critical() { delay } else { delay.max(PLANNED_DELAY) };
-        // An overlap never ends by itself, and the data can be saved only while the service runs.
-        let has_lasted = problem.code == ProblemCode::ServiceOverlap
-            || now.since(self.since) >= planned_delay
-            || self.unexplained_since.is_some_and(|since| now.since(since) >= delay);
-        self.is_due |= !self.is_reported && (has_lasted || self.beginnings.len() == FLAP_COUNT);
-        let is_outage = problem.code == ProblemCode::ServiceDown;
-        if self.is_due && self.is_critical() && (is_outage || now.since(self.since) >= LASTING) {
-            self.is_familiar = false;
+        let is_flapping = self.beginnings.len() == FLAP_COUNT;
+        if !self.is_reported && (self.has_outlasted_delay(now, delay) || is_flapping) {
+            self.is_due = true;
         }
+
+        // A serious problem must not wait for the long pause between repetitions.
+        let is_outage = problem.code == ProblemCode::ServiceDown;
+        let is_lasting = now.since(self.since) >= CRITICAL_IS_NEWS_AFTER;
+        if self.is_due && self.is_critical() && (is_outage || is_lasting) {
+            self.is_repetition = false;
+        }
+    }
+
+    fn on_beginning(&mut self, now: Instant, is_planned: bool) {
+        self.since = now;
+        self.unexplained_since = None;
+
+        // Short outages of a service do not count as flapping, because each of them has a record
+        // from which it is reported anyway.
+        let is_of_outage =
+            matches!(self.problem.code, ProblemCode::ServiceDown | ProblemCode::ServiceChanging);
+        if !is_planned && !is_of_outage {
+            self.beginnings.push_front(now);
+            self.beginnings.truncate(FLAP_COUNT);
+        }
+    }
+
+    fn has_outlasted_delay(&self, now: Instant, delay: Duration) -> bool {
+        // A service that has run on two nodes at once is reported without delay. That problem never
+        // ends by itself, and the data can be saved only while the service is still running.
+        if self.problem.code == ProblemCode::ServiceOverlap {
+            return true;
+        }
+        let planned_delay = if self.is_critical() { delay } else { delay.max(PLANNED_DELAY) };
+        now.since(self.since) >= planned_delay
+            || self.unexplained_since.is_some_and(|since| now.since(since) >= delay)
     }
 
     fn is_critical(&self) -> bool {
         self.problem.severity == Severity::Critical
     }
 
-    /// Whether the operator knows of it, or will from the next message.
-    const fn is_told(&self) -> bool {
+    const fn is_reported_or_due(&self) -> bool {
         self.is_reported || self.is_due
     }
 
@@ -116,8 +156,9 @@ impl Tracked {
         self.is_reported && self.ended_at.is_some_and(|end| now.since(end) >= delay)
     }
 
-    /// How a message that goes out now lists it. A message describes the present, so it includes
-    /// changes that would not have caused one yet.
+    /// How a message that goes out now would list the problem; `None` if it would not. A message
+    /// describes the present, so it also includes changes that are not due yet. The exception is a
+    /// service that is starting or stopping, which is listed only when that is due.
     fn change(&self) -> Option<Change> {
         match self.ended_at {
             Some(_) if self.is_reported => Some(Change::Resolved),
@@ -149,9 +190,9 @@ pub enum Change {
 pub struct Entry {
     /// What has happened to it.
     pub change: Change,
-    /// Its latest form.
+    /// The problem as it was last seen.
     pub problem: Problem,
-    /// For how long the sender has seen it.
+    /// For how long the sending node has seen it.
     pub lasted: Duration,
 }
 
@@ -167,7 +208,9 @@ pub struct Report {
 /// What one node has seen and reported.
 #[derive(Debug)]
 pub struct Schedule {
+    /// How long a problem must last, or be gone, before that is due.
     delay: Duration,
+    /// The time between reminders of problems that are still open.
     repeat: Duration,
     problems: BTreeMap<Key, Tracked>,
     /// The outages that wait for a message.
@@ -196,35 +239,19 @@ impl Schedule {
         }
     }
 
-    /// Takes the problems of the present verdict.
+    /// Takes the problems that the cluster has at present.
     pub fn on_verdict(&mut self, now: Instant, problems: &[Problem], work: &PlannedWork) {
         let mut present = BTreeMap::new();
         for problem in problems {
             present.entry(Key::of(problem)).or_insert(problem);
         }
-        // A maintenance does not resolve what was broken before it.
+        // A maintenance hides problems, except for those that were already reported. They would
+        // otherwise seem to be resolved.
         present.retain(|key, problem| {
             !work.silences(problem) || self.problems.get(key).is_some_and(|known| known.is_reported)
         });
-        // A node without quorum sees few problems, which does not mean that the others are over.
-        let is_blind = problems.iter().any(|problem| problem.code == ProblemCode::NoQuorum);
-        for (key, tracked) in &mut self.problems {
-            let service_has = |code| {
-                problems
-                    .iter()
-                    .any(|problem| problem.code == code && problem.service == key.service)
-            };
-            // A service that has only begun to start is no longer "down", but is not back yet.
-            let may_continue = (is_blind && tracked.is_reported)
-                || (tracked.is_told() && service_has(ProblemCode::ServiceChanging));
-            if tracked.is_reported && service_has(ProblemCode::ServiceDown) {
-                // The other problems of a service come and go with each attempt to start it, so
-                // none of them is resolved before the service is back (AL-03).
-                tracked.ended_at = None;
-            } else if !present.contains_key(key) && !may_continue {
-                tracked.ended_at.get_or_insert(now);
-            }
-        }
+
+        self.record_ends(now, problems, &present);
         for (key, problem) in present {
             let tracked = self.problems.entry(key).or_insert_with(|| Tracked::new(now, problem));
             tracked.on_present(now, problem, work.explains(problem), self.delay);
@@ -237,6 +264,36 @@ impl Schedule {
         });
     }
 
+    /// Marks the tracked problems that are not `present` as ended, unless they may only be hidden.
+    fn record_ends(
+        &mut self,
+        now: Instant,
+        problems: &[Problem],
+        present: &BTreeMap<Key, &Problem>,
+    ) {
+        // A node without quorum sees few problems, which does not mean that the others are over.
+        let lacks_quorum = problems.iter().any(|problem| problem.code == ProblemCode::NoQuorum);
+
+        for (key, tracked) in &mut self.problems {
+            let service_has = |code| {
+                problems
+                    .iter()
+                    .any(|problem| problem.code == code && problem.service == key.service)
+            };
+            // A service that has only begun to start is no longer "down", but is not back yet.
+            let may_continue = (lacks_quorum && tracked.is_reported)
+                || (tracked.is_reported_or_due() && service_has(ProblemCode::ServiceChanging));
+
+            if tracked.is_reported && service_has(ProblemCode::ServiceDown) {
+                // The other problems of a service come and go with each attempt to start it, so
+                // none of them is resolved before the service is back (AL-03).
+                tracked.ended_at = None;
+            } else if !present.contains_key(key) && !may_continue {
+                tracked.ended_at.get_or_insert(now);
+            }
+        }
+    }
+
     /// Takes the recorded outages. Each unplanned one is due as soon as it has ended.
     pub fn on_outages(&mut self, outages: &[ServiceOutage]) {
         let is_due = |outage: &&ServiceOutage| {
@@ -245,8 +302,9 @@ impl Schedule {
         self.outages = outages.iter().filter(is_due).cloned().collect();
     }
 
-    /// Another node is the sender, so this one owes no message. It remembers what is familiar, or
-    /// else a node that keeps losing quorum would send a message each time.
+    /// Called while another node sends the alerts, so that this one owes no message. It still
+    /// remembers what would be a repetition. Otherwise a node that keeps losing quorum, and so
+    /// keeps becoming a sender, would send a message each time.
     pub fn stand_by(&mut self, now: Instant) {
         for tracked in self.problems.values_mut() {
             tracked.is_reported = false;
@@ -264,7 +322,8 @@ impl Schedule {
             self.due_since = None;
             return None;
         }
-        let pause = if self.unfamiliar().any(Tracked::is_critical) || needs_reminder {
+
+        let pause = if self.new_problems().any(Tracked::is_critical) || needs_reminder {
             Duration::ZERO
         } else if self.has_news() {
             PAUSE_MIN
@@ -275,19 +334,20 @@ impl Schedule {
         (now.since(due_since) >= COLLECT_TIME && has_waited(pause)).then(|| self.report(now))
     }
 
-    /// The message of the last [`Self::poll`] was delivered. The caller marks its outages as
-    /// reported.
+    /// Records that the message of the last [`Self::poll`] was delivered. The caller has to mark
+    /// the outages in it as reported.
     pub fn on_sent(&mut self, now: Instant) {
         if self.has_news() {
             self.pause = PAUSE_MIN;
         } else if self.has_changes(now) {
             self.pause = (self.pause * 2).min(PAUSE_MAX);
         }
+
         self.sent_at = Some(now);
         self.outage_sent_at.extend(self.outages.iter().map(|outage| (outage.service.clone(), now)));
         for tracked in self.problems.values_mut().filter(|tracked| tracked.change().is_some()) {
             tracked.is_reported = tracked.ended_at.is_none();
-            tracked.is_familiar = true;
+            tracked.is_repetition = true;
             tracked.beginnings.clear();
         }
         self.clear_due();
@@ -308,20 +368,24 @@ impl Schedule {
 
     /// Whether something is due that is not a repetition.
     fn has_news(&self) -> bool {
-        let is_news = |ServiceOutage { service, .. }: &ServiceOutage| {
-            let was_announced = |tracked: &Tracked| {
-                let Problem { code, service: its_service, .. } = &tracked.problem;
-                tracked.is_reported
-                    && *code == ProblemCode::ServiceDown
-                    && its_service.as_ref() == Some(service)
-            };
-            !self.outage_sent_at.contains_key(service) || self.problems.values().any(was_announced)
-        };
-        self.outages.iter().any(is_news) || self.unfamiliar().next().is_some()
+        self.outages.iter().any(|outage| self.is_outage_news(&outage.service))
+            || self.new_problems().next().is_some()
     }
 
-    fn unfamiliar(&self) -> impl Iterator<Item = &Tracked> {
-        self.problems.values().filter(|tracked| tracked.is_due && !tracked.is_familiar)
+    /// The end of an outage is news if it is the first recent one of its service, or if the
+    /// operator has been told that the service is down.
+    fn is_outage_news(&self, service: &str) -> bool {
+        let was_reported_down = self.problems.values().any(|tracked| {
+            tracked.is_reported
+                && tracked.problem.code == ProblemCode::ServiceDown
+                && tracked.problem.service.as_deref() == Some(service)
+        });
+        !self.outage_sent_at.contains_key(service) || was_reported_down
+    }
+
+    /// The problems that are due, and are not repetitions.
+    fn new_problems(&self) -> impl Iterator<Item = &Tracked> {
+        self.problems.values().filter(|tracked| tracked.is_due && !tracked.is_repetition)
     }
 
     fn report(&self, now: Instant) -> Report {
