@@ -1,4 +1,5 @@
-//! When the addresses of a holder are renewed and announced.
+//! When the node that runs a service renews its IP addresses, and announces them to the neighbours
+//! with a gratuitous ARP request or a neighbour advertisement.
 
 use super::Action;
 use cman_types::Instant;
@@ -7,10 +8,11 @@ use core::time::Duration;
 /// An address is added with a lifetime of 2 s, so that the kernel removes it if the keeper dies.
 /// The keeper therefore has to renew it continually (KP-02).
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
-/// When the neighbours are told about a new address. They may miss a single announcement (KP-03).
+/// The times at which a new address is announced. The neighbours may miss a single announcement
+/// (KP-03).
 const ANNOUNCEMENTS_MS: [u64; 5] = [0, 100, 200, 1000, 2500];
-/// How often they are told afterwards. Another machine may have claimed the address for a while,
-/// and they would otherwise keep sending to it until their cache expires.
+/// How often the announcement is repeated afterwards. Another machine may have claimed the address
+/// for a while, and the neighbours would otherwise keep sending to it until their cache expires.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -53,9 +55,10 @@ mod tests {
 
     /// KP-03
     #[test]
-    fn the_announcements_never_end() {
+    fn an_address_is_announced_in_a_burst_and_then_every_five_seconds() {
         let mut timers = AddressTimers::new(Instant::ZERO);
         let mut announced_at_ms = Vec::new();
+
         for ms in (0..20_000).step_by(100) {
             let mut actions = Vec::new();
             timers.advance(Instant::ZERO + Duration::from_millis(ms), &mut actions);
@@ -63,6 +66,7 @@ mod tests {
                 announced_at_ms.push(ms);
             }
         }
+
         assert_eq!(announced_at_ms, [0, 100, 200, 1000, 2500, 7500, 12_500, 17_500]);
     }
 }

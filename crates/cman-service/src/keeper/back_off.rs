@@ -1,13 +1,14 @@
 //! What a node does after a service has failed on it, so that the service neither stays down nor
 //! moves in circles (KP-17).
 //!
-//! The node is not a candidate for a *pause*, which doubles with each failure. That limits how
-//! often a service moves if each failover helps, but only for a while.
+//! The node *backs off*: for a *pause*, it is not a candidate for the service's lock. The pause
+//! doubles with each failure. That limits how often a service moves if each failover helps, but
+//! only for a while.
 //!
-//! If the service did not even come up, the node has also *had its turn*, until the service works
-//! on some node again. A holder on which the service does not come up either gives way only to a
-//! node that has not had its turn: see `remedy.rs`. So a service that works nowhere comes to rest
-//! when every node has tried it.
+//! If the service did not even come up, the node also counts as *tried*, until the service works on
+//! some node again. (The specification says that it has "had its turn".) A holder on which the
+//! service does not come up either hands it over only to a node that has not been tried: see
+//! `remedy.rs`. So a service that works nowhere stops moving when every node has been tried.
 
 use super::{Action, Peers};
 use cman_ipc::forecast::RetryPause;
@@ -19,7 +20,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// A service that has been healthy for this long has recovered. A shorter time would prove little,
 /// because a load that has followed the service may take minutes to build up again.
 pub const RECOVERED_AFTER: Duration = Duration::from_secs(300);
-/// The time that is left is reported in such steps, because each report is a message to all nodes.
+/// The remaining pause is reported in steps of this size, because each report is a message to all
+/// nodes.
 const COUNTDOWN_STEP_SECONDS: u64 = 2;
 
 /// Why a holder gives its service up.
@@ -29,8 +31,8 @@ pub(super) struct Failure {
     pub(super) severity: Severity,
     /// Whether the service had come up since its last start.
     pub(super) had_run: bool,
-    /// Whether the node will notice the end of the problem even as a standby, as it does for an
-    /// interface and for the readiness check.
+    /// Whether the node will notice the end of the problem even while it does not run the service.
+    /// That is so for a faulty interface, and for a failing readiness check.
     pub(super) is_visible_on_standby: bool,
 }
 
@@ -40,7 +42,7 @@ pub(super) enum Severity {
     Ended,
     /// The service could have carried on, but was given up because of a fault of this node.
     Impaired,
-    /// The same, but nothing shows whether the cause is this node's.
+    /// The service could have carried on, but was given up for a fault whose cause is unknown.
     Unexplained,
 }
 
@@ -52,12 +54,14 @@ pub(super) struct BackOff {
     last_failure_at: Option<Instant>,
     /// Since when the service has been running well on this node.
     healthy_since: Option<Instant>,
-    /// How the last start here has failed, as long as the service has not worked anywhere since.
-    failed_turn: Option<Severity>,
-    /// Why the last start has failed. The node still reports this after the pause, so that the
-    /// cluster does not count on it as a standby.
+    /// How the last start here has failed. This is cleared when the service works on any node.
+    failed_try: Option<Severity>,
+    /// Why the last start here has failed. Unlike `failed_try`, this remains when the service works
+    /// on another node. It is still reported after the pause, so that the cluster does not count on
+    /// this node as a standby.
     pub(super) failed_start: Option<String>,
-    /// Whether this machine has stored either, so that a reboot does not pass for a repair.
+    /// Whether the disk records that `failed_try` or `failed_start` is set, so that a reboot is not
+    /// mistaken for a repair.
     is_failed_start_stored: bool,
     /// Whether only another start could show that the cause of the last failure is gone. Until
     /// then the node ranks behind the others (KP-17), and does not fail back (KP-08).
@@ -72,14 +76,14 @@ struct Pause {
 }
 
 impl BackOff {
-    /// The obstacle that the node reports during a pause.
+    /// During a pause, the reason why this node is not a candidate.
     pub(super) fn obstacle(&self) -> Option<&str> {
         self.pause.as_ref().map(|pause| pause.obstacle.as_str())
     }
 
     /// Whether the service has failed to come up here since it last worked on any node.
-    pub(super) const fn has_had_turn(&self) -> bool {
-        self.failed_turn.is_some()
+    pub(super) const fn has_been_tried(&self) -> bool {
+        self.failed_try.is_some()
     }
 
     pub(super) const fn record_failure(&mut self, now: Instant) {
@@ -91,18 +95,21 @@ impl BackOff {
         self.last_failure_at.is_some_and(|failed_at| now < failed_at + RECOVERED_AFTER)
     }
 
+    /// Begins the pause that follows a failure.
     pub(super) fn begin(&mut self, now: Instant, failure: Failure, actions: &mut Vec<Action>) {
         debug_assert!(self.pause.is_none(), "the service was started during a back-off");
         let Failure { problem, severity, had_run, is_visible_on_standby } = failure;
         self.record_failure(now);
         self.is_repair_unproven = !is_visible_on_standby || !had_run;
         self.failed_start = if had_run { None } else { Some(problem.clone()) };
-        self.failed_turn = if had_run { None } else { Some(severity) };
+        self.failed_try = if had_run { None } else { Some(severity) };
 
         let length = (self.last_length * 2).clamp(PAUSE_MIN, PAUSE_MAX);
         actions.push(Action::Log(format!("{problem}; backing off for {} s", length.as_secs())));
         self.last_length = length;
-        // The pause may outlast a failure of the readiness check, and must not claim that it lasts.
+
+        // The readiness check may pass again before the pause is over. So the reason must not say
+        // that the node is not ready, but only that the check has failed.
         let obstacle = match HolderState::from_note(&problem) {
             HolderState::NotReady(how) => format!("its ready command has failed: {how}"),
             _ => problem,
@@ -121,15 +128,19 @@ impl BackOff {
 
     /// The service has come up on this node.
     pub(super) fn on_running(&mut self) {
-        self.failed_turn = None;
+        self.failed_try = None;
         self.failed_start = None;
         self.is_repair_unproven = false;
     }
 
     /// This node does not hold the service, and its readiness check has begun to pass again. That
-    /// shows that the node can serve, which a pause can only guess (KP-21).
+    /// shows that the node can serve, so it normally need not wait for the end of its pause
+    /// (KP-21).
     pub(super) fn on_ready_again(&mut self) {
-        self.is_repair_unproven &= self.failed_start.is_some();
+        // A readiness check cannot show that a start which has failed would succeed now.
+        if self.failed_start.is_none() {
+            self.is_repair_unproven = false;
+        }
 
         // If the clients have overloaded the node, it is ready again as soon as the service has
         // left, and the load would return with the service.
@@ -140,20 +151,23 @@ impl BackOff {
         }
     }
 
-    /// An operator asks for another attempt. That does not show that a start would succeed now.
-    pub(super) fn forgive(&mut self) {
+    /// Forgets the failures, because an operator asks for another attempt. Only a failed start is
+    /// still reported, because nothing has shown that a start would succeed now.
+    pub(super) fn reset(&mut self) {
         let Self { failed_start, is_failed_start_stored, .. } = std::mem::take(self);
         *self = Self { failed_start, is_failed_start_stored, ..Self::default() };
     }
 
-    pub(super) fn recall_failed_start(&mut self) {
+    /// Restores the failed start that an earlier keeper has stored on this machine.
+    pub(super) fn restore_failed_start(&mut self) {
         self.failed_start = Some("the reason is in the log from before cman's restart".to_owned());
-        self.failed_turn = Some(Severity::Unexplained);
+        self.failed_try = Some(Severity::Unexplained);
         self.is_failed_start_stored = true;
     }
 
+    /// Brings the record on disk up to date.
     pub(super) fn store(&mut self, actions: &mut Vec<Action>) {
-        let has_failed = self.failed_start.is_some() || self.has_had_turn();
+        let has_failed = self.failed_start.is_some() || self.has_been_tried();
         if self.is_failed_start_stored != has_failed {
             self.is_failed_start_stored = has_failed;
             actions.push(Action::StoreFailedStart(has_failed));
@@ -166,8 +180,9 @@ impl BackOff {
         self.last_length = Duration::ZERO;
     }
 
+    /// Whether the state of the other nodes could end the pause, or let this node be tried again.
     pub(super) fn needs_peers(&self) -> bool {
-        self.has_had_turn()
+        self.has_been_tried()
             || self.pause.as_ref().is_some_and(|pause| pause.severity != Severity::Ended)
     }
 
@@ -175,12 +190,12 @@ impl BackOff {
     pub(super) fn on_peers(&mut self, peers: &Peers) {
         match &peers.holder {
             _ if peers.is_held_here => {}
-            Some(HolderState::Running) => self.failed_turn = None,
+            Some(HolderState::Running) => self.failed_try = None,
             // The check fails on every node, as it does while a backend is down. Its failure here
             // then says nothing about this node, which stays a standby.
             Some(HolderState::Unhealthy(_))
                 if !peers.has_untried_candidate
-                    && self.failed_turn == Some(Severity::Unexplained) =>
+                    && self.failed_try == Some(Severity::Unexplained) =>
             {
                 self.failed_start = None;
             }
@@ -192,7 +207,8 @@ impl BackOff {
         }
     }
 
-    /// `is_healthy` tells whether the service is running well on this node.
+    /// Ends a pause that is over, and resets the length of the pauses once the service has
+    /// recovered. `is_healthy` tells whether the service is running well on this node.
     pub(super) fn advance(&mut self, now: Instant, is_healthy: bool) {
         self.pause.take_if(|pause| now >= pause.ends_at);
 

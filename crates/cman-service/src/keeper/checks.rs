@@ -1,4 +1,7 @@
-//! The runs of the health check of an active service (KP-07).
+//! Schedules the health check of an active service, and keeps track of its results (KP-07).
+//!
+//! A single failed run means little. When the runs have kept failing for long enough, the service
+//! is *impaired*: it is still active, but raises an alarm, and may be moved to another node.
 
 use super::{
     Action,
@@ -17,7 +20,8 @@ pub(super) struct Checks {
     next_run_at: Instant,
     /// Whether a run has passed since the service last came up.
     pub(super) has_passed: bool,
-    /// Whether failures were forgiven, and no run has passed since.
+    /// Whether failed runs were discarded because a disk problem explained them, and no run has
+    /// passed since.
     pub(super) is_recovering: bool,
     failures: Option<FailedRuns>,
     /// Present once the check has failed for long enough to impair the service.
@@ -28,7 +32,7 @@ pub(super) struct Checks {
 #[derive(Debug)]
 pub(super) struct CheckImpairment {
     pub(super) failure: LastingFailure,
-    /// A clause for operators.
+    /// The description that operators see.
     pub(super) text: String,
 }
 
@@ -45,18 +49,21 @@ impl Checks {
         }
     }
 
-    /// `uptime` is the time since the service last came up.
+    /// Records the result of a run. `tolerance` is the longest interruption of the network that
+    /// must have no effect, and `uptime` is the time since the service last came up.
     pub(super) fn on_result(
         &mut self,
         now: Instant,
         result: CheckResult,
-        (check, tolerance): (&ServiceCheck, Duration),
+        check: &ServiceCheck,
+        tolerance: Duration,
         uptime: Duration,
         actions: &mut Vec<Action>,
     ) {
         // The result of a cancelled run may still arrive.
         let Some(began_at) = self.running_since.take() else { return };
         self.next_run_at = now + check.interval;
+
         let CheckFailure { kind, text } = match result {
             Ok(()) => {
                 *self = Self { has_passed: true, next_run_at: self.next_run_at, ..Self::default() };
@@ -75,7 +82,7 @@ impl Checks {
         let Some(failure) = runs.lasting(tolerance) else { return };
 
         let text = match self.impairment.take() {
-            // Each new text is a message to all nodes.
+            // The text is kept if possible, because each change is a message to all nodes.
             Some(former) if former.failure.kind == failure.kind => former.text,
             _ => {
                 let seconds = runs.all.length().as_secs();

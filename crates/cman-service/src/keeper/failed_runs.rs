@@ -1,4 +1,8 @@
 //! Decides when the failures of a health check or of a readiness check count as lasting (KP-07).
+//!
+//! A check can exit with a special status to say that the program is *busy*, for example with a
+//! recovery. A failover would not help then. So busy runs only count towards an alarm, whereas all
+//! other failed runs are *suspicious*, and also count towards a failover.
 
 use super::streak::{FAILURES_MAX, Streak};
 use crate::check_result::FailureKind;
@@ -10,14 +14,14 @@ use core::time::Duration;
 pub(super) struct FailedRuns {
     /// All of these runs. They decide on the alarm.
     pub(super) all: Streak,
-    /// Those that did not say that the program is busy. They decide on a failover.
+    /// The runs that did not say that the program is busy. They decide on a failover.
     suspicious: Option<Streak>,
     /// How many of the latest runs have said that the program is busy.
     busy_in_a_row: u64,
     last_kind: FailureKind,
 }
 
-/// What a command shows that has been failing for long enough to impair its service.
+/// The conclusion about a check that has been failing for too long to be a glitch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct LastingFailure {
     pub(super) kind: FailureKind,
@@ -26,7 +30,7 @@ pub(super) struct LastingFailure {
 }
 
 impl FailedRuns {
-    /// Adds a run that has failed.
+    /// Adds a failed run to `runs`, which is `None` before the first one, and returns the result.
     pub(super) fn extend(
         runs: &mut Option<Self>,
         kind: FailureKind,
@@ -44,6 +48,7 @@ impl FailedRuns {
         } else {
             Streak::extend(&mut suspicious, began_at, ended_at);
         }
+
         // A hung program may look busy now and then, so one such answer must not excuse the
         // timeouts before it. But a program that keeps saying so is believed. Otherwise a few stray
         // failures during a long recovery would add up to a failover.
@@ -54,7 +59,9 @@ impl FailedRuns {
         *runs.insert(Self { all, suspicious, busy_in_a_row, last_kind: kind })
     }
 
-    /// `None` while the failures may still be a glitch, or an interruption that is tolerated.
+    /// Returns `None` while the failures may still be a glitch, or an interruption of the network
+    /// that is no longer than `tolerance`. If only the busy runs make the failure last, it counts
+    /// as busy.
     pub(super) fn lasting(self, tolerance: Duration) -> Option<LastingFailure> {
         if !self.all.is_lasting(tolerance) {
             return None;

@@ -1,32 +1,30 @@
-//! Whether another node could take a service over, and what the holder does after a failure (KP-17,
-//! KP-27). `remedy.rs` decides whether a service that is still active is given up.
+//! Whether another node could take a service over, and what the node that holds the service's lock
+//! does after a failure (KP-17, KP-27). `remedy.rs` decides whether a service that is *impaired*,
+//! which means that it is still active but works badly, is given up.
 //!
-//! A node gives way only to one that is better off right now. A cause that all nodes share, such as
-//! a dead array, must neither move the service nor get a node fenced. Any other lasting fault must
-//! end with the service on a healthy node (INV-SERVED).
+//! A node is a *candidate* while it offers to take the service, and withdraws that offer if it has
+//! a fault itself. The holder hands the service over only to a *successor*: a node that has been a
+//! candidate for a while. So a cause that all nodes share, such as a dead disk array, neither moves
+//! the service nor gets a node fenced. Any other lasting fault must end with the service on a
+//! healthy node (INV-SERVED).
 
 use super::{
-    Action, Peers, Service,
+    Peers, Service,
     back_off::{Failure, Severity},
     phase::Phase,
     request::RequestState,
     storage::{Condition, Disk},
-    streak::Streak,
 };
-use crate::failures::Interruption;
-use cman_config::Step;
 use cman_types::{Instant, holder_state::HolderState};
 use core::time::Duration;
 
 /// How long another node must have been a candidate before an impaired service is given up for it.
 /// A fault that all nodes share may reach them this far apart, and a move would not help (KP-17).
 const SUCCESSOR_AGE_MIN: Duration = Duration::from_secs(1);
-/// The same while this node cannot read its disks. When an array comes back, a standby may notice
-/// that one probe earlier than the holder. And a keeper that has just started offers itself until
-/// its first read has hung for 5 s.
+/// Replaces [`SUCCESSOR_AGE_MIN`] while this node cannot read its disks. It is longer for two
+/// reasons. When an array comes back, a standby may notice that one probe earlier than the holder.
+/// And a standby that has just started is a candidate until its first read has hung for 5 s.
 const SUCCESSOR_AGE_WITHOUT_STORAGE: Duration = Duration::from_secs(8);
-/// The daemons read an interruption as soon as they see its effect.
-const INTERRUPTION_SHOWN_FOR: Duration = Duration::from_secs(10);
 
 /// Whether another node could take the service over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,11 +32,12 @@ pub(super) enum Successor {
     /// The reports of the other nodes are not being read, or the first reading is still to come.
     Unknown,
     None,
-    /// Each reading from the first time to the second has shown a candidate.
+    /// Each reading from `first` to `last` has shown a candidate.
     Seen {
         first: Instant,
         last: Instant,
-        /// Whether an earlier reading has shown none, so that the trouble may have been shared.
+        /// Whether an earlier reading has shown no candidate. All nodes may then have had the
+        /// fault.
         was_missing: bool,
     },
 }
@@ -57,8 +56,12 @@ impl Successor {
         matches!(self, Self::Seen { first, last, .. } if last >= first + time)
     }
 
-    /// Whether it has been better off for as long as the holder is patient. The time in which no
-    /// node was better off does not use that patience up (KP-27).
+    /// Whether the holder has waited long enough for its own fault to go away.
+    ///
+    /// If there was a candidate all along, the fault is the holder's own, and there is no reason to
+    /// wait. Otherwise all nodes may have shared the fault, and the holder may just be the last one
+    /// to recover. It then waits for `patience` from the moment when a candidate has appeared
+    /// (KP-27).
     pub(super) fn has_outlasted(self, patience: Duration) -> bool {
         matches!(self, Self::Seen { was_missing: false, .. }) || self.has_lasted(patience)
     }
@@ -67,7 +70,7 @@ impl Successor {
 /// What a holder does once its failed service has stopped.
 #[derive(Debug)]
 enum Recovery {
-    /// It keeps the lock until it knows more.
+    /// It keeps the lock until it knows the state of its disks and of the other nodes.
     Undecided,
     RestartHere,
     /// It releases the lock, and is not a candidate for a while.
@@ -75,7 +78,7 @@ enum Recovery {
 }
 
 impl Service {
-    /// Whether another node is better off than this one right now.
+    /// Whether another node has been a candidate for long enough to be given the service.
     pub(super) fn has_successor(&self) -> bool {
         match self.storage.condition() {
             // The disk may come back, which is worth waiting for while the service is using it.
@@ -103,8 +106,8 @@ impl Service {
         }
     }
 
-    /// Records a failure, so that the next step stops the service. The first failure is kept,
-    /// because later ones are probably its consequences.
+    /// Records a failure, so that the next call of [`Self::advance`] stops the service. The first
+    /// failure is kept, because later ones are probably its consequences.
     pub(super) fn fail(&mut self, problem: String, severity: Severity) {
         if self.is_active() && self.holds_lock() && !self.maintenance.is_hands_off() {
             let is_unready = severity != Severity::Ended && self.readiness.problem().is_some();
@@ -112,7 +115,7 @@ impl Service {
                 problem,
                 severity,
                 // A node that is not ready never reports the service as running, even if its start
-                // has succeeded.
+                // has succeeded. That must not count as a failed start.
                 had_run: self.has_run_since_start() || is_unready,
                 is_visible_on_standby: self.network_problem.is_some() || is_unready,
             });
@@ -124,7 +127,8 @@ impl Service {
         self.has_run && !matches!(&self.phase, Phase::Active(health) if health.is_restarting)
     }
 
-    /// Follows the disks of the service, as long as it may run here or still does.
+    /// Updates the list of disks to probe. They are probed as long as the service may start on this
+    /// node, or has not stopped here yet.
     pub(super) fn update_disks(&mut self) {
         let is_needed = self.assignment.enabled_plan().is_some() || self.is_responsible();
         let disks =
@@ -134,56 +138,65 @@ impl Service {
 
     /// Probes the disks, and reacts to their condition.
     pub(super) fn advance_storage(&mut self, now: Instant) {
-        let former_problem = self.storage.read_problem().map(str::to_owned);
-        let former_shared_problem = self.storage.shared_problem().map(str::to_owned);
+        let had_read_problem = self.storage.read_problem().is_some();
+        let had_write_problem = self.storage.write_problem().is_some();
         let is_in_use = self.is_responsible();
         self.storage.advance(now, self.limits.storage_timeout, is_in_use, &mut self.actions);
 
-        match (former_problem, self.storage.read_problem().map(str::to_owned)) {
-            (None, Some(problem)) => self.log(problem),
-            (Some(_), None) => {
-                self.log("its disks can be read again");
-                // The disk explains why checks have failed meanwhile. They must not move the
-                // service just when it is recovering. But a disk that keeps faltering on this node
-                // alone gets no further chance until a check has passed.
-                if let Phase::Active(health) = &mut self.phase
-                    && (self.storage.was_outage_shared || !health.checks.is_recovering)
-                {
-                    health.begin_recovery(now, &mut self.actions);
-                }
-            }
-            (None, None) | (Some(_), Some(_)) => {}
-        }
-
-        match (former_shared_problem, self.storage.shared_problem().map(str::to_owned)) {
-            (None, Some(problem)) => self.log(problem),
-            (Some(_), None) if is_in_use && *self.storage.condition() == Condition::Healthy => {
-                self.log("its file systems accept writes again");
-                // As above, the failed checks must not move the service now that it is recovering.
-                if let Phase::Active(health) = &mut self.phase {
-                    health.begin_recovery(now, &mut self.actions);
-                    self.readiness.forget_failures(&mut self.actions);
-                }
-            }
+        match self.storage.read_problem().map(str::to_owned) {
+            Some(problem) if !had_read_problem => self.log(problem),
+            None if had_read_problem => self.on_disks_readable(now),
             _ => {}
         }
 
-        // Only a new mount helps, so this is an end even if no other node can take over.
+        let is_healthy = *self.storage.condition() == Condition::Healthy;
+        match self.storage.write_problem().map(str::to_owned) {
+            Some(problem) if !had_write_problem => self.log(problem),
+            None if had_write_problem && is_in_use && is_healthy => self.on_disks_writable(now),
+            _ => {}
+        }
+
+        // A damaged file system has to be mounted anew. So the service counts as ended, and is
+        // stopped even if no other node can take over.
         if let Condition::Damaged(problem) = self.storage.condition() {
             self.fail(problem.clone(), Severity::Ended);
         }
 
+        // If the service has survived an outage of the disks, that outage explains no later
+        // failure.
         let has_survived = self.is_active()
             && self.failure.is_none()
             && self.reported == HolderState::Running
-            && *self.storage.condition() == Condition::Healthy;
+            && is_healthy;
         if has_survived {
             self.storage.was_outage_shared = false;
         }
     }
 
-    /// Whether a holder that runs nothing keeps the lock for the sake of its disks: they are being
-    /// tested, or they cannot be read but no other node is better off.
+    /// The disks explain why checks have failed meanwhile, so those failures must not move the
+    /// service just when it is recovering. But if a disk keeps failing on this node alone, the
+    /// failures are not discarded a second time until a check has passed.
+    fn on_disks_readable(&mut self, now: Instant) {
+        self.log("its disks can be read again");
+        if let Phase::Active(health) = &mut self.phase
+            && (self.storage.was_outage_shared || !health.checks.is_recovering)
+        {
+            health.begin_recovery(now, &mut self.actions);
+        }
+    }
+
+    /// A file system is no longer full or frozen. It explains why checks have failed meanwhile, so
+    /// those failures are discarded.
+    fn on_disks_writable(&mut self, now: Instant) {
+        self.log("its file systems accept writes again");
+        if let Phase::Active(health) = &mut self.phase {
+            health.begin_recovery(now, &mut self.actions);
+            self.readiness.forget_failures(&mut self.actions);
+        }
+    }
+
+    /// Whether a holder that runs nothing should keep the lock and wait for its disks. It does so
+    /// while they are being probed, or while they cannot be read and there is no successor.
     pub(super) fn awaits_storage(&self) -> bool {
         match self.storage.read_problem() {
             Some(_) => !self.has_successor(),
@@ -191,7 +204,8 @@ impl Service {
         }
     }
 
-    /// Deals with the failure that has caused the last stop, if that is possible yet.
+    /// Once a failed service has stopped, decides between a restart on this node and a back-off.
+    /// The failure stays pending if it is too early to decide.
     pub(super) fn settle_failure(&mut self, now: Instant) {
         let Some(failure) = self.failure.take() else { return };
         match self.recovery_from(&failure, now) {
@@ -215,99 +229,6 @@ impl Service {
         self.maintenance.on_failure();
     }
 
-    /// The state "starting" does not tell a crash from a restart by hand. And clients notice a
-    /// failure with the first failed test, but the keeper waits for several. So it tells the other
-    /// nodes what has happened, and how far back to date it. `state` is about to be reported.
-    pub(super) fn publish_interruption(&mut self, now: Instant, state: &HolderState) {
-        let ailing_since = self.ailing_since.take();
-        let mut has_crashed = false;
-        let mut is_unit_restarting = false;
-        if let Phase::Active(health) = &mut self.phase {
-            has_crashed = std::mem::take(&mut health.has_new_crash);
-            is_unit_restarting = health.is_restarting || !health.is_up();
-            if *state == HolderState::Running {
-                let of_network = self.network_problem.as_ref().and_then(|problem| problem.readings);
-                let signs = [
-                    health.checks.failing_since(),
-                    of_network.map(Streak::began_at),
-                    self.storage.failing_since(),
-                    self.shortage_since(now),
-                ];
-                self.ailing_since = signs.into_iter().flatten().min();
-                self.withdraw_interruption();
-                return;
-            }
-        }
-        let is_restart = self.reported == HolderState::Running && *state == HolderState::Starting;
-        let interruption = match ailing_since {
-            // A check can fail on a program that is being restarted before systemd reports the job.
-            _ if is_restart && is_unit_restarting && !has_crashed => Interruption::Requested,
-            Some(since) => Interruption::Failure { unnoticed: now.since(since) },
-            // An earlier failure may be shown with its time, which a crash must not replace.
-            None if has_crashed && !self.shows_failure() => {
-                Interruption::Failure { unnoticed: Duration::ZERO }
-            }
-            None if is_restart => Interruption::Requested,
-            None => return,
-        };
-        if self.is_connected {
-            self.interruption = Some((interruption, now + INTERRUPTION_SHOWN_FOR));
-            self.actions.push(Action::ShowInterruption(Some(interruption)));
-        }
-    }
-
-    const fn shows_failure(&self) -> bool {
-        matches!(self.interruption, Some((Interruption::Failure { .. }, _)))
-    }
-
-    fn withdraw_interruption(&mut self) {
-        if self.interruption.take().is_some() {
-            self.actions.push(Action::ShowInterruption(None));
-        }
-    }
-
-    /// The unit whose log may explain why the service is not working. The number changes when the
-    /// log is worth reading again.
-    fn unit_in_trouble(&self) -> Option<(String, u64)> {
-        match &self.phase {
-            Phase::Active(health) => {
-                let is_crashing = self.reported == HolderState::Starting && health.crashes > 0;
-                let last_unit = || self.work.steps.iter().rev().find_map(Step::unit);
-                let unit = self.failed_unit.as_deref().or_else(last_unit)?;
-                (self.reported.is_down() || is_crashing).then(|| (unit.to_owned(), health.crashes))
-            }
-            Phase::Idle | Phase::Stopping(_) => {
-                let is_reported =
-                    self.back_off.obstacle().is_some() || self.back_off.failed_start.is_some();
-                Some((self.failed_unit.clone().filter(|_| is_reported)?, 0))
-            }
-        }
-    }
-
-    /// Shows the details of a failure for as long as the status reports that failure.
-    pub(super) fn publish_failure(&mut self, now: Instant) {
-        let is_listed = self.is_connected && self.assignment.enabled_plan().is_some();
-        if self.interruption.is_some_and(|(_, until)| now >= until || !is_listed) {
-            self.withdraw_interruption();
-        }
-        self.back_off.store(&mut self.actions);
-
-        // With any other obstacle, the end of the pause would change nothing.
-        let pause = self.back_off.countdown(now);
-        let pause = pause
-            .filter(|_| is_listed && self.obstacle(now).as_deref() == self.back_off.obstacle());
-        if pause != self.shown_pause {
-            self.shown_pause = pause;
-            self.actions.push(Action::ShowPause(pause));
-        }
-
-        let log = self.unit_in_trouble().filter(|_| is_listed);
-        if log != self.shown_log {
-            self.actions.push(Action::ShowLog(log.as_ref().map(|(unit, _)| unit.clone())));
-            self.shown_log = log;
-        }
-    }
-
     fn recovery_from(&self, failure: &Failure, now: Instant) -> Recovery {
         let is_wanted_here = matches!(self.request, RequestState::Held { .. })
             && self.assignment.enabled_plan().is_some_and(|plan| plan.obstacle.is_none());
@@ -323,10 +244,12 @@ impl Service {
         if self.storage.read_problem().is_some() {
             return Recovery::BackOff;
         }
+        // The disks have come back after an outage on all nodes, so this node is not to blame.
         if self.storage.was_outage_shared {
             return Recovery::RestartHere;
         }
 
+        // An immediate restart cures neither a failed start nor a repeated failure.
         if !failure.had_run || self.back_off.has_failed_recently(now) {
             return Recovery::BackOff;
         }

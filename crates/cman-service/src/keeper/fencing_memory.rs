@@ -1,9 +1,14 @@
-//! Remembers that a service has cost a fencing, so that it does not cost another one (KP-44).
+//! Remembers that a service has got a node fenced, so that it does not get a second node fenced
+//! (KP-44).
 //!
-//! A stop that fails on one node may well fail on every node, and each of them would then be fenced
-//! in turn. So the node that asks to be fenced publishes that. It is gone soon afterwards, which is
-//! why the other nodes copy what they hear while the service is in trouble. Each node forgets the
-//! fencing once it has seen the service healthy for a while.
+//! A node that cannot stop a service asks to be fenced, so that another node can take over. But a
+//! stop that fails on one node may well fail on every node, and all of them would be fenced one
+//! after the other. So the first node publishes a notice, and the others do not ask to be fenced
+//! while there is one.
+//!
+//! A notice disappears with the node that has published it. So while the service is not running
+//! well, each node that sees a notice publishes its own copy. A node forgets the fencing once it
+//! has seen the service healthy for a while.
 
 use super::{Action, back_off::RECOVERED_AFTER};
 use cman_types::Instant;
@@ -12,9 +17,9 @@ use cman_types::Instant;
 pub(super) struct FencingMemory {
     /// Whether this node remembers a fencing, of its own or of another node.
     is_remembered: bool,
-    /// Whether another node publishes one.
-    is_heard: bool,
-    /// What the cluster has received on the current connection.
+    /// Whether another node publishes a notice.
+    is_published_elsewhere: bool,
+    /// Whether this node has published a notice on the current connection to the daemon.
     is_published: bool,
     /// Whether this machine has stored that it was fenced, so that it knows that after its reboot.
     is_stored: bool,
@@ -23,33 +28,33 @@ pub(super) struct FencingMemory {
 }
 
 impl FencingMemory {
-    /// Whether any node remembers that the service has cost a fencing.
-    pub(super) const fn has_cost_fencing(&self) -> bool {
-        self.is_remembered || self.is_heard
+    /// Whether any node remembers that the service has got a node fenced.
+    pub(super) const fn has_caused_fencing(&self) -> bool {
+        self.is_remembered || self.is_published_elsewhere
     }
 
     /// This node is about to be fenced for the service.
     pub(super) fn record(&mut self, actions: &mut Vec<Action>) {
-        self.recall();
+        self.restore();
         actions.push(Action::StoreFencing(true));
     }
 
-    /// An earlier keeper of this machine has stored a fencing.
-    pub(super) const fn recall(&mut self) {
+    /// Remembers a fencing that is stored on this machine, for example by an earlier keeper.
+    pub(super) const fn restore(&mut self) {
         self.is_remembered = true;
         self.is_stored = true;
         self.healthy_since = None;
     }
 
-    pub(super) const fn hear(&mut self, is_published_elsewhere: bool) {
-        self.is_heard = is_published_elsewhere;
+    pub(super) const fn set_published_elsewhere(&mut self, is_published: bool) {
+        self.is_published_elsewhere = is_published;
     }
 
     /// Records whether the service is running well, on whichever node.
     pub(super) fn observe(&mut self, now: Instant, is_healthy: bool, actions: &mut Vec<Action>) {
         if !is_healthy {
             self.healthy_since = None;
-            self.is_remembered |= self.is_heard;
+            self.is_remembered |= self.is_published_elsewhere;
         } else if now >= *self.healthy_since.get_or_insert(now) + RECOVERED_AFTER {
             self.forget(actions);
         }
@@ -68,6 +73,7 @@ impl FencingMemory {
         self.healthy_since = None;
     }
 
+    /// Publishes or withdraws this node's notice, if that has changed.
     pub(super) fn publish(&mut self, actions: &mut Vec<Action>) {
         if self.is_published != self.is_remembered {
             self.is_published = self.is_remembered;

@@ -1,19 +1,23 @@
 //! Notices a guard that has died, and a watchdog that fails to reset the machine (KP-42).
 //!
-//! The other nodes rely on the guard's promise even after the guard has died, because its watchdog
-//! then resets the machine. If that reset does not come, the promise is false, and the guard can no
-//! longer take it back. So the keeper does that in its place.
+//! The *guard* is the program that feeds the watchdog. It *promises* the other nodes that this
+//! machine's services will end soon after it loses quorum, if necessary by a reset. So they can
+//! take the services over without a fence device.
+//!
+//! The other nodes rely on that promise even after the guard has died, because the watchdog then
+//! resets the machine. If that reset does not come, the promise is false, and the guard can no
+//! longer withdraw it. So the keeper, the program that runs the services, does that in its place.
 
 use cman_types::Instant;
 use core::time::Duration;
 
-/// How long the keeper must see the same overdue reset. A single look proves nothing: when a paused
-/// virtual machine resumes, its clock jumps before the guard has had a chance to run.
+/// How long the keeper must see the same overdue reset. A single reading proves nothing: when a
+/// paused virtual machine resumes, its clock jumps before the guard has had a chance to run.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(10);
 /// The slowest watchdog resets the machine within this time. It stands in for the deadline that
 /// guards of release 0.5.0 do not publish.
 const RESET_TIME_MAX: Duration = Duration::from_secs(60);
-/// A guard that is feeding the watchdog does so twice as often as this.
+/// A working guard renews the watchdog twice within this time, so a shorter gap means nothing.
 const RENEWAL_GAP_MAX: Duration = Duration::from_secs(1);
 
 /// What the files in the guard's directory show.
@@ -23,6 +27,13 @@ pub struct GuardSigns {
     pub has_died: bool,
     /// When the watchdog resets the machine, unless it is renewed again.
     pub reset_due_at: Option<Instant>,
+}
+
+/// The latest time that the guard has fed the watchdog.
+#[derive(Clone, Copy, Debug)]
+struct Renewal {
+    seen_at: Instant,
+    reset_due_at: Instant,
 }
 
 /// A reset that should have happened by now.
@@ -41,17 +52,19 @@ pub struct GuardWatch {
     /// When this keeper noticed that the guard has died.
     died_at: Option<Instant>,
     missed_reset: Option<MissedReset>,
-    /// When this keeper saw the last renewal of the watchdog, and the reset that it has postponed.
-    renewal: Option<(Instant, Instant)>,
+    renewal: Option<Renewal>,
 }
 
 impl GuardWatch {
-    /// Records the latest signs.
+    /// Records the latest reading of the guard's files.
     pub fn observe(&mut self, now: Instant, signs: GuardSigns) {
-        self.died_at = signs.has_died.then(|| self.died_at.unwrap_or(now));
-        if self.renewal.map(|(_, due_at)| due_at) != signs.reset_due_at {
-            self.renewal = signs.reset_due_at.map(|due_at| (now, due_at));
+        self.died_at = if signs.has_died { self.died_at.or(Some(now)) } else { None };
+        if self.renewal.map(|renewal| renewal.reset_due_at) != signs.reset_due_at {
+            self.renewal =
+                signs.reset_due_at.map(|reset_due_at| Renewal { seen_at: now, reset_due_at });
         }
+
+        // The confirmation time begins anew whenever the deadline changes.
         let due_at = signs.reset_due_at.or(self.died_at.map(|died_at| died_at + RESET_TIME_MAX));
         let overdue = due_at.filter(|due_at| *due_at <= now);
         if overdue != self.missed_reset.map(|missed| missed.was_due_at) {
@@ -65,7 +78,8 @@ impl GuardWatch {
     }
 
     /// Returns whether the caller has to withdraw the promise now, and to store that the watchdog
-    /// has failed its test (FR-21). Either can fail, so this repeats while the signs remain.
+    /// does not work, so that no later guard makes a promise (FR-21). Either step can fail, so this
+    /// returns true periodically for as long as the files show the missed reset.
     pub fn begin_due_withdrawal(&mut self, now: Instant) -> bool {
         match &mut self.missed_reset {
             Some(missed) if now >= missed.withdraw_at => {
@@ -83,14 +97,17 @@ impl GuardWatch {
         }
     }
 
-    /// Whether a quarter of the watchdog's timeout has passed without a renewal. The guard cancels
-    /// the reset only until three quarters have, so this leaves half of it for a kill and an
-    /// unmount (KP-45).
+    /// Whether the guard has stopped feeding the watchdog, so that the keeper should kill the
+    /// services to avoid a reset (KP-45).
+    ///
+    /// This is true once a quarter of the watchdog's timeout has passed. The guard can cancel the
+    /// reset until three quarters have passed, which leaves half of the timeout for a kill and an
+    /// unmount.
     pub fn is_reset_impending(&self, now: Instant) -> bool {
-        self.renewal.is_some_and(|(renewed_at, due_at)| {
-            let gap_max = (due_at.since(renewed_at) / 4).max(RENEWAL_GAP_MAX);
-            now >= renewed_at + gap_max && now < due_at
-        })
+        let Some(Renewal { seen_at, reset_due_at }) = self.renewal else { return false };
+        let timeout = reset_due_at.since(seen_at);
+        let gap_max = (timeout / 4).max(RENEWAL_GAP_MAX);
+        now >= seen_at + gap_max && now < reset_due_at
     }
 
     /// Whether there is a watchdog, and it has not been seen to miss a reset (KP-47).
@@ -113,37 +130,54 @@ mod tests {
         Instant::ZERO + Duration::from_secs(seconds)
     }
 
-    /// The seconds of the first 90 in which a withdrawal begins.
+    /// Reads the guard's files once a second for 90 s, and returns the seconds in which a
+    /// withdrawal of the promise begins. `signs` gives the content of the files in each second.
     fn withdrawals(watch: &mut GuardWatch, signs: impl Fn(u64) -> GuardSigns) -> Vec<u64> {
-        let begins = |second: &u64| {
-            watch.observe(at(*second), signs(*second));
-            watch.begin_due_withdrawal(at(*second))
-        };
-        (0..90).filter(begins).collect()
+        let mut seconds = Vec::new();
+        for second in 0..90 {
+            watch.observe(at(second), signs(second));
+            if watch.begin_due_withdrawal(at(second)) {
+                seconds.push(second);
+            }
+        }
+        seconds
     }
 
-    /// KP-42
+    fn living_guard(reset_due_second: u64) -> GuardSigns {
+        GuardSigns { has_died: false, reset_due_at: Some(at(reset_due_second)) }
+    }
+
+    /// The attempts begin 10 s after the reset was due. Without a published deadline, the reset is
+    /// due after 60 s (KP-42).
     #[test]
     fn a_node_takes_services_again_only_after_the_promise_is_withdrawn() {
         for (reset_due_at, expected) in [(Some(at(5)), [15, 25]), (None, [70, 80])] {
             let mut watch = GuardWatch::default();
+
             let attempts = withdrawals(&mut watch, |_| GuardSigns { has_died: true, reset_due_at });
             assert_eq!(attempts[..2], expected);
             assert!(watch.awaits_reset());
+
             watch.on_withdrawn();
             assert!(!watch.awaits_reset());
         }
     }
 
-    /// KP-42, FR-21
+    /// A frozen guard is alive, but its deadline stays the same (KP-42, FR-21).
     #[test]
-    fn a_frozen_guard_loses_its_promise_but_a_paused_machine_does_not() {
-        let due_at = |second| GuardSigns { has_died: false, reset_due_at: Some(at(second)) };
-        assert_eq!(withdrawals(&mut GuardWatch::default(), |_| due_at(5))[0], 15);
+    fn the_promise_of_a_frozen_guard_is_withdrawn() {
+        let attempts = withdrawals(&mut GuardWatch::default(), |_| living_guard(5));
 
-        // Each look finds the deadline passed, but the guard has renewed the watchdog in between.
+        assert_eq!(attempts[0], 15);
+    }
+
+    /// Each reading finds that the deadline has passed, but the guard has renewed the watchdog in
+    /// between (KP-42, FR-21).
+    #[test]
+    fn a_paused_machine_keeps_its_promise() {
         let mut watch = GuardWatch::default();
-        assert!(withdrawals(&mut watch, due_at).is_empty());
+
+        assert!(withdrawals(&mut watch, living_guard).is_empty());
         assert!(!watch.awaits_reset());
     }
 }

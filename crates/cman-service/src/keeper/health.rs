@@ -9,6 +9,10 @@
 //! - It is *impaired* after three failed checks or three crashes in a row. The checks also have to
 //!   fail for longer than an interruption is tolerated. The service may still be of some use, so
 //!   the keeper gives it up only if that can help: see `remedy.rs`.
+//!
+//! A *job* is systemd's term for a start, stop or reload that is queued or in progress. In the
+//! state of a unit, `start` is a number that changes with each start. In its definition,
+//! `must_stay` says that it has to stay active, unlike a one-shot unit.
 
 use super::{Action, checks::Checks, streak::FAILURES_MAX};
 use crate::units::{Activity, Job, Observation, ServiceUnit, UnitState};
@@ -21,9 +25,9 @@ use std::collections::BTreeMap;
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// A start that takes longer raises an alarm.
 pub(super) const START_TIME_MAX: Duration = Duration::from_secs(60);
-/// A shutdown lets a start go on for this long before it stops the service.
-const YOUNG_START: Duration = Duration::from_secs(20);
-/// A unit without a timeout of its own has this long to start before another node gets its turn.
+/// When the node shuts down, a start may go on for this long before the service is stopped.
+const RECENT_START_MAX: Duration = Duration::from_secs(20);
+/// A unit without a timeout of its own has this long to start before another node may try.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// Health checks are suspended for at most this long while systemd reloads a unit.
 const JOB_TIME_MAX: Duration = Duration::from_secs(60);
@@ -40,12 +44,13 @@ pub(super) struct Health {
     awaited_unit: Option<AwaitedUnit>,
     /// Whether the service has been waiting for so long that the operator is told.
     is_slow: bool,
-    /// Whether the first start is in progress, and has not taken long yet.
-    pub(super) is_start_young: bool,
+    /// Whether the first start is in progress, and began less than [`RECENT_START_MAX`] ago.
+    pub(super) has_recent_start: bool,
     /// Whether a unit has been started anew, and the service has not counted as running since.
     pub(super) is_restarting: bool,
     /// When the service last came up, or began to wait for a unit.
     changed_at: Instant,
+    /// How long the service must be up to count as running, if it has no health check.
     settle_time: Duration,
     /// What systemd is about to do to the service. Health checks are suspended meanwhile.
     pending_job: Option<Job>,
@@ -64,7 +69,8 @@ pub(super) struct Health {
     /// Whether a unit has ended without being asked to, and that has not been published yet.
     pub(super) has_new_crash: bool,
     pub(super) checks: Checks,
-    /// Since when the monitor of an agent has been timing out, and how that is described.
+    /// Since when the monitor action of an OCF agent has been timing out, and the text for
+    /// operators.
     hanging_monitor: Option<(Instant, String)>,
 }
 
@@ -74,6 +80,23 @@ struct AwaitedUnit {
     since: Instant,
     /// Whether systemd or an agent's timeout will end the wait, so that the keeper need not.
     has_timeout: bool,
+}
+
+impl AwaitedUnit {
+    /// The wait continues the `previous` one, unless the unit or its timeout has changed.
+    fn new(now: Instant, unit: &ServiceUnit, state: &UnitState, previous: Option<Self>) -> Self {
+        // The unit that cman generates for a mount or an agent applies the timeout of that step.
+        let is_generated = unit.title.is_some();
+        let has_timeout =
+            state.activity == Activity::Activating && (state.has_start_timeout || is_generated);
+
+        let title = unit.to_string();
+        let since = match previous {
+            Some(old) if old.title == title && old.has_timeout == has_timeout => old.since,
+            _ => now,
+        };
+        Self { title, since, has_timeout }
+    }
 }
 
 /// How a unit has ended, with the text for operators.
@@ -89,7 +112,7 @@ impl Health {
             started_at: now,
             changed_at: now,
             settle_time: if unit.is_some() { SETTLE_TIME } else { Duration::ZERO },
-            is_start_young: unit.is_some(),
+            has_recent_start: unit.is_some(),
             is_restarting: false,
             awaited_unit: unit.map(|title| AwaitedUnit { title, since: now, has_timeout: false }),
             is_slow: false,
@@ -118,10 +141,12 @@ impl Health {
         self.track_crashes(now, observation);
         self.track_jobs(now, observation);
         let is_up = self.awaited_unit.is_none();
+
         let is_starting = |(unit, state): &(ServiceUnit, UnitState)| {
             unit.must_stay && state.activity == Activity::Activating
         };
-        // A unit that is only stopping, as after a crash, shows no number of its start either.
+        // A changed start number shows a restart only once the service is up again, because the
+        // number also changes while a unit is merely stopping, as after a crash.
         self.is_restarting |= (has_restarted && is_up) || observation.wanted().any(is_starting);
 
         if was_up != is_up || (was_up && has_restarted) {
@@ -129,10 +154,11 @@ impl Health {
             self.changed_at = now;
             self.checks.restart(actions);
             self.checks.has_passed = false;
-        } else if self.is_busy(now) {
+        } else if self.has_recent_job(now) {
             // A check that fails during a reload does not mean that the service is unhealthy.
             self.checks.cancel(actions);
         }
+
         let since = self.hanging_monitor.take().map_or(now, |(since, _)| since);
         self.hanging_monitor = observation.hanging_monitor.clone().map(|problem| (since, problem));
         self.track_ended_units(observation)
@@ -157,22 +183,29 @@ impl Health {
             let Some(last) = self.last_states.insert(unit.name.clone(), state.clone()) else {
                 continue;
             };
-            // A process that exits soon after the start may have been just a part of the script.
+
+            // systemd does not notice when the daemon of an init script dies. But a process that
+            // exits soon after the start may have been just a part of the script.
             if unit.is_daemon
                 && has_lost_its_processes(&last, state)
                 && self.uptime(now) >= RECOVERY_TIME
             {
                 self.dead_daemons.insert(unit.name.clone(), state.start);
             }
-            // Whatever somebody has asked for is a job, and a restart by hand is not counted.
-            self.has_new_crash |= unit.must_stay
-                && (state.restarts > last.restarts
-                    || state.activity != Activity::Active && state.job.is_none());
-            if state.restarts > last.restarts {
+
+            // `restarts` counts only automatic restarts. A stop or restart that somebody has asked
+            // for has a job, so a unit that is not active and has no job has ended by itself.
+            let was_restarted = state.restarts > last.restarts;
+            let has_ended_by_itself = state.activity != Activity::Active && state.job.is_none();
+            if unit.must_stay && (was_restarted || has_ended_by_itself) {
+                self.has_new_crash = true;
+            }
+            if was_restarted {
                 self.crashes += state.restarts - last.restarts;
                 self.crashed_unit.clone_from(&unit.name);
             }
         }
+
         // A dead daemon is forgotten when its unit is stopped or restarted.
         self.dead_daemons.retain(|name, start| {
             observation.wanted().any(|(unit, state)| {
@@ -188,6 +221,8 @@ impl Health {
         if self.pending_job.take().is_none() {
             self.pending_since = now;
         }
+
+        // Each observation rebuilds `pending_job`. A stop takes precedence over other jobs.
         for (unit, state) in observation.wanted() {
             // Once the service is up, it does not matter if a one-shot unit runs again.
             if was_up && !unit.must_stay {
@@ -203,20 +238,14 @@ impl Health {
                 awaited = Some((unit, state));
             }
         }
-        let before = self.awaited_unit.take();
-        self.awaited_unit = awaited.map(|(unit, state)| {
-            let title = unit.to_string();
-            // The generated unit of a mount or an agent applies the timeout of that step.
-            let is_step = unit.title.is_some();
-            let has_timeout =
-                state.activity == Activity::Activating && (state.has_start_timeout || is_step);
-            let same = before.filter(|old| old.title == title && old.has_timeout == has_timeout);
-            AwaitedUnit { title, since: same.map_or(now, |old| old.since), has_timeout }
-        });
+
+        let previous = self.awaited_unit.take();
+        self.awaited_unit =
+            awaited.map(|(unit, state)| AwaitedUnit::new(now, unit, state, previous));
     }
 
-    /// Whether systemd has a job for a unit, and has not been at it for too long.
-    fn is_busy(&self, now: Instant) -> bool {
+    /// Whether systemd has a job for a unit, and has had one for less than [`JOB_TIME_MAX`].
+    fn has_recent_job(&self, now: Instant) -> bool {
         self.pending_job.is_some() && now < self.pending_since + JOB_TIME_MAX
     }
 
@@ -255,12 +284,14 @@ impl Health {
         if !state.was_skipped {
             return Some(UnitEnd::Inactive(format!("{unit} is not active")));
         }
-        // A condition may switch off a part of the service, but not a unit that the keeper starts.
+        // A systemd condition may switch off a part of the service, but not a unit that the keeper
+        // itself starts.
         unit.is_started.then(|| UnitEnd::Inactive(format!("a condition of {unit} is not met")))
     }
 
-    /// The first unit that has failed, or else the one that keeps crashing. Mounts and agents are
-    /// left out, because their errors are already part of the reason.
+    /// The unit whose log may explain a failure: the first one that has failed, or else the one
+    /// that keeps crashing. The generated units of mounts and agents are left out, because their
+    /// errors are already part of the reported reason.
     pub(super) fn failed_unit(&self, observation: &Observation) -> Option<String> {
         let mut units = observation.units.iter().rev();
         match units.find(|(_, state)| state.activity == Activity::Failed) {
@@ -302,11 +333,12 @@ impl Health {
         if self.uptime(now) >= STABLE_TIME {
             self.crashes = 0;
         }
-        self.is_start_young &= self.awaited_unit.is_some() && now < self.started_at + YOUNG_START;
+        self.has_recent_start &=
+            self.awaited_unit.is_some() && now < self.started_at + RECENT_START_MAX;
         self.is_slow = self.awaited_unit.is_some() && now >= self.changed_at + START_TIME_MAX;
         if let Some(check) = check
             && self.is_up()
-            && !self.is_busy(now)
+            && !self.has_recent_job(now)
         {
             self.checks.run_if_due(now, check, actions);
         }
@@ -318,7 +350,8 @@ impl Health {
         self.crashes = 0;
     }
 
-    /// Gives the service the same chance as after a start, once the cause of its trouble is gone.
+    /// Discards the failures and restarts the timeouts, as after a start. This is for when a disk
+    /// problem that explains the failures has gone away.
     pub(super) fn begin_recovery(&mut self, now: Instant, actions: &mut Vec<Action>) {
         if let Some(awaited) = &mut self.awaited_unit {
             awaited.since = now;
@@ -335,7 +368,7 @@ impl Health {
     }
 
     /// Whether the service is impaired, or may be soon.
-    pub(super) const fn is_in_trouble(&self) -> bool {
+    pub(super) const fn shows_symptoms(&self) -> bool {
         self.crashes > 0
             || self.checks.has_failed()
             || self.hanging_monitor.is_some()
@@ -355,7 +388,7 @@ impl Health {
         is_looping.then(|| format!("{} keeps crashing", self.crashed_unit))
     }
 
-    /// Since when the monitor of an agent has been timing out, and a clause about that.
+    /// Since when the monitor of an agent has been timing out, and the text for operators.
     pub(super) fn hanging_monitor(&self) -> Option<(Instant, &str)> {
         self.hanging_monitor.as_ref().map(|(since, problem)| (*since, problem.as_str()))
     }

@@ -1,4 +1,11 @@
 //! The inputs of a [`Service`](super::Service), and the actions that it returns.
+//!
+//! A `Service` is the state machine that starts and stops one service on one node. It does no I/O.
+//! Its caller, the *keeper*, talks to the cluster daemon, to systemd and to the kernel.
+//!
+//! The service runs on the node that holds its cluster-wide lock. Each node has a request for that
+//! lock, and all nodes can read all requests in the *lock table*. So a request also serves to
+//! *publish* the state of its node. A node is a *candidate* if its request can win the lock.
 
 use super::{Disk, DiskState, Plan};
 use crate::{
@@ -21,50 +28,52 @@ use std::collections::BTreeSet;
 /// An event that concerns one service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
-    /// A configuration is in force. `None` if it does not have this work for this node.
+    /// A configuration has been read. The plan is `None` if that configuration no longer gives this
+    /// node the service with the same addresses and steps.
     Planned(Option<Plan>),
     /// The wall clock shows these seconds since 1970. It decides only when a maintenance ends.
     WallClock(u64),
-    /// The keeper is to hand its services over, and to end.
+    /// The keeper is shutting down, and has to hand its services over first.
     KeeperEnds,
-    /// A daemon accepts requests.
+    /// The keeper has connected to the daemon, and can make requests.
     Connected,
     /// The connection has ended, and the request with it.
     Disconnected,
-    /// The request holds the lock.
+    /// This node has been granted the lock.
     Granted,
     /// The daemon has ended the request.
     Refused,
-    /// The lock was still held at the time of this input. To be sure of that, the caller reads the
-    /// clock first, and then the lease page.
+    /// The lock was still held at the time of this input. To be sure of that, the caller first
+    /// reads the clock, and then checks that the node's lease has not expired.
     Holds,
-    /// The lock is to move. It is held until the release.
+    /// This node is asked to hand the lock over. It holds the lock until it releases it.
     Revoked,
     /// The lock is lost for good.
     Lost,
-    /// Nodes have joined the view.
+    /// Nodes have joined the cluster, for example after a split of the network has healed.
     Merged,
     /// What the other nodes report. See [`needs_peers`](super::Service::needs_peers).
     Peers(Peers),
     /// Whether another node publishes an [`Action::ShowFencing`]. The caller reports each change.
     FencingShownElsewhere(bool),
-    /// An earlier keeper of this machine has left an [`Action::StoreFencing`] in force.
+    /// At startup, the keeper has found what an earlier [`Action::StoreFencing`] has stored.
     FencingWasStored,
-    /// The same for an [`Action::StoreFailedStart`].
+    /// At startup, the keeper has found what an earlier [`Action::StoreFailedStart`] has stored.
     FailedStartWasStored,
     /// Whether the watchdog is running down, and will soon reset this machine.
     ResetImpending(bool),
-    /// This node has been counted as fenced since the units were started. The caller repeats this
-    /// until they have stopped.
+    /// The other nodes have counted this node as fenced since the units were started, and may be
+    /// running the service themselves. The caller repeats this input until the units have stopped.
     Replaced {
-        /// Whether a watchdog is running, which the guard will let reset this machine.
+        /// Whether a watchdog is running that will reset this machine.
         is_reset_expected: bool,
     },
-    /// An operator ends the back-off, and gives this node another turn.
+    /// An operator lets this node try the service again at once, despite earlier failures.
     Retry,
     /// An operator restarts the service on its holder.
     Restart,
-    /// Why one of the addresses cannot be on this node, if one cannot.
+    /// The interfaces have been read. The text says why an address cannot be used on this node, and
+    /// `None` means that all is well.
     Network(Option<String>),
     /// The interface of an address has changed, or has lost the address.
     InterfaceChanged,
@@ -79,17 +88,17 @@ pub enum Input {
         /// The error says why its device cannot be read.
         result: Result<DiskState, String>,
     },
-    /// The result of the check.
+    /// The result of the health check.
     Checked(CheckResult),
     /// The result of the readiness check.
     ReadyChecked(CheckResult),
     /// This probe has no result, because the node lacks processes, threads or file descriptors.
     NoResult(ProbeKind),
-    /// An event of its DRBD resource.
+    /// An event of the service's DRBD resource.
     Drbd(DrbdInput),
 }
 
-/// Something with which the keeper tests a service.
+/// The tests that the keeper runs for a service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ProbeKind {
     /// The health check.
@@ -103,16 +112,17 @@ pub enum ProbeKind {
     },
 }
 
-/// What the table of locks shows about a service.
+/// What the lock table shows about a service.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Peers {
     /// The state on the node that holds the lock.
     pub holder: Option<HolderState>,
-    /// Whether that is this node. The table can show that before the grant arrives.
+    /// Whether this node is the holder. The table can show that before the grant arrives.
     pub is_held_here: bool,
     /// Whether another node would get the lock if it were free.
     pub has_candidate: bool,
-    /// Whether one of those nodes has not had its turn since the service last worked (KP-17).
+    /// Whether one of those nodes has not yet failed to start the service since it last worked
+    /// anywhere, so that a failover might still help (KP-17).
     pub has_untried_candidate: bool,
 }
 
@@ -120,9 +130,12 @@ impl Peers {
     /// What the reports about a service mean for the keeper of the node `own`.
     pub fn of(reports: &Reports<'_>, own: NodeId) -> Self {
         let holder = reports.holder();
-        // While this node occupies the lock itself, the others are only waiting for its stop.
+
+        // A node that *occupies* the lock keeps all nodes from winning it. This node's own
+        // occupation does not count, because it ends when the service has stopped here.
         let is_blocked = reports.occupiers().any(|report| report.node() != own);
         let could_take_over = |report: Report<'_>| report.node() != own && !is_blocked;
+
         Self {
             is_held_here: holder.as_ref().is_some_and(|holder| holder.node == own),
             holder: holder.map(|holder| holder.state),
@@ -132,17 +145,18 @@ impl Peers {
     }
 }
 
-/// What the other nodes have put into the table of locks for all keepers to see.
+/// What the other nodes have published in the lock table for all keepers to see.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Notices {
     /// Whether a node is waiting to leave, after which the others will have no quorum (LK-17).
     pub is_quorum_ending: bool,
-    /// The services that have cost a fencing, according to the other nodes.
+    /// The services whose failed stop has got a node fenced, according to the other nodes.
     past_fencings: BTreeSet<String>,
 }
 
 impl Notices {
-    /// Reads the requests below [`crate::inquiry::PREFIX`] for the keeper of the node `own`.
+    /// Extracts the notices for the node `own` from the requests whose names begin with
+    /// [`crate::inquiry::PREFIX`].
     pub fn of(requests: &[ListedLock], own: NodeId) -> Self {
         let ends_quorum = |request: &ListedLock| {
             LockMessage::decode(&request.terms)
@@ -155,7 +169,7 @@ impl Notices {
         }
     }
 
-    /// What the service with this name has to know of them.
+    /// The input that passes these notices on to the service with this name.
     pub fn input_for(&self, service: &str) -> Input {
         Input::FencingShownElsewhere(self.past_fencings.contains(service))
     }
@@ -171,10 +185,10 @@ pub enum Action {
         /// Why this node is not a candidate; `None` if it is one.
         obstacle: Option<String>,
     },
-    /// Makes a request with this note that keeps every node from getting the lock. The former
+    /// Makes a request with this note that keeps every node from getting the lock. The previous
     /// request is released only afterwards, so that no node can win in between.
     Occupy(String),
-    /// Reports the state of the holder.
+    /// Publishes the state of the service, which this node holds.
     Describe(HolderState),
     /// Replaces the [warnings](crate::warnings) about the service on this node.
     Warn(Vec<String>),
@@ -185,13 +199,16 @@ pub enum Action {
     ShowInterruption(Option<Interruption>),
     /// Publishes the last lines that this unit has logged, or withdraws them.
     ShowLog(Option<String>),
-    /// [Publishes](crate::past_fencing) that the service has cost a fencing, or withdraws that.
+    /// [Publishes](crate::past_fencing) that a failed stop of the service has got a node fenced, or
+    /// withdraws that.
     ShowFencing(bool),
-    /// Stores on this machine, across reboots, whether the service has cost it a fencing.
+    /// Stores on this machine, across reboots, whether a failed stop of the service has got it
+    /// fenced.
     StoreFencing(bool),
     /// Stores in the same way whether the last start of the service here has failed.
     StoreFailedStart(bool),
-    /// Ends the request. Its further events are not passed on.
+    /// Ends the request, and releases the lock if it is held. The caller drops all later events of
+    /// that request.
     Release,
     /// Moves the lock here if [`should_fail_back`](super::should_fail_back) agrees.
     Failback,
@@ -201,10 +218,10 @@ pub enum Action {
     Announce,
     /// Removes the addresses.
     RemoveAddress,
-    /// Records and permits the units, and starts those that do not run. [`Input::Observed`]
-    /// follows.
+    /// Records the units on disk for the next keeper, permits systemd to start them, and starts
+    /// those that are not running. [`Input::Observed`] follows.
     StartUnits,
-    /// Lets systemd refuse each further start of the units.
+    /// Makes systemd refuse any further start of the units.
     WithdrawPermits,
     /// Asks systemd to stop these units, in this order. [`Input::Observed`] follows.
     StopUnits(Vec<String>),
@@ -214,12 +231,12 @@ pub enum Action {
     Kill(Vec<String>),
     /// Kills the processes that use the file systems of the service.
     KillUsers,
-    /// Makes the stop of each mount, agent and DRBD resource fail without doing anything, or
-    /// allows it again.
+    /// With `true`, makes every attempt to stop a mount, an OCF agent or a DRBD resource of the
+    /// service fail without doing anything. With `false`, allows these stops again.
     HoldSteps(bool),
     /// Thaws the file systems on these directories.
     Thaw(Vec<String>),
-    /// Removes the record of the units.
+    /// Removes the record that [`Self::StartUnits`] has written.
     ForgetUnits,
     /// Tests a disk in the background. [`Input::DiskProbed`] follows, unless the disk hangs.
     ProbeDisk {
@@ -230,14 +247,14 @@ pub enum Action {
     },
     /// Runs the health check. [`Input::Checked`] follows, unless the check is cancelled.
     RunCheck(ServiceCheck),
-    /// Ends the check that runs.
+    /// Cancels the health check that is in progress.
     CancelCheck,
     /// Runs the readiness check. [`Input::ReadyChecked`] follows, unless the check is cancelled.
     RunReadyCheck(ReadyCheck),
-    /// Ends the readiness check that runs.
+    /// Cancels the readiness check that is in progress.
     CancelReadyCheck,
-    /// An action for its DRBD resource.
+    /// An action for the service's DRBD resource.
     Drbd(DrbdAction),
-    /// Writes a line about the service.
+    /// Logs a line about the service.
     Log(String),
 }

@@ -1,9 +1,14 @@
-//! What the keeper has learnt about the units of a service from all observations so far.
+//! What the keeper has learnt about the systemd units of a service from all observations so far.
+//! This decides which processes it may kill, and whether a stop has left anything behind.
 //!
 //! The work of most units is the processes in their control groups, so the kernel shows whether it
 //! has ended. An *external* unit has its work somewhere else: it has mounted a disk, loaded a
-//! firewall rule, or asked Docker to run a container. Only its stop command can end that work.
-//! The two kinds look alike once they have stopped, so the keeper classifies them while they run.
+//! firewall rule, or asked Docker to run a container. Only its stop command can end that work. The
+//! two kinds look alike once they have stopped, so the keeper classifies them while they run.
+//!
+//! Two properties of a unit's definition hint at external work. With `has_lasting_work`, the unit
+//! stays active without a process, as with `RemainAfterExit=yes`. With `is_engine_client`, its
+//! process is only a client such as `docker run`.
 
 use crate::units::{Activity, Observation, ServiceUnit, UnitState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,12 +20,14 @@ const ADVICE: &str = "end its work, and run `systemctl reset-failed`";
 #[derive(Debug, Default)]
 pub(super) struct KnownUnits {
     last: Option<Observation>,
-    /// The control groups that a former keeper has recorded. The first observation replaces them.
+    /// The control groups to kill, as an earlier keeper process has recorded them on disk. The
+    /// first observation replaces them.
     recorded_groups: Option<Vec<String>>,
     /// The names of the external units.
     external: BTreeSet<String>,
-    /// The units that have had processes since their latest start, with the number of that start.
-    /// Such a unit looks external once its processes have exited, but its work has ended with them.
+    /// The units that have had processes since their latest start, each with the number that
+    /// identifies that start. Such a unit, for example an init script, looks external once its
+    /// processes have exited, but its work has ended with them.
     daemons: BTreeMap<String, u64>,
 }
 
@@ -54,6 +61,7 @@ impl KnownUnits {
                     self.daemons.remove(&unit.name);
                 }
             }
+
             match self.locate_work(unit, state, is_stopping) {
                 WorkLocation::External => {
                     self.external.insert(unit.name.clone());
@@ -64,6 +72,7 @@ impl KnownUnits {
                 WorkLocation::Unknown => {}
             }
         }
+
         self.recorded_groups = None;
         self.last = Some(observation);
     }
@@ -80,11 +89,13 @@ impl KnownUnits {
             Activity::Active if unit.has_lasting_work && !state.has_processes => {
                 WorkLocation::External
             }
+            // The processes of an active unit are its work, unless they may be a stop command.
             Activity::Active if state.job.is_none() && !is_stopping => WorkLocation::ControlGroups,
             // The unit has failed but its stop command has not, so no external work is assumed.
             Activity::Failed if state.is_down() && !state.has_failed_stop => {
                 WorkLocation::ControlGroups
             }
+            // This keeper has not seen the unit running, so it relies on the earlier keeper.
             Activity::Deactivating | Activity::Failed if self.was_recorded_as_external(unit) => {
                 WorkLocation::External
             }
@@ -94,7 +105,7 @@ impl KnownUnits {
         }
     }
 
-    /// Whether the former keeper, which saw the unit running, left it out of the groups to kill.
+    /// Whether the earlier keeper, which saw the unit running, left it out of the groups to kill.
     fn was_recorded_as_external(&self, unit: &ServiceUnit) -> bool {
         let Some(recorded) = &self.recorded_groups else { return false };
         let may_be_external = unit.has_lasting_work || unit.is_engine_client;
@@ -116,10 +127,12 @@ impl KnownUnits {
             .collect()
     }
 
-    /// The programs that systemd may restart after a kill, and that can stop without an unmount.
+    /// The units that need a stop job after a kill, so that systemd does not restart them, at a
+    /// time when nothing may be unmounted.
     ///
-    /// A stop spreads to the later steps, so units that come before a mount are left out. So are
-    /// the external units, except for containers, which are killed as users of the mounts.
+    /// The stop of a unit spreads to all later steps of the service, so units that start before a
+    /// mount are left out. External units are left out because the kill has spared them. Containers
+    /// are an exception: they have been killed as users of the mounts.
     pub(super) fn killed_programs(&self) -> Vec<String> {
         let units = self.last.as_ref().map_or(&[][..], |observation| &observation.units);
         let mounts = units.iter().filter(|(unit, _)| unit.directory.is_some());
@@ -127,8 +140,9 @@ impl KnownUnits {
 
         let mut names = Vec::new();
         for (unit, state) in units {
-            let is_step = unit.directory.is_some() || unit.title.is_some();
-            let is_program = unit.name.ends_with(".service") && !is_step;
+            // Only the units that cman generates, such as those of OCF agents, have a title.
+            let is_mount_or_generated = unit.directory.is_some() || unit.title.is_some();
+            let is_program = unit.name.ends_with(".service") && !is_mount_or_generated;
             let is_external = self.external.contains(&unit.name) && !unit.is_engine_client;
             if is_program && !is_external && unit.step >= last_mount && !state.is_down() {
                 names.push(unit.name.clone());
@@ -146,6 +160,8 @@ impl KnownUnits {
         last.units.iter().find_map(|(unit, state)| self.remainder_of(unit, state, further_mount))
     }
 
+    /// Describes what is left of one unit. `further_mount` is a directory that was mounted during
+    /// the start, belongs to no known unit, and is still mounted.
     fn remainder_of(
         &self,
         unit: &ServiceUnit,

@@ -1,8 +1,9 @@
-//! During a maintenance, the operator may stop and restart the units without causing a failover.
+//! During a maintenance, the operator may stop and restart the units of a service without causing a
+//! failover.
 //!
-//! The holder keeps the lock and the addresses, and reports what it sees, but does not react to
-//! failures (KP-24). It still stops the service if it loses the lock. When the maintenance is over,
-//! it starts the units that were left stopped (KP-25).
+//! The node that holds the service's lock keeps the lock and the addresses, and reports what it
+//! sees, but does not react to failures (KP-24). It still stops the service if it loses the lock.
+//! When the maintenance is over, it starts the units that were left stopped (KP-25).
 
 use super::{Action, Service, health::Health, phase::Phase, storage::Condition};
 use crate::{planned_stop, times::WallDeadline};
@@ -24,8 +25,8 @@ enum Mode {
     /// No maintenance covers the service.
     #[default]
     Off,
-    /// A maintenance covers the service, but it is not established on this node. A start that fails
-    /// after a failover still passes it on to the next node.
+    /// A maintenance covers the service, but this node does not hold it, or it has not come up here
+    /// yet. So a start that fails after a failover still passes the service on to the next node.
     Monitored,
     /// This node holds the service, and keeps it despite any failure.
     HandsOff,
@@ -54,7 +55,7 @@ impl Maintenance {
         self.deadline.is_some_and(|deadline| !deadline.has_passed(now, self.wall_seconds))
     }
 
-    /// The service has to establish itself again under each grant.
+    /// After a new grant of the lock, the service is monitored until it has come up.
     pub(super) fn on_grant(&mut self) {
         if self.is_hands_off() {
             self.mode = Mode::Monitored;
@@ -67,6 +68,7 @@ impl Maintenance {
 }
 
 impl Service {
+    /// Chooses the [`Mode`], and handles the beginning and the end of a maintenance.
     pub(super) fn update_maintenance(&mut self, now: Instant) {
         let previous = self.maintenance.mode;
         let until = self.assignment.plan().and_then(|plan| plan.maintenance_until);
@@ -85,17 +87,18 @@ impl Service {
             self.back_off.forget_pauses();
         }
 
-        let is_established = match previous {
+        let may_leave_alone = match previous {
             // The service was started before the maintenance began.
             Mode::Off => self.is_active(),
-            // A service that returns to a node where it has failed evidently starts nowhere. It
-            // stays here, because the operator needs its disk to be mounted for the repair.
+            // The service has to come up first, unless it has already failed here. A service that
+            // returns to such a node evidently starts nowhere. It stays here, because the operator
+            // needs its disk to be mounted for the repair.
             Mode::Monitored => {
                 self.is_active() && (self.has_run || self.maintenance.has_failed_here)
             }
             Mode::HandsOff => true,
         };
-        if is_established && self.holds_lock() {
+        if may_leave_alone && self.holds_lock() {
             self.maintenance.mode = Mode::HandsOff;
             if previous != Mode::HandsOff {
                 self.log("is not monitored during the maintenance");
@@ -114,6 +117,7 @@ impl Service {
         if self.reason_to_stop().is_some() {
             return;
         }
+
         self.log("the maintenance is over");
         let Phase::Active(health) = &mut self.phase else { return };
         health.forget_failures(&mut self.actions);

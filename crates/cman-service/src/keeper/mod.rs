@@ -48,6 +48,9 @@
 //! The *stop time* of a service is not a timeout for an ordinary stop. It applies when a service
 //! without fencing loses its lock, and is how long the next holder waits for the units to end.
 //!
+//! A *successor* is another node that has been a candidate for long enough to be given a failing
+//! service. After a failure, a node *backs off*: it is not a candidate for a while.
+//!
 //! # Modules
 //!
 //! | module | content |
@@ -62,9 +65,10 @@
 //! | `storage` | whether the disks can be read, and the file systems work |
 //! | `shortage` | probes that cannot be started |
 //! | `remedy` | whether a failover can help |
-//! | `failure` | whether another node is better off; when the holder restarts the service |
+//! | `failure` | whether there is a successor; when the holder restarts the service |
+//! | `failure_report` | tells the other nodes the details of a failure |
 //! | `stop`, `urgency`, `known_units` | the stages of a stop; its time limits; what is left |
-//! | `fencing_memory` | whether a failed stop has already cost a fencing |
+//! | `fencing_memory` | whether a failed stop has already got a node fenced |
 //! | `replacement` | a service that is still running after its node was counted as fenced |
 //! | `back_off`, `readiness` | two reasons why a node is not a candidate |
 //! | `maintenance` | suspends the reaction to failures |
@@ -80,6 +84,7 @@ mod back_off;
 mod checks;
 mod failed_runs;
 mod failure;
+mod failure_report;
 mod fencing_memory;
 mod guard_watch;
 mod health;
@@ -122,6 +127,7 @@ use cman_ipc::forecast::RetryPause;
 use cman_types::{Instant, holder_state::HolderState, lock::STOP_TIME};
 use core::time::Duration;
 use failure::Successor;
+use failure_report::LogSource;
 use fencing_memory::FencingMemory;
 use known_units::KnownUnits;
 use maintenance::Maintenance;
@@ -151,7 +157,8 @@ struct NetworkProblem {
 pub struct Service {
     work: Work,
     assignment: Assignment,
-    /// Those of the latest plan. They outlast it, because they also apply to the final stop.
+    /// The time limits of the latest plan. They are kept when the plan is withdrawn, because they
+    /// also apply to the final stop.
     limits: TimeLimits,
     maintenance: Maintenance,
 
@@ -164,13 +171,14 @@ pub struct Service {
     reported: HolderState,
     /// The warnings that the cluster has received on the current connection.
     warnings: Vec<String>,
-    /// The same for the details of a failure: the pause, and the unit whose log is shown.
+    /// The remaining back-off time that the cluster has received on the current connection.
     shown_pause: Option<RetryPause>,
-    shown_log: Option<(String, u64)>,
-    /// What is published about the latest interruption, and until when.
+    /// The unit whose log the cluster has received on the current connection.
+    shown_log: Option<LogSource>,
+    /// The published cause of the latest interruption of the service, and when it is withdrawn.
     interruption: Option<(Interruption, Instant)>,
-    /// When the first of the failed tests began, while the service still counts as running.
-    ailing_since: Option<Instant>,
+    /// Since when checks or probes have been failing, while the service still counts as running.
+    failing_since: Option<Instant>,
 
     // The work.
     phase: Phase,
@@ -201,11 +209,12 @@ pub struct Service {
     failed_unit: Option<String>,
     back_off: BackOff,
     readiness: Readiness,
-    /// The latest time in which the node was short of processes or file descriptors.
+    /// The latest period in which the node was short of processes or file descriptors.
     shortage: Option<Shortage>,
     successor: Successor,
-    /// Whether the service stays here although it does not work, because each standby has tried it.
-    has_come_to_rest: bool,
+    /// Whether the service stays here although it does not work, because it has failed to come up
+    /// on every standby too.
+    is_failover_exhausted: bool,
     fencing_memory: FencingMemory,
 
     /// The actions that the next call of [`Self::advance`] returns.
@@ -229,7 +238,7 @@ impl Service {
             shown_pause: None,
             shown_log: None,
             interruption: None,
-            ailing_since: None,
+            failing_since: None,
             phase: Phase::Idle,
             responsibility: Responsibility::None,
             kill_at: Instant::ZERO,
@@ -247,7 +256,7 @@ impl Service {
             readiness: Readiness::default(),
             shortage: None,
             successor: Successor::Unknown,
-            has_come_to_rest: false,
+            is_failover_exhausted: false,
             fencing_memory: FencingMemory::default(),
             actions: Vec::new(),
         }
@@ -295,7 +304,7 @@ impl Service {
             && matches!(self.request, RequestState::None)
     }
 
-    /// Whether its stop has failed.
+    /// Whether the stop of the service has failed.
     pub fn is_stuck(&self) -> bool {
         matches!(&self.phase, Phase::Stopping(stop) if stop.has_failed())
     }
@@ -311,18 +320,19 @@ impl Service {
     pub fn needs_peers(&self) -> bool {
         match &self.phase {
             // A fencing is forgotten when the service has been healthy on some node.
-            _ if self.fencing_memory.has_cost_fencing() => true,
+            _ if self.fencing_memory.has_caused_fencing() => true,
             // The time limits of a stop depend on whether another node is waiting.
             Phase::Stopping(_) if self.is_responsible() => true,
             _ if self.maintenance.is_hands_off() => false,
             _ if self.readiness.needs_peers() || self.failure.is_some() => true,
             _ if self.holds_lock() && self.storage.read_problem().is_some() => true,
-            Phase::Active(health) => health.is_in_trouble() || self.network_problem.is_some(),
+            Phase::Active(health) => health.shows_symptoms() || self.network_problem.is_some(),
             Phase::Idle | Phase::Stopping(_) => self.back_off.needs_peers(),
         }
     }
 
-    /// Whether the operator has accepted the loss of data for the present start (DR-08).
+    /// Whether DRBD may promote this node's copy of the data although it is out of date, because
+    /// the operator has accepted the loss of data for the present start (DR-08).
     pub fn may_promote_outdated_copy(&self) -> bool {
         self.is_active() && self.replica.as_ref().is_some_and(Replica::was_started_with_loss)
     }
@@ -346,19 +356,7 @@ impl Service {
             }
 
             Input::Connected => self.is_connected = true,
-            Input::Disconnected => {
-                self.is_connected = false;
-                self.request = RequestState::None;
-                self.warnings.clear();
-                self.shown_pause = None;
-                self.shown_log = None;
-                self.interruption = None;
-                self.successor = Successor::Unknown;
-                self.fencing_memory.disconnect();
-                if let Some(replica) = &mut self.replica {
-                    replica.disconnect();
-                }
-            }
+            Input::Disconnected => self.on_disconnect(),
             Input::Granted => self.on_grant(now),
             Input::Refused => {
                 self.request = RequestState::None;
@@ -374,13 +372,15 @@ impl Service {
                 self.postpone_failback(now);
             }
             Input::Peers(peers) => self.on_peers(now, &peers),
-            Input::FencingShownElsewhere(is_shown) => self.fencing_memory.hear(is_shown),
-            Input::FencingWasStored => self.fencing_memory.recall(),
-            Input::FailedStartWasStored => self.back_off.recall_failed_start(),
+            Input::FencingShownElsewhere(is_shown) => {
+                self.fencing_memory.set_published_elsewhere(is_shown)
+            }
+            Input::FencingWasStored => self.fencing_memory.restore(),
+            Input::FailedStartWasStored => self.back_off.restore_failed_start(),
             Input::ResetImpending(is_impending) => self.is_reset_impending = is_impending,
             Input::Replaced { is_reset_expected } => self.on_replaced(now, is_reset_expected),
 
-            Input::Retry => self.back_off.forgive(),
+            Input::Retry => self.back_off.reset(),
             Input::Restart => {
                 // Stopping is enough: a holder that is idle starts its service again, unless a
                 // reason against that has appeared in the meantime (KP-18).
@@ -425,7 +425,7 @@ impl Service {
         if !self.needs_peers() {
             // The caller stops polling, so what is known about other nodes would go out of date.
             self.successor = Successor::Unknown;
-            self.has_come_to_rest = false;
+            self.is_failover_exhausted = false;
         }
         self.back_off.advance(now, self.is_active() && self.reported == HolderState::Running);
         self.readiness.advance(now, self.holds_lock(), &mut self.actions);
@@ -452,6 +452,7 @@ impl Service {
         }
     }
 
+    /// What the state machine of the DRBD copy needs to know about the service.
     const fn standing(&self) -> ServiceStanding {
         ServiceStanding {
             is_connected: self.is_connected,
@@ -463,16 +464,16 @@ impl Service {
         }
     }
 
-    /// Tests the disks again, because what is known about them may be too old for a start.
-    fn test_before_start(&mut self) {
-        self.storage.test_now();
+    /// Probes the disks again, because what is known about them may be too old for a start.
+    fn probe_before_start(&mut self) {
+        self.storage.probe_now();
         if let Some(replica) = &mut self.replica {
             replica.read_before_start();
         }
     }
 
-    /// Checks how the two states relate after each step. An input can break these relations, and
-    /// it is the job of [`Self::advance`] to restore them.
+    /// Checks that the state of the request fits the phase of the work. An input can make them
+    /// disagree, and it is the job of [`Self::advance`] to reconcile them.
     fn assert_invariants(&self) {
         match self.phase {
             Phase::Idle => {
@@ -534,14 +535,15 @@ impl Service {
         // An operator who changes the check, or stops and starts the service, may have repaired
         // the cause of the earlier failures.
         if old.map(|plan| &plan.check) != new.map(|plan| &plan.check) {
-            self.back_off.forgive();
+            self.back_off.reset();
             if let Phase::Active(health) = &mut self.phase {
                 // A service that was failing must not count as running before a check has passed.
                 health.checks.has_passed &= !health.checks.has_failed();
                 health.checks.restart(&mut self.actions);
             }
         }
-        // The service is removed, or replaced by one with other work.
+
+        // If the service is removed or redefined, a fencing that it has caused no longer matters.
         if self.assignment.plan().is_some() && matches!(assignment, Assignment::Unassigned) {
             self.fencing_memory.forget(&mut self.actions);
         }
@@ -549,15 +551,30 @@ impl Service {
         self.readiness.set_check(new.and_then(|plan| plan.ready.as_ref()), &mut self.actions);
         if let Some(plan) = assignment.plan() {
             self.limits = plan.limits;
-            self.learn_pair(plan);
+            self.set_drbd_pair(plan);
         }
         self.assignment = assignment;
         self.update_disks();
     }
 
-    fn learn_pair(&mut self, plan: &Plan) {
+    fn set_drbd_pair(&mut self, plan: &Plan) {
         if let Some((replica, pair)) = self.replica.as_mut().zip(plan.pair.as_ref()) {
             replica.set_pair(pair);
+        }
+    }
+
+    /// The daemon forgets the request, and all that was published, when the connection ends.
+    fn on_disconnect(&mut self) {
+        self.is_connected = false;
+        self.request = RequestState::None;
+        self.warnings.clear();
+        self.shown_pause = None;
+        self.shown_log = None;
+        self.interruption = None;
+        self.successor = Successor::Unknown;
+        self.fencing_memory.disconnect();
+        if let Some(replica) = &mut self.replica {
+            replica.disconnect();
         }
     }
 
@@ -568,7 +585,7 @@ impl Service {
         // need a moment to withdraw, and must not be mistaken for successors until then (KP-22).
         self.successor = Successor::Unknown;
         self.storage.was_outage_shared = false;
-        self.test_before_start();
+        self.probe_before_start();
         self.maintenance.on_grant();
         self.readiness.on_grant(&mut self.actions);
     }
@@ -576,7 +593,8 @@ impl Service {
     fn on_peers(&mut self, now: Instant, peers: &Peers) {
         self.back_off.on_peers(peers);
 
-        // A node that is not ready may volunteer only after the ready ones have had their turn.
+        // A node that is not ready may become a candidate as a last resort, but only after the
+        // ready nodes have had time to make their requests.
         let is_holder = self.holds_lock() || peers.is_held_here;
         if !is_holder && now >= self.request_from + times::LAST_RESORT_DELAY {
             self.readiness.on_peers(peers);
@@ -585,28 +603,33 @@ impl Service {
         let is_healthy = peers.holder == Some(HolderState::Running);
         self.fencing_memory.observe(now, is_healthy, &mut self.actions);
         self.track_successor(now, peers);
-        self.consider_giving_way(now, peers);
+        self.consider_failover(now, peers);
     }
 
     fn on_check_result(&mut self, now: Instant, result: CheckResult) {
         let Phase::Active(health) = &mut self.phase else { return };
         let Some(check) = self.assignment.health_check() else { return };
         let had_failed = health.checks.has_failed();
-        let rules = (check, self.assignment.tolerance());
-        health.checks.on_result(now, result, rules, health.uptime(now), &mut self.actions);
-        // The file system may explain the failure.
+        let tolerance = self.assignment.tolerance();
+        let uptime = health.uptime(now);
+        health.checks.on_result(now, result, check, tolerance, uptime, &mut self.actions);
+
+        // A full or frozen file system may explain a new failure.
         if health.checks.has_failed() && !had_failed {
-            self.storage.test_now();
+            self.storage.probe_now();
         }
     }
 
     fn on_readiness_result(&mut self, now: Instant, result: CheckResult) {
         let had_problem = self.readiness.problem().is_some();
         self.readiness.on_result(now, result, &mut self.actions);
-        if !had_problem && self.readiness.problem().is_some() && self.is_active() {
-            self.storage.test_now();
+        let has_problem = self.readiness.problem().is_some();
+
+        // A full or frozen file system may explain a new failure.
+        if !had_problem && has_problem && self.is_active() {
+            self.storage.probe_now();
         }
-        if had_problem && self.readiness.problem().is_none() && !self.holds_lock() {
+        if had_problem && !has_problem && !self.holds_lock() {
             self.back_off.on_ready_again();
         }
     }
@@ -641,10 +664,12 @@ impl Service {
             // The holder carries on until a node that is ready can take over (KP-22).
             false
         } else if self.is_active() {
-            // The service stops even without a successor (KP-23), but not for being busy (KP-43).
+            // Readiness is required, so the service stops even without a successor (KP-23). The
+            // exception is a check that only says that the program is busy (KP-43).
             let failure = self.readiness.lasting_failure(self.assignment.tolerance());
             failure.is_some_and(|failure| failure.kind != FailureKind::Busy)
         } else {
+            // Readiness is required, so a holder that is not ready must not start the service.
             true
         };
         if is_obstacle { self.readiness.problem() } else { None }

@@ -1,4 +1,8 @@
-//! Starts and stops the work of a service, as far as the state of its request permits.
+//! Starts and stops the *work* of a service, which is its IP addresses and systemd units.
+//!
+//! The work may run only while this node holds the service's cluster-wide lock. If the node loses
+//! the lock, the next holder waits until this node has been fenced. For a service without fencing,
+//! it waits only for a fixed *stop time*, so the keeper has to end the work within that time.
 
 use super::{
     Action, Service,
@@ -15,6 +19,7 @@ use core::time::Duration;
 
 /// Processes take a moment to die, so they are killed this long before the stop time ends (KP-05).
 pub(super) const KILL_MARGIN: Duration = Duration::from_secs(1);
+/// How often the kill is repeated until the units have stopped.
 const KILL_INTERVAL: Duration = Duration::from_millis(300);
 const STRAY_REASON: &str = "its unit was started here outside of cman, and is being stopped";
 
@@ -42,6 +47,7 @@ pub(super) enum Responsibility {
 }
 
 impl Service {
+    /// Changes the phase if necessary, and then does what is due in the current phase.
     pub(super) fn advance_work(&mut self, now: Instant) {
         self.change_phase(now);
 
@@ -51,15 +57,17 @@ impl Service {
             self.add_addresses(now);
         }
         self.thaw_if_due(now);
+
         let urgency = self.urgency(now);
         match &mut self.phase {
             Phase::Idle => {}
             Phase::Active(health) => {
-                // The first runs show whether clients are affected. Each further one would only
-                // leave another request hanging in the program (KP-43).
+                // On a frozen file system, the health check runs only until it has shown that
+                // clients are affected. Each further run would just leave another request hanging
+                // in the program (KP-43).
                 let is_pointless = matches!(self.storage.condition(), Condition::Frozen(_))
                     && health.checks.impairment().is_some();
-                let check = self.assignment.health_check().filter(|_| !is_pointless);
+                let check = if is_pointless { None } else { self.assignment.health_check() };
                 health.advance(now, check, &mut self.actions);
             }
             Phase::Stopping(stop) => {
@@ -69,6 +77,7 @@ impl Service {
                 }
             }
         }
+
         self.kill_if_overdue(now);
         if let Some(addresses) = &mut self.addresses {
             addresses.advance(now, &mut self.actions);
@@ -82,7 +91,8 @@ impl Service {
         {
             self.begin_stop(now, reason.to_owned());
         }
-        // Only an observation of the units can end `Stopping`.
+
+        // `Stopping` needs no case here, because only an observation of the units can end it.
         if matches!(self.phase, Phase::Idle) {
             self.settle_failure(now);
             if let Some(stray) = self.units.last().and_then(Observation::running) {
@@ -93,12 +103,13 @@ impl Service {
         }
     }
 
-    /// When machines shut down one after the other, a service is handed to a node that has to stop
-    /// it a moment later. Some programs hang if they are told to stop while they start (LK-17).
+    /// Whether a stop for this reason waits until a recent start has finished. When machines shut
+    /// down one after the other, a service is handed to a node that has to stop it a moment later.
+    /// Some programs hang if they are told to stop while they start (LK-17).
     fn lets_start_finish(&self, reason: &str) -> bool {
         [planned_stop::QUORUM_ENDS, planned_stop::KEEPER_ENDS].contains(&reason)
             && self.failure.is_none()
-            && matches!(&self.phase, Phase::Active(health) if health.is_start_young)
+            && matches!(&self.phase, Phase::Active(health) if health.has_recent_start)
     }
 
     /// Why the work must not run; `None` if it may.
@@ -110,6 +121,7 @@ impl Service {
                 return Some("this node does not hold its lock");
             }
         }
+
         match &self.assignment {
             Assignment::KeeperEnds => Some(planned_stop::KEEPER_ENDS),
             Assignment::Unassigned => Some(planned_stop::RECONFIGURED),
@@ -144,12 +156,14 @@ impl Service {
     fn start(&mut self, now: Instant) {
         debug_assert!(self.holds_lock(), "the service starts without its lock");
         debug_assert!(!self.is_responsible(), "the service starts before it has stopped");
+
         self.log("starts");
         if let Some(replica) = &mut self.replica {
             replica.on_start();
         }
         self.phase = Phase::Active(Health::new(now, self.work.unit.clone()));
         self.update_maintenance(now);
+
         // The addresses normally come first, so that the units can bind to them (KP-04).
         if !self.work.address_last {
             self.add_addresses(now);
@@ -189,11 +203,14 @@ impl Service {
         if self.work.address_last {
             self.remove_addresses();
         }
+
         // From here on, no timer, socket or operator must be able to start the units (KP-15).
         self.actions.push(Action::WithdrawPermits);
+
         // A backup may have frozen a file system since the last probe (KP-45).
-        self.storage.test_now();
-        self.storage.start_due_probes(now, true, &mut self.actions);
+        self.storage.probe_now();
+        let is_in_use = true;
+        self.storage.start_due_probes(now, is_in_use, &mut self.actions);
         let on_failure =
             if self.work.fencing { OnFailure::FenceNode } else { OnFailure::StayInCluster };
         self.phase = Phase::Stopping(Stop::new(now, reason, on_failure));
@@ -206,11 +223,12 @@ impl Service {
             self.actions.push(Action::ForgetUnits);
         }
         self.end_replacement();
+
         self.phase = Phase::Idle;
         self.responsibility = Responsibility::None;
         self.has_run = false;
         self.update_disks();
-        self.test_before_start();
+        self.probe_before_start();
     }
 
     /// Restarts the stop time, which counts from the last moment at which the lock was seen held.
@@ -228,6 +246,7 @@ impl Service {
         if !has_deadline || now < self.kill_at {
             return;
         }
+
         self.kill_at = now + KILL_INTERVAL;
         let groups = self.units.groups_to_kill();
         let consequence = if groups.is_empty() {
@@ -236,6 +255,8 @@ impl Service {
             self.actions.push(Action::Kill(groups));
             "is killed"
         };
+
+        // Only the first kill is logged.
         if self.responsibility == Responsibility::Started {
             self.responsibility = Responsibility::Overdue;
             self.log(format!("has not stopped in time, and {consequence}"));

@@ -1,4 +1,7 @@
 //! What the configuration says about one service on one node.
+//!
+//! The settings come in two parts. The [`Work`] defines what runs, and cannot change while the
+//! service is running. The [`Plan`] has the settings that can.
 
 use crate::drbd::Pair;
 use cman_config::{
@@ -8,27 +11,44 @@ use cman_config::{
 use cman_types::{NodeId, lock::LockKind};
 use core::time::Duration;
 
-/// What a service does on its node. A service whose work changes ends, and a new one begins.
+/// If no new configuration ends a maintenance, the keeper ends it by itself. It first waits this
+/// many times the network outage that the operator has announced, because such an outage may be
+/// delaying that configuration (KP-25).
+const MAINTENANCE_OVERRUN_FACTOR: u32 = 5;
+
+/// What runs on the node that holds the lock of a service. If this changes in the configuration,
+/// the service is stopped by its old definition, and a new one takes its place.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Work {
     pub name: String,
     pub addresses: Vec<ServiceAddress>,
+    /// Whether the addresses are added after the steps have started, rather than before.
     pub address_last: bool,
+    /// Whether outgoing connections use the addresses as their source.
     pub address_source: bool,
+    /// The DRBD resources, mounts, systemd units and OCF agents, in the order in which they start.
     pub steps: Vec<Step>,
+    /// The systemd unit that starts the service; `None` if the service has only addresses.
     pub unit: Option<String>,
+    /// Whether the next holder waits until a node that has lost the lock is fenced.
     pub fencing: bool,
+    /// Without fencing, how long the next holder waits for the work to end.
     pub stop_time: Duration,
 }
 
 impl Work {
     /// The work of a configured service.
     pub fn of(config: &ServiceConfig) -> Self {
-        let ServiceConfig { name, addresses, address_last, steps, fencing, stop_time, .. } =
-            config.clone();
-        let address_source = config.address_source;
-        let unit = config.unit();
-        Self { name, addresses, address_last, address_source, steps, unit, fencing, stop_time }
+        Self {
+            name: config.name.clone(),
+            addresses: config.addresses.clone(),
+            address_last: config.address_last,
+            address_source: config.address_source,
+            steps: config.steps.clone(),
+            unit: config.unit(),
+            fencing: config.fencing,
+            stop_time: config.stop_time,
+        }
     }
 
     /// The name of its DRBD resource, if it has one.
@@ -36,7 +56,8 @@ impl Work {
         self.steps.iter().find_map(Step::drbd)
     }
 
-    /// Whether the interface of an address may be missing until the steps have started (KP-20).
+    /// Whether the interface of an address may be missing until the steps have started, because one
+    /// of them may be what creates it (KP-20).
     pub fn may_create_interface_of(&self, address: &ServiceAddress) -> bool {
         let has_program =
             self.steps.iter().any(|step| matches!(step, Step::Unit(_) | Step::Agent(_)));
@@ -52,7 +73,8 @@ impl Work {
         }
     }
 
-    /// Whether the two cannot exist on a node at the same time.
+    /// Whether the two share a name, an address, a step or a unit, so that they cannot exist on a
+    /// node at the same time.
     pub fn overlaps(&self, other: &Self) -> bool {
         let shares_address = self
             .addresses
@@ -76,9 +98,9 @@ pub struct Plan {
     pub obstacle: Option<&'static str>,
     /// The health check.
     pub check: Option<ServiceCheck>,
-    /// Whether the service returns to this node from a worse one.
+    /// Whether this node takes the service back from a less preferred one.
     pub failback: bool,
-    /// The check that makes this node a candidate.
+    /// The readiness check, which must pass for this node to be eligible for the service.
     pub ready: Option<ReadyCheck>,
     /// The latest end of the maintenance that covers the service, in seconds since 1970.
     pub maintenance_until: Option<u64>,
@@ -109,17 +131,17 @@ impl Default for TimeLimits {
 }
 
 impl Plan {
-    /// `None` if the service is not meant for this node.
+    /// The plan for the node `own`; `None` if the configuration does not let the service run there.
     pub fn of(service: &ServiceConfig, parsed: &Parsed, own: NodeId) -> Option<Self> {
         let node = parsed.config.node(own)?;
         let maintenance_until = match &parsed.config.maintenance {
             Some(maintenance) if maintenance.covers(&service.name) => {
-                // Normally a new configuration ends the maintenance. This deadline is the fallback,
-                // and leaves room for an outage that delays that configuration (KP-25).
-                Some(maintenance.until + (maintenance.outage().unwrap_or_default() * 5).as_secs())
+                let overrun = maintenance.outage().unwrap_or_default() * MAINTENANCE_OVERRUN_FACTOR;
+                Some(maintenance.until + overrun.as_secs())
             }
             _ => None,
         };
+
         Some(Self {
             is_enabled: service.enabled,
             rank: u32::try_from(service.rank(node)?).unwrap_or(u32::MAX),

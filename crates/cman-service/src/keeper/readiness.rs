@@ -2,14 +2,16 @@
 //!
 //! Unlike the health check, the readiness check runs on every node that could get the service. It
 //! might ask, for example, whether the local database is the primary. A node that is not ready is
-//! not a candidate. What happens when no node is ready depends on the service:
+//! not a *candidate*, which means that it cannot win the service's lock. What happens when no node
+//! is ready depends on the service:
 //!
 //! - If readiness is *required*, the service runs nowhere (KP-23).
-//! - Otherwise the holder keeps it. If there is no holder, the nodes volunteer as a *last resort*,
-//!   because a check that fails everywhere may itself be broken (KP-22).
+//! - Otherwise the holder of the lock keeps the service. If there is no holder, the nodes become
+//!   candidates as a *last resort*, because a check that fails everywhere may itself be broken
+//!   (KP-22).
 //!
-//! A standby withdraws after two failed runs, which costs nothing. A holder is as patient as with
-//! its health check, because stopping the service cuts all sessions.
+//! A standby withdraws after two failed runs, which costs nothing. A holder waits for as many
+//! failures as with its health check, because stopping the service cuts all sessions.
 
 use super::{
     Action, Peers,
@@ -47,9 +49,10 @@ enum ReadyState {
     Ready,
     /// One failure may be a glitch, so the node counts as ready unless the next run fails too.
     FailedOnce,
-    /// There is no usable result, because the check is new or a grant needs a fresh one.
+    /// There is no usable result, because the check is new, or because the node has just been
+    /// granted the lock and needs a fresh result.
     Pending,
-    /// The text is the obstacle that this node reports.
+    /// The text is the reason that this node reports for not being a candidate.
     NotReady(FailureKind, String),
 }
 
@@ -100,7 +103,8 @@ impl Readiness {
             return;
         };
         if let Some(since) = self.running_since {
-            // The request cannot wait any longer, or the keeper would be reported as missing.
+            // A standby makes its lock request only once it has a result. If it waited too long for
+            // a slow first run, the other nodes would report its keeper as missing.
             if !is_holder && self.is_pending() && now >= since + FIRST_READY_RESULT_WAIT {
                 self.state = ReadyState::without_result();
             }
@@ -119,6 +123,7 @@ impl Readiness {
         // The result of a cancelled run may still arrive.
         let Some(began_at) = self.running_since.take() else { return };
         let Some(check) = &self.check else { return };
+
         if let Err(failure) = &result {
             FailedRuns::extend(&mut self.failures, failure.kind, began_at, now);
         } else {
@@ -137,6 +142,7 @@ impl Readiness {
             ReadyState::FailedOnce => now + REPEAT_AFTER,
             _ => now + check.interval,
         };
+
         if had_problem != self.problem().is_some() {
             self.is_service_vacant = false;
             let state = self.problem().unwrap_or("ready");
@@ -175,7 +181,8 @@ impl Readiness {
     /// What the failed runs show, once they are reason enough for a holder to give its service up.
     pub(super) fn lasting_failure(&self, tolerance: Duration) -> Option<LastingFailure> {
         match self.state {
-            // The command has named the cause, such as a primary that has become a replica.
+            // The check has said that this node is at fault, for example because its primary has
+            // become a replica. That is believed without waiting for further failures.
             ReadyState::NotReady(kind @ FailureKind::NodeFault, _) => {
                 Some(LastingFailure { kind, suspicious_for: Duration::ZERO })
             }
@@ -183,13 +190,14 @@ impl Readiness {
         }
     }
 
-    /// Whether it depends on the other nodes if this one may run the service.
+    /// Whether this node is not ready, but may still run the service if no other node does.
     pub(super) fn needs_peers(&self) -> bool {
         self.problem().is_some() && !self.is_required()
     }
 
-    /// Only a holder ends a vacancy. Another candidate does not, because it may be a last resort
-    /// too, and both nodes would then withdraw in favour of each other.
+    /// Tracks whether the service is vacant. Only a holder ends a vacancy. Another candidate does
+    /// not, because it may be a last resort too, and both nodes would then withdraw in favour of
+    /// each other.
     pub(super) fn on_peers(&mut self, peers: &Peers) {
         if peers.holder.is_some() {
             self.is_service_vacant = false;

@@ -1,11 +1,14 @@
 //! Keeps the set of services on this node in line with the configuration.
 //!
-//! The configuration and the grants of locks reach the keeper on different connections, in any
-//! order. The reconciler makes sure that no service starts with an outdated definition (KP-11).
+//! The *keeper* is the program that runs each service while this node holds its cluster-wide lock.
+//! It gets the configuration and the grants of locks from the local daemon, but on different
+//! connections, and so in any order. The reconciler makes sure that no service starts with an
+//! outdated definition (KP-11). A definition has two parts: the [`Work`] says what runs, and the
+//! [`Plan`] has the settings that can change while it runs.
 //!
-//! It also schedules the *sweep*. When a keeper dies, the daemon keeps the locks of its units,
-//! because they may still be running. With a sweep, the next keeper lets the daemon release all of
-//! those locks except the ones that it names (KP-09).
+//! The reconciler also schedules the *sweep*. When a keeper dies, the daemon keeps the locks of its
+//! units, because they may still be running. With a sweep, the next keeper lets the daemon release
+//! all of those locks except the ones that it names (KP-09).
 
 use super::{GuardWatch, Input, Plan, Service, Work};
 use crate::planned_stop;
@@ -20,12 +23,14 @@ use std::collections::BTreeMap;
 
 /// The sweep is repeated, because the daemon may notice the death of a former keeper only later.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
-/// The timer of KP-13 was set a little before a pause, and is set again a little after it.
+/// A timer kills a keeper that stops resetting it (KP-13). It has to run this much longer than a
+/// tolerated pause, because it was last reset a little before the pause, and is reset again a
+/// little after it.
 const PAUSE_MARGIN: Duration = Duration::from_secs(1);
 
-/// The obstacle of all services after the death of the guard (KP-42).
+/// Why this node takes no services after the program that feeds the watchdog has died (KP-42).
 const GUARD_HAS_DIED: &str = "cman-guard has died, so the watchdog will reset the machine";
-/// The same when a service has outlived a fencing of this node (KP-47).
+/// Why this node takes no services after one of them has outlived its fencing (KP-47).
 const NODE_WAS_REPLACED: &str =
     "the node has been counted as fenced, so its watchdog will reset it";
 
@@ -36,11 +41,11 @@ pub struct KeeperConfig {
     pub version: u64,
     /// Its feature level.
     pub level: FeatureLevel,
-    /// What it says about the detection of failures.
+    /// The timeouts for the detection of failures.
     pub timeouts: Timeouts,
     /// The services that are meant for this node.
     pub services: Vec<(Work, Plan)>,
-    /// The service of each unit that is a step, whether it is meant for this node or not.
+    /// Maps each configured systemd unit to its service, including those of other nodes.
     pub units: BTreeMap<String, String>,
     /// Whether the node had quorum just before the configuration was read.
     pub had_quorum: bool,
@@ -150,17 +155,21 @@ impl Reconciler {
         core::mem::replace(&mut self.reset_cause, cause) != cause
     }
 
-    /// The same for a node that is about to leave, and to take the quorum with it (LK-17).
+    /// Records whether a node is about to leave, after which the others will have no quorum
+    /// (LK-17). Returns whether this changes the plans, so that [`follow`](Self::follow) has to be
+    /// called.
     pub const fn set_quorum_ending(&mut self, is_ending: bool) -> bool {
         core::mem::replace(&mut self.is_quorum_ending, is_ending) != is_ending
     }
 
-    /// Adds the obstacle of this machine, if any, to a plan of the configuration.
+    /// Adds to a configured plan the reason, if any, why this machine must not run the service now.
     fn local_plan(&self, work: &Work, plan: &Plan) -> Plan {
-        // Units can still stop in peace now. An address needs no time, and serves until the end.
-        let must_stop = self.is_quorum_ending && work.unit.is_some();
-        let obstacle =
-            (plan.obstacle).or(self.reset_cause).or(must_stop.then_some(planned_stop::QUORUM_ENDS));
+        let mut obstacle = plan.obstacle.or(self.reset_cause);
+        // Units are stopped before quorum ends, while there is time for an orderly stop. An address
+        // can be removed at once, so a service without units runs until the end.
+        if obstacle.is_none() && self.is_quorum_ending && work.unit.is_some() {
+            obstacle = Some(planned_stop::QUORUM_ENDS);
+        }
         Plan { obstacle, ..plan.clone() }
     }
 
@@ -200,24 +209,26 @@ impl Reconciler {
         if self.is_ending || matches!(self.config, ConfigState::Unknown) {
             return None;
         }
+
         let configured = self.configured_services();
         let mut missing: Vec<_> = configured.iter().collect();
         for service in existing {
             // A service whose work has changed gets no plan, so it stops by its old definition.
             // Anything that shares its name, an address or a step waits until it has ended (KP-11).
             let unchanged = configured.iter().find(|(work, _)| work == service.work());
-            service.handle(
-                now,
-                Input::Planned(unchanged.map(|(work, plan)| self.local_plan(work, plan))),
-            );
-            // A service that a former keeper has left gets no plan, but may need the partner's copy
-            // lock before it can stop (DR-07).
+            let plan = unchanged.map(|(work, plan)| self.local_plan(work, plan));
+            service.handle(now, Input::Planned(plan));
+
+            // A service that an earlier keeper has left running gets no plan. If it uses DRBD, it
+            // must still learn which node has the other copy, because its stop may need a lock on
+            // that copy (DR-07).
             let same_name = configured.iter().find(|(work, _)| work.name == service.work().name);
-            if let Some((_, plan)) =
-                same_name.filter(|(work, _)| work.drbd() == service.work().drbd())
+            if let Some((work, plan)) = same_name
+                && work.drbd() == service.work().drbd()
             {
-                service.learn_pair(plan);
+                service.set_drbd_pair(plan);
             }
+
             missing.retain(|(work, _)| !work.overlaps(service.work()));
         }
 
@@ -260,7 +271,8 @@ impl Reconciler {
 
     /// When the next sweep is due; `None` while none can be sent.
     pub fn next_sweep(&self) -> Option<Instant> {
-        // Only with the configuration can the keeper have removed the addresses of a former one.
+        // Before a sweep releases any lock, the addresses of the earlier keeper must be gone. The
+        // keeper needs the configuration to find them.
         let has_locks = self.config()?.level >= FeatureLevel::LOCKS;
         (self.is_connected && has_locks).then_some(self.sweep_at)
     }
@@ -277,6 +289,7 @@ impl Reconciler {
             .filter(|service| service.is_left_over())
             .filter_map(|service| LockName::of_service(&service.work().name).ok())
             .collect();
+
         // A change is sent at once, since another node may be waiting for the lock.
         if !is_due && remaining == self.unswept {
             return None;
@@ -287,7 +300,8 @@ impl Reconciler {
     }
 
     /// How long the keeper may be frozen before a timer kills it, so that it does not keep its
-    /// locks for ever (KP-13). `lease_left` is zero without a lease.
+    /// locks for ever (KP-13). `lease_left` is how long this node's locks stay valid without a
+    /// renewal, and is zero if it has no lease.
     pub fn longest_pause<'a>(
         &self,
         mut services: impl Iterator<Item = &'a Service>,
@@ -296,7 +310,9 @@ impl Reconciler {
         let has_unfenced_unit = services.any(|service| service.work().kind() == LockKind::Unit);
         let timeouts = self.config().map(|config| config.timeouts).unwrap_or_default();
         let longest = longest_keeper_pause(timeouts, has_unfenced_unit);
-        // The successor of such a unit waits only for the end of the lease and the stop time.
+
+        // The next holder of a unit without fencing waits only for the end of the lease and the
+        // stop time.
         if has_unfenced_unit { longest.min(lease_left + STOP_TIME) } else { longest }
     }
 }
@@ -306,8 +322,8 @@ impl Reconciler {
 pub fn longest_keeper_pause(timeouts: Timeouts, has_unfenced_unit: bool) -> Duration {
     // A pause that the cluster tolerates should not restart any service.
     let usual = (timeouts.tolerance_of_services() + PAUSE_MARGIN).max(STOP_TIME);
-    // Only a working keeper can end a unit without fencing, so that must not wait for the minutes
-    // of a maintenance.
+    // A maintenance can raise the timeouts to minutes. A unit without fencing must not be left for
+    // that long, because only a working keeper can end it.
     if has_unfenced_unit {
         return usual;
     }
@@ -319,31 +335,38 @@ pub fn longest_keeper_pause(timeouts: Timeouts, has_unfenced_unit: bool) -> Dura
 mod tests {
     use super::*;
 
-    fn config(version: u64, service: &str, had_quorum: bool) -> KeeperConfig {
+    /// A configuration with one service, which was read while the node had no quorum.
+    fn config(version: u64, service: &str) -> KeeperConfig {
         let text = format!(
             r#"<cluster name="a" config_version="{version}" feature_level="2">
             <clusternodes><clusternode name="n1" nodeid="1"/></clusternodes>
             <services><service name="{service}" address="10.0.0.9"/></services></cluster>"#
         );
         let parsed = cman_config::parse("cluster.conf", text.as_bytes()).unwrap();
+        let had_quorum = false;
         KeeperConfig::of(&parsed, NodeId::new(1).unwrap(), had_quorum)
     }
 
-    /// KP-13
+    /// The limit is the tolerance plus a margin of 1 s, but at least the stop time (KP-13).
     #[test]
     fn a_keeper_outlasts_a_pause_that_the_cluster_tolerates() {
         let seconds = Duration::from_secs;
+        // The limit for a keeper without, and with, a unit that has no fencing.
         let limits =
             |timeouts| [false, true].map(|unfenced| longest_keeper_pause(timeouts, unfenced));
+
         let plain = Timeouts { token: seconds(1), ..Timeouts::default() };
         assert_eq!(limits(plain), [STOP_TIME; 2]);
+
         let tolerant = Timeouts { tolerance: seconds(5), ..plain };
         assert_eq!(limits(tolerant), [seconds(6); 2]);
-        let announced = Timeouts { maintenance_tolerance: seconds(60), ..tolerant };
-        assert_eq!(limits(announced), [seconds(61), seconds(6)]);
+
+        let in_maintenance = Timeouts { maintenance_tolerance: seconds(60), ..tolerant };
+        assert_eq!(limits(in_maintenance), [seconds(61), seconds(6)]);
     }
 
-    /// KP-13
+    /// The limit is 6 s because of the tolerance, but at most the rest of the lease plus the stop
+    /// time of 2 s (KP-13).
     #[test]
     fn a_frozen_keeper_of_a_unit_without_fencing_ends_with_its_lease() {
         let text = r#"<cluster name="a" config_version="1" feature_level="5" tolerance="5000">
@@ -351,8 +374,10 @@ mod tests {
             <services><service name="web" unit="nginx" fencing="off"/></services></cluster>"#;
         let parsed = cman_config::parse("cluster.conf", text.as_bytes()).unwrap();
         let mut reconciler = Reconciler::default();
-        reconciler.configure(KeeperConfig::of(&parsed, NodeId::new(1).unwrap(), true));
+        let had_quorum = true;
+        reconciler.configure(KeeperConfig::of(&parsed, NodeId::new(1).unwrap(), had_quorum));
         let services = reconciler.follow(Instant::ZERO, [].iter_mut()).unwrap();
+
         let limit = |lease_left_ms| {
             let lease_left = Duration::from_millis(lease_left_ms);
             reconciler.longest_pause(services.iter(), lease_left).as_millis()
@@ -360,29 +385,37 @@ mod tests {
         assert_eq!([5300, 800, 0].map(limit), [6000, 2800, 2000]);
     }
 
-    /// KP-11
+    /// A node adopts the configuration of the cluster when it joins, whatever its version (KP-11).
     #[test]
     fn a_lower_version_replaces_a_hand_made_file() {
         let mut reconciler = Reconciler::default();
         let now = Instant::ZERO;
-        reconciler.configure(config(9, "own", false));
+        reconciler.configure(config(9, "own"));
         let mut services = reconciler.follow(now, [].iter_mut()).unwrap();
-        reconciler.configure(config(2, "agreed", false));
+
+        // The new service has the same address as the old one, and has to wait for its end.
+        reconciler.configure(config(2, "agreed"));
         assert!(reconciler.follow(now, services.iter_mut()).unwrap().is_empty());
         assert!(services[0].has_ended());
+
         assert_eq!(reconciler.follow(now, [].iter_mut()).unwrap()[0].work().name, "agreed");
     }
 
-    /// KP-11
+    /// An event here is the id of a request and, for a grant, the version that it needs (KP-11).
     #[test]
     fn a_grant_waits_for_a_configuration_of_the_cluster_with_its_version() {
         let mut reconciler = Reconciler::default();
         let mut queue = vec![(1, Some(2)), (1, None), (2, None), (3, Some(3))];
-        reconciler.configure(config(9, "own", false));
+
+        // Before the first quorum no version counts, so only the request without a grant proceeds.
+        reconciler.configure(config(9, "own"));
         assert_eq!(reconciler.due_events(&mut queue, |event| *event), [(2, None)]);
-        reconciler.configure(config(2, "agreed", true));
+
+        reconciler.configure(KeeperConfig { had_quorum: true, ..config(2, "agreed") });
         assert_eq!(reconciler.due_events(&mut queue, |event| *event), [(1, Some(2)), (1, None)]);
-        reconciler.configure(config(4, "agreed", false));
+
+        // After the first quorum, every version counts.
+        reconciler.configure(config(4, "agreed"));
         assert_eq!(reconciler.due_events(&mut queue, |event| *event), [(3, Some(3))]);
     }
 }

@@ -1,4 +1,5 @@
-//! What the holder does about a service in trouble (KP-43, INV-NO-HARM).
+//! Whether the node that runs a service hands it over when it is *impaired*, which means that it is
+//! still active but works badly (KP-43, INV-NO-HARM).
 //!
 //! A failover cuts all sessions, and restarts any recovery. And an idle standby has never shown
 //! that it would do better. So the remedy depends on what is known about the cause:
@@ -9,8 +10,9 @@
 //! | `TravelsAlong` | The file system is full or frozen, or a check says "busy". | an alarm |
 //! | `Unknown` | A check fails or a start hangs, and nothing shows why. | a failover |
 //!
-//! `back_off.rs` explains what limits the number of failovers. A unit that has ended needs no
-//! decision: `failure.rs` stops the rest of the service at once.
+//! A failover also needs a *successor*: another node that has been offering to take the service for
+//! a while. `back_off.rs` explains what limits the number of failovers. A unit that has ended needs
+//! no decision: `failure.rs` stops the rest of the service at once.
 
 use super::{
     Peers, Service, back_off::Severity, failed_runs::LastingFailure, phase::Phase, shortage,
@@ -20,29 +22,34 @@ use crate::check_result::FailureKind;
 use cman_types::{Instant, holder_state::HolderState};
 use core::time::Duration;
 
-/// What is known about the cause of a trouble. If several symptoms disagree, the greatest counts.
+/// A check that may have failed for a cause that all nodes shared gets this many further intervals
+/// to pass.
+const PATIENCE_IN_CHECK_INTERVALS: u32 = 3;
+
+/// What is known about the cause of a symptom. If several symptoms disagree, the variant that is
+/// listed last counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Cause {
     Unknown,
-    /// The trouble would follow the service to any other node, or may be no trouble at all.
+    /// The problem would follow the service to any other node, or may be no fault at all.
     TravelsAlong,
     Local,
 }
 
-/// One sign of trouble in a service that is still active.
+/// One thing that is wrong with a service that is still active.
 #[derive(Debug)]
 struct Symptom {
-    sign: Sign,
-    /// What the holder reports about it.
+    kind: SymptomKind,
+    /// The state that this node reports because of the symptom.
     state: HolderState,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Sign {
+enum SymptomKind {
     LostDisk,
     LostInterface,
     CrashLoop,
-    /// This command keeps failing.
+    /// This check keeps failing.
     Failing(Command, LastingFailure),
     /// The monitor of an OCF agent has been timing out for this long.
     HangingMonitor(Duration),
@@ -57,9 +64,9 @@ enum Command {
     ReadinessCheck,
 }
 
-impl Sign {
-    /// Whether a standby tests the same thing, so that being a candidate shows that it is better
-    /// off. All other signs appear only where the service runs.
+impl SymptomKind {
+    /// Whether a standby tests the same thing, so that its offer to take over shows that it does
+    /// not have the problem. All other symptoms appear only where the service runs.
     const fn is_tested_on_standby(self) -> bool {
         matches!(
             self,
@@ -74,85 +81,92 @@ impl Service {
         let Phase::Active(health) = &self.phase else { return Vec::new() };
         let tolerance = self.assignment.tolerance();
         let mut symptoms = Vec::new();
-        let mut add = |sign, state| symptoms.push(Symptom { sign, state });
+        let mut add = |kind, state| symptoms.push(Symptom { kind, state });
         let unhealthy = |problem: &str| HolderState::Unhealthy(problem.to_owned());
 
         if let Condition::Unreadable(problem) | Condition::Damaged(problem) =
             self.storage.condition()
         {
-            add(Sign::LostDisk, unhealthy(problem));
+            add(SymptomKind::LostDisk, unhealthy(problem));
         }
         if let Some(problem) = &self.network_problem
             && problem.readings.is_some_and(|streak| streak.is_lasting(tolerance))
         {
-            add(Sign::LostInterface, unhealthy(&problem.text));
+            add(SymptomKind::LostInterface, unhealthy(&problem.text));
         }
         if let Some(problem) = health.crash_loop(now) {
-            add(Sign::CrashLoop, HolderState::NotUp(problem));
+            add(SymptomKind::CrashLoop, HolderState::NotUp(problem));
         }
         if let Some(check) = health.checks.impairment() {
-            add(Sign::Failing(Command::HealthCheck, check.failure), unhealthy(&check.text));
+            add(SymptomKind::Failing(Command::HealthCheck, check.failure), unhealthy(&check.text));
         }
         if let Some((since, problem)) = health.hanging_monitor() {
-            add(Sign::HangingMonitor(now.since(since)), unhealthy(problem));
+            add(SymptomKind::HangingMonitor(now.since(since)), unhealthy(problem));
         }
         if self.is_untested(now) {
-            add(Sign::Untested, unhealthy(shortage::PROBLEM));
+            add(SymptomKind::Untested, unhealthy(shortage::PROBLEM));
         }
         if let Some(problem) = self.readiness.problem()
             && let Some(failure) = self.readiness.lasting_failure(tolerance)
         {
-            add(Sign::Failing(Command::ReadinessCheck, failure), unhealthy(problem));
+            add(SymptomKind::Failing(Command::ReadinessCheck, failure), unhealthy(problem));
         }
         if let Some(problem) = health.overdue_start(now) {
-            add(Sign::OverdueStart, HolderState::NotUp(problem));
+            add(SymptomKind::OverdueStart, HolderState::NotUp(problem));
         }
         symptoms
     }
 
-    /// The state to report if the service is *impaired*: it is still active, but in trouble.
+    /// The state to report if the service is impaired.
     pub(super) fn impairment(&self, now: Instant) -> Option<HolderState> {
         let Phase::Active(health) = &self.phase else { return None };
-        let is_shown = |symptom: &Symptom| match symptom.sign {
-            // The state of the start says more.
-            Sign::OverdueStart => false,
-            Sign::Failing(Command::ReadinessCheck, _) => health.is_up(),
+        let is_shown = |symptom: &Symptom| match symptom.kind {
+            // `Health::state` already reports a start that is slow or still in progress.
+            SymptomKind::OverdueStart => false,
+            SymptomKind::Failing(Command::ReadinessCheck, _) => health.is_up(),
             _ => true,
         };
         self.symptoms(now).into_iter().find(is_shown).map(|symptom| symptom.state)
     }
 
-    fn cause_of(&self, sign: Sign) -> Cause {
+    fn cause_of(&self, kind: SymptomKind) -> Cause {
         let has_lost_hardware =
             self.storage.read_problem().is_some() || self.network_problem.is_some();
-        match sign {
-            Sign::LostDisk | Sign::LostInterface => Cause::Local,
-            _ if self.storage.shared_problem().is_some() => Cause::TravelsAlong,
-            Sign::Untested | Sign::Failing(_, LastingFailure { kind: FailureKind::Busy, .. }) => {
+        match kind {
+            SymptomKind::LostDisk | SymptomKind::LostInterface => Cause::Local,
+            // A full or frozen file system can cause any of the remaining symptoms.
+            _ if self.storage.write_problem().is_some() => Cause::TravelsAlong,
+            SymptomKind::Untested
+            | SymptomKind::Failing(_, LastingFailure { kind: FailureKind::Busy, .. }) => {
                 Cause::TravelsAlong
             }
-            Sign::CrashLoop
-            | Sign::Failing(_, LastingFailure { kind: FailureKind::NodeFault, .. }) => Cause::Local,
+            SymptomKind::CrashLoop
+            | SymptomKind::Failing(_, LastingFailure { kind: FailureKind::NodeFault, .. }) => {
+                Cause::Local
+            }
+            // A disk or an interface that has only just begun to fail is the likely explanation.
             _ if has_lost_hardware => Cause::Local,
             _ => Cause::Unknown,
         }
     }
 
-    /// For how long another node must have been better off, if it was not from the beginning. When
-    /// a cause that all nodes share goes away, the holder may be the last one to notice (KP-27).
-    fn patience_with(&self, sign: Sign) -> Duration {
+    /// How long the holder waits for the symptom to go away, if at first no other node could take
+    /// over. All nodes may have shared the cause, and the holder may be the last one to notice its
+    /// end. The time counts from when another node offers to take over (KP-27).
+    fn patience_with(&self, kind: SymptomKind) -> Duration {
         let tolerance = self.assignment.tolerance();
-        match sign {
-            Sign::LostDisk => self.storage.patience(self.limits.storage_timeout),
-            Sign::LostInterface => tolerance,
-            _ if self.storage_time_needed(sign).is_some() => self.limits.storage_timeout,
-            Sign::Failing(command, _) => {
+        match kind {
+            SymptomKind::LostDisk => self.storage.patience(self.limits.storage_timeout),
+            SymptomKind::LostInterface => tolerance,
+            _ if self.remaining_storage_timeout(kind).is_some() => self.limits.storage_timeout,
+            SymptomKind::Failing(command, _) => {
                 let interval = self.interval_of(command).unwrap_or_default();
-                tolerance.max(interval * 3)
+                tolerance.max(interval * PATIENCE_IN_CHECK_INTERVALS)
             }
-            Sign::CrashLoop | Sign::HangingMonitor(_) | Sign::OverdueStart | Sign::Untested => {
-                Duration::ZERO
-            }
+            SymptomKind::CrashLoop
+            | SymptomKind::HangingMonitor(_)
+            | SymptomKind::OverdueStart
+            | SymptomKind::Untested => Duration::ZERO,
         }
     }
 
@@ -164,50 +178,54 @@ impl Service {
         }
     }
 
-    /// A program that merely does not answer may be waiting for a slow array, even while the small
-    /// reads of the probes get through. Returns how much is left of the storage timeout for it.
-    fn storage_time_needed(&self, sign: Sign) -> Option<Duration> {
-        let length = match sign {
-            Sign::Failing(_, failure) if failure.kind == FailureKind::TimedOut => {
+    /// How much longer a check or a monitor has to keep timing out before a failover. A program
+    /// that merely does not answer may be waiting for a slow array, even while the keeper's small
+    /// test reads get through. So it gets the whole storage timeout. Returns `None` for other
+    /// symptoms, and for a service without disks.
+    fn remaining_storage_timeout(&self, kind: SymptomKind) -> Option<Duration> {
+        let length = match kind {
+            SymptomKind::Failing(_, failure) if failure.kind == FailureKind::TimedOut => {
                 failure.suspicious_for
             }
-            Sign::HangingMonitor(length) => length,
+            SymptomKind::HangingMonitor(length) => length,
             _ => return None,
         };
         self.storage.has_disks().then(|| self.limits.storage_timeout.saturating_sub(length))
     }
 
-    /// Whether the time has come to hand the service over because of this sign.
-    fn is_move_due(&self, sign: Sign) -> bool {
-        // The probe that a failed check has asked for may still find a full or frozen file system.
+    /// Whether the time has come to hand the service over because of this symptom.
+    fn is_move_due(&self, kind: SymptomKind) -> bool {
+        // A failed check triggers a probe of the disks, which may yet find a full or frozen file
+        // system.
         let awaits_probe =
             self.storage.is_result_awaited() && self.storage.read_problem().is_none();
 
         self.has_successor()
-            && self.successor.has_outlasted(self.patience_with(sign))
-            && self.storage_time_needed(sign).is_none_or(|left| left.is_zero())
+            && self.successor.has_outlasted(self.patience_with(kind))
+            && self.remaining_storage_timeout(kind).is_none_or(|left| left.is_zero())
             && !awaits_probe
     }
 
-    /// Whether a move because of this sign could bring something that has not been tried in vain.
+    /// Whether a failover because of this symptom has a chance of helping.
     ///
     /// If the service has worked since its start here, then a start has helped, and another one may
     /// help again. Otherwise the cause may be a wrong setting, or a recovery that needs an hour.
-    /// These are the same on all nodes, so the service must come to rest on the last one (KP-17).
-    const fn may_move_help(&self, sign: Sign, peers: &Peers) -> bool {
-        self.has_run_since_start() || peers.has_untried_candidate || sign.is_tested_on_standby()
+    /// These are the same on all nodes, so each node tries only once, and the service stays on the
+    /// last one (KP-17).
+    const fn may_move_help(&self, kind: SymptomKind, peers: &Peers) -> bool {
+        self.has_run_since_start() || peers.has_untried_candidate || kind.is_tested_on_standby()
     }
 
     /// Gives an impaired service up if that can help. Until then it keeps running, because a
     /// service that runs badly is better than none.
-    pub(super) fn consider_giving_way(&mut self, now: Instant, peers: &Peers) {
-        self.has_come_to_rest = false;
+    pub(super) fn consider_failover(&mut self, now: Instant, peers: &Peers) {
+        self.is_failover_exhausted = false;
         if self.reason_to_stop().is_some() || self.maintenance.is_hands_off() {
             return;
         }
 
         let mut symptoms = self.symptoms(now);
-        let cause = symptoms.iter().map(|symptom| self.cause_of(symptom.sign)).max();
+        let cause = symptoms.iter().map(|symptom| self.cause_of(symptom.kind)).max();
         let severity = match cause {
             Some(Cause::Local) => Severity::Impaired,
             Some(Cause::Unknown) => Severity::Unexplained,
@@ -215,17 +233,17 @@ impl Service {
         };
 
         symptoms.retain(|symptom| {
-            Some(self.cause_of(symptom.sign)) == cause && self.is_move_due(symptom.sign)
+            Some(self.cause_of(symptom.kind)) == cause && self.is_move_due(symptom.kind)
         });
-        match symptoms.iter().find(|symptom| self.may_move_help(symptom.sign, peers)) {
+        match symptoms.iter().find(|symptom| self.may_move_help(symptom.kind, peers)) {
             Some(symptom) => self.fail(symptom.state.reason(), severity),
-            None => self.has_come_to_rest = !symptoms.is_empty(),
+            None => self.is_failover_exhausted = !symptoms.is_empty(),
         }
     }
 
     /// Tells the operator why an impaired service is not moved although it has a standby.
-    pub(super) fn rest_warning(&self) -> Option<String> {
-        (self.has_come_to_rest && self.is_active()).then(|| {
+    pub(super) fn exhausted_failover_warning(&self) -> Option<String> {
+        (self.is_failover_exhausted && self.is_active()).then(|| {
             format!(
                 "it has not worked on the other nodes either, so it stays there; `cman service \
                  start {}` lets them try again",

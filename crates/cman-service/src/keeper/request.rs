@@ -1,8 +1,12 @@
-//! This node's request for the lock of a service (KP-01).
+//! This node's request for the cluster-wide lock of a service (KP-01).
 //!
-//! A node has a request even if it cannot run the service, because the request is also how it tells
-//! the cluster why not. When a waiting request is out of date, the keeper releases it and makes a
-//! new one.
+//! Each request has a *rank* and a *note*, which all nodes can read. A waiting request is a
+//! *candidate* if it can win the lock, and the candidate with the lowest rank wins. A node that
+//! cannot run the service has a request too, whose note tells the cluster the *obstacle*. Such a
+//! request can also *occupy* the lock, which keeps all other nodes from winning it.
+//!
+//! When a waiting request is out of date, the keeper releases it and makes a new one. The note of
+//! the holder says how the service is doing.
 
 use super::{
     Action, Service, health::START_TIME_MAX, maintenance, phase::Phase, shortage,
@@ -24,7 +28,8 @@ use core::time::Duration;
 /// keeps coming and going does not interrupt the service each time (KP-08).
 const FAILBACK_AFTER: Duration = Duration::from_secs(60);
 
-/// Each warning is a request, and those of all services must leave room for their locks.
+/// Each warning is published as a lock request of its own. The number of requests is limited, so
+/// the warnings of all services must leave room for their locks.
 const WARNINGS_MAX: usize = 2;
 
 /// The state of the request on the current connection to the daemon.
@@ -79,6 +84,8 @@ impl Service {
         }
     }
 
+    /// Releases or replaces a request that is out of date. Then it makes a new request, attempts a
+    /// failback, or reports the state of the service.
     pub(super) fn advance_request(&mut self, now: Instant) {
         match self.request_change(now) {
             RequestChange::Keep => {}
@@ -101,7 +108,8 @@ impl Service {
             self.send_request(now, offer);
         } else if self.is_failback_due(now) {
             self.postpone_failback(now);
-            // Each attempt to return to a node that is still broken would be an outage.
+            // A node that may still be broken does not take the service back, because each failed
+            // attempt would be an outage.
             let is_wanted = self.assignment.plan().is_some_and(|plan| plan.failback);
             if is_wanted && !self.back_off.is_repair_unproven {
                 self.actions.push(Action::Failback);
@@ -120,9 +128,11 @@ impl Service {
                 _ => RequestChange::Occupy { rank: 0, note },
             };
         }
+
         if self.is_request_needed(now) {
             return RequestChange::Keep;
         }
+
         // No other node may start the service while a unit that was started by hand is still
         // stopping here (KP-10), or while something else on this node uses its disk (KP-37).
         let must_occupy = self.is_stopping_stray() || self.foreign_use().is_some();
@@ -138,18 +148,20 @@ impl Service {
         }
     }
 
-    /// The state of a stop that is in trouble, if the daemon holds the lock in place of a former
-    /// connection. That lock has a fixed note, so a second request has to show the state (KP-09).
+    /// The note that reports a delayed or failed stop of units which were started on an earlier
+    /// connection. The daemon keeps their lock with a fixed note, so a second request has to show
+    /// the state (KP-09).
     fn left_over_note(&self, now: Instant) -> Option<String> {
         let Phase::Stopping(stop) = &self.phase else { return None };
         let state = stop.state(now);
         (self.is_connected && self.is_left_over() && state.is_down()).then(|| state.to_string())
     }
 
-    /// Whether there is a request that has to stay as it is.
+    /// Whether there is a request that must neither be released nor replaced.
     fn is_request_needed(&self, now: Instant) -> bool {
         match &self.request {
             RequestState::None => false,
+            // The node must not compete for the lock while its earlier units may be running.
             RequestState::Waiting { .. } if self.is_responsible() => false,
             RequestState::Waiting { offer, .. } => {
                 let is_note_current =
@@ -163,7 +175,8 @@ impl Service {
                     Phase::Active(_) | Phase::Stopping(_) => true,
                     // The service may yet be restarted here.
                     Phase::Idle if self.failure.is_some() => true,
-                    // The service has stopped or cannot start, unless it is too early to tell.
+                    // The service has stopped or cannot start, so the lock is released, unless the
+                    // start is only waiting for the result of a test.
                     Phase::Idle => self.is_start_undecided() && self.reason_to_stop().is_none(),
                 }
             }
@@ -192,7 +205,9 @@ impl Service {
     fn current_offer(&self, now: Instant) -> Option<Offer> {
         let mut rank = self.assignment.enabled_plan()?.rank;
         let obstacle = self.obstacle(now);
-        if obstacle.is_none() && self.back_off.has_had_turn() {
+
+        // After a failure the node ranks behind the others, and after a failed start even further.
+        if obstacle.is_none() && self.back_off.has_been_tried() {
             rank = rank.saturating_add(UNPROVEN_RANK + TRIED_RANK);
         } else if obstacle.is_none() && self.back_off.is_repair_unproven {
             rank = rank.saturating_add(UNPROVEN_RANK);
@@ -211,6 +226,7 @@ impl Service {
         if let Some(how) = self.foreign_use() {
             return Some(reports::foreign_use_note(how));
         }
+
         let copy_problem = self.replica.as_ref().and_then(Replica::obstacle);
         let obstacles = [
             self.assignment.plan().and_then(|plan| plan.obstacle),
@@ -241,8 +257,8 @@ impl Service {
         }
     }
 
-    /// The state in the request of a candidate. Other nodes still see it just after a grant, when
-    /// the service must not appear to be running yet.
+    /// The state in the note of a candidate. Other nodes still see this note just after a grant, so
+    /// it must not say that the service is running.
     fn candidate_state(&self) -> HolderState {
         match &self.back_off.failed_start {
             Some(problem) => HolderState::StartFailed(problem.clone()),
@@ -316,11 +332,13 @@ impl Service {
             {
                 warnings.push(problem.clone());
             }
-            warnings.extend(self.rest_warning());
+
+            warnings.extend(self.exhausted_failover_warning());
             warnings.extend(self.spared_node_warning());
             if self.has_shortage(now) && self.is_active() {
                 warnings.push(shortage::PROBLEM.to_owned());
             }
+
             if let Some((replica, resource)) = self.replica.as_ref().zip(self.work.drbd()) {
                 warnings.extend(replica.warnings(resource, self.is_active()));
             }
@@ -332,8 +350,10 @@ impl Service {
                 let problem = "the agent IPsrcaddr can leave the node without routes";
                 warnings.push(format!("{problem}; replace it with `--address-source`"));
             }
+
             warnings.truncate(WARNINGS_MAX);
         }
+
         if warnings != self.warnings {
             self.warnings.clone_from(&warnings);
             self.actions.push(Action::Warn(warnings));
@@ -353,6 +373,7 @@ pub fn should_fail_back(
     if reports.occupier().is_some() {
         return false;
     }
+
     // The ranks come from the configuration, because the rank in the holder's request may be that
     // of an earlier version.
     let rank = |node| service.rank(config.node(node)?);
@@ -360,7 +381,9 @@ pub fn should_fail_back(
         .iter()
         .filter(|report| report.is_eligible() && report.node() != own)
         .all(|report| rank(report.node()) > rank(own));
-    // A move would interrupt a recovery, or repeat a remedy that has not helped (KP-43).
+
+    // Only a healthy service is moved. Otherwise the move could interrupt a recovery, or repeat a
+    // failover that has not helped (KP-43).
     let can_be_moved = |holder: Holder| {
         holder.is_eligible && holder.node != own && holder.state == HolderState::Running
     };

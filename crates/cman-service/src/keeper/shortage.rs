@@ -1,9 +1,10 @@
-//! A node that lacks processes, threads or file descriptors cannot test anything (KP-46).
+//! Handles a *shortage*: the node lacks the processes, threads or file descriptors to start a
+//! *probe*, which here is any health check, readiness check or test of a disk (KP-46).
 //!
-//! That shows nothing about the service, which may well be working. So the holder leaves it alone,
-//! and a standby is not a candidate, because it could not start anything either. If the
-//! shortage lasts, the service may be refusing its clients for the same reason. The holder then no
-//! longer claims that it is running, but still does not move it.
+//! A shortage shows nothing about the service, which may well be working. So the node that runs the
+//! service leaves it alone. A standby stops offering to take over, because it could not start
+//! anything either. If the shortage lasts, the service may be refusing its clients for the same
+//! reason. Its node then no longer reports it as running, but still does not move it.
 
 use super::{ProbeKind, Service, phase::Phase};
 use cman_types::Instant;
@@ -19,7 +20,7 @@ const UNTESTED_MAX: Duration = Duration::from_secs(60);
 pub(super) const PROBLEM: &str =
     "cman cannot test it, because this node is short of processes, memory or file descriptors";
 
-/// A time in which probes could not be started.
+/// A period in which probes could not be started.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Shortage {
     since: Instant,
@@ -27,6 +28,7 @@ pub(super) struct Shortage {
 }
 
 impl Service {
+    /// Records that a probe could not be started, and schedules its retry.
     pub(super) fn on_no_result(&mut self, now: Instant, probe: &ProbeKind) {
         if !self.has_shortage(now) {
             self.log(PROBLEM);

@@ -29,8 +29,12 @@
 //!                   reports that, and the daemon drops out so that this node is fenced
 //! ```
 //!
-//! A service may cost one fencing (KP-44). If it has already done so and has not recovered since, a
-//! failed stop is only reported, and the node stays in the cluster.
+//! A service may get only one node fenced (KP-44). If it has already done so and has not recovered
+//! since, a failed stop is only reported, and the node stays in the cluster.
+//!
+//! The [`Urgency`] can also suspend a stop in two ways. An *excuse* is a disk problem that explains
+//! the delay, and keeps the stop from failing. And while the stop is *on hold*, no attempt begins,
+//! because an unmount would do harm.
 //!
 //! A service without fencing goes through the same stages, but only its own units are killed, and
 //! its node stays in the cluster and reports it as stuck. With or without fencing, the keeper does
@@ -65,8 +69,8 @@ const SLOW_ALARM_AFTER: Duration = Duration::from_secs(60);
 const START_WAIT_MAX: Duration = Duration::from_secs(60);
 /// The time between SIGTERM and SIGKILL for processes that outlive their unit.
 const ORPHAN_GRACE_TIME: Duration = Duration::from_secs(10);
-/// If a stop has a time limit, a failed attempt brings the kill forward to this time. The units are
-/// done by then, and what is left is something like a shell in a mounted directory.
+/// If a stop has a time limit, a failed attempt shortens it to at most this time. The units have
+/// finished by then, and what is left is something like a shell in a mounted directory.
 const KILL_AFTER_FAILED_ATTEMPT: Duration = Duration::from_secs(10);
 /// The kill is repeated, because systemd goes on to the next stop command, which may hang too.
 const KILL_INTERVAL: Duration = Duration::from_secs(2);
@@ -106,8 +110,8 @@ enum Stage {
     Failed,
 }
 
-/// How far the keeper has gone in enforcing a time limit. A deadline is `None` while no limit
-/// applies, so the full time is granted again when one does.
+/// How far the keeper has gone in enforcing a time limit. `kill_at` and `fail_at` are `None` while
+/// no limit applies. When a limit applies again, it counts from the beginning.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Force {
     NotUsed { kill_at: Option<Instant> },
@@ -164,13 +168,14 @@ impl Stop {
         self.stage == Stage::Failed
     }
 
-    /// Lets the next step kill the units, whatever time the stop would have had.
+    /// Makes the next call of [`Self::advance`] kill the units, whatever the time limit is.
     pub(super) fn kill_now(&mut self, now: Instant, obstacle: &str) {
         obstacle.clone_into(&mut self.obstacle);
         self.force = Force::Killed { repeat_at: now, fail_at: None };
     }
 
-    /// Whether the stop has failed, and would get the node fenced if that had not been tried.
+    /// Whether the stop has failed, but this node is not fenced, because the service has already
+    /// got a node fenced.
     pub(super) fn spares_node(&self) -> bool {
         self.has_failed()
             && self.on_failure == OnFailure::FenceNode
@@ -197,6 +202,7 @@ impl Stop {
         if self.has_failed() {
             return HolderState::Stuck(self.obstacle.clone());
         }
+
         let is_delayed = match self.stage {
             Stage::Retrying { since } if self.elapsed >= since + RETRYING_ALARM_AFTER => true,
             _ => now >= self.began_at + SLOW_ALARM_AFTER,
@@ -216,11 +222,13 @@ impl Stop {
         units: &KnownUnits,
         actions: &mut Vec<Action>,
     ) {
-        let passed = now.since(std::mem::replace(&mut self.advanced_at, now));
+        let passed = now.since(self.advanced_at);
+        self.advanced_at = now;
         if self.urgency.excuse.is_none() {
             self.elapsed += passed;
         }
         self.urgency = urgency;
+
         if !self.urgency.is_on_hold {
             self.begin_due_attempt(now, units, actions);
         }
@@ -273,10 +281,11 @@ impl Stop {
     ) {
         let Urgency { kill_after, fail_after, .. } = self.urgency;
         let has_excuse = self.urgency.excuse.is_some();
-        let tighten = |deadline: Option<Instant>, limit: Option<Duration>| match limit {
+        let updated_deadline = |deadline: Option<Instant>, limit: Option<Duration>| match limit {
             // A limit counts from when it begins to apply, and a shorter one replaces a longer one.
             Some(limit) => Some(deadline.map_or(now + limit, |deadline| deadline.min(now + limit))),
-            // A disk that falters now and then only postpones the deadline.
+            // An excuse only postpones the deadline. If it cleared the deadline, a disk that fails
+            // now and then would prevent the kill for ever.
             None if has_excuse => deadline.map(|deadline| deadline + passed),
             None => None,
         };
@@ -286,7 +295,7 @@ impl Stop {
                 Stage::NotRequested | Stage::FirstAttempt => kill_after,
                 _ => kill_after.map(|limit| limit.min(KILL_AFTER_FAILED_ATTEMPT)),
             };
-            let kill_at = tighten(kill_at, kill_after);
+            let kill_at = updated_deadline(kill_at, kill_after);
             self.force = Force::NotUsed { kill_at };
             if kill_at.is_some_and(|kill_at| now >= kill_at) {
                 let text = format!("has not stopped in time, and is killed: {}", self.obstacle);
@@ -296,11 +305,12 @@ impl Stop {
         }
 
         let Force::Killed { repeat_at, fail_at } = &mut self.force else { return };
-        *fail_at = tighten(*fail_at, fail_after);
+        *fail_at = updated_deadline(*fail_at, fail_after);
         if now < *repeat_at {
             return;
         }
         *repeat_at = now + KILL_INTERVAL;
+
         let has_failed = fail_at.is_some_and(|fail_at| now >= fail_at);
         if has_failed {
             self.stage = Stage::Failed;

@@ -1,12 +1,13 @@
 //! Tests the disks of a service on every node, whether it runs there or not (KP-26).
 //!
 //! A disk can fail while its device file and its mount stay in place. So the keeper *probes* each
-//! disk every two seconds: it reads from the device, and on the holder it also examines the file
-//! system. The caller does that in the background, because a read may never return.
+//! disk every two seconds: it reads from the device, and on the *holder*, the node that runs the
+//! service, it also examines the file system. The caller does that in the background, because a
+//! read may never return.
 //!
-//! A standby stops being a candidate at the first sign of trouble, whereas the holder is patient.
-//! That difference is what keeps a service in place when the whole array fails: by the time that
-//! the holder would give way, no other node offers to take over.
+//! A standby stops offering to take over after the first failed or slow read, whereas the holder
+//! waits longer before it gives the service up. That difference keeps a service in place when the
+//! whole array fails: by the time that the holder would hand over, no other node offers to take it.
 
 use super::{Action, shortage};
 use crate::units::Observation;
@@ -15,13 +16,13 @@ use cman_types::Instant;
 use core::time::Duration;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-/// A read that takes longer than this is a sign of trouble.
+/// A read that takes longer than this counts as hanging.
 const SLOW_READ: Duration = Duration::from_secs(5);
-/// How long reads must keep failing before the holder gives way.
+/// How long reads must keep failing before the holder gives the service up.
 const ERROR_TOLERANCE: Duration = Duration::from_secs(10);
 
-// A standby must have withdrawn by the time that the holder gives way. `storage_timeout` cannot be
-// set to less than `ERROR_TOLERANCE`, so this also covers a disk that hangs.
+// A standby must have withdrawn by the time that the holder gives up. The setting `storage_timeout`
+// cannot be less than `ERROR_TOLERANCE`, so this also covers a disk that hangs.
 const _: () = assert!(PROBE_INTERVAL.as_secs() + SLOW_READ.as_secs() < ERROR_TOLERANCE.as_secs());
 
 /// A file system of a service.
@@ -37,7 +38,8 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// The mounts among these steps and units.
+    /// The disks of a service: the mounts among its configured steps, and then those that systemd
+    /// has found among its units.
     pub(super) fn all(steps: &[Step], observation: Option<&Observation>) -> Vec<Self> {
         let mut disks = Vec::new();
         let mut follows_activating_step = false;
@@ -51,13 +53,17 @@ impl Disk {
                 Step::Drbd(_) | Step::Unit(_) | Step::Agent(_) => follows_activating_step = true,
             }
         }
+
         for (unit, state) in observation.iter().flat_map(|observation| &observation.units) {
             if let Some(directory) = &unit.directory
                 && disks.iter().all(|known| known.directory != *directory)
             {
-                // A mount unit can depend on any other unit.
-                let (device, directory) = (state.device.clone(), directory.clone());
-                disks.push(Self { device, directory, may_be_inactive: true });
+                disks.push(Self {
+                    device: state.device.clone(),
+                    directory: directory.clone(),
+                    // A mount unit can depend on any other unit, which may activate its device.
+                    may_be_inactive: true,
+                });
             }
         }
         disks
@@ -99,8 +105,8 @@ pub enum FileSystemState {
     ShutDown,
 }
 
-/// How the disks of a service are doing on this node. The worst condition is the greatest, and the
-/// texts are clauses for operators.
+/// How the disks of a service are doing on this node, from the best condition to the worst. The
+/// texts are shown to operators.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) enum Condition {
     #[default]
@@ -123,8 +129,8 @@ pub(super) struct Storage {
     disks: Vec<TrackedDisk>,
     /// This is as of the last call of [`Self::advance`].
     condition: Condition,
-    /// Whether no other node could take over at some time during the latest trouble. The fault was
-    /// then not this node's own, and is no reason to move the service afterwards.
+    /// Whether no other node could take over at some time during the latest disk outage. The fault
+    /// was then not this node's own, and is no reason to move the service afterwards.
     pub(super) was_outage_shared: bool,
 }
 
@@ -139,8 +145,9 @@ struct TrackedDisk {
     errors: Option<ReadErrors>,
     /// Whether a read has ever succeeded while the service was not running here.
     needs_no_activation: bool,
-    /// Whether the file system has been mounted, and writable, since the service was started.
+    /// Whether the file system has been mounted since the service was started.
     was_mounted: bool,
+    /// Whether it has been writable since then. If not, it is probably meant to be read-only.
     was_writable: bool,
     /// The state of the file system at the last probe.
     file_system: FileSystemState,
@@ -173,7 +180,7 @@ impl Storage {
     }
 
     /// Probes all disks at once, because a decision depends on their present state.
-    pub(super) fn test_now(&mut self) {
+    pub(super) fn probe_now(&mut self) {
         for tracked in &mut self.disks {
             tracked.is_result_awaited = true;
             if let Probe::DueAt(time) = &mut tracked.probe {
@@ -211,8 +218,8 @@ impl Storage {
         }
     }
 
-    /// Starts the probes that are due, and updates the condition. `is_in_use` is whether the
-    /// service may have its file systems mounted on this node.
+    /// Starts the probes that are due, and updates the condition. `timeout` is how long reads may
+    /// hang. `is_in_use` is whether the service may have its file systems mounted on this node.
     pub(super) fn advance(
         &mut self,
         now: Instant,
@@ -260,8 +267,8 @@ impl Storage {
         }
     }
 
-    /// What keeps programs from writing, if another node would be no better off.
-    pub(super) fn shared_problem(&self) -> Option<&str> {
+    /// Describes a file system that is full or frozen. A failover would not help with either.
+    pub(super) fn write_problem(&self) -> Option<&str> {
         match &self.condition {
             Condition::Full(problem) | Condition::Frozen(problem) => Some(problem),
             _ => None,
@@ -302,7 +309,7 @@ impl Storage {
         self.disks.iter().any(|tracked| tracked.errors.is_some())
     }
 
-    /// Whether a probe that [`Self::test_now`] has asked for is still to report.
+    /// Whether a probe that [`Self::probe_now`] has asked for is still to report.
     pub(super) fn is_result_awaited(&self) -> bool {
         self.disks.iter().any(|tracked| tracked.is_result_awaited)
     }
@@ -350,6 +357,7 @@ impl TrackedDisk {
                 return;
             }
         };
+
         self.errors = None;
         if now >= began_at + SLOW_READ {
             // A disk that always answers this late is of no use. Only a prompt answer shows that
@@ -369,6 +377,7 @@ impl TrackedDisk {
         self.file_system = state.file_system;
     }
 
+    /// Whether a failed read is a fault, rather than a sign that the device is not activated yet.
     const fn must_be_readable(&self) -> bool {
         !self.disk.may_be_inactive || self.needs_no_activation || self.was_mounted
     }
@@ -391,6 +400,7 @@ impl TrackedDisk {
                 Condition::Doubtful(format!("reads from {name} are hanging"))
             };
         }
+
         let text = |what| format!("the file system on {} {what}", self.disk.directory);
         match self.file_system {
             FileSystemState::ShutDown => Condition::Damaged(text("has shut down")),

@@ -1,3 +1,12 @@
+//! Tests of the state machine that runs one service on one node, and the [`Bench`] that drives it.
+//!
+//! A test feeds the service with inputs, and compares the actions that it returns. The service runs
+//! only while its node holds a cluster-wide lock. `Input::Granted` gives it that lock, `Revoked`
+//! asks for a handover, and `Lost` means that the lock is gone. A node is a *candidate* if its
+//! request can win the lock. To change a waiting request, the node releases it and makes a new one.
+//!
+//! This file tests the lock and the order of starting and stopping. The submodules test the rest.
+
 mod back_off;
 mod health;
 mod maintenance;
@@ -13,32 +22,43 @@ use cman_config::{ReadyCheck, ServiceAddress, ServiceCheck};
 
 const CHECK_INTERVAL_MS: u64 = 2000;
 
-struct Bench {
-    service: Service,
-    now: Instant,
-}
+/// The result of [`Bench::times_of`] for an action that is not taken.
+const NEVER: [u64; 0] = [];
 
-fn work(has_address: bool, has_unit: bool, fencing: bool) -> Work {
+/// A service with the address 10.0.0.9 and the unit `db.service`, which uses fencing.
+fn address_and_unit() -> Work {
     let address = ServiceAddress { ip: [10, 0, 0, 9].into(), prefix: None, interface: None };
-    let (name, addresses) = ("db".to_owned(), Vec::from_iter(has_address.then_some(address)));
-    let unit = has_unit.then(|| "db.service".to_owned());
     Work {
-        name,
-        addresses,
+        name: "db".to_owned(),
+        addresses: vec![address],
         address_last: false,
         address_source: false,
         steps: Vec::new(),
-        unit,
-        fencing,
+        unit: Some("db.service".to_owned()),
+        fencing: true,
         stop_time: STOP_TIME,
     }
 }
 
-fn plan() -> Plan {
+fn address_only() -> Work {
+    Work { unit: None, fencing: false, ..address_and_unit() }
+}
+
+fn fenced_unit() -> Work {
+    Work { addresses: Vec::new(), ..address_and_unit() }
+}
+
+fn unfenced_unit() -> Work {
+    Work { fencing: false, ..fenced_unit() }
+}
+
+/// The settings of an enabled service without checks, on its most preferred node.
+fn default_plan() -> Plan {
     Plan { is_enabled: true, ..Plan::default() }
 }
 
-fn check() -> ServiceCheck {
+/// A health check that runs every 2 s, and whose failures are ignored for 10 s after a start.
+fn health_check() -> ServiceCheck {
     let interval = Duration::from_millis(CHECK_INTERVAL_MS);
     let command = Some("true".to_owned());
     ServiceCheck { command, port: None, interval, timeout: interval, grace: 5 * interval }
@@ -48,35 +68,42 @@ fn failed(text: &str) -> CheckResult {
     Err(CheckFailure::new(FailureKind::Unexplained, text))
 }
 
-fn ready(is_required: bool) -> ReadyCheck {
-    let ServiceCheck { interval, timeout, .. } = check();
+/// What happens to a service if the readiness check fails on all nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IfNoneReady {
+    Stay,
+    Stop,
+}
+
+fn ready_check(if_none_ready: IfNoneReady) -> ReadyCheck {
+    let ServiceCheck { interval, timeout, .. } = health_check();
+    let is_required = if_none_ready == IfNoneReady::Stop;
     ReadyCheck { command: "true".to_owned(), interval, timeout, is_required }
 }
 
-/// The actions when the table has shown this for a second.
-fn peers(bench: &mut Bench, holder: Option<HolderState>, has_candidate: bool) -> Vec<Action> {
-    let peers = Input::Peers(Peers {
-        holder,
-        has_candidate,
-        has_untried_candidate: has_candidate,
-        is_held_here: false,
-    });
-    let mut actions = [bench.on(peers.clone()), bench.after(1000), bench.on(peers)].concat();
-    actions.retain(|action| !matches!(action, PutAddress | Announce | RunReadyCheck(_)));
-    actions
+/// Whether another node is a candidate.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Standby {
+    Available,
+    /// It is a candidate, but the service has failed to come up there.
+    AlreadyTried,
+    Missing,
 }
 
-/// All actions after an input, including those that only inform.
-fn unfiltered(bench: &mut Bench, input: Input) -> Vec<Action> {
-    bench.service.handle(bench.now, input);
-    bench.service.advance(bench.now)
+/// What the other nodes report while the service has no holder.
+fn peers(standby: Standby) -> Peers {
+    Peers {
+        has_candidate: standby != Standby::Missing,
+        has_untried_candidate: standby == Standby::Available,
+        ..Peers::default()
+    }
 }
 
-/// The table shows a candidate on another node, or none.
-fn candidates(has_candidate: bool) -> Input {
-    Input::Peers(Peers { has_candidate, has_untried_candidate: has_candidate, ..Peers::default() })
+fn standby_is(standby: Standby) -> Input {
+    Input::Peers(peers(standby))
 }
 
+/// The request of a node that can win the lock.
 fn candidate() -> Action {
     Request { rank: 0, obstacle: None }
 }
@@ -91,64 +118,105 @@ fn tried_candidate() -> Action {
     Request { rank: crate::reports::UNPROVEN_RANK + crate::reports::TRIED_RANK, obstacle: None }
 }
 
-fn no_candidate(note: &str) -> Action {
-    Request { rank: 0, obstacle: Some(note.to_owned()) }
+/// The request of a node that cannot win the lock, for this reason.
+fn no_candidate(reason: &str) -> Action {
+    Request { rank: 0, obstacle: Some(reason.to_owned()) }
 }
 
-fn down() -> UnitState {
+fn inactive() -> UnitState {
     UnitState::default()
 }
 
-fn up() -> UnitState {
-    UnitState { activity: Activity::Active, has_processes: true, ..down() }
+fn active() -> UnitState {
+    UnitState { activity: Activity::Active, has_processes: true, ..inactive() }
 }
 
-fn groups() -> Vec<String> {
+fn control_groups() -> Vec<String> {
     vec!["/db.service".to_owned()]
 }
 
 fn unit() -> ServiceUnit {
-    let (name, control_groups) = ("db.service".to_owned(), groups());
-    ServiceUnit { name, control_groups, is_wanted: true, must_stay: true, ..ServiceUnit::default() }
+    ServiceUnit {
+        name: "db.service".to_owned(),
+        control_groups: control_groups(),
+        is_wanted: true,
+        must_stay: true,
+        ..ServiceUnit::default()
+    }
 }
 
 fn observation(state: UnitState) -> Observation {
     Observation { units: vec![(unit(), state)], ..Observation::default() }
 }
 
-fn stop() -> Action {
+/// The input that reports the state of a unit with a special definition.
+fn unit_observed(unit: &ServiceUnit, state: UnitState) -> Input {
+    Input::Observed(Observation { units: vec![(unit.clone(), state)], ..Observation::default() })
+}
+
+fn stop_unit() -> Action {
     StopUnits(vec![unit().name])
 }
 
+/// A service with a simulated clock. Most methods return the actions that the service takes.
+struct Bench {
+    service: Service,
+    now: Instant,
+}
+
 impl Bench {
+    /// A node that is not connected to its daemon, and has no configuration yet.
     fn new(work: Work) -> Self {
         Self { service: Service::new(work), now: Instant::ZERO + Duration::from_secs(1000) }
     }
 
-    fn waiting(work: Work, plan: Plan) -> Self {
+    /// A node that is waiting for the lock.
+    fn standby(work: Work, plan: Plan) -> Self {
         let mut bench = Self::new(work);
         bench.service.handle(bench.now, Input::Planned(Some(plan)));
-        bench.service.handle(bench.now, Input::Observed(observation(down())));
-        assert_eq!(bench.on(Input::Connected), [candidate()]);
+        bench.service.handle(bench.now, Input::Observed(observation(inactive())));
+        assert_eq!(bench.send(Input::Connected), [candidate()]);
         bench
     }
 
-    fn running(work: Work, plan: Plan) -> Self {
-        let mut bench = Self::waiting(work, plan);
-        bench.on(Input::Granted);
+    /// A node that has just got the lock, and whose unit has just become active.
+    fn holder(work: Work, plan: Plan) -> Self {
+        let mut bench = Self::standby(work, plan);
+        bench.send(Input::Granted);
         if bench.service.work.unit.is_some() {
-            bench.sees(up());
+            bench.unit_is(active());
         }
         bench
     }
 
-    /// The actions after an input, on a node whose disks answer each probe at once.
-    fn on(&mut self, input: Input) -> Vec<Action> {
+    /// Sends an input, and returns all actions.
+    fn send_unfiltered(&mut self, input: Input) -> Vec<Action> {
+        self.service.handle(self.now, input);
+        self.service.advance(self.now)
+    }
+
+    /// Sends an input, and leaves out the actions that only log, publish or store something, and
+    /// `WithdrawPermits`, which accompanies each stop. The caller has to answer probes of disks.
+    fn send_leaving_probes(&mut self, input: Input) -> Vec<Action> {
+        let mut actions = self.send_unfiltered(input);
+        actions.retain(|action| {
+            let publishes = matches!(
+                action,
+                Describe(_) | ShowPause(_) | ShowLog(_) | ShowFencing(_) | ShowInterruption(_)
+            );
+            let stores = matches!(action, StoreFencing(_) | StoreFailedStart(_));
+            !publishes && !stores && !matches!(action, Log(_) | WithdrawPermits)
+        });
+        actions
+    }
+
+    /// Like [`Self::send_leaving_probes`], but each probe of a disk succeeds at once.
+    fn send(&mut self, input: Input) -> Vec<Action> {
         let mut actions = Vec::new();
-        for action in self.step(input) {
+        for action in self.send_leaving_probes(input) {
             if let ProbeDisk { disk: Disk { directory, .. }, .. } = action {
                 let result = Ok(DiskState::default());
-                actions.extend(self.step(Input::DiskProbed { directory, result }));
+                actions.extend(self.send_leaving_probes(Input::DiskProbed { directory, result }));
             } else {
                 actions.push(action);
             }
@@ -156,226 +224,305 @@ impl Bench {
         actions
     }
 
-    /// The actions after an input, without those that only inform or accompany each stop.
-    fn step(&mut self, input: Input) -> Vec<Action> {
-        self.service.handle(self.now, input);
-        let mut actions = self.service.advance(self.now);
-        actions.retain(|action| {
-            let informs = matches!(
-                action,
-                Log(_) | ShowPause(_) | ShowLog(_) | ShowFencing(_) | ShowInterruption(_)
-            );
-            !informs
-                && !matches!(
-                    action,
-                    Describe(_) | WithdrawPermits | StoreFencing(_) | StoreFailedStart(_)
-                )
-        });
-        actions
-    }
-
+    /// The state that the service has last reported.
     fn state(&self) -> HolderState {
         self.service.reported.clone()
     }
 
-    fn after(&mut self, ms: u64) -> Vec<Action> {
+    fn wait_ms(&mut self, ms: u64) -> Vec<Action> {
         self.now += Duration::from_millis(ms);
-        self.on(Input::Holds)
+        self.send(Input::Holds)
     }
 
-    fn sees(&mut self, state: UnitState) -> Vec<Action> {
-        self.on(Input::Observed(observation(state)))
+    /// systemd reports this state of the unit.
+    fn unit_is(&mut self, state: UnitState) -> Vec<Action> {
+        self.send(Input::Observed(observation(state)))
     }
 
-    /// The actions when the next run of the readiness check has ended.
-    fn is_found_ready(&mut self, is_ready: bool) -> Vec<Action> {
-        self.after(CHECK_INTERVAL_MS);
-        let result = if is_ready { Ok(()) } else { failed("status 1") };
-        let mut actions = self.on(Input::ReadyChecked(result));
+    /// For a second, which is long enough to be believed, the lock table shows this state of the
+    /// holder, and this standby. Periodic actions are left out.
+    fn watch_peers(&mut self, holder: Option<HolderState>, standby: Standby) -> Vec<Action> {
+        let input = Input::Peers(Peers { holder, ..peers(standby) });
+        let mut actions = [self.send(input.clone()), self.wait_ms(1000), self.send(input)].concat();
+        actions.retain(|action| !matches!(action, PutAddress | Announce | RunReadyCheck(_)));
+        actions
+    }
+
+    /// Waits for the next run of the readiness check, and returns the reaction to its result.
+    fn finish_ready_check(&mut self, result: CheckResult) -> Vec<Action> {
+        self.wait_ms(CHECK_INTERVAL_MS);
+        let mut actions = self.send(Input::ReadyChecked(result));
         actions.retain(|action| *action != Announce);
         actions
     }
 
-    /// The milliseconds within the next `ms` at which this action is taken.
+    fn pass_ready_check(&mut self) -> Vec<Action> {
+        self.finish_ready_check(Ok(()))
+    }
+
+    fn fail_ready_check(&mut self) -> Vec<Action> {
+        self.finish_ready_check(failed("status 1"))
+    }
+
+    /// Lets `ms` pass, and returns after how many milliseconds this action was taken, each time.
     fn times_of(&mut self, action: &Action, ms: u64) -> Vec<u64> {
-        (1..=ms / 100).filter(|_| self.after(100).contains(action)).map(|n| n * 100).collect()
+        const TICK_MS: u64 = 100;
+        let mut times = Vec::new();
+        for tick in 1..=ms / TICK_MS {
+            if self.wait_ms(TICK_MS).contains(action) {
+                times.push(tick * TICK_MS);
+            }
+        }
+        times
     }
 }
 
-/// KP-04
+/// The unit can bind to the address, and the lock is released only when both are gone (KP-04).
 #[test]
-fn the_address_comes_first_and_goes_last_and_the_release_follows() {
-    let mut bench = Bench::waiting(work(true, true, true), plan());
-    assert_eq!(bench.on(Input::Granted), [PutAddress, Announce, StartUnits]);
-    assert_eq!((bench.sees(up()), bench.state()), (vec![], HolderState::Starting));
-    assert_eq!(bench.on(Input::Revoked), [stop()]);
+fn the_address_is_added_before_the_start_and_removed_after_the_stop() {
+    let mut bench = Bench::standby(address_and_unit(), default_plan());
+
+    assert_eq!(bench.send(Input::Granted), [PutAddress, Announce, StartUnits]);
+    assert_eq!(bench.unit_is(active()), []);
+    assert_eq!(bench.state(), HolderState::Starting);
+
+    // The address is still renewed while the unit is stopping.
+    assert_eq!(bench.send(Input::Revoked), [stop_unit()]);
     assert_eq!(bench.times_of(&PutAddress, 1000), [500, 1000]);
-    assert_eq!(bench.sees(down()), [RemoveAddress, ForgetUnits, Release, candidate()]);
+    assert_eq!(bench.unit_is(inactive()), [RemoveAddress, ForgetUnits, Release, candidate()]);
 }
 
-/// KP-04
+/// The next holder of the address does not wait for the unit to stop (KP-04).
 #[test]
-fn a_loss_removes_the_address_at_once_and_is_final() {
+fn a_lost_lock_removes_the_address_at_once_and_stops_the_unit() {
     for loss in [Input::Lost, Input::Disconnected] {
-        let mut bench = Bench::running(work(true, true, true), plan());
-        assert_eq!(bench.on(loss), [RemoveAddress, stop()]);
-        assert_eq!(bench.on(Input::Connected), []);
-        assert!((0..100).all(|_| bench.after(100).is_empty()));
-        assert_eq!(bench.sees(down()).last(), Some(&candidate()));
+        let mut bench = Bench::holder(address_and_unit(), default_plan());
+        assert_eq!(bench.send(loss), [RemoveAddress, stop_unit()]);
+
+        // Even with a connection, the node makes no new request before the unit has stopped.
+        assert_eq!(bench.send(Input::Connected), []);
+        for _ in 0..100 {
+            assert_eq!(bench.wait_ms(100), []);
+        }
+        assert_eq!(bench.unit_is(inactive()).last(), Some(&candidate()));
     }
-    let mut bench = Bench::running(work(true, false, false), plan());
-    assert_eq!(bench.on(Input::Lost), [RemoveAddress, Release, candidate()]);
+}
+
+/// There is no unit whose stop the release would have to wait for (KP-04).
+#[test]
+fn a_service_without_a_unit_releases_a_lost_lock_at_once() {
+    let mut bench = Bench::holder(address_only(), default_plan());
+
+    assert_eq!(bench.send(Input::Lost), [RemoveAddress, Release, candidate()]);
 }
 
 /// KP-04
 #[test]
 fn a_grant_that_is_lost_on_arrival_starts_nothing() {
-    let mut bench = Bench::waiting(work(true, true, true), plan());
+    let mut bench = Bench::standby(address_and_unit(), default_plan());
+
+    // The loss arrives before the service has acted on the grant.
     bench.service.handle(bench.now, Input::Granted);
-    assert_eq!(bench.on(Input::Lost), [Release, candidate()]);
+    assert_eq!(bench.send(Input::Lost), [Release, candidate()]);
 }
 
 /// KP-20
 #[test]
-fn a_late_address_comes_before_the_check_and_never_after_a_failed_start() {
-    let work = Work { address_last: true, ..work(true, true, true) };
-    let mut bench = Bench::waiting(work, Plan { check: Some(check()), ..plan() });
-    assert_eq!(bench.on(Input::Granted), [StartUnits]);
-    assert_eq!(bench.sees(UnitState { job: Some(Job::Other), ..down() }), []);
-    assert_eq!(bench.sees(up()), [PutAddress, Announce, RunCheck(check())]);
-    assert_eq!(bench.on(Input::Restart), [CancelCheck, RemoveAddress, stop()]);
-    assert_eq!(bench.sees(down()), [ForgetUnits, StartUnits]);
-    assert_eq!(bench.sees(down()), [stop()]);
+fn with_address_last_the_address_exists_only_while_the_unit_is_up() {
+    let work = Work { address_last: true, ..address_and_unit() };
+    let mut bench = Bench::standby(work, Plan { check: Some(health_check()), ..default_plan() });
+
+    // The address is added once the unit is active, and before the first health check.
+    assert_eq!(bench.send(Input::Granted), [StartUnits]);
+    assert_eq!(bench.unit_is(UnitState { job: Some(Job::Other), ..inactive() }), []);
+    assert_eq!(bench.unit_is(active()), [PutAddress, Announce, RunCheck(health_check())]);
+
+    // It is removed before the unit stops.
+    assert_eq!(bench.send(Input::Restart), [CancelCheck, RemoveAddress, stop_unit()]);
+
+    // It is not added if the start fails.
+    assert_eq!(bench.unit_is(inactive()), [ForgetUnits, StartUnits]);
+    assert_eq!(bench.unit_is(inactive()), [stop_unit()]);
 }
 
-/// KP-40
+/// The OCF agent `IPsrcaddr` can destroy the node's routes, so the warning names the option that
+/// replaces it (KP-40).
 #[test]
 fn a_service_with_ipsrcaddr_runs_with_a_warning() {
     let agent = cman_config::Step::Agent(cman_config::Agent::new("IPsrcaddr", Vec::new()));
-    let mut bench = Bench::new(Work { steps: vec![agent], ..work(false, true, true) });
-    bench.on(Input::Planned(Some(plan())));
-    bench.sees(down());
+    let mut bench = Bench::new(Work { steps: vec![agent], ..fenced_unit() });
+    bench.send(Input::Planned(Some(default_plan())));
+    bench.unit_is(inactive());
+
     let names_option = |action: &Action| match action {
         Warn(warnings) => warnings.concat().contains("--address-source"),
         _ => false,
     };
-    assert!(bench.on(Input::Connected).iter().any(names_option));
-    assert!(bench.on(Input::Granted).contains(&StartUnits));
+    assert!(bench.send(Input::Connected).iter().any(names_option));
+    assert!(bench.send(Input::Granted).contains(&StartUnits));
 }
 
-/// KP-02, KP-03
+/// The neighbours may have learnt of another holder while the network was split (KP-02, KP-03).
 #[test]
 fn an_address_is_renewed_and_announced_again_after_a_merge() {
-    let mut bench = Bench::running(work(true, false, false), plan());
+    let mut bench = Bench::holder(address_only(), default_plan());
     assert_eq!(bench.times_of(&Announce, 5000), [100, 200, 1000, 2500]);
     assert_eq!(bench.times_of(&PutAddress, 1500), [500, 1000, 1500]);
-    assert_eq!(bench.on(Input::Merged), [PutAddress, Announce]);
+
+    assert_eq!(bench.send(Input::Merged), [PutAddress, Announce]);
     assert_eq!(bench.times_of(&Announce, 5000), [100, 200, 1000, 2500]);
 }
 
-/// KP-27
+/// No other node is a candidate, so a back-off would only prolong the outage (KP-27).
 #[test]
 fn the_last_node_restarts_at_once_and_backs_off_only_after_a_second_crash() {
-    let mut bench = Bench::waiting(work(false, true, true), plan());
-    bench.on(Input::Granted);
+    let mut bench = Bench::standby(fenced_unit(), default_plan());
+    bench.send(Input::Granted);
     let mut crash_after = |run_ms| {
-        bench.sees(up());
-        bench.after(run_ms);
-        assert_eq!(bench.sees(down()), [stop()]);
-        [bench.sees(down()), bench.on(candidates(false))].concat()
+        bench.unit_is(active());
+        bench.wait_ms(run_ms);
+        assert_eq!(bench.unit_is(inactive()), [stop_unit()]);
+        [bench.unit_is(inactive()), bench.send(standby_is(Standby::Missing))].concat()
     };
+
     assert_eq!(crash_after(1000), [ForgetUnits, StartUnits]);
+
+    // After five minutes, the first crash is forgotten.
     assert_eq!(crash_after(300_000), [ForgetUnits, StartUnits]);
+
+    // A further crash soon afterwards shows that a restart does not help.
     let note = "db.service is not active";
     assert_eq!(crash_after(1000), [ForgetUnits, Release, no_candidate(note)]);
 }
 
-/// KP-08
+/// Each attempt would be an outage, so the node waits until an operator asks for a retry (KP-08).
 #[test]
 fn a_service_does_not_fail_back_to_a_node_on_which_it_did_not_start() {
-    let mut bench = Bench::waiting(work(false, true, true), Plan { failback: true, ..plan() });
-    bench.on(Input::Granted);
-    bench.sees(UnitState { activity: Activity::Failed, ..down() });
-    bench.sees(down());
-    assert_eq!(bench.times_of(&Failback, 600_000), [0; 0]);
-    bench.on(Input::Retry);
+    let mut bench = Bench::standby(fenced_unit(), Plan { failback: true, ..default_plan() });
+    bench.send(Input::Granted);
+    bench.unit_is(UnitState { activity: Activity::Failed, ..inactive() });
+    bench.unit_is(inactive());
+
+    assert_eq!(bench.times_of(&Failback, 600_000), NEVER);
+
+    bench.send(Input::Retry);
     assert_eq!(bench.times_of(&Failback, 61_000).len(), 1);
 }
 
 #[test]
-fn a_stop_cancels_the_check_and_the_start() {
+fn a_stop_cancels_the_check_and_ignores_a_late_failure_of_the_start() {
     let mut bench =
-        Bench::running(work(false, true, true), Plan { check: Some(check()), ..plan() });
-    assert_eq!(bench.on(Input::Revoked), [CancelCheck, stop()]);
-    bench.sees(down());
-    bench.on(Input::Granted);
-    assert_eq!(bench.on(Input::Lost), [stop()]);
-    assert_eq!(bench.on(Input::Failed("refused".to_owned())), []);
-    assert_eq!(bench.sees(down()), [ForgetUnits, Release, candidate()]);
+        Bench::holder(fenced_unit(), Plan { check: Some(health_check()), ..default_plan() });
+    assert_eq!(bench.send(Input::Revoked), [CancelCheck, stop_unit()]);
+    bench.unit_is(inactive());
+
+    // The next start is interrupted. That it then fails causes no back-off.
+    bench.send(Input::Granted);
+    assert_eq!(bench.send(Input::Lost), [stop_unit()]);
+    assert_eq!(bench.send(Input::Failed("refused".to_owned())), []);
+    assert_eq!(bench.unit_is(inactive()), [ForgetUnits, Release, candidate()]);
 }
 
 /// KP-01
 #[test]
-fn a_node_starts_when_it_knows_its_unit_and_gives_better_nodes_a_head_start() {
-    let mut bench = Bench::new(work(false, true, true));
-    bench.on(Input::Planned(Some(plan())));
-    assert_eq!(bench.on(Input::Connected), [candidate()]);
-    assert_eq!((bench.on(Input::Granted), bench.after(60_000)), (vec![], vec![]));
-    let missing = Observation { obstacle: Some("missing".to_owned()), ..observation(down()) };
-    assert_eq!(bench.on(Input::Observed(missing)), [Release, no_candidate("missing")]);
-    assert_eq!(bench.sees(down()), [Release, candidate()]);
-    assert_eq!(bench.on(Input::Planned(Some(Plan { is_enabled: false, ..plan() }))), [Release]);
-    assert_eq!(bench.on(Input::Planned(Some(Plan { rank: 2, ..plan() }))), []);
+fn a_holder_starts_nothing_before_it_knows_that_its_unit_exists() {
+    let mut bench = Bench::new(fenced_unit());
+    bench.send(Input::Planned(Some(default_plan())));
+    assert_eq!(bench.send(Input::Connected), [candidate()]);
+
+    // systemd has not reported the state of the unit yet.
+    assert_eq!(bench.send(Input::Granted), []);
+    assert_eq!(bench.wait_ms(60_000), []);
+
+    // The unit does not exist, so the node gives the lock up until it does.
+    let missing = Observation { obstacle: Some("missing".to_owned()), ..observation(inactive()) };
+    assert_eq!(bench.send(Input::Observed(missing)), [Release, no_candidate("missing")]);
+    assert_eq!(bench.unit_is(inactive()), [Release, candidate()]);
+}
+
+/// A free lock goes to the first request. So the node waits 0.5 s for each of the two nodes that
+/// rank before it, and 1 s more because the service has a unit (KP-01).
+#[test]
+fn a_newly_enabled_service_gives_better_nodes_a_head_start() {
+    let mut bench = Bench::standby(fenced_unit(), default_plan());
+    assert_eq!(
+        bench.send(Input::Planned(Some(Plan { is_enabled: false, ..default_plan() }))),
+        [Release]
+    );
+
+    assert_eq!(bench.send(Input::Planned(Some(Plan { rank: 2, ..default_plan() }))), []);
     let request = Request { rank: 2, obstacle: None };
     assert_eq!(bench.times_of(&request, 3000), [2000]);
 }
 
-/// KP-08
+/// The minute begins anew when a node joins (KP-08).
 #[test]
 fn failback_needs_a_minute_as_a_candidate_in_the_cluster() {
-    let mut bench = Bench::waiting(work(true, false, false), Plan { failback: true, ..plan() });
-    bench.after(50_000);
-    bench.on(Input::Merged);
+    let mut bench = Bench::standby(address_only(), Plan { failback: true, ..default_plan() });
+    bench.wait_ms(50_000);
+
+    bench.send(Input::Merged);
     assert_eq!(bench.times_of(&Failback, 130_000), [60_000, 120_000]);
-    let mut bench = Bench::waiting(work(true, false, false), plan());
-    assert_eq!(bench.times_of(&Failback, 130_000), [0; 0]);
 }
 
-/// KP-10
+/// KP-08
+#[test]
+fn there_is_no_failback_by_default() {
+    let mut bench = Bench::standby(address_only(), default_plan());
+
+    assert_eq!(bench.times_of(&Failback, 130_000), NEVER);
+}
+
+/// The unit was started without the lock, for example by hand (KP-10).
 #[test]
 fn a_holder_that_finds_its_unit_running_stops_it_before_the_start() {
-    let mut bench = Bench::new(work(false, true, true));
-    bench.on(Input::Planned(Some(plan())));
-    bench.on(Input::Connected);
-    bench.on(Input::Granted);
-    assert_eq!(bench.sees(up()), [stop()]);
-    assert_eq!(bench.sees(down()), [StartUnits]);
+    let mut bench = Bench::new(fenced_unit());
+    bench.send(Input::Planned(Some(default_plan())));
+    bench.send(Input::Connected);
+    bench.send(Input::Granted);
+
+    assert_eq!(bench.unit_is(active()), [stop_unit()]);
+    assert_eq!(bench.unit_is(inactive()), [StartUnits]);
 }
 
 /// KP-11
 #[test]
-fn the_configuration_stops_a_holder_only_if_it_must() {
-    let mut bench = Bench::running(work(false, true, true), plan());
-    assert_eq!(bench.on(Input::Planned(Some(Plan { rank: 3, failback: true, ..plan() }))), []);
-    let drained = Plan { obstacle: Some("drained"), ..plan() };
-    assert_eq!(bench.on(Input::Planned(Some(drained))), [stop()]);
-    assert_eq!(bench.sees(down()), [ForgetUnits, Release, no_candidate("drained")]);
+fn a_new_plan_stops_a_holder_only_if_it_excludes_the_node() {
+    let mut bench = Bench::holder(fenced_unit(), default_plan());
 
-    let mut bench = Bench::running(work(false, true, true), plan());
-    assert_eq!((bench.on(Input::Planned(None)), bench.service.has_ended()), (vec![stop()], false));
-    assert_eq!(bench.sees(down()), [ForgetUnits, Release]);
+    assert_eq!(
+        bench.send(Input::Planned(Some(Plan { rank: 3, failback: true, ..default_plan() }))),
+        []
+    );
+
+    let drained = Plan { obstacle: Some("drained"), ..default_plan() };
+    assert_eq!(bench.send(Input::Planned(Some(drained))), [stop_unit()]);
+    assert_eq!(bench.unit_is(inactive()), [ForgetUnits, Release, no_candidate("drained")]);
+}
+
+/// KP-11
+#[test]
+fn a_removed_service_has_ended_only_when_its_unit_has_stopped() {
+    let mut bench = Bench::holder(fenced_unit(), default_plan());
+
+    assert_eq!(bench.send(Input::Planned(None)), [stop_unit()]);
+    assert!(!bench.service.has_ended());
+    assert_eq!(bench.unit_is(inactive()), [ForgetUnits, Release]);
     assert!(bench.service.has_ended());
 }
 
 /// KP-18
 #[test]
 fn a_restart_keeps_the_lock_and_starts_nothing_without_it() {
-    let mut bench = Bench::running(work(false, true, true), plan());
-    assert_eq!(bench.on(Input::Restart), [stop()]);
-    assert_eq!(bench.sees(down()), [ForgetUnits, StartUnits]);
-    bench.sees(up());
-    bench.on(Input::Restart);
-    bench.on(Input::Lost);
-    assert_eq!(bench.sees(down()), [ForgetUnits, Release, candidate()]);
-    assert_eq!(bench.on(Input::Restart), []);
+    let mut bench = Bench::holder(fenced_unit(), default_plan());
+
+    assert_eq!(bench.send(Input::Restart), [stop_unit()]);
+    assert_eq!(bench.unit_is(inactive()), [ForgetUnits, StartUnits]);
+
+    // The lock is lost during the second restart.
+    bench.unit_is(active());
+    bench.send(Input::Restart);
+    bench.send(Input::Lost);
+    assert_eq!(bench.unit_is(inactive()), [ForgetUnits, Release, candidate()]);
+    assert_eq!(bench.send(Input::Restart), []);
 }

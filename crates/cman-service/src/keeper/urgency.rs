@@ -1,11 +1,12 @@
-//! How long a stop may take before the keeper uses force (KP-28).
+//! How long the stop of a service may take before the keeper uses force (KP-28).
 //!
 //! Units may ask for any time to stop, and some never do: Redis refuses to exit while it cannot
-//! save its data. Patience is right when the time is used to save data, and wrong when clients are
-//! waiting next to a healthy node.
+//! save its data. Waiting is right when the time is used to save data. It is wrong when clients are
+//! without service although there is a *successor*, a healthy node that could take over.
 //!
-//! The mildest remedy that can help comes first (KP-45): waiting, then a thaw, then a kill, and
-//! only then the fencing of the whole machine.
+//! The keeper uses the mildest remedy that can help (KP-45). It first waits. It then thaws a file
+//! system that a backup has frozen, and then kills the processes. Only if that does not end the
+//! service has the stop *failed*, which gets the whole machine fenced.
 
 use super::{Action, Service, phase::Phase, plan::Assignment, storage::Condition};
 use cman_types::Instant;
@@ -18,7 +19,8 @@ const STOP_AFTER_FAILURE: Duration = Duration::from_secs(60);
 /// The time from the kill to the fencing if the disks cannot be read. Processes that are still
 /// there by then are stuck in the kernel.
 const CLEANUP_WITHOUT_STORAGE: Duration = Duration::from_secs(10);
-/// The same otherwise. Agents still have to stop, and an unmount may have much data to write.
+/// The time from the kill to the fencing in all other cases. OCF agents still have to stop, and an
+/// unmount may have much data to write.
 const CLEANUP: Duration = Duration::from_secs(60);
 /// How long a stop waits for the probe that shows whether a file system is frozen.
 const PROBE_WAIT_MAX: Duration = Duration::from_millis(1500);
@@ -32,25 +34,26 @@ pub(super) struct Urgency {
     pub(super) kill_after: Option<Duration>,
     /// This long after the kill, the stop has failed. `None` if no other node is waiting.
     pub(super) fail_after: Option<Duration>,
-    /// A problem of the disks that probably holds the stop up, while no other node is better off.
-    /// Fencing would not let the service run anywhere, so the stop cannot fail meanwhile.
+    /// A disk problem that probably delays the stop, while there is no successor. Fencing would not
+    /// let the service run anywhere, so the stop cannot fail meanwhile.
     pub(super) excuse: Option<String>,
-    /// Whether no attempt may begin, because an unmount would do harm. Nobody could thaw a frozen
-    /// file system afterwards, and one that another node has taken over would be damaged further.
+    /// Whether no attempt to stop may begin, because an unmount would do harm. A frozen file system
+    /// could not be thawed afterwards, and one that another node has taken over would be damaged
+    /// further.
     pub(super) is_on_hold: bool,
-    /// Whether the node stays in the cluster even if the stop fails, because the service has cost a
-    /// fencing already.
+    /// Whether the node stays in the cluster even if the stop fails, because the service has
+    /// already got a node fenced.
     pub(super) spares_node: bool,
 }
 
 impl Service {
     pub(super) fn urgency(&self, now: Instant) -> Urgency {
-        // A unit that was started by hand is not the keeper's to kill.
         let Phase::Stopping(stop) = &self.phase else { return Urgency::default() };
+        // The keeper does not kill a unit that somebody has started by hand.
         if !self.is_responsible() {
             return Urgency::default();
         }
-        // The units of a replaced service have been killed already.
+        // If the other nodes have already counted this one as fenced, the units have been killed.
         if self.replacement.is_some() {
             let is_on_hold = self.is_left_to_watchdog();
             return Urgency { fail_after: Some(CLEANUP), is_on_hold, ..Urgency::default() };
@@ -62,7 +65,7 @@ impl Service {
 
         let has_successor = self.has_successor();
         let has_lost_disk = matches!(self.storage.condition(), Condition::Unreadable(_));
-        let (own_limit, cleanup) = match self.storage.condition() {
+        let (builtin_limit, cleanup) = match self.storage.condition() {
             // A disk that only hangs may still take the data later. That chance is given up only
             // for the sake of another node.
             Condition::Unreadable(_) if has_successor || self.storage.has_errors() => {
@@ -72,21 +75,30 @@ impl Service {
             _ if self.is_failover_waiting() => (Some(STOP_AFTER_FAILURE), CLEANUP),
             _ => (None, CLEANUP),
         };
-        // The reset would end the processes too, along with everything else on the machine.
+
+        // If the watchdog is about to reset the machine, the processes are killed at once. The
+        // reset would end them too, along with everything else.
         let must_prevent_reset = self.is_reset_impending && !self.holds_lock();
-        let limits =
-            [own_limit, self.limits.stop_timeout, must_prevent_reset.then_some(Duration::ZERO)];
+        let kill_after = if must_prevent_reset {
+            Some(Duration::ZERO)
+        } else {
+            [builtin_limit, self.limits.stop_timeout].into_iter().flatten().min()
+        };
+
+        // The first attempt waits briefly for the probe that would find a frozen file system.
         let awaits_probe = self.holds_lock()
             && self.storage.is_result_awaited()
             && self.storage.read_problem().is_none()
             && now < stop.began_at + PROBE_WAIT_MAX;
+
+        let excuse = if has_successor { None } else { self.storage.read_problem() };
         Urgency {
-            kill_after: limits.into_iter().flatten().min(),
-            fail_after: has_successor.then_some(cleanup),
-            excuse: self.storage.read_problem().filter(|_| !has_successor).map(str::to_owned),
+            kill_after,
+            fail_after: if has_successor { Some(cleanup) } else { None },
+            excuse: excuse.map(str::to_owned),
             is_on_hold: awaits_probe,
             // A disk that only this node has lost is the fault of the node, not of the service.
-            spares_node: self.fencing_memory.has_cost_fencing() && !has_lost_disk,
+            spares_node: self.fencing_memory.has_caused_fencing() && !has_lost_disk,
         }
     }
 
@@ -97,21 +109,24 @@ impl Service {
         is_unplanned && self.has_successor()
     }
 
-    /// Describes the frozen file system for which a stop is waiting. Whoever has frozen it is
-    /// probably taking a snapshot, which a thaw would spoil.
+    /// Describes the frozen file system for which a stop is waiting; `None` if there is none, or if
+    /// the stop cannot wait any longer. Whoever has frozen the file system is probably taking a
+    /// snapshot, which a thaw would spoil.
     fn awaited_thaw(&self, now: Instant) -> Option<&str> {
         let Phase::Stopping(stop) = &self.phase else { return None };
         let Condition::Frozen(problem) = self.storage.condition() else { return None };
-        // A shutdown ends the backup, which may then never thaw the file system.
+        if !self.holds_lock() {
+            return None;
+        }
+
+        // The wait is limited if a successor is waiting. It is also limited during a shutdown,
+        // because that ends the backup, which may then never thaw the file system.
         let cannot_wait_for_ever =
             self.is_failover_waiting() || matches!(self.assignment, Assignment::KeeperEnds);
-        let limits = [
-            (!self.holds_lock()).then_some(Duration::ZERO),
-            cannot_wait_for_ever.then_some(STOP_AFTER_FAILURE),
-            self.limits.stop_timeout,
-        ];
-        let is_patient = limits.into_iter().flatten().all(|limit| now < stop.began_at + limit);
-        is_patient.then_some(problem)
+        let has_waited = |limit: Duration| now >= stop.began_at + limit;
+        let is_wait_over = (cannot_wait_for_ever && has_waited(STOP_AFTER_FAILURE))
+            || self.limits.stop_timeout.is_some_and(has_waited);
+        if is_wait_over { None } else { Some(problem) }
     }
 
     /// Thaws the file systems for which a stop cannot wait any longer.

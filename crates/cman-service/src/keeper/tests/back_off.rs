@@ -1,18 +1,24 @@
-//! The pauses of a node after a failure, and its turn at a service that does not come up (KP-17).
+//! Tests of what a node does after a service has failed on it (KP-17).
+//!
+//! The node *backs off*: for a pause, it is not a candidate for the service's lock. Afterwards it
+//! is an *unproven* candidate, which ranks behind the others. If the service did not even come up
+//! there, it is a *tried* candidate, which ranks last.
 
 use super::*;
 use HolderState::{Running, Starting, Unhealthy};
 
 /// A node that has given up a service whose check has never passed there.
-fn after_failed_turn() -> Bench {
-    let plan = Plan { check: Some(check()), ..plan() };
-    let mut bench = Bench::running(work(false, true, true), plan);
+fn tried_node() -> Bench {
+    let plan = Plan { check: Some(health_check()), ..default_plan() };
+    let mut bench = Bench::holder(fenced_unit(), plan);
+
+    // Five failures are within the grace time, and three more make the service count as failed.
     for _ in 0..8 {
-        bench.on(Input::Checked(failed("status 1")));
-        bench.after(CHECK_INTERVAL_MS);
+        bench.send(Input::Checked(failed("status 1")));
+        bench.wait_ms(CHECK_INTERVAL_MS);
     }
-    assert!(peers(&mut bench, Some(Starting), true).contains(&stop()));
-    bench.sees(down());
+    assert!(bench.watch_peers(Some(Starting), Standby::Available).contains(&stop_unit()));
+    bench.unit_is(inactive());
     bench
 }
 
@@ -23,43 +29,48 @@ fn holder_elsewhere(state: HolderState) -> Input {
 /// KP-17
 #[test]
 fn the_pause_doubles_with_each_failure_until_the_service_has_recovered() {
-    let mut bench = Bench::waiting(work(false, true, true), plan());
+    let mut bench = Bench::standby(fenced_unit(), default_plan());
+    // Lets the service run well for a while and then crash, and checks the length of the pause.
     let mut fail_after = |healthy_seconds: u64, pause_seconds: u64| {
-        bench.on(Input::Granted);
-        bench.sees(up());
-        bench.times_of(&stop(), (healthy_seconds + 1) * 1000);
-        assert_eq!(bench.sees(down()), [stop()]);
+        bench.send(Input::Granted);
+        bench.unit_is(active());
+        bench.times_of(&stop_unit(), (healthy_seconds + 1) * 1000);
+        assert_eq!(bench.unit_is(inactive()), [stop_unit()]);
 
-        bench.on(candidates(true));
+        bench.send(standby_is(Standby::Available));
         let note = "db.service is not active";
-        assert_eq!(bench.sees(down()), [ForgetUnits, Release, no_candidate(note)]);
-        assert_eq!(bench.after(pause_seconds * 1000 - 1), []);
-        assert_eq!(bench.after(1), [Release, unproven_candidate()]);
+        assert_eq!(bench.unit_is(inactive()), [ForgetUnits, Release, no_candidate(note)]);
+        assert_eq!(bench.wait_ms(pause_seconds * 1000 - 1), []);
+        assert_eq!(bench.wait_ms(1), [Release, unproven_candidate()]);
     };
 
     for pause_seconds in [10, 20, 40, 80, 160, 300, 300] {
         fail_after(1, pause_seconds);
     }
+
+    // After five minutes of health, the pause is the shortest one again.
     fail_after(301, 10);
 }
 
 /// A hung service may wait for minutes until the pause of its standby is over. If that time counted
 /// as a recovery, the pauses would stop growing (KP-17).
 #[test]
-fn the_time_in_which_a_service_hangs_is_no_recovery() {
-    let plan = Plan { check: Some(check()), ..plan() };
-    let mut bench = Bench::waiting(work(false, true, true), plan);
+fn the_time_in_which_a_service_hangs_does_not_count_as_recovery() {
+    let plan = Plan { check: Some(health_check()), ..default_plan() };
+    let mut bench = Bench::standby(fenced_unit(), plan);
 
     for pause_ms in [10_000, 20_000] {
-        bench.on(Input::Granted);
-        bench.sees(up());
-        bench.on(Input::Checked(Ok(())));
+        bench.send(Input::Granted);
+        bench.unit_is(active());
+        bench.send(Input::Checked(Ok(())));
+
+        // The service hangs for more than five minutes before a standby appears.
         for _ in 0..200 {
-            bench.after(CHECK_INTERVAL_MS);
-            bench.on(Input::Checked(failed("status 1")));
+            bench.wait_ms(CHECK_INTERVAL_MS);
+            bench.send(Input::Checked(failed("status 1")));
         }
-        assert!(peers(&mut bench, Some(Starting), true).contains(&stop()));
-        bench.sees(down());
+        assert!(bench.watch_peers(Some(Starting), Standby::Available).contains(&stop_unit()));
+        bench.unit_is(inactive());
 
         assert_eq!(bench.times_of(&unproven_candidate(), pause_ms), [pause_ms]);
     }
@@ -67,61 +78,65 @@ fn the_time_in_which_a_service_hangs_is_no_recovery() {
 
 /// KP-17
 #[test]
-fn a_node_has_had_its_turn_until_the_service_works_elsewhere() {
-    let mut bench = after_failed_turn();
-    assert_eq!(bench.after(10_000), [Release, tried_candidate()]);
+fn a_node_counts_as_tried_until_the_service_works_elsewhere() {
+    let mut bench = tried_node();
+    assert_eq!(bench.wait_ms(10_000), [Release, tried_candidate()]);
 
-    assert_eq!(bench.on(holder_elsewhere(Starting)), []);
-    assert_eq!(bench.on(holder_elsewhere(Running)), [Release, unproven_candidate()]);
+    assert_eq!(bench.send(holder_elsewhere(Starting)), []);
+    assert_eq!(bench.send(holder_elsewhere(Running)), [Release, unproven_candidate()]);
+
+    // The failed start is still reported, so the cluster does not count on this node as a standby.
     assert!(bench.service.back_off.failed_start.is_some(), "it is still no standby");
 }
 
 /// KP-17
 #[test]
-fn an_operator_gives_a_node_another_turn() {
-    let mut bench = after_failed_turn();
+fn a_retry_by_the_operator_restores_the_rank_of_a_tried_node() {
+    let mut bench = tried_node();
 
-    assert_eq!(bench.on(Input::Retry), [Release, candidate()]);
+    assert_eq!(bench.send(Input::Retry), [Release, candidate()]);
 }
 
 /// KP-17
 #[test]
-fn a_reboot_gives_a_node_no_further_turn() {
-    let mut bench = Bench::waiting(work(false, true, true), plan());
+fn a_node_still_counts_as_tried_after_a_reboot() {
+    let mut bench = Bench::standby(fenced_unit(), default_plan());
 
-    assert_eq!(bench.on(Input::FailedStartWasStored), [Release, tried_candidate()]);
+    assert_eq!(bench.send(Input::FailedStartWasStored), [Release, tried_candidate()]);
 }
 
-/// KP-17
+/// A service that works badly is better than none (KP-17).
 #[test]
 fn the_pause_ends_if_no_other_node_takes_an_impaired_service() {
-    let mut bench = after_failed_turn();
+    let mut bench = tried_node();
 
-    assert_eq!(bench.on(candidates(false)), [Release, tried_candidate()]);
+    assert_eq!(bench.send(standby_is(Standby::Missing)), [Release, tried_candidate()]);
 }
 
-/// A backend that was down must not leave an alarm on each standby for ever (KP-17).
+/// A check fails everywhere while a backend is down. That must not leave a failed start on record
+/// for each standby, which would be a lasting alarm (KP-17).
 #[test]
 fn a_check_that_fails_on_every_node_blames_none_of_them() {
     let unhealthy = Some(Unhealthy("status 1".to_owned()));
-    let mut bench = after_failed_turn();
+    let mut bench = tried_node();
 
-    peers(&mut bench, unhealthy.clone(), true);
+    bench.watch_peers(unhealthy.clone(), Standby::Available);
     assert!(bench.service.back_off.failed_start.is_some(), "another node has yet to try");
 
-    peers(&mut bench, unhealthy, false);
+    bench.watch_peers(unhealthy, Standby::Missing);
     assert_eq!(bench.service.back_off.failed_start, None);
-    assert_eq!(bench.after(10_000), [Release, tried_candidate()]);
+    assert_eq!(bench.wait_ms(10_000), [Release, tried_candidate()]);
 }
 
-/// Otherwise each restart of a standby would begin a long recovery anew (KP-17).
+/// Otherwise a standby would count as untried after each reboot. The service would move to it, and
+/// begin a long recovery anew (KP-17).
 #[test]
-fn a_turn_stays_stored_until_the_service_works() {
-    let mut bench = after_failed_turn();
+fn the_failed_start_stays_on_disk_until_the_service_works() {
+    let mut bench = tried_node();
 
-    let actions = unfiltered(&mut bench, holder_elsewhere(Unhealthy("status 1".to_owned())));
+    let actions = bench.send_unfiltered(holder_elsewhere(Unhealthy("status 1".to_owned())));
     assert!(!actions.contains(&StoreFailedStart(false)));
 
-    let actions = unfiltered(&mut bench, holder_elsewhere(Running));
+    let actions = bench.send_unfiltered(holder_elsewhere(Running));
     assert!(actions.contains(&StoreFailedStart(false)));
 }

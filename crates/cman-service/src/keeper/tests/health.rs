@@ -1,32 +1,51 @@
+//! Tests of how the holder of a service detects a failure, and what it does then.
+//!
+//! A service whose unit has ended is stopped at once. A service that is still active, but fails its
+//! health check, keeps crashing or has lost its network, is reported as unhealthy or not up. It is
+//! stopped only if a standby can take over. Right after a start there is a *grace time* of 10 s, in
+//! which failed checks are ignored. Checks run every 2 s.
+
 use super::*;
+use crate::failures::Interruption;
 use HolderState::{NotUp, Running, Starting, Unhealthy};
 
-fn checked() -> Bench {
-    Bench::running(work(false, true, true), Plan { check: Some(check()), ..plan() })
+/// A holder whose unit has just started, and whose first health check is in progress.
+fn holder_with_check() -> Bench {
+    Bench::holder(fenced_unit(), Plan { check: Some(health_check()), ..default_plan() })
 }
 
+/// Fails this many health checks in a row, each of which must be followed only by the next one.
 fn fail_checks(bench: &mut Bench, count: usize) {
     for _ in 0..count {
-        assert_eq!(bench.on(Input::Checked(failed("status 1"))), []);
-        assert_eq!(bench.after(CHECK_INTERVAL_MS), [RunCheck(check())]);
+        assert_eq!(bench.send(Input::Checked(failed("status 1"))), []);
+        assert_eq!(bench.wait_ms(CHECK_INTERVAL_MS), [RunCheck(health_check())]);
     }
 }
 
 fn pass_check(bench: &mut Bench) {
-    bench.on(Input::Checked(Ok(())));
-    bench.after(CHECK_INTERVAL_MS);
+    bench.send(Input::Checked(Ok(())));
+    bench.wait_ms(CHECK_INTERVAL_MS);
 }
 
 /// KP-07
 #[test]
-fn failed_checks_count_after_the_grace_time_or_the_first_pass() {
-    let (mut bench, unhealthy) =
-        (checked(), Unhealthy("the check failed 3 times in 4 s: status 1".into()));
+fn failed_checks_count_only_after_the_grace_time() {
+    let mut bench = holder_with_check();
+
+    // The first five failures are within the grace time, and then it takes three.
     fail_checks(&mut bench, 7);
     assert_eq!(bench.state(), Starting);
+
     fail_checks(&mut bench, 1);
-    assert_eq!(bench.state(), unhealthy);
-    let mut bench = checked();
+    assert_eq!(bench.state(), Unhealthy("the check failed 3 times in 4 s: status 1".into()));
+}
+
+/// A pass ends the grace time, and restarts the count of failures (KP-07).
+#[test]
+fn after_a_pass_it_takes_three_failed_checks_in_a_row() {
+    let mut bench = holder_with_check();
+    let unhealthy = Unhealthy("the check failed 3 times in 4 s: status 1".into());
+
     for (failures, state) in [(3, unhealthy), (2, Running), (2, Running)] {
         pass_check(&mut bench);
         fail_checks(&mut bench, failures);
@@ -34,16 +53,18 @@ fn failed_checks_count_after_the_grace_time_or_the_first_pass() {
     }
 }
 
+/// Makes the cluster tolerate interruptions of the network of up to 5 s.
 fn tolerant(plan: Plan) -> Plan {
     Plan { limits: TimeLimits { tolerance: Duration::from_secs(5), ..plan.limits }, ..plan }
 }
 
-/// KP-07, R-262
+/// Three failures span only 4 s, so it takes a fourth (KP-07, R-262).
 #[test]
 fn checks_have_to_fail_for_longer_than_the_tolerance() {
-    let plan = tolerant(Plan { check: Some(check()), ..plan() });
-    let mut bench = Bench::running(work(false, true, true), plan);
+    let plan = tolerant(Plan { check: Some(health_check()), ..default_plan() });
+    let mut bench = Bench::holder(fenced_unit(), plan);
     let unhealthy = Unhealthy("the check failed 4 times in 6 s: status 1".into());
+
     for (failures, state) in [(3, Running), (4, unhealthy), (3, Running)] {
         pass_check(&mut bench);
         fail_checks(&mut bench, failures);
@@ -54,229 +75,265 @@ fn checks_have_to_fail_for_longer_than_the_tolerance() {
 /// KP-07, R-262
 #[test]
 fn a_carrier_has_to_be_missing_for_longer_than_the_tolerance() {
-    let mut bench = Bench::running(work(true, false, false), tolerant(plan()));
+    let mut bench = Bench::holder(address_only(), tolerant(default_plan()));
     let no_carrier = || Input::Network(Some("no carrier".to_owned()));
+
+    // The interface is read every 0.5 s. These readings span exactly the tolerance.
     for _ in 0..=10 {
-        bench.on(no_carrier());
+        bench.send(no_carrier());
         assert_eq!(bench.state(), Running);
-        bench.after(500);
+        bench.wait_ms(500);
     }
-    bench.on(no_carrier());
+    bench.send(no_carrier());
     assert_eq!(bench.state(), Unhealthy("no carrier".into()));
 }
 
 /// KP-07
 #[test]
-fn checks_rest_during_a_restart_and_have_a_new_grace_time() {
-    let mut bench = checked();
+fn checks_are_suspended_during_a_restart_and_get_a_new_grace_time() {
+    let mut bench = holder_with_check();
     pass_check(&mut bench);
-    assert_eq!(bench.sees(UnitState { job: Some(Job::Other), ..up() }), [CancelCheck]);
-    assert_eq!(bench.after(30_000), []);
-    assert_eq!(bench.sees(UnitState { start: 2, ..up() }), [RunCheck(check())]);
+
+    // systemd has a job for the unit.
+    assert_eq!(bench.unit_is(UnitState { job: Some(Job::Other), ..active() }), [CancelCheck]);
+    assert_eq!(bench.wait_ms(30_000), []);
+
+    // The unit has been started anew, so five failures are ignored.
+    assert_eq!(bench.unit_is(UnitState { start: 2, ..active() }), [RunCheck(health_check())]);
     fail_checks(&mut bench, 5);
-    assert_eq!((peers(&mut bench, Some(Starting), true), bench.state()), (vec![], Starting));
+    assert_eq!(bench.watch_peers(Some(Starting), Standby::Available), []);
+    assert_eq!(bench.state(), Starting);
 }
 
-/// KP-07
+/// A minute of uptime clears the count. So only the last three of these restarts are in a row
+/// (KP-07).
 #[test]
 fn crashes_in_a_row_are_a_failure_and_rare_ones_are_not() {
-    let mut bench = Bench::running(work(false, true, true), plan());
+    let mut bench = Bench::holder(fenced_unit(), default_plan());
     for (restarts, uptime) in (1..).zip([61_000, 61_000, 61_000, 61_000, 5000, 5000]) {
-        bench.after(uptime);
+        bench.wait_ms(uptime);
         assert_eq!(bench.state(), Running);
-        bench.sees(UnitState { restarts, start: restarts, ..up() });
+        bench.unit_is(UnitState { restarts, start: restarts, ..active() });
     }
+
     assert_eq!(bench.state(), NotUp("db.service keeps crashing".into()));
-    assert_eq!(peers(&mut bench, Some(Starting), true), [stop()]);
+    assert_eq!(bench.watch_peers(Some(Starting), Standby::Available), [stop_unit()]);
 }
 
 /// KP-07
 #[test]
-fn a_long_start_is_an_alarm() {
-    let mut bench = Bench::waiting(work(false, true, true), plan());
-    bench.on(Input::Granted);
-    bench.sees(UnitState { activity: Activity::Activating, job: Some(Job::Other), ..up() });
-    assert_eq!((bench.after(59_000), bench.state()), (vec![], Starting));
+fn a_start_that_takes_a_minute_raises_an_alarm() {
+    let mut bench = Bench::standby(fenced_unit(), default_plan());
+    bench.send(Input::Granted);
+    bench.unit_is(UnitState { activity: Activity::Activating, job: Some(Job::Other), ..active() });
+
+    assert_eq!(bench.wait_ms(59_000), []);
+    assert_eq!(bench.state(), Starting);
     let alarm = NotUp("db.service has not started within 60 s".into());
-    assert_eq!((bench.after(1000), bench.state()), (vec![], alarm));
+    assert_eq!(bench.wait_ms(1000), []);
+    assert_eq!(bench.state(), alarm);
 }
 
 /// KP-07
 #[test]
-fn a_part_counts_once_it_has_started() {
-    let mut bench = Bench::running(work(false, true, true), plan());
-    let mut with_part = |state| {
-        let mut both = observation(up());
+fn a_unit_that_is_added_to_a_running_service_counts_once_it_has_started() {
+    let mut bench = Bench::holder(fenced_unit(), default_plan());
+    let mut count_actions = |state| {
+        let mut both = observation(active());
         both.units.push((ServiceUnit { name: "new.service".into(), ..unit() }, state));
-        bench.on(Input::Observed(both)).len()
+        bench.send(Input::Observed(both)).len()
     };
-    assert_eq!([down(), up(), down()].map(&mut with_part), [0, 0, 1]);
+
+    // Only the end of a unit that has been active causes an action, which is the stop.
+    assert_eq!([inactive(), active(), inactive()].map(&mut count_actions), [0, 0, 1]);
     assert_eq!(bench.state().reason(), "new.service is not active");
 }
 
-/// KP-07
+/// systemd still shows such a unit as active. But a process that exits right after the start may
+/// have been just a part of the script (KP-07).
 #[test]
 fn the_daemon_of_an_init_script_has_ended_when_its_control_group_is_empty() {
-    for (uptime, actions) in [(1000, vec![]), (10_000, vec![stop()])] {
-        let mut bench = Bench::running(work(false, true, true), plan());
-        bench.after(uptime);
-        let mut empty = observation(UnitState { has_processes: false, ..up() });
-        empty.units[0].0.is_daemon = true;
-        assert_eq!(bench.on(Input::Observed(empty)), actions);
+    for (uptime, actions) in [(1000, vec![]), (10_000, vec![stop_unit()])] {
+        let mut bench = Bench::holder(fenced_unit(), default_plan());
+        bench.wait_ms(uptime);
+
+        let init_script = ServiceUnit { is_daemon: true, ..unit() };
+        let empty = UnitState { has_processes: false, ..active() };
+        assert_eq!(bench.send(unit_observed(&init_script, empty)), actions);
     }
 }
 
 /// KP-17
 #[test]
-fn without_a_carrier_only_a_successor_ends_the_service() {
+fn a_missing_carrier_moves_the_service_only_if_a_standby_is_available() {
     let no_carrier = || Input::Network(Some("no carrier".to_owned()));
-    let mut bench = Bench::waiting(work(true, false, false), plan());
-    assert_eq!(bench.on(no_carrier()), [Release, no_candidate("no carrier")]);
-    assert_eq!(bench.on(Input::Network(None)), [Release, candidate()]);
-    bench.on(Input::Granted);
+    let mut bench = Bench::standby(address_only(), default_plan());
+
+    // A standby withdraws at once.
+    assert_eq!(bench.send(no_carrier()), [Release, no_candidate("no carrier")]);
+    assert_eq!(bench.send(Input::Network(None)), [Release, candidate()]);
+
+    // A holder is unhealthy after three bad readings in a row.
+    bench.send(Input::Granted);
     for input in [no_carrier(), no_carrier(), Input::Network(None), no_carrier(), no_carrier()] {
-        assert_eq!((bench.on(input), bench.state()), (vec![], Running));
+        assert_eq!(bench.send(input), []);
+        assert_eq!(bench.state(), Running);
     }
-    assert_eq!((bench.on(no_carrier()), bench.state()), (vec![], Unhealthy("no carrier".into())));
-    assert_eq!(peers(&mut bench, Some(Running), false), []);
+    assert_eq!(bench.send(no_carrier()), []);
+    assert_eq!(bench.state(), Unhealthy("no carrier".into()));
+
+    assert_eq!(bench.watch_peers(Some(Running), Standby::Missing), []);
     let moved = [RemoveAddress, Release, no_candidate("no carrier")];
-    assert_eq!(peers(&mut bench, Some(Running), true), moved);
+    assert_eq!(bench.watch_peers(Some(Running), Standby::Available), moved);
 }
 
-/// KP-07, KP-17
+/// A unit with a timeout of its own is left to systemd (KP-07, KP-17).
 #[test]
-fn a_start_without_a_timeout_gives_way_only_to_a_node_that_has_not_tried() {
-    let only_failed_nodes = Input::Peers(Peers { has_candidate: true, ..Peers::default() });
+fn a_start_without_a_timeout_moves_after_two_minutes_but_only_to_an_untried_node() {
     for (has_start_timeout, others, is_stopped) in [
-        (false, candidates(true), true),
-        (false, only_failed_nodes, false),
-        (true, candidates(true), false),
+        (false, standby_is(Standby::Available), true),
+        (false, standby_is(Standby::AlreadyTried), false),
+        (true, standby_is(Standby::Available), false),
     ] {
-        let mut bench = Bench::waiting(work(false, true, true), plan());
-        bench.on(Input::Granted);
-        let (activity, job) = (Activity::Activating, Some(Job::Other));
-        bench.sees(UnitState { activity, job, has_start_timeout, ..up() });
-        bench.after(119_000);
-        assert_eq!(bench.on(others.clone()), []);
-        bench.after(1000);
-        assert_eq!(bench.on(others).contains(&stop()), is_stopped);
+        let mut bench = Bench::standby(fenced_unit(), default_plan());
+        bench.send(Input::Granted);
+        let starting =
+            UnitState { activity: Activity::Activating, job: Some(Job::Other), ..active() };
+        bench.unit_is(UnitState { has_start_timeout, ..starting });
+
+        bench.wait_ms(119_000);
+        assert_eq!(bench.send(others.clone()), []);
+        bench.wait_ms(1000);
+        assert_eq!(bench.send(others).contains(&stop_unit()), is_stopped);
     }
 }
 
-/// KP-07
+/// Checks are suspended for at most a minute (KP-07).
 #[test]
 fn checks_resume_during_a_reload_that_never_ends() {
-    let mut bench = checked();
+    let mut bench = holder_with_check();
     pass_check(&mut bench);
-    assert_eq!(bench.sees(UnitState { job: Some(Job::Other), ..up() }), [CancelCheck]);
-    assert_eq!(bench.times_of(&RunCheck(check()), 70_000), [60_000]);
+
+    assert_eq!(bench.unit_is(UnitState { job: Some(Job::Other), ..active() }), [CancelCheck]);
+    assert_eq!(bench.times_of(&RunCheck(health_check()), 70_000), [60_000]);
 }
 
-/// KP-08
+/// Only another start could show whether the node has been repaired (KP-08).
 #[test]
 fn a_service_fails_back_to_a_node_whose_check_has_failed_only_on_request() {
-    let plan = Plan { check: Some(check()), failback: true, ..plan() };
-    let mut bench = Bench::running(work(false, true, true), plan);
+    let plan = Plan { check: Some(health_check()), failback: true, ..default_plan() };
+    let mut bench = Bench::holder(fenced_unit(), plan);
     pass_check(&mut bench);
     fail_checks(&mut bench, 3);
-    assert_eq!(peers(&mut bench, Some(Running), true), [CancelCheck, stop()]);
-    bench.sees(down());
-    assert_eq!(bench.times_of(&Failback, 600_000), [0; 0]);
-    bench.on(Input::Retry);
+    assert_eq!(bench.watch_peers(Some(Running), Standby::Available), [CancelCheck, stop_unit()]);
+    bench.unit_is(inactive());
+
+    assert_eq!(bench.times_of(&Failback, 600_000), NEVER);
+
+    bench.send(Input::Retry);
     assert_eq!(bench.times_of(&Failback, 60_000).len(), 1);
 }
 
 /// KP-08
 #[test]
 fn a_service_does_not_fail_back_to_a_node_on_which_it_has_crashed() {
-    let mut bench = Bench::running(work(false, true, true), Plan { failback: true, ..plan() });
-    bench.after(5000);
-    bench.sees(UnitState { activity: Activity::Failed, ..down() });
-    bench.sees(down());
-    assert!(peers(&mut bench, Some(Running), true).contains(&Release));
-    assert_eq!(bench.times_of(&Failback, 600_000), [0; 0]);
+    let mut bench = Bench::holder(fenced_unit(), Plan { failback: true, ..default_plan() });
+    bench.wait_ms(5000);
+    bench.unit_is(UnitState { activity: Activity::Failed, ..inactive() });
+    bench.unit_is(inactive());
+    assert!(bench.watch_peers(Some(Running), Standby::Available).contains(&Release));
+
+    assert_eq!(bench.times_of(&Failback, 600_000), NEVER);
 }
 
-/// KP-08
+/// Unlike with a crash, the node can see that this fault is over without running the service
+/// (KP-08).
 #[test]
 fn a_service_fails_back_when_the_carrier_has_returned() {
-    let mut bench = Bench::running(work(true, false, false), Plan { failback: true, ..plan() });
+    let mut bench = Bench::holder(address_only(), Plan { failback: true, ..default_plan() });
     for _ in 0..3 {
-        bench.on(Input::Network(Some("no carrier".to_owned())));
+        bench.send(Input::Network(Some("no carrier".to_owned())));
     }
-    assert!(peers(&mut bench, Some(Running), true).contains(&Release));
-    bench.on(Input::Network(None));
+    assert!(bench.watch_peers(Some(Running), Standby::Available).contains(&Release));
+
+    bench.send(Input::Network(None));
     assert_eq!(bench.times_of(&Failback, 100_000).len(), 1);
 }
 
 /// A service without a check, which has been up for long enough to count as running.
-fn settled() -> Bench {
-    let mut bench = Bench::running(work(false, true, true), plan());
-    bench.after(10_000);
+fn running_holder() -> Bench {
+    let mut bench = Bench::holder(fenced_unit(), default_plan());
+    bench.wait_ms(10_000);
     assert_eq!(bench.state(), Running);
     bench
 }
 
 /// KP-17
 #[test]
-fn a_restart_that_fails_is_a_failed_start_until_the_service_has_run() {
-    let mut bench = settled();
-    bench.sees(UnitState { activity: Activity::Activating, ..down() });
-    bench.sees(UnitState { activity: Activity::Failed, ..down() });
-    bench.sees(down());
+fn a_failed_restart_by_systemd_counts_as_a_failed_start() {
+    let mut bench = running_holder();
+
+    bench.unit_is(UnitState { activity: Activity::Activating, ..inactive() });
+    bench.unit_is(UnitState { activity: Activity::Failed, ..inactive() });
+    bench.unit_is(inactive());
     assert!(bench.service.back_off.failed_start.is_some());
-    bench.on(Input::Retry);
+
+    // An operator's retry does not show that a start would succeed.
+    bench.send(Input::Retry);
     assert!(bench.service.back_off.failed_start.is_some());
 }
 
-/// KP-17
+/// While the stop command runs, the unit shows a different start number, which must not be mistaken
+/// for a restart (KP-17).
 #[test]
-fn a_crash_is_no_failed_start_although_the_stop_command_runs() {
-    let mut bench = settled();
-    bench.sees(UnitState { activity: Activity::Deactivating, start: u64::MAX, ..down() });
-    bench.sees(UnitState { activity: Activity::Failed, ..down() });
+fn a_crash_is_not_a_failed_start_although_the_stop_command_runs() {
+    let mut bench = running_holder();
+
+    bench.unit_is(UnitState { activity: Activity::Deactivating, start: u64::MAX, ..inactive() });
+    bench.unit_is(UnitState { activity: Activity::Failed, ..inactive() });
+
     assert!(bench.service.failure.as_ref().is_some_and(|failure| failure.had_run));
 }
 
-/// OU-02
+/// A restart that somebody has asked for has a systemd job, and an automatic one has none (OU-02).
 #[test]
 fn a_restart_by_hand_is_told_from_a_crash() {
-    use crate::{failures::Interruption, units::Job};
     let crash = ShowInterruption(Some(Interruption::Failure { unnoticed: Duration::ZERO }));
     let restarting = |job| {
-        Input::Observed(observation(UnitState { activity: Activity::Activating, job, ..up() }))
+        Input::Observed(observation(UnitState { activity: Activity::Activating, job, ..active() }))
     };
-    assert!(unfiltered(&mut settled(), restarting(None)).contains(&crash));
 
-    let mut bench = settled();
-    let actions = unfiltered(&mut bench, restarting(Some(Job::Other)));
+    assert!(running_holder().send_unfiltered(restarting(None)).contains(&crash));
+
+    let mut bench = running_holder();
+    let actions = bench.send_unfiltered(restarting(Some(Job::Other)));
     assert!(actions.contains(&ShowInterruption(Some(Interruption::Requested))));
-    assert!(unfiltered(&mut bench, restarting(None)).contains(&crash), "that start has failed");
+    assert!(bench.send_unfiltered(restarting(None)).contains(&crash), "that start has failed");
 }
 
 /// OU-01
 #[test]
-fn a_restart_by_hand_is_no_crash_although_a_check_has_noticed_it_first() {
-    use crate::{failures::Interruption, units::Job};
-    let mut bench = checked();
+fn a_restart_by_hand_is_not_a_crash_although_a_check_has_noticed_it_first() {
+    let mut bench = holder_with_check();
     pass_check(&mut bench);
     fail_checks(&mut bench, 1);
 
-    let stopping = UnitState { activity: Activity::Deactivating, job: Some(Job::Other), ..up() };
-    let actions = unfiltered(&mut bench, Input::Observed(observation(stopping)));
+    let stopping =
+        UnitState { activity: Activity::Deactivating, job: Some(Job::Other), ..active() };
+    let actions = bench.send_unfiltered(Input::Observed(observation(stopping)));
     assert!(actions.contains(&ShowInterruption(Some(Interruption::Requested))), "{actions:?}");
 }
 
 /// KP-17
 #[test]
-fn a_failed_start_outlasts_the_keeper_until_a_start_succeeds() {
-    let mut bench = Bench::waiting(work(false, true, true), plan());
-    bench.on(Input::FailedStartWasStored);
-    bench.on(Input::Retry);
+fn a_stored_failed_start_is_forgotten_only_when_a_start_succeeds() {
+    let mut bench = Bench::standby(fenced_unit(), default_plan());
+    bench.send(Input::FailedStartWasStored);
+    bench.send(Input::Retry);
     assert!(bench.service.back_off.failed_start.is_some());
 
-    bench.on(Input::Granted);
-    bench.sees(up());
+    bench.send(Input::Granted);
+    bench.unit_is(active());
     bench.now += Duration::from_secs(10);
-    assert!(unfiltered(&mut bench, Input::Holds).contains(&StoreFailedStart(false)));
+    assert!(bench.send_unfiltered(Input::Holds).contains(&StoreFailedStart(false)));
 }

@@ -1,160 +1,192 @@
-use super::*;
-use crate::check_result::of_status;
+//! Tests of when the holder hands over a service that is active but works badly, and when it leaves
+//! it alone because a failover would not help.
+//!
+//! The health check runs every 2 s. Its exit status can say that the node is at fault, or that the
+//! program is only busy, for example with a recovery.
 
-const NODE_FAULT: i32 = 198;
-const BUSY: i32 = 199;
+use super::*;
+use crate::check_result::{STATUS_BUSY, STATUS_NODE_FAULT, of_status};
+
+const STATUS_PASSED: i32 = 0;
+/// An exit status that says nothing about the cause of a failure.
+const STATUS_FAILED: i32 = 1;
 
 /// A holder whose check has not passed yet.
 fn new_holder() -> Bench {
-    Bench::running(work(false, true, true), Plan { check: Some(check()), ..plan() })
+    Bench::holder(fenced_unit(), Plan { check: Some(health_check()), ..default_plan() })
 }
 
 /// A holder whose check has passed.
 fn holder() -> Bench {
     let mut bench = new_holder();
-    bench.on(Input::Checked(Ok(())));
+    bench.send(Input::Checked(Ok(())));
     bench
 }
 
-/// Returns the second in which the service is stopped, while each check exits with this status.
-/// The standby has already had its turn, unless `is_standby_untried`.
-fn stop_time_beside(
+/// Lets each check exit with `status` for up to `duration`, next to this standby. Returns after how
+/// many seconds the holder has stopped the service, if it has.
+fn run_checks_beside(
     bench: &mut Bench,
-    is_standby_untried: bool,
+    standby: Standby,
     status: i32,
-    seconds: u64,
+    duration: Duration,
 ) -> Option<u64> {
-    (1..=seconds).find(|_| {
-        let mut actions = bench.after(1000);
-        actions.extend(bench.on(Input::Checked(of_status(status))));
-        let peers = Peers {
-            holder: Some(bench.state()),
-            is_held_here: true,
-            has_candidate: true,
-            has_untried_candidate: is_standby_untried,
-        };
+    for second in 1..=duration.as_secs() {
+        let mut actions = bench.wait_ms(1000);
+        actions.extend(bench.send(Input::Checked(of_status(status))));
         if bench.service.needs_peers() {
-            actions.extend(bench.on(Input::Peers(peers)));
+            let peers = Peers { holder: Some(bench.state()), is_held_here: true, ..peers(standby) };
+            actions.extend(bench.send(Input::Peers(peers)));
         }
-        actions.contains(&stop())
-    })
+        if actions.contains(&stop_unit()) {
+            return Some(second);
+        }
+    }
+    None
 }
 
-/// The same beside a standby that has not had its turn.
-fn stop_time(bench: &mut Bench, status: i32, seconds: u64) -> Option<u64> {
-    stop_time_beside(bench, true, status, seconds)
+/// The same next to a standby on which the service has not been tried.
+fn run_checks(bench: &mut Bench, status: i32, duration: Duration) -> Option<u64> {
+    run_checks_beside(bench, Standby::Available, status, duration)
+}
+
+const fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
 }
 
 /// KP-43
 #[test]
 fn a_failing_check_moves_the_service_unless_it_says_busy() {
-    for (status, is_moved) in [(1, true), (NODE_FAULT, true), (BUSY, false)] {
-        assert_eq!(stop_time(&mut holder(), status, 1000).is_some(), is_moved, "{status}");
+    for (status, is_moved) in
+        [(STATUS_FAILED, true), (STATUS_NODE_FAULT, true), (STATUS_BUSY, false)]
+    {
+        assert_eq!(
+            run_checks(&mut holder(), status, seconds(1000)).is_some(),
+            is_moved,
+            "{status}"
+        );
     }
 }
 
-/// KP-17
+/// A restart has helped once, and may help again (KP-17).
 #[test]
 fn a_service_that_has_worked_here_moves_even_to_a_node_that_has_failed() {
-    assert!(stop_time_beside(&mut holder(), false, 1, 20).is_some());
+    assert!(
+        run_checks_beside(&mut holder(), Standby::AlreadyTried, STATUS_FAILED, seconds(20))
+            .is_some()
+    );
 }
 
-/// KP-17
+/// The service evidently works nowhere, and must not move in circles. A warning tells the operator
+/// how to retry (KP-17).
 #[test]
 fn a_service_that_has_not_worked_here_moves_only_to_a_node_that_has_not_tried() {
-    for status in [1, NODE_FAULT] {
+    for status in [STATUS_FAILED, STATUS_NODE_FAULT] {
         let mut bench = new_holder();
 
-        assert_eq!(stop_time_beside(&mut bench, false, status, 1000), None);
+        assert_eq!(
+            run_checks_beside(&mut bench, Standby::AlreadyTried, status, seconds(1000)),
+            None
+        );
         assert!(bench.service.warnings.concat().contains("`cman service start db`"));
 
-        assert_eq!(stop_time_beside(&mut bench, true, status, 1000), Some(1));
+        assert_eq!(
+            run_checks_beside(&mut bench, Standby::Available, status, seconds(1000)),
+            Some(1)
+        );
     }
 }
 
-/// KP-43
+/// Busy runs raise an alarm, but it takes three other failures to move the service (KP-43).
 #[test]
 fn two_failures_at_the_end_of_a_recovery_move_nothing() {
     let mut bench = holder();
-    assert_eq!(stop_time(&mut bench, BUSY, 100), None);
-    assert_eq!(stop_time(&mut bench, 1, 4), None);
+    assert_eq!(run_checks(&mut bench, STATUS_BUSY, seconds(100)), None);
+
+    assert_eq!(run_checks(&mut bench, STATUS_FAILED, seconds(4)), None);
     assert!(matches!(bench.state(), HolderState::Unhealthy(_)));
-    assert!(stop_time(&mut bench, 1, 2).is_some());
+
+    assert!(run_checks(&mut bench, STATUS_FAILED, seconds(2)).is_some());
 }
 
-/// KP-43
+/// Three busy runs in a row clear the two failures before them (KP-43).
 #[test]
 fn stray_failures_during_a_recovery_do_not_add_up() {
     let mut bench = holder();
     for _ in 0..100 {
-        assert_eq!(stop_time(&mut bench, BUSY, 6), None);
-        assert_eq!(stop_time(&mut bench, 1, 4), None);
+        assert_eq!(run_checks(&mut bench, STATUS_BUSY, seconds(6)), None);
+        assert_eq!(run_checks(&mut bench, STATUS_FAILED, seconds(4)), None);
     }
 }
 
-/// KP-43
+/// A single busy run does not clear the failures before it (KP-43).
 #[test]
 fn a_program_that_looks_busy_now_and_then_does_not_hide_its_hang() {
     let mut bench = holder();
     for _ in 0..2 {
-        assert_eq!(stop_time(&mut bench, 1, 2), None);
-        assert_eq!(stop_time(&mut bench, BUSY, 2), None);
+        assert_eq!(run_checks(&mut bench, STATUS_FAILED, seconds(2)), None);
+        assert_eq!(run_checks(&mut bench, STATUS_BUSY, seconds(2)), None);
     }
 
-    assert!(stop_time(&mut bench, 1, 2).is_some());
+    assert!(run_checks(&mut bench, STATUS_FAILED, seconds(2)).is_some());
 }
 
-/// KP-27
+/// All nodes may have shared the fault, and the holder may be the last one to recover (KP-27).
 #[test]
-fn patience_counts_from_the_return_of_a_standby() {
+fn a_holder_waits_three_check_intervals_after_a_standby_returns() {
     let mut bench = holder();
     for _ in 0..100 {
-        bench.after(CHECK_INTERVAL_MS);
-        bench.on(Input::Checked(of_status(1)));
-        bench.on(candidates(false));
+        bench.wait_ms(CHECK_INTERVAL_MS);
+        bench.send(Input::Checked(of_status(STATUS_FAILED)));
+        bench.send(standby_is(Standby::Missing));
     }
-    assert_eq!(stop_time(&mut bench, 1, 20), Some(7));
+
+    assert_eq!(run_checks(&mut bench, STATUS_FAILED, seconds(20)), Some(7));
 }
 
-/// Lets each start of the check fail for this many seconds, next to a standby.
-fn run_short_of_processes(bench: &mut Bench, seconds: u64) {
-    for _ in 0..seconds {
-        assert_eq!(bench.after(1000), [RunCheck(check())]);
-        assert_eq!(bench.on(Input::NoResult(ProbeKind::Check)), []);
-        assert_eq!(bench.on(candidates(true)), []);
+/// For this long, the check cannot be started, and the holder must do nothing but retry it,
+/// although a standby is available.
+fn run_short_of_processes(bench: &mut Bench, duration: Duration) {
+    for _ in 0..duration.as_secs() {
+        assert_eq!(bench.wait_ms(1000), [RunCheck(health_check())]);
+        assert_eq!(bench.send(Input::NoResult(ProbeKind::Check)), []);
+        assert_eq!(bench.send(standby_is(Standby::Available)), []);
     }
 }
 
-/// KP-46
+/// The service may well be working, so it is never moved (KP-46).
 #[test]
 fn a_service_that_cannot_be_tested_is_a_warning_and_after_a_minute_an_outage() {
     let mut bench = holder();
-    bench.after(CHECK_INTERVAL_MS);
-    assert!(matches!(bench.on(Input::NoResult(ProbeKind::Check))[..], [Warn(_)]));
+    bench.wait_ms(CHECK_INTERVAL_MS);
+    assert!(matches!(bench.send(Input::NoResult(ProbeKind::Check))[..], [Warn(_)]));
 
-    run_short_of_processes(&mut bench, 59);
+    run_short_of_processes(&mut bench, seconds(59));
     assert_eq!(bench.state(), HolderState::Running);
 
-    run_short_of_processes(&mut bench, 200);
+    run_short_of_processes(&mut bench, seconds(200));
     assert_eq!(bench.state(), HolderState::Unhealthy(shortage::PROBLEM.to_owned()));
 
-    assert_eq!(stop_time(&mut bench, 0, 4), None);
+    assert_eq!(run_checks(&mut bench, STATUS_PASSED, seconds(4)), None);
     assert_eq!(bench.state(), HolderState::Running);
 }
 
-/// KP-44
+/// The state `Stuck` is what asks for the node to be fenced (KP-44).
 #[test]
 fn a_machine_that_was_fenced_for_a_service_is_not_fenced_again() {
     for (was_fenced, is_stuck) in [(false, true), (true, false)] {
-        let mut bench = Bench::running(work(false, true, true), plan());
+        let mut bench = Bench::holder(fenced_unit(), default_plan());
         if was_fenced {
-            bench.on(Input::FencingWasStored);
+            bench.send(Input::FencingWasStored);
         }
-        bench.on(Input::Revoked);
+
+        // Each attempt to stop leaves a mount behind, for 100 s.
+        bench.send(Input::Revoked);
         for _ in 0..50 {
-            bench.sees(UnitState { remainder: Some("a mount".to_owned()), ..down() });
-            bench.after(2000);
+            bench.unit_is(UnitState { remainder: Some("a mount".to_owned()), ..inactive() });
+            bench.wait_ms(2000);
         }
+
         assert_eq!(matches!(bench.state(), HolderState::Stuck(_)), is_stuck);
         assert!(bench.state().is_down());
     }
