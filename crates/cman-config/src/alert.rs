@@ -1,11 +1,12 @@
 //! The element `alert`: the command that tells the operator about failures.
 
 use crate::{
+    cluster_settings::{ALERT_DELAY, ALERT_REPEAT},
     code::Code,
     diagnostic::Findings,
-    value::{Number, child, required},
+    value::{child, required},
 };
-use core::{fmt, ops::RangeInclusive, time::Duration};
+use core::{fmt, time::Duration};
 use roxmltree::Node;
 
 /// How alerts are sent.
@@ -36,17 +37,11 @@ impl fmt::Debug for AlertConfig {
 }
 
 const COMMAND_BYTES_MAX: usize = 4096;
-const DELAY_SECONDS: RangeInclusive<u64> = 1..=3600;
-const REPEAT_SECONDS: RangeInclusive<u64> = 60..=365 * 24 * 3600;
 
 pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<AlertConfig> {
     let element = child(root, "alert")?;
-    let mut seconds = |name, range, help| {
-        let number = Number { unit: " s", ..Number::new(range, help) };
-        number.of(element, name, findings).map(Duration::from_secs)
-    };
-    let delay = seconds("delay", DELAY_SECONDS, "leave it out for the default of 30 s");
-    let repeat = seconds("repeat", REPEAT_SECONDS, "leave it out for one reminder a day");
+    let delay = ALERT_DELAY.read(element, findings).map(Duration::from_secs);
+    let repeat = ALERT_REPEAT.read(element, findings).map(Duration::from_secs);
     Some(AlertConfig {
         command: command(element, findings)?,
         delay: delay.unwrap_or(AlertConfig::DELAY_DEFAULT),

@@ -36,6 +36,8 @@ pub const TOKEN_DEFAULT: Duration = Duration::from_millis(1800);
 pub const TOKEN_MIN: Duration = Duration::from_millis(200);
 /// The longest token time: five minutes without noticing a dead node is a mistake, not a choice.
 pub const TOKEN_MAX: Duration = Duration::from_millis(300_000);
+/// The longest token timeout during a maintenance.
+pub const MAINTENANCE_TOKEN_MAX: Duration = Duration::from_secs(1500);
 /// The tolerances that a cluster may have. The default token timeout alone gives nearly a second.
 pub const TOLERANCES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(300);
 /// The default time that clients have to object to a shutdown.

@@ -1,14 +1,14 @@
 //! Reads single elements: each `clusternode`, and `cman`.
 
 use crate::{
+    cluster_settings::{self, DSCP, EXPECTED_VOTES, MULTICAST_TTL, PORT, SHUTDOWN_TIMEOUT},
     code::Code,
-    config::{DEVICE_POLL_MAX, NODE_ID_MAX, NodeConfig, SHUTDOWN_TIMEOUT_MAX, Transport},
+    config::{NODE_ID_MAX, NodeConfig, Transport},
     diagnostic::Findings,
     further_links::AltName,
     lookalikes::describe,
     text::shown,
-    value::{self, Number, child, choice, duration, reaches_other_machines, switch},
-    votes::EXPECTED_MAX,
+    value::{self, Number, child, choice, reaches_other_machines, switch},
 };
 use cman_types::NodeId;
 use core::{net::IpAddr, time::Duration};
@@ -140,18 +140,6 @@ pub(crate) struct Cman<'a, 'input> {
     pub(crate) wait_for_all: Option<bool>,
 }
 
-const POLL_HELP: &str = "write the milliseconds within which a quorum device must be polled, such \
-                         as quorum_dev_poll=\"10000\", or leave it out for the default";
-const SHUTDOWN_HELP: &str = "write the milliseconds that programs have to object when this node is \
-                             to leave, such as shutdown_timeout=\"5000\", or leave it out for that \
-                             default";
-const DSCP_HELP: &str = "write the class of service that your network gives to cluster traffic, \
-                         such as ip_dscp=\"46\", or leave it out for 48 (CS6, network control)";
-const PORT_HELP: &str = "write port=\"5405\", or leave it out; the port below it is used as well";
-const VOTES_HELP: &str = "leave it out: it is then the sum of the votes of the nodes";
-const TTL_HELP: &str = "write the number of routers between the nodes plus one, such as ttl=\"2\", \
-                        or leave it out for 1";
-
 impl<'a, 'input> Cman<'a, 'input> {
     pub(crate) fn read(
         cman: Node<'a, 'input>,
@@ -160,22 +148,22 @@ impl<'a, 'input> Cman<'a, 'input> {
     ) -> Self {
         let transport = transport(cman, findings);
         let multicast = child(cman, "multicast");
-        let ttl = Number::or_zero(1..=u8::MAX, TTL_HELP);
-        let expected_votes = Number::or_zero(1..=EXPECTED_MAX, VOTES_HELP);
-        let mut time = |name, range, help| duration(cman, name, range, 1, help, findings);
-        let shutdown_times = Duration::from_millis(1)..=SHUTDOWN_TIMEOUT_MAX;
+        let device_poll = cluster_settings::device_poll(shortest_poll);
         Self {
             element: Some(cman),
-            device_poll: time("quorum_dev_poll", shortest_poll..=DEVICE_POLL_MAX, POLL_HELP),
-            shutdown_timeout: time("shutdown_timeout", shutdown_times, SHUTDOWN_HELP),
+            device_poll: device_poll.read(cman, findings).map(Duration::from_millis),
+            shutdown_timeout: SHUTDOWN_TIMEOUT.read(cman, findings).map(Duration::from_millis),
             cluster_id: cluster_id(cman, findings),
-            dscp: Number::new(0..=63, DSCP_HELP).of(cman, "ip_dscp", findings),
+            dscp: DSCP.read(cman, findings),
             encryption: choice(cman, "encryption", &[("on", true), ("off", false)], findings),
-            expected_votes: expected_votes.of(cman, "expected_votes", findings),
+            expected_votes: EXPECTED_VOTES.read(cman, findings),
             keyfile: keyfile(cman, findings),
-            multicast: multicast.and_then(|it| multicast_address(it, transport, findings)),
-            multicast_ttl: multicast.and_then(|it| ttl.of(it, "ttl", findings)),
-            port: port(cman, findings).or(multicast.and_then(|it| port(it, findings))),
+            multicast: multicast
+                .and_then(|element| multicast_address(element, transport, findings)),
+            multicast_ttl: multicast.and_then(|element| MULTICAST_TTL.read(element, findings)),
+            port: PORT
+                .read(cman, findings)
+                .or(multicast.and_then(|element| PORT.read(element, findings))),
             transport,
             two_node: switch(cman, "two_node", findings),
             wait_for_all: choice(cman, "wait_for_all", &[("1", true), ("0", false)], findings),
@@ -198,10 +186,6 @@ fn cluster_id(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u16> {
         format!("`cluster_id` is \"{large}\", expected at most {}; {used} is used", u16::MAX);
     findings.report(Code::ValueReplaced, attribute.range_value(), message, help);
     id
-}
-
-pub(crate) fn port(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u16> {
-    Number::new(2..=u16::MAX, PORT_HELP).of(element, "port", findings)
 }
 
 /// How datagrams for all nodes travel. Two ways of the cluster suite are replaced: broadcasts, and

@@ -7,7 +7,8 @@
 use crate::{
     code::Code,
     diagnostic::Findings,
-    service_settings,
+    fencing::OPTIONS_FILE,
+    schema::{CLUSTER, Child, Element, Treatment},
     value::{self, Number},
 };
 use cman_types::FeatureLevel;
@@ -34,39 +35,42 @@ pub struct LaterSetting {
     pub level: FeatureLevel,
 }
 
-/// Everything that this release reads only from a certain level on.
+/// Returns all elements and attributes that need a higher feature level than the element around
+/// them. Each element comes before its attributes and children.
 #[must_use]
 pub fn later_settings() -> Vec<LaterSetting> {
-    let mut later = vec![
-        LaterSetting::new("services", FeatureLevel::SERVICES),
-        LaterSetting::new("clusternodes/clusternode/@drained", FeatureLevel::SERVICES),
-        LaterSetting::new("witness", FeatureLevel::WITNESS),
-    ];
-    // The entry for `services` covers the settings that services have had from the beginning.
-    for setting in service_settings::ALL {
-        if setting.level > FeatureLevel::SERVICES {
-            let path = format!("services/service/@{}", setting.name);
-            later.push(LaterSetting { path, level: setting.level });
+    // The schema does not list the options of fence devices, and this is the only one that cman
+    // reads itself.
+    let options_file = format!("fencedevices/fencedevice/@{OPTIONS_FILE}");
+    let mut later = vec![LaterSetting::new(&options_file, FeatureLevel::FENCE_OPTIONS_FILE)];
+    collect_later_settings(&CLUSTER, "", FeatureLevel::BASE, &mut later);
+    later
+}
+
+/// Adds everything within `element` that needs more than `level`, which is the level at which the
+/// element itself counts. `prefix` is the path of the element, with a final slash.
+fn collect_later_settings(
+    element: &Element,
+    prefix: &str,
+    level: FeatureLevel,
+    later: &mut Vec<LaterSetting>,
+) {
+    for &(name, treatment) in element.attributes {
+        if let Treatment::ReadFrom(needed) = treatment
+            && needed > level
+        {
+            later.push(LaterSetting::new(&format!("{prefix}@{name}"), needed));
         }
     }
-    later.extend([
-        LaterSetting::new("services/service/address", FeatureLevel::SERVICE_STEPS),
-        LaterSetting::new("services/service/mount", FeatureLevel::SERVICE_STEPS),
-        LaterSetting::new("services/service/unit", FeatureLevel::SERVICE_STEPS),
-        LaterSetting::new("services/service/agent", FeatureLevel::SERVICE_STEPS),
-        LaterSetting::new("witness/@slots", FeatureLevel::DISK_WITNESS),
-        LaterSetting::new("maintenance", FeatureLevel::MAINTENANCE),
-        LaterSetting::new(
-            "fencedevices/fencedevice/@options_file",
-            FeatureLevel::FENCE_OPTIONS_FILE,
-        ),
-        LaterSetting::new("witness/@ping", FeatureLevel::WITNESS_PING),
-        LaterSetting::new("services/service/drbd", FeatureLevel::DRBD),
-        LaterSetting::new("alert", FeatureLevel::ALERTS),
-        LaterSetting::new("@tolerance", FeatureLevel::TOLERANCE),
-        LaterSetting::new("maintenance/@tolerance", FeatureLevel::TOLERANCE),
-    ]);
-    later
+
+    for child in element.children {
+        let Child::Checked(child) = child else { continue };
+        let path = format!("{prefix}{}", child.name);
+        if child.level > level {
+            later.push(LaterSetting::new(&path, child.level));
+        }
+        collect_later_settings(child, &format!("{path}/"), level.max(child.level), later);
+    }
 }
 
 impl Levels {
@@ -151,10 +155,7 @@ impl LaterSetting {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        Diagnostics, Parsed, parse_with,
-        schema::{CLUSTER, Child, Element, Fate},
-    };
+    use crate::{Diagnostics, Parsed, parse_with};
     use std::collections::BTreeSet;
 
     /// A release in which the guard and the votes of nodes are new.
@@ -230,14 +231,14 @@ mod tests {
 
     /// The paths of all settings within an element that have an effect.
     fn settings(prefix: &str, element: &Element) -> Vec<String> {
-        let attributes = element.attributes.iter().filter(|(_, fate)| *fate == Fate::Read);
+        let attributes = element.attributes.iter().filter(|(_, treatment)| treatment.is_read());
         let mut paths: Vec<_> = attributes.map(|(name, _)| format!("{prefix}@{name}")).collect();
         for child in element.children {
             let path = format!("{prefix}{}", child.name());
             match child {
-                Child::Known(known) => paths.extend(settings(&format!("{path}/"), known)),
-                Child::Closed(_, Fate::Read) => {}
-                Child::Closed(..) => continue,
+                Child::Checked(known) => paths.extend(settings(&format!("{path}/"), known)),
+                Child::Unchecked(_, Treatment::Read) => {}
+                Child::Unchecked(..) => continue,
             }
             paths.push(path);
         }

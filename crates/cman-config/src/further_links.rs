@@ -1,10 +1,11 @@
 //! Further links: networks beside the one that the names of the nodes lead to.
 
 use crate::{
+    cluster_settings::PORT,
     code::Code,
     config::{LinkMode, MULTICAST_TTL_DEFAULT, comparable},
     diagnostic::Findings,
-    elements::{NodeRead, node_name, port},
+    elements::{NodeRead, node_name},
     text::shown,
     value::{self, Number, child, children, span_of, tag_span},
 };
@@ -42,7 +43,7 @@ impl Given {
         );
         let ttl_help = "write the number of routers between the nodes plus one, such as ttl=\"2\"";
         Self {
-            port: port(element, findings),
+            port: PORT.read(element, findings),
             multicast: value::multicast_address(element, address, &help, findings),
             ttl: Number::or_zero(1..=u8::MAX, ttl_help).of(element, "ttl", findings),
         }

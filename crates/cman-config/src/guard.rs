@@ -1,17 +1,17 @@
 //! The element `guard`: who resets a machine that has lost its quorum.
 
 use crate::{
+    cluster_settings::{GUARD_STOP_TIME, GUARD_TIMEOUT, WATCHDOG_TIMEOUT_MAX_SECONDS},
     code::Code,
     diagnostic::Findings,
     text::shown,
-    value::{self, Number, Outside, child, span_of},
+    value::{self, child, span_of},
 };
 use core::time::Duration;
 use roxmltree::Node;
 use std::path::PathBuf;
 
-/// The longest `timeout`. Earlier releases refuse a file with a longer one.
-const TIMEOUT_MAX_SECONDS: u64 = 30;
+const STOP_TIME_DEFAULT: Duration = Duration::from_secs(2);
 /// How much longer than a pause the watchdog must last. Half of this may have passed since its last
 /// renewal when the pause begins. The rest is for the error of its clock, and for the next renewal.
 const PAUSE_MARGIN: Duration = Duration::from_secs(1);
@@ -43,7 +43,9 @@ impl GuardConfig {
     pub fn timeout_for(tolerance: Duration) -> Duration {
         let needed = tolerance.saturating_add(PAUSE_MARGIN);
         let seconds = needed.as_secs().saturating_add(u64::from(needed.subsec_nanos() > 0));
-        Duration::from_secs(seconds.clamp(Self::TIMEOUT_DEFAULT.as_secs(), TIMEOUT_MAX_SECONDS))
+        Duration::from_secs(
+            seconds.clamp(Self::TIMEOUT_DEFAULT.as_secs(), WATCHDOG_TIMEOUT_MAX_SECONDS),
+        )
     }
 
     /// A number that changes with each setting, and is the same in every build.
@@ -56,21 +58,14 @@ impl GuardConfig {
     }
 }
 
-const TIMEOUT_HELP: &str = "write the seconds after which the watchdog resets the machine, such as \
-                            timeout=\"5\", or leave it out for that default";
-const STOP_HELP: &str = "write the seconds that programs have to stop when quorum is lost, such as \
-                         stop_time=\"2\", or leave it out for that default";
-
 /// The guard in a file, if there is one.
 pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<GuardConfig> {
     let element = child(root, "guard")?;
-    let mut seconds = |name, range, default, help| {
-        let number = Number { range, outside: Outside::Refused, unit: " s", help };
-        Duration::from_secs(number.of(element, name, findings).unwrap_or(default))
-    };
-    let default_timeout = GuardConfig::TIMEOUT_DEFAULT.as_secs();
-    let timeout = seconds("timeout", 2..=TIMEOUT_MAX_SECONDS, default_timeout, TIMEOUT_HELP);
-    let stop_time = seconds("stop_time", 1..=20, 2, STOP_HELP);
+    let timeout = GUARD_TIMEOUT.read(element, findings);
+    let timeout = timeout.map_or(GuardConfig::TIMEOUT_DEFAULT, Duration::from_secs);
+    let stop_time = GUARD_STOP_TIME.read(element, findings);
+    let stop_time = stop_time.map_or(STOP_TIME_DEFAULT, Duration::from_secs);
+
     let text = |name| value::attribute(element, name).map(|found| found.value().trim());
     let watchdog = text("watchdog").filter(|path| !path.is_empty()).unwrap_or("/dev/watchdog");
     if !watchdog.starts_with('/') {

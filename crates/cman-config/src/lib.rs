@@ -61,6 +61,7 @@
 
 pub mod agent_parameters;
 mod alert;
+mod cluster_settings;
 mod code;
 pub mod combinations;
 mod config;
@@ -108,8 +109,9 @@ pub use alert::AlertConfig;
 pub use code::{Code, Severity};
 pub use config::{
     CONFIG_ENV, CONFIG_FILE, Config, DEVICE_POLL_DEFAULT, DEVICE_POLL_MAX, KEY_FILE, LinkMode,
-    MULTICAST_TTL_DEFAULT, NODE_ID_MAX, NodeConfig, PORT_DEFAULT, SHUTDOWN_TIMEOUT_DEFAULT,
-    SHUTDOWN_TIMEOUT_MAX, TOKEN_DEFAULT, TOKEN_MAX, TOKEN_MIN, TOLERANCES, Transport,
+    MAINTENANCE_TOKEN_MAX, MULTICAST_TTL_DEFAULT, NODE_ID_MAX, NodeConfig, PORT_DEFAULT,
+    SHUTDOWN_TIMEOUT_DEFAULT, SHUTDOWN_TIMEOUT_MAX, TOKEN_DEFAULT, TOKEN_MAX, TOKEN_MIN,
+    TOLERANCES, Transport,
 };
 pub use diagnostic::{Diagnostic, Diagnostics};
 pub use document::FILE_SIZE_MAX;
@@ -122,7 +124,7 @@ pub use fencing::{
 };
 pub use further_links::LinkConfig;
 pub use guard::GuardConfig;
-pub use maintenance::{Covered, MAINTENANCE_TOKEN_MAX, Maintenance};
+pub use maintenance::{Covered, Maintenance};
 pub use overrides::{OverrideError, Overrides};
 pub use own_node::{Family, OwnNode, first_label};
 pub use own_units::is_own_unit;

@@ -2,11 +2,12 @@
 //! alone.
 
 use crate::{
+    cluster_settings::{MAINTENANCE_TOKEN, MAINTENANCE_TOLERANCE},
     code::Code,
     diagnostic::Findings,
     read_services::node_names,
     text::shown,
-    value::{Number, attribute, child, required, span_of},
+    value::{attribute, child, required, span_of},
 };
 use cman_types::{
     FeatureLevel,
@@ -15,9 +16,6 @@ use cman_types::{
 use core::time::Duration;
 use jiff::Timestamp;
 use roxmltree::Node;
-
-/// The longest token timeout of a maintenance.
-pub const MAINTENANCE_TOKEN_MAX: Duration = Duration::from_secs(1500);
 
 /// A maintenance. Its timeouts hold while the element exists, whatever the time is.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -82,15 +80,8 @@ impl Maintenance {
 
 pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Maintenance> {
     let element = child(root, "maintenance")?;
-    let help = "write 2.5 times the length of the outage in milliseconds, or use `cman maintenance \
-                begin`";
-    let token =
-        Number { unit: " ms", ..Number::new(1..=MAINTENANCE_TOKEN_MAX.as_secs() * 1000, help) };
-    let token = token.of(element, "token", findings).map(Duration::from_millis);
-    let help = "write the length of the outage in milliseconds, or use `cman maintenance begin`";
-    let longest_ms = tolerance_of_token(MAINTENANCE_TOKEN_MAX).as_secs() * 1000;
-    let tolerance = Number { unit: " ms", ..Number::new(1..=longest_ms, help) };
-    let tolerance = tolerance.of(element, "tolerance", findings).map(Duration::from_millis);
+    let token = MAINTENANCE_TOKEN.read(element, findings).map(Duration::from_millis);
+    let tolerance = MAINTENANCE_TOLERANCE.read(element, findings).map(Duration::from_millis);
     let services = match attribute(element, "services").map_or("*", |it| it.value().trim()) {
         "*" => Covered::All,
         names => Covered::Named(node_names(names).map(str::to_owned).collect()),

@@ -1,12 +1,13 @@
 //! Options that change when a part of the cluster has quorum.
 
 use crate::{
+    cluster_settings::LAST_MAN_STANDING_WINDOW,
     code::Code,
     config::Config,
     diagnostic::Findings,
     elements::NodeRead,
     text::shown,
-    value::{self, duration, span_of, switch},
+    value::{self, span_of, switch},
 };
 use cman_types::{NodeId, VoteOptions};
 use core::{fmt, time::Duration};
@@ -14,8 +15,6 @@ use roxmltree::{Attribute, Node};
 
 /// The window of `last_man_standing` where none is given.
 const WINDOW_DEFAULT: Duration = Duration::from_millis(10_000);
-/// The longest one: an hour in which the cluster survives no further failure is long enough.
-const WINDOW_MAX: Duration = Duration::from_secs(3600);
 
 /// The node that breaks a tie between two halves of the cluster. Of several nodes, the first one
 /// counts that did not give up its votes.
@@ -142,8 +141,7 @@ fn last_man_standing(
     findings: &mut Findings<'_>,
 ) -> Option<Duration> {
     const NAME: &str = "last_man_standing";
-    const WINDOW: &str = "last_man_standing_window";
-    if !is_on(cman, NAME, WINDOW, findings) {
+    if !is_on(cman, NAME, LAST_MAN_STANDING_WINDOW.name, findings) {
         return None;
     }
     if others.two_node {
@@ -152,10 +150,9 @@ fn last_man_standing(
         findings.report(Code::OptionUnused, span_of(cman, NAME), message, "remove it");
     }
     exclude_disk(cman, NAME, others, findings);
-    let help = "write the milliseconds for which the membership must be stable, such as \
-                last_man_standing_window=\"10000\", or leave it out for that default";
-    let range = Duration::from_millis(1)..=WINDOW_MAX;
-    Some(duration(cman, WINDOW, range, 1, help, findings).unwrap_or(WINDOW_DEFAULT))
+
+    let window = LAST_MAN_STANDING_WINDOW.read(cman, findings);
+    Some(window.map_or(WINDOW_DEFAULT, Duration::from_millis))
 }
 
 fn chosen_nodes(

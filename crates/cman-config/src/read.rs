@@ -5,11 +5,11 @@
 
 use crate::{
     alert,
+    cluster_settings::{TOKEN, TOLERANCE},
     code::Code,
     config::{
         CLUSTER_NAME_MAX, Config, MULTICAST_TTL_DEFAULT, NodeConfig, PORT_DEFAULT,
-        SHUTDOWN_TIMEOUT_DEFAULT, TOKEN_DEFAULT, TOKEN_MAX, TOKEN_MIN, TOLERANCES, Transport,
-        cluster_id_of, usable_name,
+        SHUTDOWN_TIMEOUT_DEFAULT, TOKEN_DEFAULT, Transport, cluster_id_of, usable_name,
     },
     diagnostic::Findings,
     elements::{Cman, NodeRead},
@@ -21,7 +21,7 @@ use crate::{
     read_fencing, read_services, rules,
     text::shown,
     unused,
-    value::{self, Number, child, children, duration},
+    value::{self, Number, child, children},
     votes, witness,
 };
 use cman_types::FeatureLevel;
@@ -45,8 +45,8 @@ pub(crate) fn config(
     let name = cluster_name(root, findings);
     let config_version = config_version(root, findings);
     let mut nodes = nodes(root, findings);
-    let token = child(root, "totem").and_then(|totem| token(totem, findings));
-    let tolerance = tolerance(root, findings);
+    let token = child(root, "totem").and_then(|totem| TOKEN.read(totem, findings));
+    let tolerance = TOLERANCE.read(root, findings).map(Duration::from_millis);
     let quorumd = child(root, "quorumd");
     let (shortest_poll, default_poll) = quorum_device::poll_times(quorumd);
     let cman = cman.map(|cman| Cman::read(cman, shortest_poll, findings)).unwrap_or_default();
@@ -100,7 +100,7 @@ pub(crate) fn config(
         dscp: cman.dscp,
         transport: cman.transport.unwrap_or(Transport::Multicast),
         encryption: cman.encryption.unwrap_or(true),
-        token: token.unwrap_or(TOKEN_DEFAULT),
+        token: token.map_or(TOKEN_DEFAULT, Duration::from_millis),
         tolerance,
         shutdown_timeout: cman.shutdown_timeout.unwrap_or(SHUTDOWN_TIMEOUT_DEFAULT),
         quorum_device,
@@ -179,23 +179,6 @@ fn config_version(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u64
         return Some(1);
     }
     Number::new(1..=u64::MAX, help).read(&attribute, findings)
-}
-
-/// The shortest token time that the cluster suite accepted. Lower values are probably seconds.
-const TOKEN_MIN_OF_SUITE_MS: u64 = 30;
-
-fn token(totem: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Duration> {
-    let help = "write the milliseconds after which an unresponsive node is removed, such as \
-                token=\"1800\", or leave it out for that default";
-    duration(totem, "token", TOKEN_MIN..=TOKEN_MAX, TOKEN_MIN_OF_SUITE_MS, help, findings)
-}
-
-fn tolerance(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Duration> {
-    let help = "write the milliseconds for which an interruption is tolerated, such as \
-                tolerance=\"5000\", or use `cman config tolerate 5s`";
-    let milliseconds = TOLERANCES.start().as_secs() * 1000..=TOLERANCES.end().as_secs() * 1000;
-    let number = Number { unit: " ms", ..Number::new(milliseconds, help) };
-    number.of(root, "tolerance", findings).map(Duration::from_millis)
 }
 
 fn nodes<'a, 'input>(

@@ -1,43 +1,58 @@
-//! All elements and attributes, and their treatment.
+//! The schema of `cluster.conf`: all elements and attributes, and how cman treats them.
 //!
-//! One table, so that the reader, the messages about unknown names and the manual cannot disagree:
-//! everything except [`Fate::Read`] has no effect, and is reported. A new name also needs a level:
-//! see [`feature_level`](crate::feature_level).
+//! Besides its own settings, cman knows many of the original cman of 2005 and of corosync. It
+//! ignores these, and tells the author what to write instead. The messages about ignored and
+//! unknown names, the list of [later settings](crate::later_settings), and a test of the manual are
+//! all derived from this schema.
+//!
+//! A new element or attribute needs a new feature level, because earlier releases ignore it
+//! (CF-10).
 
-use crate::service_settings;
+use crate::{
+    cluster_settings::{self as settings, Setting},
+    service_settings,
+};
+use Child::{Checked, Unchecked};
+use Treatment::{NoEffect, NotUsedYet, Read, ReadFrom, SilentFor};
+use cman_types::FeatureLevel;
 
-/// The treatment of an element or attribute.
+/// How cman treats an element or an attribute.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Fate {
-    /// It is part of the configuration.
+pub(crate) enum Treatment {
+    /// It is a part of the configuration.
     Read,
-    /// Older versions read it, cman does not. The text is the replacement.
+    /// It is a part of the configuration if the file has at least this feature level.
+    ReadFrom(FeatureLevel),
+    /// It is obsolete, and gets a warning. The text says what to write instead.
     NoEffect(&'static str),
-    /// This version does not support it. The text informs the author. Its content is not checked.
+    /// It is for a feature or program that this version lacks, and gets a note with this text.
     NotUsedYet(&'static str),
-    /// One of these values asks for what cman does anyway, and needs no words. Any other has that
-    /// fate.
-    Unless(&'static [&'static str], &'static Self),
+    /// It is ignored. These values ask for what cman does anyway, so they are accepted silently.
+    /// Any other value gets the second treatment.
+    SilentFor(&'static [&'static str], &'static Self),
 }
 
-impl Fate {
-    /// The treatment for this value.
+impl Treatment {
+    /// Resolves [`Self::SilentFor`] for an attribute with this value.
     pub(crate) fn with_value(self, value: &str) -> Self {
-        match self {
-            Self::Unless(usual, _) if usual.iter().any(|v| value.eq_ignore_ascii_case(v)) => {
-                Self::Read
-            }
-            Self::Unless(_, &fate) => fate,
-            fate => fate,
-        }
+        let Self::SilentFor(accepted, &otherwise) = self else { return self };
+        let is_accepted = accepted.iter().any(|word| value.eq_ignore_ascii_case(word));
+        if is_accepted { Self::Read } else { otherwise }
+    }
+
+    /// Whether the element or attribute is a part of the configuration, at some feature level.
+    pub(crate) const fn is_read(self) -> bool {
+        matches!(self, Self::Read | Self::ReadFrom(_))
     }
 }
 
-/// An element, its attributes and what it may contain.
+/// An element, with its attributes and the elements that it may contain.
 #[derive(Debug)]
 pub(crate) struct Element {
     pub(crate) name: &'static str,
-    pub(crate) attributes: &'static [(&'static str, Fate)],
+    /// The feature level that has added the element.
+    pub(crate) level: FeatureLevel,
+    pub(crate) attributes: &'static [(&'static str, Treatment)],
     /// Whether all other attributes are options of a fence agent.
     pub(crate) takes_options: bool,
     pub(crate) children: &'static [Child],
@@ -48,18 +63,18 @@ pub(crate) struct Element {
 /// An element within another one.
 #[derive(Debug)]
 pub(crate) enum Child {
-    /// An element whose content is checked.
-    Known(&'static Element),
-    /// An element whose content is not checked, because of its own fate.
-    Closed(&'static str, Fate),
+    /// An element whose attributes and children are checked against the schema.
+    Checked(&'static Element),
+    /// An element that is treated as a whole, whatever it contains.
+    Unchecked(&'static str, Treatment),
 }
 
 impl Child {
     /// The name of the element.
     pub(crate) const fn name(&self) -> &'static str {
         match self {
-            Self::Known(element) => element.name,
-            Self::Closed(name, _) => name,
+            Self::Checked(element) => element.name,
+            Self::Unchecked(name, _) => name,
         }
     }
 }
@@ -70,30 +85,41 @@ impl Element {
         self.children.iter().find(|child| child.name() == name)
     }
 
-    /// An attribute of this name, and what becomes of it.
-    pub(crate) fn attribute(&self, name: &str) -> Option<(&'static str, Fate)> {
+    /// Returns the entry of the attribute with this name.
+    pub(crate) fn attribute(&self, name: &str) -> Option<(&'static str, Treatment)> {
         self.attributes.iter().find(|(known, _)| *known == name).copied()
     }
 
     /// Whether an attribute of this name is part of the configuration.
     pub(crate) fn reads(&self, name: &str) -> bool {
-        self.attribute(name).is_some_and(|(_, fate)| fate == Read)
+        self.attribute(name).is_some_and(|(_, treatment)| treatment.is_read())
     }
 }
 
-use Child::{Closed, Known};
-use Fate::{NoEffect, NotUsedYet, Read, Unless};
+/// Returns the entry of an attribute that is declared in the table of settings.
+const fn entry<T>(setting: &Setting<T>) -> (&'static str, Treatment) {
+    (setting.name, ReadFrom(setting.level))
+}
 
-/// What most elements have in common: no options, no elements within, at most once.
-const PLAIN: Element =
-    Element { name: "", attributes: &[], takes_options: false, children: &[], once: true };
+/// The defaults for an element: it is empty, and may be given once.
+const PLAIN: Element = Element {
+    name: "",
+    level: FeatureLevel::BASE,
+    attributes: &[],
+    takes_options: false,
+    children: &[],
+    once: true,
+};
 const REPEATED: Element = Element { once: false, ..PLAIN };
+/// The defaults for the elements within a service, which were added together.
+const SERVICE_PART: Element = Element { level: FeatureLevel::SERVICE_STEPS, ..REPEATED };
 
-const NO_LOCKS: Fate = NotUsedYet("locks are not managed by this version; it may stay in the file");
-const NO_DAEMON: Fate = NoEffect("remove it; cman has no other daemon beneath it");
-const NO_SERVICE: Fate = NoEffect("remove it; there is no such service");
-const NEGOTIATED: Fate = NoEffect("remove it; nodes negotiate the version of their protocol");
-const INTERFACE: Fate =
+const NO_LOCKS: Treatment =
+    NotUsedYet("locks are not managed by this version; it may stay in the file");
+const NO_DAEMON: Treatment = NoEffect("remove it; cman has no other daemon beneath it");
+const NO_SERVICE: Treatment = NoEffect("remove it; there is no such service");
+const NEGOTIATED: Treatment = NoEffect("remove it; nodes negotiate the version of their protocol");
+const INTERFACE: Treatment =
     NoEffect("remove it; the interface is the one with the address of the node's name");
 
 /// The root.
@@ -103,53 +129,54 @@ pub(crate) static CLUSTER: Element = Element {
         ("name", Read),
         ("config_version", Read),
         ("feature_level", Read),
-        // Not in `totem`: scripts add that element to the file of a new cluster.
-        ("tolerance", Read),
+        // The tolerance is not an attribute of `totem`, because scripts add that element to the
+        // file of a new cluster, and would then get it twice.
+        entry(&settings::TOLERANCE),
         ("alias", NoEffect("remove it; `name` is the only name of the cluster")),
     ],
     children: &[
-        Known(&CMAN),
-        Known(&TOTEM),
-        Known(&CLUSTERNODES),
-        Known(&FENCEDEVICES),
-        Closed("aisexec", NO_DAEMON),
-        Closed("amf", NO_SERVICE),
-        Closed(
+        Checked(&CMAN),
+        Checked(&TOTEM),
+        Checked(&CLUSTERNODES),
+        Checked(&FENCEDEVICES),
+        Unchecked("aisexec", NO_DAEMON),
+        Unchecked("amf", NO_SERVICE),
+        Unchecked(
             "clvmd",
             NotUsedYet("it concerns the program clvmd, not this version; it may stay in the file"),
         ),
-        Closed("dlm", NO_LOCKS),
-        Closed("event", NO_SERVICE),
-        Known(&FENCE_DAEMON),
-        Known(&GUARD),
-        Known(&SERVICES),
-        Known(&WITNESS),
-        Known(&MAINTENANCE),
-        Known(&ALERT),
-        Closed(
+        Unchecked("dlm", NO_LOCKS),
+        Unchecked("event", NO_SERVICE),
+        Checked(&FENCE_DAEMON),
+        Checked(&GUARD),
+        Checked(&SERVICES),
+        Checked(&WITNESS),
+        Checked(&MAINTENANCE),
+        Checked(&ALERT),
+        Unchecked(
             "fence_xvmd",
             NotUsedYet("it concerns the program fence_xvmd, not this version; it may stay"),
         ),
-        Closed(
+        Unchecked(
             "gfs_controld",
             NotUsedYet("file systems are not managed by this version; it may stay in the file"),
         ),
-        Closed("group", NoEffect("remove it; groups need no settings of their own")),
-        Closed("gulm", NoEffect("remove it; the nodes themselves agree, without lock servers")),
-        Closed(
+        Unchecked("group", NoEffect("remove it; groups need no settings of their own")),
+        Unchecked("gulm", NoEffect("remove it; the nodes themselves agree, without lock servers")),
+        Unchecked(
             "logging",
             NotUsedYet("logging is configured when cmand is started; it may stay in the file"),
         ),
-        Closed("quorumd", Read),
-        Closed(
+        Unchecked("quorumd", Read),
+        Unchecked(
             "rm",
             NotUsedYet("it concerns rgmanager; cman runs what is in `<services>`. It may stay"),
         ),
-        Closed(
+        Unchecked(
             "service",
             NoEffect("remove it; an address or a unit for one node belongs in `<services>`"),
         ),
-        Closed(
+        Unchecked(
             "uidgid",
             NotUsedYet("only root may use the sockets of this version; it may stay in the file"),
         ),
@@ -157,7 +184,7 @@ pub(crate) static CLUSTER: Element = Element {
     ..PLAIN
 };
 
-const OPERATOR: Fate =
+const OPERATOR: Treatment =
     NotUsedYet("`cman node confirm-off NAME` says that a node is off; it may stay");
 
 /// Which nodes are fenced automatically, and when.
@@ -172,7 +199,7 @@ static FENCE_DAEMON: Element = Element {
         ("override_time", OPERATOR),
         (
             "skip_undefined",
-            Unless(&["1"], &NotUsedYet("nodes without a fence method are never fenced")),
+            SilentFor(&["1"], &NotUsedYet("nodes without a fence method are never fenced")),
         ),
     ],
     ..PLAIN
@@ -181,51 +208,73 @@ static FENCE_DAEMON: Element = Element {
 /// What resets machines that have lost their quorum.
 static GUARD: Element = Element {
     name: "guard",
-    attributes: &[("programs", Read), ("stop_time", Read), ("timeout", Read), ("watchdog", Read)],
+    attributes: &[
+        ("programs", Read),
+        entry(&settings::GUARD_STOP_TIME),
+        entry(&settings::GUARD_TIMEOUT),
+        ("watchdog", Read),
+    ],
     ..PLAIN
 };
 
 /// The list of services.
-static SERVICES: Element = Element { name: "services", children: &[Known(&SERVICE)], ..PLAIN };
+static SERVICES: Element = Element {
+    name: "services",
+    level: FeatureLevel::SERVICES,
+    children: &[Checked(&SERVICE)],
+    ..PLAIN
+};
 
 /// What runs on one node at a time.
 static SERVICE: Element = Element {
     name: "service",
     attributes: &SERVICE_ATTRIBUTES,
-    children: &[Known(&ADDRESS), Known(&DRBD), Known(&MOUNT), Known(&UNIT), Known(&AGENT)],
+    children: &[
+        Checked(&ADDRESS),
+        Checked(&DRBD),
+        Checked(&MOUNT),
+        Checked(&UNIT),
+        Checked(&AGENT),
+    ],
     ..REPEATED
 };
 
 /// The name of a service, followed by its settings.
 #[expect(clippy::indexing_slicing, reason = "a wrong index in a constant fails the build")]
-const SERVICE_ATTRIBUTES: [(&str, Fate); 1 + service_settings::ALL.len()] = {
+const SERVICE_ATTRIBUTES: [(&str, Treatment); 1 + service_settings::ALL.len()] = {
     let mut attributes = [("name", Read); 1 + service_settings::ALL.len()];
     let mut index = 0;
     while index < service_settings::ALL.len() {
-        attributes[1 + index] = (service_settings::ALL[index].name, Read);
+        let setting = service_settings::ALL[index];
+        attributes[1 + index] = (setting.name, ReadFrom(setting.level));
         index += 1;
     }
     attributes
 };
 
 static ADDRESS: Element =
-    Element { name: "address", attributes: &[("ip", Read), ("interface", Read)], ..REPEATED };
+    Element { name: "address", attributes: &[("ip", Read), ("interface", Read)], ..SERVICE_PART };
 
-static DRBD: Element = Element { name: "drbd", attributes: &[("resource", Read)], ..REPEATED };
+static DRBD: Element = Element {
+    name: "drbd",
+    level: FeatureLevel::DRBD,
+    attributes: &[("resource", Read)],
+    ..REPEATED
+};
 
 static MOUNT: Element = Element {
     name: "mount",
     attributes: &[("device", Read), ("directory", Read), ("type", Read), ("options", Read)],
-    ..REPEATED
+    ..SERVICE_PART
 };
 
-static UNIT: Element = Element { name: "unit", attributes: &[("name", Read)], ..REPEATED };
+static UNIT: Element = Element { name: "unit", attributes: &[("name", Read)], ..SERVICE_PART };
 
 static AGENT: Element = Element {
     name: "agent",
     attributes: &[("name", Read)],
-    children: &[Known(&PARAM)],
-    ..REPEATED
+    children: &[Checked(&PARAM)],
+    ..SERVICE_PART
 };
 
 static PARAM: Element =
@@ -234,9 +283,10 @@ static PARAM: Element =
 /// A planned outage, or work on a service.
 static MAINTENANCE: Element = Element {
     name: "maintenance",
+    level: FeatureLevel::MAINTENANCE,
     attributes: &[
-        ("token", Read),
-        ("tolerance", Read),
+        entry(&settings::MAINTENANCE_TOKEN),
+        entry(&settings::MAINTENANCE_TOLERANCE),
         ("until", Read),
         ("services", Read),
         ("reason", Read),
@@ -247,20 +297,22 @@ static MAINTENANCE: Element = Element {
 /// The command that reports failures.
 static ALERT: Element = Element {
     name: "alert",
-    attributes: &[("command", Read), ("delay", Read), ("repeat", Read)],
+    level: FeatureLevel::ALERTS,
+    attributes: &[("command", Read), entry(&settings::ALERT_DELAY), entry(&settings::ALERT_REPEAT)],
     ..PLAIN
 };
 
 /// The deciding vote on storage.
 static WITNESS: Element = Element {
     name: "witness",
+    level: FeatureLevel::WITNESS,
     attributes: &[
         ("credentials", Read),
         ("endpoint", Read),
         ("id", Read),
-        ("ping", Read),
-        ("poll", Read),
-        ("slots", Read),
+        ("ping", ReadFrom(FeatureLevel::WITNESS_PING)),
+        entry(&settings::WITNESS_POLL),
+        ("slots", ReadFrom(FeatureLevel::DISK_WITNESS)),
         ("trial", Read),
         ("url", Read),
     ],
@@ -276,22 +328,22 @@ pub(crate) static CMAN: Element = Element {
         ("broadcast", Read),
         ("cluster_id", Read),
         ("encryption", Read),
-        ("expected_votes", Read),
+        entry(&settings::EXPECTED_VOTES),
         ("expected_votes_tracking", Read),
         ("keyfile", Read),
         ("last_man_standing", Read),
-        ("last_man_standing_window", Read),
-        ("ip_dscp", Read),
+        entry(&settings::LAST_MAN_STANDING_WINDOW),
+        entry(&settings::DSCP),
         ("link_mode", Read),
-        ("port", Read),
+        entry(&settings::PORT),
         ("quorum_dev_poll", Read),
-        ("shutdown_timeout", Read),
+        entry(&settings::SHUTDOWN_TIMEOUT),
         ("transport", Read),
         ("two_node", Read),
         ("wait_for_all", Read),
         (
             "allow_downscale",
-            Unless(
+            SilentFor(
                 &["0"],
                 &NoEffect("remove it; a node gives up its votes with `cman stop --remove`"),
             ),
@@ -299,28 +351,28 @@ pub(crate) static CMAN: Element = Element {
         ("ccsd_poll", NoEffect("remove it; there is no ccsd")),
         (
             "debug_mask",
-            Unless(&["0"], &NoEffect("remove it; logging is configured when cmand is started")),
+            SilentFor(&["0"], &NoEffect("remove it; logging is configured when cmand is started")),
         ),
-        ("disable_openais", Unless(&["1"], &NO_DAEMON)),
+        ("disable_openais", SilentFor(&["1"], &NO_DAEMON)),
         (
             "disallowed",
-            Unless(
+            SilentFor(
                 &["1"],
                 &NoEffect("remove it; nodes whose state cannot be merged are kept apart"),
             ),
         ),
         (
             "hash_cluster_id",
-            Unless(&["no", "off"], &NoEffect("write the number itself: `cluster_id=\"...\"`")),
+            SilentFor(&["no", "off"], &NoEffect("write the number itself: `cluster_id=\"...\"`")),
         ),
         ("max_queued", NoEffect("remove it; queues are bounded by the windows of the protocol")),
         ("nodename", NoEffect("start `cmand --name NODENAME`: the file is the same on every node")),
-        ("upgrading", Unless(&["no", "off"], &NEGOTIATED)),
+        ("upgrading", SilentFor(&["no", "off"], &NEGOTIATED)),
     ],
     children: &[
-        Known(&MULTICAST),
-        Known(&ALTMULTICAST),
-        Closed(
+        Checked(&MULTICAST),
+        Checked(&ALTMULTICAST),
+        Unchecked(
             "config",
             NoEffect("write `<totem token=\"...\"/>`; the other times follow from the token"),
         ),
@@ -331,28 +383,33 @@ pub(crate) static CMAN: Element = Element {
 /// The multicast address.
 pub(crate) static MULTICAST: Element = Element {
     name: "multicast",
-    attributes: &[("addr", Read), ("interface", INTERFACE), ("port", Read), ("ttl", Read)],
+    attributes: &[
+        ("addr", Read),
+        ("interface", INTERFACE),
+        entry(&settings::PORT),
+        entry(&settings::MULTICAST_TTL),
+    ],
     ..PLAIN
 };
 
 /// The multicast address of the second link.
 static ALTMULTICAST: Element = Element {
     name: "altmulticast",
-    attributes: &[("addr", Read), ("port", Read), ("ttl", Read)],
+    attributes: &[("addr", Read), entry(&settings::PORT), ("ttl", Read)],
     ..PLAIN
 };
 
-const SELF_TUNED: Fate =
+const SELF_TUNED: Treatment =
     NoEffect("nothing is needed instead: times follow from `token`, and windows from the load");
-const RINGS: Fate = NoEffect("nothing is needed instead: every path is probed all the time");
-const ENCRYPTION: Fate =
+const RINGS: Treatment = NoEffect("nothing is needed instead: every path is probed all the time");
+const ENCRYPTION: Treatment =
     NoEffect("encryption is on, unless `<cman encryption=\"off\"/>` switches it off");
 
 /// Times.
 pub(crate) static TOTEM: Element = Element {
     name: "totem",
     attributes: &[
-        ("token", Read),
+        entry(&settings::TOKEN),
         ("clear_node_high_bit", NoEffect("remove it; each `clusternode` has a `nodeid`")),
         ("cluster_name", NoEffect("write `<cluster name=\"...\">`")),
         ("consensus", SELF_TUNED),
@@ -378,26 +435,26 @@ pub(crate) static TOTEM: Element = Element {
         ("rrp_problem_count_threshold", RINGS),
         ("rrp_problem_count_timeout", RINGS),
         ("rrp_token_expired_timeout", RINGS),
-        ("secauth", Unless(&["on", "1", "yes"], &ENCRYPTION)),
+        ("secauth", SilentFor(&["on", "1", "yes"], &ENCRYPTION)),
         ("send_join", SELF_TUNED),
         ("seqno_unchanged_const", SELF_TUNED),
         ("threads", SELF_TUNED),
         ("token_retransmit", SELF_TUNED),
         ("token_retransmits_before_loss_const", SELF_TUNED),
         ("transport", NoEffect("write `<cman transport=\"...\"/>`")),
-        ("version", Unless(&["2"], &NEGOTIATED)),
+        ("version", SilentFor(&["2"], &NEGOTIATED)),
         (
             "vsftype",
-            Unless(&["none"], &NoEffect("remove it; `<cman expected_votes=\"...\"/>` decides")),
+            SilentFor(&["none"], &NoEffect("remove it; `<cman expected_votes=\"...\"/>` decides")),
         ),
         ("window_size", SELF_TUNED),
     ],
     children: &[
-        Closed(
+        Unchecked(
             "interface",
             NoEffect("write `<cman port=\"...\"><multicast addr=\"...\"/></cman>` instead"),
         ),
-        Closed(
+        Unchecked(
             "member",
             NoEffect(
                 "write `<cman transport=\"udpu\"/>`; it uses the addresses of the nodes' names",
@@ -411,7 +468,7 @@ pub(crate) static TOTEM: Element = Element {
 pub(crate) static CLUSTERNODES: Element = Element {
     name: "clusternodes",
     attributes: &[("highest_nodeid", Read)],
-    children: &[Known(&CLUSTERNODE)],
+    children: &[Checked(&CLUSTERNODE)],
     ..PLAIN
 };
 
@@ -424,15 +481,15 @@ pub(crate) static CLUSTERNODE: Element = Element {
         ("address", Read),
         ("votes", Read),
         ("votes_only", Read),
-        ("drained", Read),
+        ("drained", ReadFrom(FeatureLevel::SERVICES)),
         ("ifname", INTERFACE),
         ("weight", NO_LOCKS),
     ],
     children: &[
-        Known(&FENCE),
-        Known(&UNFENCE),
-        Known(&ALTNAME),
-        Closed(
+        Checked(&FENCE),
+        Checked(&UNFENCE),
+        Checked(&ALTNAME),
+        Unchecked(
             "multicast",
             NotUsedYet("the address is taken from `<cman><multicast addr=\"...\"/></cman>`"),
         ),
@@ -444,19 +501,20 @@ pub(crate) static CLUSTERNODE: Element = Element {
 /// The name of a node on a further link.
 static ALTNAME: Element = Element {
     name: "altname",
-    attributes: &[("name", Read), ("port", Read), ("mcast", Read), ("ttl", Read)],
+    attributes: &[("name", Read), entry(&settings::PORT), ("mcast", Read), ("ttl", Read)],
     once: false,
     ..PLAIN
 };
 
 /// How a node is fenced.
-pub(crate) static FENCE: Element = Element { name: "fence", children: &[Known(&METHOD)], ..PLAIN };
+pub(crate) static FENCE: Element =
+    Element { name: "fence", children: &[Checked(&METHOD)], ..PLAIN };
 
 /// One way to fence a node.
 pub(crate) static METHOD: Element = Element {
     name: "method",
     attributes: &[("name", Read)],
-    children: &[Known(&DEVICE)],
+    children: &[Checked(&DEVICE)],
     once: false,
     ..PLAIN
 };
@@ -472,11 +530,11 @@ pub(crate) static DEVICE: Element = Element {
 
 /// The devices that give a node access again.
 pub(crate) static UNFENCE: Element =
-    Element { name: "unfence", children: &[Known(&DEVICE)], ..PLAIN };
+    Element { name: "unfence", children: &[Checked(&DEVICE)], ..PLAIN };
 
 /// The list of fence devices.
 pub(crate) static FENCEDEVICES: Element =
-    Element { name: "fencedevices", children: &[Known(&FENCEDEVICE)], ..PLAIN };
+    Element { name: "fencedevices", children: &[Checked(&FENCEDEVICE)], ..PLAIN };
 
 /// One fence device.
 pub(crate) static FENCEDEVICE: Element = Element {
@@ -519,11 +577,11 @@ pub(crate) static ELEMENTS: [&Element; 24] = [
 mod tests {
     use super::*;
 
-    /// Names with their fates, of an element's attributes and of the elements within it.
-    fn names(element: &Element) -> Vec<(&'static str, Fate)> {
+    /// Names with their treatments, of an element's attributes and of the elements within it.
+    fn names(element: &Element) -> Vec<(&'static str, Treatment)> {
         let children = element.children.iter().map(|child| match child {
-            Known(known) => (known.name, Read),
-            Closed(name, fate) => (*name, *fate),
+            Checked(known) => (known.name, Read),
+            Unchecked(name, treatment) => (*name, *treatment),
         });
         element.attributes.iter().copied().chain(children).collect()
     }
@@ -537,16 +595,17 @@ mod tests {
         let (gone, _) = rest.split_once("## EXAMPLES").unwrap();
         for element in ELEMENTS {
             assert!(read.contains(&format!("\n### {}\n", element.name)), "{}", element.name);
-            for (name, fate) in names(element) {
+            for (name, treatment) in names(element) {
                 let quoted = format!("`{name}`");
                 let row = |chapter: &str| {
                     let of = format!("| `{}` |", element.name);
                     chapter.lines().any(|line| line.starts_with(&of) && line.contains(&quoted))
                 };
-                let fate = if let Unless(_, &fate) = fate { fate } else { fate };
-                let found = match fate {
-                    Unless(..) => false,
-                    Read => {
+                let treatment =
+                    if let SilentFor(_, &treatment) = treatment { treatment } else { treatment };
+                let found = match treatment {
+                    SilentFor(..) => false,
+                    Read | ReadFrom(_) => {
                         let heads = [format!("\n**{name}**"), format!("\n### {name}\n")];
                         heads.iter().any(|head| read.contains(head))
                     }

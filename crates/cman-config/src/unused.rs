@@ -5,7 +5,7 @@
 use crate::{
     code::Code,
     diagnostic::Findings,
-    schema::{CLUSTER, Child, ELEMENTS, Element, Fate},
+    schema::{CLUSTER, Child, ELEMENTS, Element, Treatment},
     suggest::nearest,
     text::shown,
     value,
@@ -81,7 +81,7 @@ impl Walk<'_, '_> {
             return;
         }
         let span = attribute.range_qname();
-        let Some((known, fate)) = schema.attribute(name) else {
+        let Some((known, treatment)) = schema.attribute(name) else {
             if schema.takes_options {
                 return;
             }
@@ -91,10 +91,10 @@ impl Walk<'_, '_> {
                 (message, help_for_attribute(name, schema))
             });
         };
-        let (code, help) = match fate.with_value(attribute.value().trim()) {
-            Fate::Read | Fate::Unless(..) => return,
-            Fate::NoEffect(help) => (Code::NoEffect, help),
-            Fate::NotUsedYet(help) => (Code::NotUsedYet, help),
+        let (code, help) = match treatment.with_value(attribute.value().trim()) {
+            Treatment::Read | Treatment::ReadFrom(_) | Treatment::SilentFor(..) => return,
+            Treatment::NoEffect(help) => (Code::NoEffect, help),
+            Treatment::NotUsedYet(help) => (Code::NotUsedYet, help),
         };
         if !self.noted.insert((schema.name, known)) {
             return;
@@ -141,7 +141,7 @@ impl Walk<'_, '_> {
         let span = value::tag_span(node);
         let inside = schema.name;
         match schema.child(name) {
-            Some(Child::Known(element)) => {
+            Some(Child::Checked(element)) => {
                 let before = seen.entry(name).or_insert(0);
                 *before += 1;
                 match *before {
@@ -158,21 +158,21 @@ impl Walk<'_, '_> {
                     _ => {}
                 }
             }
-            Some(Child::Closed(_, Fate::Read)) => {}
-            Some(Child::Closed(known, Fate::NoEffect(help))) => {
+            Some(Child::Unchecked(_, Treatment::Read | Treatment::ReadFrom(_))) => {}
+            Some(Child::Unchecked(known, Treatment::NoEffect(help))) => {
                 if self.noted.insert((inside, known)) {
                     let message = format!("`<{name}>` within `<{inside}>` has no effect");
                     self.findings.report(Code::NoEffect, span, message, *help);
                 }
             }
-            Some(Child::Closed(known, Fate::NotUsedYet(help))) => {
+            Some(Child::Unchecked(known, Treatment::NotUsedYet(help))) => {
                 if self.noted.insert((inside, known)) {
                     let message = format!("this version does nothing with `<{name}>`");
                     self.findings.report(Code::NotUsedYet, span, message, *help);
                 }
             }
             // Elements have no value.
-            Some(Child::Closed(_, Fate::Unless(..))) | None => {
+            Some(Child::Unchecked(_, Treatment::SilentFor(..))) | None => {
                 self.findings.report_with(Code::UnknownElement, span, || {
                     let message = format!("`<{}>` is not an element of `<{inside}>`", shown(name));
                     (message, help_for_element(name, schema))
@@ -214,7 +214,7 @@ fn help_for_attribute(name: &str, schema: &Element) -> String {
     if let Some(meant) = nearest(name, schema.attributes.iter().map(|&(known, _)| known)) {
         return format!("did you mean `{meant}`?");
     }
-    let read = schema.attributes.iter().filter(|(_, fate)| *fate == Fate::Read);
+    let read = schema.attributes.iter().filter(|(_, treatment)| treatment.is_read());
     let read: Vec<String> = read.map(|(known, _)| format!("`{known}`")).collect();
     match read.as_slice() {
         [] => format!("remove it; `<{}>` has no attributes", schema.name),

@@ -6,7 +6,6 @@ use core::{
     fmt::Display,
     net::IpAddr,
     ops::{Range, RangeInclusive},
-    time::Duration,
 };
 use roxmltree::{Attribute, Node};
 
@@ -96,21 +95,21 @@ pub(crate) fn optional<'a, 'input>(
 
 /// The treatment of a number outside its range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Outside {
+pub(crate) enum OutOfRange {
     /// Nothing sensible can be done with it.
     Refused,
     /// The cluster suite took 0 as not given.
     ZeroIsDefault,
     /// The same, and it used every number from this one on; the nearest that can be used has the
     /// same purpose.
-    NearestFrom(u64),
+    ClampedFrom(u64),
 }
 
 /// The permitted values of a number, and the advice for others.
 #[derive(Debug)]
 pub(crate) struct Number<T> {
     pub(crate) range: RangeInclusive<T>,
-    pub(crate) outside: Outside,
+    pub(crate) out_of_range: OutOfRange,
     /// The unit after the number in messages, such as " ms".
     pub(crate) unit: &'static str,
     pub(crate) help: &'static str,
@@ -119,15 +118,15 @@ pub(crate) struct Number<T> {
 impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Number<T> {
     /// A number without a unit, which is refused outside its range.
     pub(crate) const fn new(range: RangeInclusive<T>, help: &'static str) -> Self {
-        Self { range, outside: Outside::Refused, unit: "", help }
+        Self { range, out_of_range: OutOfRange::Refused, unit: "", help }
     }
 
     /// The same, but 0 stands for the default.
     pub(crate) const fn or_zero(range: RangeInclusive<T>, help: &'static str) -> Self {
-        Self { range, outside: Outside::ZeroIsDefault, unit: "", help }
+        Self { range, out_of_range: OutOfRange::ZeroIsDefault, unit: "", help }
     }
 
-    /// The number in an attribute that may be left out.
+    /// Returns the number in the optional attribute `name` of `node`.
     pub(crate) fn of(
         &self,
         node: Node<'_, '_>,
@@ -169,7 +168,7 @@ impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Number<T> {
         let negative = text.strip_prefix('-').is_some_and(|rest| rest.parse::<u64>().is_ok());
         // The cluster suite read what does not begin with a digit as 0, and `0x10` as well.
         let is_zero = !negative && digits.bytes().all(|digit| digit == b'0');
-        if is_zero && self.outside != Outside::Refused {
+        if is_zero && self.out_of_range != OutOfRange::Refused {
             let message = format!("{found}, {expected}; the default is used");
             findings.report(Code::ValueReplaced, span, message, self.help);
             return None;
@@ -184,7 +183,7 @@ impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Number<T> {
     fn used(&self, number: u64) -> Option<T> {
         let (low, high) = (*self.range.start(), *self.range.end());
         let is_outside =
-            |from| matches!(self.outside, Outside::NearestFrom(first) if from >= first);
+            |from| matches!(self.out_of_range, OutOfRange::ClampedFrom(first) if from >= first);
         match T::try_from(number).ok() {
             Some(exact) if self.range.contains(&exact) => Some(exact),
             _ if !is_outside(number) => None,
@@ -194,20 +193,16 @@ impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Number<T> {
     }
 }
 
-/// A time in whole milliseconds. The cluster suite accepted every one from `accepted_from_ms` on.
-pub(crate) fn duration(
-    node: Node<'_, '_>,
-    name: &str,
-    range: RangeInclusive<Duration>,
-    accepted_from_ms: u64,
-    help: &'static str,
-    findings: &mut Findings<'_>,
-) -> Option<Duration> {
-    let milliseconds = |time: &Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let range = milliseconds(range.start())..=milliseconds(range.end());
-    Number { range, outside: Outside::NearestFrom(accepted_from_ms), unit: " ms", help }
-        .of(node, name, findings)
-        .map(Duration::from_millis)
+impl Number<u64> {
+    /// A time in seconds, which is refused outside its range.
+    pub(crate) const fn seconds(range: RangeInclusive<u64>, help: &'static str) -> Self {
+        Self { range, out_of_range: OutOfRange::Refused, unit: " s", help }
+    }
+
+    /// A time in milliseconds, which is refused outside its range.
+    pub(crate) const fn milliseconds(range: RangeInclusive<u64>, help: &'static str) -> Self {
+        Self { range, out_of_range: OutOfRange::Refused, unit: " ms", help }
+    }
 }
 
 /// A switch that the cluster suite read as a number: 0 is off, and so was everything that is no

@@ -5,6 +5,7 @@
 //! the sum of the nodes and the disk. So both can only be quorate if E is lower than that.
 
 use crate::{
+    cluster_settings::EXPECTED_VOTES_MAX,
     code::Code,
     diagnostic::Findings,
     elements::{Cman, NodeRead},
@@ -12,10 +13,6 @@ use crate::{
     value::{self, Number, attribute, span_of, tag_span},
 };
 use roxmltree::Node;
-
-/// Most votes that can be expected: programs written against the C libraries see a signed number of
-/// 32 bits.
-pub(crate) const EXPECTED_MAX: u32 = 2_147_483_647;
 
 /// How quorum is counted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,7 +51,7 @@ pub(crate) fn quorum(
     let disk = disk.map(|disk| Disk { element: disk, votes: disk_votes(disk, nodes, findings) });
     let expected_votes = expected_votes(cman, nodes, sum, disk.as_ref(), findings);
     let disk_votes = disk.map_or(0, |disk| disk.votes);
-    let disk_votes = u32::try_from(disk_votes).unwrap_or(EXPECTED_MAX);
+    let disk_votes = u32::try_from(disk_votes).unwrap_or(EXPECTED_VOTES_MAX);
     Quorum { two_node: false, expected_votes, disk_votes }
 }
 
@@ -76,7 +73,7 @@ fn disk_votes(disk: Node<'_, '_>, nodes: &[NodeRead<'_, '_>], findings: &mut Fin
     };
     let help =
         "write the votes that the disk has, such as votes=\"1\" with an even number of nodes";
-    Number::new(0..=u64::from(EXPECTED_MAX), help).read(&given, findings).unwrap_or(0)
+    Number::new(0..=u64::from(EXPECTED_VOTES_MAX), help).read(&given, findings).unwrap_or(0)
 }
 
 /// The expected votes: as given, but at least all that there are.
@@ -99,7 +96,7 @@ fn expected_votes(
         return 1;
     }
     let all = sum + disk.map_or(0, |disk| disk.votes);
-    let all_known = u32::try_from(all).unwrap_or(EXPECTED_MAX).min(EXPECTED_MAX);
+    let all_known = u32::try_from(all).unwrap_or(EXPECTED_VOTES_MAX).min(EXPECTED_VOTES_MAX);
     let voters = match disk {
         Some(disk) if disk.votes > 0 => {
             format!("the nodes have {sum} votes and the quorum disk {}", disk.votes)

@@ -1,12 +1,13 @@
 //! Parses every file in `tests/fixtures`, and compares the result with the text beside it.
 //! `REWRITE=1 cargo test -p cman-config` rewrites the texts; review them.
 //!
-//! The name of a fixture begins with the code that it causes.
+//! The name of a fixture begins with the code that it causes. A text shows only the fields of the
+//! configuration that differ from those of `defaults.conf`, so that a new setting changes one text.
 #![expect(clippy::unwrap_used, reason = "a fixture that cannot be read is a failed test")]
 
-use cman_config::{Code, Fencing, parse};
+use cman_config::{Code, Config, Fencing, Parsed, parse};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt::Write,
     fs,
     path::{Path, PathBuf},
@@ -44,16 +45,33 @@ fn inputs() -> BTreeMap<String, Vec<u8>> {
     inputs
 }
 
-/// The result for a file: its problems, and the configuration if there is one.
-fn outcome(bytes: &[u8]) -> String {
-    match parse("cluster.conf", bytes) {
-        Ok(parsed) if parsed.fencing == Fencing::default() => {
-            format!("{}{:#?}\n", parsed.warnings, parsed.config)
-        }
-        Ok(parsed) => {
-            format!("{}{:#?}\n{:#?}\n", parsed.warnings, parsed.config, parsed.fencing)
-        }
-        Err(problems) => problems.to_string(),
+/// The fixture that leaves out every setting. Only its text shows all fields.
+const DEFAULTS: &str = "defaults";
+
+/// Prints a configuration without the fields that have their default value.
+fn without_defaults(config: &Config) -> String {
+    let file = fs::read(fixtures().join(format!("{DEFAULTS}.conf"))).unwrap();
+    let defaults = format!("{:#?}", parse("cluster.conf", &file).unwrap().config);
+    let is_complete_field = |line: &&str| line.contains(": ") && line.ends_with(',');
+    let default_fields: BTreeSet<&str> = defaults.lines().filter(is_complete_field).collect();
+
+    let text = format!("{config:#?}");
+    let lines: Vec<&str> = text.lines().filter(|line| !default_fields.contains(line)).collect();
+    lines.join("\n")
+}
+
+/// Returns the problems of a file, followed by its configuration if it is valid.
+fn outcome(name: &str, bytes: &[u8]) -> String {
+    let Parsed { warnings, config, fencing, .. } = match parse("cluster.conf", bytes) {
+        Ok(parsed) => parsed,
+        Err(problems) => return problems.to_string(),
+    };
+
+    let config = if name == DEFAULTS { format!("{config:#?}") } else { without_defaults(&config) };
+    if fencing == Fencing::default() {
+        format!("{warnings}{config}\n")
+    } else {
+        format!("{warnings}{config}\n{fencing:#?}\n")
     }
 }
 
@@ -63,7 +81,7 @@ fn fixtures_are_judged_as_recorded() {
     let mut different = Vec::new();
     for (name, bytes) in inputs() {
         let path = fixtures().join(format!("{name}.txt"));
-        let got = outcome(&bytes);
+        let got = outcome(&name, &bytes);
         if rewrite {
             fs::write(&path, &got).unwrap();
         } else if fs::read_to_string(&path).unwrap_or_default() != got {

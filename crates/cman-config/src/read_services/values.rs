@@ -3,7 +3,7 @@
 use crate::{
     diagnostic::Findings,
     service_settings::{Kind, Setting, Value},
-    value::{Number, Outside, choice, optional},
+    value::{Number, choice, optional},
 };
 use core::time::Duration;
 use roxmltree::Node;
@@ -20,8 +20,7 @@ fn given<'a>(
     let name = setting.name;
     match setting.kind {
         Kind::Seconds { min, advice } => {
-            let range = min..=SECONDS_MAX;
-            let number = Number { range, outside: Outside::Refused, unit: " s", help: advice };
+            let number = Number::seconds(min..=SECONDS_MAX, advice);
             number.of(service, name, findings).map(Value::seconds)
         }
         Kind::Port => {

@@ -5,11 +5,12 @@ mod disk;
 pub use disk::DISK_SLOTS_MAX;
 
 use crate::{
+    cluster_settings::WITNESS_POLL,
     code::Code,
-    config::{Config, DEVICE_POLL_MAX},
+    config::Config,
     diagnostic::Findings,
     fencing::Fencing,
-    value::{self, Number, Outside, child, span_of, tag_span},
+    value::{self, child, span_of, tag_span},
 };
 use cman_types::{NodeId, NodeSet, secret::HIDDEN};
 use core::{fmt, net::IpAddr, time::Duration};
@@ -17,8 +18,6 @@ use roxmltree::Node;
 
 /// The period of the polls where none is given.
 const POLL_DEFAULT_MS: u64 = 1000;
-/// With a shorter one, the scheduler alone would make the vote come and go.
-const POLL_MIN_MS: u64 = 200;
 /// The longest id.
 const ID_BYTES_MAX: usize = 64;
 
@@ -240,10 +239,7 @@ pub(crate) fn read(
     let element = child(root, "witness")?;
     let url = value::required(element, "url", "url=\"s3://BUCKET/NAME\"", findings);
     let id = value::required(element, "id", "it with `cman witness add`", findings);
-    let help = "leave it out for the default of 1000";
-    let range = POLL_MIN_MS..=u64::try_from(DEVICE_POLL_MAX.as_millis()).unwrap_or(u64::MAX);
-    let poll = Number { range, outside: Outside::Refused, unit: " ms", help };
-    let poll = poll.of(element, "poll", findings).unwrap_or(POLL_DEFAULT_MS);
+    let poll = WITNESS_POLL.read(element, findings).unwrap_or(POLL_DEFAULT_MS);
     let text = |name| value::attribute(element, name).map(|found| found.value().trim().to_owned());
     let mut refuse = |name, why: &str| {
         let message = format!("`{name}` of the witness cannot be used: {why}");
