@@ -8,7 +8,6 @@
 use cman_config::{Code, Config, Fencing, Parsed, parse};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt::Write,
     fs,
     path::{Path, PathBuf},
 };
@@ -27,19 +26,18 @@ fn inputs() -> BTreeMap<String, Vec<u8>> {
             inputs.insert(name, fs::read(path).unwrap());
         }
     }
+
     let nodes: Vec<(u32, String)> = (1..=4097).map(|id| (id, format!("n{id}"))).collect();
     let nodes: Vec<(u32, &str)> = nodes.iter().map(|(id, name)| (*id, name.as_str())).collect();
     let many = cman_config::template("alpha", &nodes, None);
     inputs.insert("CM0303-too-many-nodes".to_owned(), many.into_bytes());
+
     inputs.insert("CM0002-huge".to_owned(), vec![b' '; cman_config::FILE_SIZE_MAX + 1]);
     let elements = format!("<cluster>{}</cluster>", "<a/>".repeat(200_000));
     inputs.insert("CM0002-many-elements".to_owned(), elements.into_bytes());
     let deep = format!("<cluster>\n{}{}</cluster>", "<a>\n".repeat(30_000), "</a>".repeat(30_000));
     inputs.insert("CM0002-deep".to_owned(), deep.into_bytes());
-    let attributes: String = (0..2001).fold(String::new(), |mut text, n| {
-        write!(text, " a{n}=\"\"").unwrap();
-        text
-    });
+    let attributes: String = (0..2001).map(|number| format!(" a{number}=\"\"")).collect();
     let attributes = format!("<cluster\n {attributes}/>");
     inputs.insert("CM0002-many-attributes".to_owned(), attributes.into_bytes());
     inputs
@@ -76,7 +74,7 @@ fn outcome(name: &str, bytes: &[u8]) -> String {
 }
 
 #[test]
-fn fixtures_are_judged_as_recorded() {
+fn each_fixture_gives_its_recorded_result() {
     let rewrite = std::env::var_os("REWRITE").is_some();
     let mut different = Vec::new();
     for (name, bytes) in inputs() {
