@@ -1,7 +1,9 @@
-//! The parameters that every OCF agent accepts, although its metadata do not list them.
+//! The parameters that cman accepts for every OCF agent, although the agent does not list them.
 //!
-//! They are stored like the agent's own. A keeper that does not know one of them refuses to run the
-//! step, which is safer than ignoring a name or a secret.
+//! An OCF agent is a script that starts, stops and monitors a resource. Its metadata list the
+//! parameters that it understands. The parameters here are for cman itself or for the agents' shell
+//! library, and are stored in the same list. An earlier release that does not know one of them
+//! refuses to run the step, which is safer than ignoring an instance name or a secret.
 
 use crate::steps::Agent;
 use cman_types::{
@@ -15,7 +17,7 @@ pub const NAME: &str = "cman_name";
 pub const SECRET: &str = "cman_secret";
 /// The rest of a name with this prefix is a variable in the environment of the agent.
 pub const ENVIRONMENT_PREFIX: &str = "cman_env_";
-/// With the value `off`, a trial leaves out `validate-all`.
+/// With the value `off`, cman does not call `validate-all` when it checks a new step.
 pub const VALIDATE: &str = "cman_validate";
 /// The parameters that extend time limits of the metadata, each with its action.
 pub const TIMEOUTS: [(&str, &str); 3] = [
@@ -23,14 +25,14 @@ pub const TIMEOUTS: [(&str, &str); 3] = [
     ("cman_stop_timeout", "stop"),
     ("cman_monitor_timeout", "monitor"),
 ];
-/// Selects a more thorough `monitor`.
+/// The standard parameter that selects a more thorough `monitor` action.
 pub const CHECK_LEVEL: &str = "OCF_CHECK_LEVEL";
 /// The shell library of resource-agents reads these, and writes a trace of each action.
 const TRACING: [&str; 2] = ["trace_ra", "trace_dir"];
 
 /// File system types without a block device of their own. `none` is for bind mounts.
 const WITHOUT_DISK: [&str; 7] = ["ceph", "cifs", "glusterfs", "nfs", "nfs4", "none", "tmpfs"];
-/// Further such types, which release 0.4.0 refuses.
+/// More types without a block device. Release 0.4.0 refuses them, so they need feature level 4.
 const LATER_WITHOUT_DISK: [&str; 14] = [
     "9p",
     "aznfs",
@@ -58,10 +60,11 @@ pub fn is_for_cman(parameter: &str) -> bool {
 /// Whether every agent accepts a parameter.
 #[must_use]
 pub fn is_universal(parameter: &str) -> bool {
-    is_for_cman(parameter) || parameter == CHECK_LEVEL || needs_fourth_level(parameter)
+    is_for_cman(parameter) || parameter == CHECK_LEVEL || is_extension(parameter)
 }
 
-pub(crate) fn needs_fourth_level(parameter: &str) -> bool {
+/// Whether a parameter needs [`FeatureLevel::AGENT_EXTENSIONS`].
+pub(crate) fn is_extension(parameter: &str) -> bool {
     [NAME, SECRET].contains(&parameter)
         || TRACING.contains(&parameter)
         || parameter.strip_prefix(ENVIRONMENT_PREFIX).is_some_and(|variable| !variable.is_empty())
@@ -84,12 +87,14 @@ impl Agent {
     /// Sets a parameter, or removes it.
     pub fn set(&mut self, parameter: &str, value: Option<String>) {
         self.parameters.retain(|(name, _)| name != parameter);
-        self.parameters.extend(value.map(|value| (parameter.to_owned(), value)));
+        if let Some(value) = value {
+            self.parameters.push((parameter.to_owned(), value));
+        }
         self.parameters.sort();
     }
 
-    /// The name of this agent as the step at `index`. Agents name containers, pid files and SCSI
-    /// serial numbers after it (KP-38).
+    /// Returns the instance name of this agent as the step at `index` of a service. Agents name
+    /// containers, pid files and SCSI serial numbers after the instance (KP-38).
     #[must_use]
     pub fn instance(&self, service: &str, index: usize) -> String {
         self.value(NAME).map_or_else(|| default_instance(service, index), str::to_owned)
@@ -123,22 +128,26 @@ impl Agent {
     /// The lowest feature level at which all nodes can run this step.
     #[must_use]
     pub fn level(&self) -> FeatureLevel {
-        if self.parameters.iter().any(|(name, _)| needs_fourth_level(name)) {
+        if self.parameters.iter().any(|(name, _)| is_extension(name)) {
             return FeatureLevel::AGENT_EXTENSIONS;
         }
         self.level_without_disk().unwrap_or(FeatureLevel::SERVICE_STEPS)
     }
 
-    /// For a `Filesystem` agent that mounts no block device, the level from which it is accepted.
+    /// Returns the feature level from which this `Filesystem` agent is accepted. The result is
+    /// `None` for other agents, and for a file system on a block device, which needs a mount step.
     pub(crate) fn level_without_disk(&self) -> Option<FeatureLevel> {
         if self.name != "Filesystem" {
             return None;
         }
-        let [kind, device] = ["fstype", "device"].map(|name| self.value(name).unwrap_or_default());
-        // A copy without secrets does not tell the type.
+        let kind = self.value("fstype").unwrap_or_default();
+        let device = self.value("device").unwrap_or_default();
+
+        // In a redacted copy of the file all values are hidden, and that copy must still be valid.
         if kind == HIDDEN || WITHOUT_DISK.contains(&kind) {
             return Some(FeatureLevel::SERVICE_STEPS);
         }
+
         let is_remote = device.starts_with("//")
             || device == HIDDEN
             || !device.starts_with('/') && device.contains(":/");
@@ -151,8 +160,8 @@ impl Agent {
 mod tests {
     use super::*;
 
-    /// The messages about a file of this level in which each service has one agent, written as
-    /// `AGENT NAME=VALUE...`.
+    /// Parses a file of this level with one service for each agent, which is written as
+    /// `AGENT NAME=VALUE...`. Returns the errors, or else the warnings about the feature level.
     fn problems(level: u16, agents: &[&str]) -> String {
         let mut services = String::new();
         for (number, agent) in agents.iter().enumerate() {
@@ -194,7 +203,7 @@ mod tests {
         assert!(problems(4, &["Filesystem fstype=xfs device=/dev/a:/b"]).contains("--mount"));
     }
 
-    /// KP-38
+    /// Two steps with the same instance name would share containers and pid files (KP-38).
     #[test]
     fn an_instance_name_belongs_to_one_step() {
         assert_eq!(problems(4, &["a lun=1 cman_name=lun.1", "a lun=2 cman_name=lun.2", "a"]), "");

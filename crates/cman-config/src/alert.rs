@@ -21,9 +21,10 @@ pub struct AlertConfig {
 }
 
 impl AlertConfig {
-    /// Longer than an ordinary failover, so that its passing problems are not reported.
+    /// The default delay is longer than an ordinary failover, so that the temporary problems of a
+    /// failover are not reported.
     pub const DELAY_DEFAULT: Duration = Duration::from_secs(30);
-    /// One reminder a day.
+    /// By default there is one reminder a day.
     pub const REPEAT_DEFAULT: Duration = Duration::from_secs(24 * 3600);
 }
 

@@ -1,11 +1,13 @@
-//! The codes of problems: stable, documented in `cluster.conf(5)`, each with a fixture.
+//! The codes of the problems that a `cluster.conf` can have, such as `CM0202`.
+//!
+//! Each code is explained in `cluster.conf(5)`, and has an example in `tests/fixtures`.
 
 use core::fmt;
 
 /// How bad a problem is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Severity {
-    /// Something true that the author may not know; nothing needs doing.
+    /// The file is used, and the author does not have to change anything.
     Note,
     /// The file is used, but part of it does not do what its author may think.
     Warning,
@@ -86,7 +88,7 @@ codes! {
     TooManyNodes "CM0303" Error "More nodes than a cluster can have.",
     TwoNodeMisused "CM0304" Error "`two_node` in a cluster it is not made for.",
     NoVotes "CM0305" Error "No node has a vote.",
-    // CM0306 was for files that are used today, with the expected votes raised: CM0307.
+    // CM0306 is retired, and must not be used again. CM0307 covers its case.
     ExpectedBelowSum "CM0307" Warning "Fewer expected votes than there are; the sum is used.",
     NeverQuorate "CM0308" Warning "More expected votes than the nodes can reach.",
     FamilyMismatch "CM0309" Error "A multicast address and node addresses of different families.",
@@ -97,15 +99,15 @@ codes! {
     TwoNodeDecides "CM0314" Warning "`two_node` together with other expected votes than 1.",
     TwoNodeAlone "CM0315" Warning "`two_node` with a single node.",
     OptionsExclude "CM0316" Error "Options for quorum that exclude each other.",
-    TieBreakerUnknown "CM0317" Error "A tie-breaker that is no node.",
+    TieBreakerUnknown "CM0317" Error "A tie-breaker that is not a node.",
     OptionUnused "CM0318" Warning "An option for quorum that has no effect without another one.",
     TwoNodeDisk "CM0319" Warning "`two_node` together with a quorum disk.",
-    LinkNameShared "CM0320" Warning "A name on a further link that is used before.",
+    LinkNameShared "CM0320" Warning "A name on an additional link that is already in use.",
     LinkMissing "CM0321" Warning "A node without a link that other nodes have.",
     LinkContradicted "CM0322" Warning "A parameter of a link that another one contradicts.",
     NoEffect "CM0401" Warning "Something that older versions read and cman no longer does.",
     NotUsedYet "CM0402" Note "Something that is known, but that this version does nothing with.",
-    WayReplaced "CM0403" Warning "A way to send datagrams that is replaced by another one.",
+    WayReplaced "CM0403" Warning "A transport that is replaced by another one.",
     FenceDeviceUnknown "CM0501" Warning "A fence device that is not defined.",
     FenceMethodUseless "CM0502" Warning "A fence method that would not stop the node.",
     RepeatedFenceName "CM0503" Warning "Two fence devices or methods with one name.",

@@ -7,25 +7,25 @@ use crate::{Config, FenceDevice, Fencing, GUARD_AGENT, Parsed};
 use cman_types::NodeId;
 use core::ops::RangeInclusive;
 
-/// What gives quorum to nodes that are no majority.
+/// The tie-breaker of a cluster: the mechanism that can give quorum to nodes without a majority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Arbiter {
-    /// Nothing does.
+    /// There is no tie-breaker, so quorum needs a majority.
     Majority,
-    /// `witness`.
+    /// A witness on shared storage.
     Witness,
-    /// `quorumd`.
+    /// A quorum device or a quorum disk (`quorumd`).
     Device,
-    /// `auto_tie_breaker`.
+    /// The half with a preferred node wins (`auto_tie_breaker`).
     PreferredNode,
-    /// `two_node`.
+    /// Either of two nodes may continue alone (`two_node`).
     TwoNode,
-    /// `last_man_standing`.
+    /// The expected votes shrink with the membership (`last_man_standing`).
     LastManStanding,
 }
 
 impl Arbiter {
-    /// That of a configuration.
+    /// Returns the tie-breaker that a configuration uses.
     #[must_use]
     pub fn of(config: &Config) -> Self {
         let settings = [
@@ -35,7 +35,10 @@ impl Arbiter {
             (config.auto_tie_breaker.is_some(), Self::PreferredNode),
             (config.witness.is_some(), Self::Witness),
         ];
-        settings.into_iter().find(|(is_set, _)| *is_set).map_or(Self::Majority, |(_, it)| it)
+        settings
+            .into_iter()
+            .find(|(is_set, _)| *is_set)
+            .map_or(Self::Majority, |(_, arbiter)| arbiter)
     }
 
     const fn name(self) -> &'static str {
@@ -53,29 +56,31 @@ impl Arbiter {
 /// How the nodes that run programs are fenced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FenceKind {
-    /// Not at all.
+    /// There is no fence method.
     Unfenced,
     /// A device switches the machine off.
     Power,
     /// A device takes the storage from the machine.
     Storage,
-    /// The guard of the machine.
+    /// The machine's guard lets the watchdog reset it.
     Guard,
-    /// The guard, if the device for the power fails.
+    /// A power switch is tried first, and the guard is the fallback.
     PowerThenGuard,
-    /// In another way, or not all alike.
+    /// Storage fencing is combined with the guard, or the nodes differ.
     Mixed,
 }
 
 impl FenceKind {
-    /// That of one node.
+    /// Returns how this node is fenced.
     #[must_use]
     pub fn of(fencing: &Fencing, node: NodeId) -> Self {
         let agents = || fencing.devices(node).map(FenceDevice::agent);
         let is_at_storage = fencing.is_unfenced_at_start(node)
             || fencing.devices(node).any(FenceDevice::has_storage_agent);
-        let has_device = agents().any(|it| it != GUARD_AGENT);
-        match (has_device, is_at_storage, agents().any(|it| it == GUARD_AGENT)) {
+        let has_device = agents().any(|agent| agent != GUARD_AGENT);
+        let has_guard = agents().any(|agent| agent == GUARD_AGENT);
+
+        match (has_device, is_at_storage, has_guard) {
             (false, _, false) => Self::Unfenced,
             (false, _, true) => Self::Guard,
             (true, false, false) => Self::Power,
@@ -97,20 +102,19 @@ impl FenceKind {
     }
 }
 
-/// Each of these numbers of nodes with each of these kinds of fencing.
+/// One row of [`SIMULATED`]. It combines each of its cluster sizes with each kind of fencing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Combinations {
-    /// The numbers of nodes, with those that only vote.
+    /// The cluster sizes, including nodes that only vote.
     pub nodes: RangeInclusive<usize>,
-    /// The tie-breaker.
     pub arbiter: Arbiter,
-    /// The kinds of fencing.
     pub fencing: &'static [FenceKind],
-    /// Their share of the simulated clusters.
+    /// The row's share of the simulated clusters.
     pub percent: usize,
 }
 
 const GUARDED: &[FenceKind] = &[FenceKind::Guard, FenceKind::PowerThenGuard];
+/// Every kind of fencing in which all nodes are alike.
 const UNIFORM: &[FenceKind] = &[
     FenceKind::Unfenced,
     FenceKind::Power,
@@ -119,7 +123,8 @@ const UNIFORM: &[FenceKind] = &[
     FenceKind::PowerThenGuard,
 ];
 
-/// What the simulator draws. The first rows repeat the recommended part of later ones.
+/// The clusters that the simulator generates. The first two rows are the recommended set-ups. Later
+/// rows include them too, so the first two only make them more frequent.
 pub static SIMULATED: [Combinations; 7] = [
     Combinations { nodes: 2..=2, arbiter: Arbiter::Witness, fencing: GUARDED, percent: 25 },
     Combinations { nodes: 3..=3, arbiter: Arbiter::Majority, fencing: GUARDED, percent: 20 },
@@ -135,24 +140,27 @@ pub static SIMULATED: [Combinations; 7] = [
     },
 ];
 
-/// The warning for a file whose services can move in a combination that is not simulated.
+/// Returns a warning if services can fail over in a combination that is not simulated.
 #[must_use]
 pub fn warning(Parsed { config, fencing, .. }: &Parsed) -> Option<String> {
     let kinds = config.working_nodes().map(|node| FenceKind::of(fencing, node.id));
     let kind = kinds.reduce(|all, next| if all == next { all } else { FenceKind::Mixed })?;
-    let (nodes, arbiter) = (config.nodes.len(), Arbiter::of(config));
-    let is_simulated = SIMULATED
-        .iter()
-        .any(|it| it.nodes.contains(&nodes) && it.arbiter == arbiter && it.fencing.contains(&kind));
-    (!is_simulated && nodes > 1 && !config.services.is_empty()).then(|| {
-        format!(
-            "services are not simulated in this combination ({nodes} nodes; tie-breaker: {}; \
-             fencing: {}). Test their takeover yourself, or use a combination from \"Choosing \
-             fencing and a tie-breaker\" in the manual.",
-            arbiter.name(),
-            kind.name()
-        )
-    })
+    let nodes = config.nodes.len();
+    let arbiter = Arbiter::of(config);
+
+    let is_simulated = SIMULATED.iter().any(|row| {
+        row.nodes.contains(&nodes) && row.arbiter == arbiter && row.fencing.contains(&kind)
+    });
+    if is_simulated || nodes <= 1 || config.services.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "services are not simulated in this combination ({nodes} nodes; tie-breaker: {}; \
+         fencing: {}). Test their takeover yourself, or use a combination from \"Choosing \
+         fencing and a tie-breaker\" in the manual.",
+        arbiter.name(),
+        kind.name()
+    ))
 }
 
 #[cfg(test)]
@@ -160,12 +168,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_manual_prints_the_table() {
+    fn the_manual_lists_the_simulated_combinations() {
         let line = |Combinations { nodes, arbiter, fencing, .. }: &Combinations| {
-            let (least, most) = (nodes.start(), nodes.end());
+            let least = nodes.start();
+            let most = nodes.end();
             let nodes =
                 if least == most { least.to_string() } else { format!("{least} to {most}") };
-            let fencing: Vec<_> = fencing.iter().map(|it| it.name()).collect();
+            let fencing: Vec<_> = fencing.iter().map(|kind| kind.name()).collect();
             format!("| {nodes} | {} | {} |\n", arbiter.name(), fencing.join(", "))
         };
         let (recommended, others) = SIMULATED.split_at(2);
@@ -173,7 +182,7 @@ mod tests {
             let table = format!("---|\n{}\n", rows.iter().map(line).collect::<String>());
             assert!(include_str!("../../../docs/manual/choosing.md").contains(&table), "{table}");
         }
-        assert_eq!(SIMULATED.iter().map(|it| it.percent).sum::<usize>(), 100);
+        assert_eq!(SIMULATED.iter().map(|row| row.percent).sum::<usize>(), 100);
     }
 
     #[test]
@@ -188,7 +197,9 @@ mod tests {
             warning(&crate::parse("cluster.conf", text.as_bytes()).unwrap())
         };
         let service = r#"<services><service name="web" address="10.0.0.9"/></services>"#;
-        assert_eq!((warning_for(6, service), warning_for(7, "")), (None, None));
+
+        assert_eq!(warning_for(6, service), None);
+        assert_eq!(warning_for(7, ""), None);
         assert!(warning_for(7, service).unwrap().contains("7 nodes; tie-breaker: none"));
         let shrinking = format!(r#"<cman last_man_standing="1"/>{service}"#);
         assert!(warning_for(3, &shrinking).unwrap().contains("`last_man_standing`"));

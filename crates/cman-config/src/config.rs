@@ -14,27 +14,27 @@ use crate::{
     witness::WitnessConfig,
 };
 
-/// The configuration of a node, unless another file is named.
+/// The default path of the configuration.
 pub const CONFIG_FILE: &str = "/etc/cluster/cluster.conf";
-/// The variable of the environment that names another file.
+/// The environment variable that overrides [`CONFIG_FILE`].
 pub const CONFIG_ENV: &str = "CMAN_CONFIG";
-/// The key of the cluster, unless another file is named.
+/// The default path of the cluster's key.
 pub const KEY_FILE: &str = "/etc/cluster/cman.key";
 
-/// Longest name of a cluster, in bytes: what the C libraries have room for.
+/// The longest name of a cluster, in bytes. The C libraries have no room for more.
 pub(crate) const CLUSTER_NAME_MAX: usize = 16;
-/// The largest node id: programs written against the C libraries see a signed number of 32 bits.
+/// The largest node id. The C libraries have a signed 32-bit number for it.
 pub const NODE_ID_MAX: u32 = 2_147_483_647;
-/// How many links a multicast may pass where nothing is given: it stays on the first.
+/// The default hop limit of multicasts, which keeps them on the local network.
 pub const MULTICAST_TTL_DEFAULT: u8 = 1;
-/// The control port where none is given. The data port is one below.
+/// The default control port. The data port is one below.
 pub const PORT_DEFAULT: u16 = 5405;
-/// The token time where none is given.
+/// The default token timeout, which is how long a node may be silent before it counts as dead.
 pub const TOKEN_DEFAULT: Duration = Duration::from_millis(1800);
-/// The shortest token time: heartbeats are sent every token/12. Below this, the jitter of an
-/// ordinary scheduler is as long.
+/// The shortest token timeout. Twelve heartbeats are sent in this time, so with a shorter one their
+/// interval would be no longer than the jitter of an ordinary scheduler.
 pub const TOKEN_MIN: Duration = Duration::from_millis(200);
-/// The longest token time: five minutes without noticing a dead node is a mistake, not a choice.
+/// The longest token timeout. A higher value is almost certainly a mistake.
 pub const TOKEN_MAX: Duration = Duration::from_millis(300_000);
 /// The longest token timeout during a maintenance.
 pub const MAINTENANCE_TOKEN_MAX: Duration = Duration::from_secs(1500);
@@ -42,12 +42,12 @@ pub const MAINTENANCE_TOKEN_MAX: Duration = Duration::from_secs(1500);
 pub const TOLERANCES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(300);
 /// The default time that clients have to object to a shutdown.
 pub const SHUTDOWN_TIMEOUT_DEFAULT: Duration = Duration::from_millis(5000);
-/// The longest time they can be given.
+/// The longest time that clients can be given to object.
 pub const SHUTDOWN_TIMEOUT_MAX: Duration = Duration::from_millis(300_000);
 
 /// The default interval in which a quorum device must be polled.
 pub const DEVICE_POLL_DEFAULT: Duration = Duration::from_millis(10_000);
-/// The longest time between two polls: a device that is dead for so long is no help.
+/// The longest interval in which a quorum device may be polled.
 pub const DEVICE_POLL_MAX: Duration = Duration::from_millis(300_000);
 
 /// How datagrams for all nodes travel.
@@ -77,8 +77,8 @@ pub struct Config {
     pub expected_votes: u32,
     /// Whether one of two nodes may continue alone.
     pub two_node: bool,
-    /// Whether one of two nodes may continue alone only when the other one is fenced: both have a
-    /// method, and fencing is automatic.
+    /// Whether a node of a `two_node` cluster has to fence the other one before it continues alone.
+    /// This is the case if both nodes have a fence method, and fencing is automatic.
     pub survivor_acts: bool,
     /// Whether quorum is first reached only with every node present.
     pub wait_for_all: bool,
@@ -87,7 +87,8 @@ pub struct Config {
     /// The members must have been the same for this time before the votes of absent nodes are no
     /// longer expected; `None` if they always are.
     pub last_man_standing: Option<Duration>,
-    /// Whether the file asks for what every cluster does: the highest expected votes are kept.
+    /// corosync's option to remember the highest expected votes. cman always does that, so this
+    /// only records whether the file has the option.
     pub expected_votes_tracking: bool,
     /// The control port, at least 2. See [`Config::data_port`] for the other one.
     pub port: u16,
@@ -95,10 +96,9 @@ pub struct Config {
     pub keyfile: Option<PathBuf>,
     /// The multicast address, if one is given. See [`Config::multicast_for`].
     pub multicast: Option<IpAddr>,
-    /// How many links a multicast may pass, at least 1: one more than there are routers between the
-    /// nodes.
+    /// The hop limit of multicasts: the number of routers between the nodes, plus one.
     pub multicast_ttl: u8,
-    /// The links beside the first one, at most 7.
+    /// The additional networks between the nodes, at most 7.
     pub further_links: Vec<LinkConfig>,
     /// How messages travel if there are several links.
     pub link_mode: LinkMode,
@@ -124,9 +124,9 @@ pub struct Config {
     pub witness: Option<WitnessConfig>,
     /// How often the quorum device of this node must be polled: 1 ms to [`DEVICE_POLL_MAX`].
     pub device_poll: Duration,
-    /// What runs on one node at a time, in the order of the file.
+    /// The services, in the order of the file.
     pub services: Vec<ServiceConfig>,
-    /// What resets machines that have lost their quorum, if anything does.
+    /// The settings of the guard, which resets a machine that has lost quorum.
     pub guard: Option<GuardConfig>,
     /// The maintenance that is in progress.
     pub maintenance: Option<Maintenance>,
@@ -137,17 +137,16 @@ pub struct Config {
 /// How messages travel if there are several links.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum LinkMode {
-    /// On all links; the first copy counts.
+    /// Each message is sent on all links, and the first copy to arrive is used.
     #[default]
     Active,
-    /// On the best path to each node.
+    /// Each message is sent only on the best path to its receiver.
     Passive,
 }
 
 /// One configured node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeConfig {
-    /// Its identity.
     pub id: NodeId,
     /// Its name, as given; 1 to 254 bytes.
     pub name: String,
@@ -155,7 +154,7 @@ pub struct NodeConfig {
     pub address: Option<String>,
     /// Its votes; may be 0.
     pub votes: u32,
-    /// Whether it only votes: programs of corosync do not run there, and do not see it.
+    /// Whether the node only contributes a vote. corosync's programs neither run on it nor see it.
     pub votes_only: bool,
     /// Whether it is kept free of services.
     pub drained: bool,
@@ -179,12 +178,16 @@ impl Config {
         Timeouts {
             token: self.token,
             tolerance: self.tolerance.unwrap_or_default(),
-            maintenance_token: maintenance.and_then(|it| it.token).unwrap_or_default(),
-            maintenance_tolerance: maintenance.and_then(|it| it.tolerance).unwrap_or_default(),
+            maintenance_token: maintenance
+                .and_then(|maintenance| maintenance.token)
+                .unwrap_or_default(),
+            maintenance_tolerance: maintenance
+                .and_then(|maintenance| maintenance.tolerance)
+                .unwrap_or_default(),
         }
     }
 
-    /// The nodes that run programs of corosync, or may.
+    /// Returns the nodes that may run programs, which excludes those that only vote.
     pub fn working_nodes(&self) -> impl Iterator<Item = &NodeConfig> + Clone {
         self.nodes.iter().filter(|node| !node.votes_only)
     }
@@ -208,17 +211,19 @@ impl Config {
         (self.transport == Transport::Multicast).then(|| self.multicast_for(ip))
     }
 
-    /// The multicast group of a further link, for a node with this address on it; `None` with
-    /// unicast only. Each link has its own default, so that none receives the datagrams of another.
+    /// Returns the multicast group of the additional link at `index`, for a node with the address
+    /// `ip` on that link. The result is `None` if the cluster uses only unicast. Each link has its
+    /// own default group, so that it does not receive the datagrams of another link.
     #[must_use]
-    pub fn further_group(&self, at: usize, ip: IpAddr) -> Option<IpAddr> {
-        let given = self.further_links.get(at)?.multicast;
-        let number = u16::try_from(at + 1).unwrap_or_default();
+    pub fn further_group(&self, index: usize, ip: IpAddr) -> Option<IpAddr> {
+        let given = self.further_links.get(index)?.multicast;
+        let number = u16::try_from(index + 1).unwrap_or_default();
         let group = given_or_default(given, self.cluster_id.wrapping_add(number), ip);
         (self.transport == Transport::Multicast).then_some(group)
     }
 
-    /// The votes that quorum is counted against, and whether one of two nodes suffices.
+    /// Returns the expected votes, and whether one of two nodes has quorum by itself. It does not
+    /// if it first has to fence the other node.
     #[must_use]
     pub const fn quorum_rule(&self) -> (u32, bool) {
         if self.survivor_acts { (2, false) } else { (self.expected_votes, self.two_node) }
@@ -238,7 +243,7 @@ impl Config {
     }
 }
 
-/// The one way to write this name: host names in small letters, addresses in their shortest form.
+/// Normalises a name for comparisons: a host name to lower case, an address to its shortest form.
 pub(crate) fn comparable(name: &str) -> String {
     match name.parse::<IpAddr>() {
         Ok(address) => address.to_canonical().to_string(),
@@ -246,9 +251,10 @@ pub(crate) fn comparable(name: &str) -> String {
     }
 }
 
-/// The given multicast address if it is of the family of `ip`. The default is that of the cluster
-/// suite, whose last byte is the cluster id modulo 255, so that filters that were set up for it
-/// pass ours.
+/// Returns the given multicast address if it has the same family as `ip`, or else the default.
+///
+/// The default is the same as in the original cman, so that existing firewall rules still match.
+/// That is why the last byte is the cluster id modulo 255, and not modulo 256.
 fn given_or_default(given: Option<IpAddr>, cluster_id: u16, ip: IpAddr) -> IpAddr {
     let [high, _] = cluster_id.to_be_bytes();
     let low = u8::try_from(cluster_id % 255).unwrap_or_default();
@@ -259,14 +265,14 @@ fn given_or_default(given: Option<IpAddr>, cluster_id: u16, ip: IpAddr) -> IpAdd
     }
 }
 
-/// The beginning of a cluster's name that programs have room for.
+/// Truncates the name of a cluster to [`CLUSTER_NAME_MAX`] bytes, at a character boundary.
 pub(crate) fn usable_name(name: &str) -> &str {
     let end = (0..=CLUSTER_NAME_MAX).rev().find(|&end| name.is_char_boundary(end)).unwrap_or(0);
     name.get(..end).unwrap_or(name)
 }
 
 /// Computes the cluster id if none is given: each byte of the name is added to twice the previous
-/// value, in 16 bits. The original did this, and treated bytes as signed numbers.
+/// value, in 16 bits. This is the algorithm of the original cman, whose bytes were signed.
 pub(crate) fn cluster_id_of(name: &str) -> u16 {
     let signed = |byte: u8| i16::from(byte.cast_signed()).cast_unsigned();
     name.bytes().fold(0, |id: u16, byte| (id << 1).wrapping_add(signed(byte)))
@@ -295,12 +301,12 @@ mod tests {
         assert_eq!(usable_name("0123456789abcdeß"), "0123456789abcde");
     }
 
-    ///
+    /// Clusters on the same network get different groups without any setting.
     #[test]
     fn default_multicast_addresses_hold_the_cluster_id() {
         let config = cluster(&["n1"]);
         let v4: IpAddr = "10.0.0.1".parse().unwrap();
-        let v6: IpAddr = "fd00::1".parse().unwrap();
+        let v6: IpAddr = "fd12::1".parse().unwrap();
         assert_eq!(config.multicast_for(v4).to_string(), "239.192.12.109");
         assert_eq!(config.multicast_for(v6).to_string(), "ff15::c61");
     }
@@ -310,7 +316,7 @@ mod tests {
         let mut config = cluster(&["n1"]);
         config.multicast = Some("239.1.2.3".parse().unwrap());
         assert_eq!(config.multicast_for("10.0.0.1".parse().unwrap()).to_string(), "239.1.2.3");
-        assert_eq!(config.multicast_for("fd00::1".parse().unwrap()).to_string(), "ff15::c61");
+        assert_eq!(config.multicast_for("fd12::1".parse().unwrap()).to_string(), "ff15::c61");
     }
 
     #[test]

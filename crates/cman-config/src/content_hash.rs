@@ -1,10 +1,13 @@
-//! The hash of all elements and attributes of a file. Nodes compare it, so each release must
-//! compute the same one: section 5 of `docs/spec/configuration.md` specifies the encoding (CF-08).
+//! The hash of all elements and attributes of a file.
+//!
+//! Nodes compare this hash to find out whether they have the same configuration, so every release
+//! must compute the same value. Section 5 of `docs/spec/configuration.md` specifies the encoding
+//! that is hashed (CF-08).
 
 use cman_types::hash::fnv_1a;
 use roxmltree::Node;
 
-/// Comments, text between elements and the order of attributes do not count.
+/// Hashes a document. Comments, text between elements and the order of attributes are ignored.
 pub(crate) fn content_hash(root: Node<'_, '_>) -> u64 {
     fnv_1a(&encode(root))
 }
@@ -14,13 +17,18 @@ fn encode(root: Node<'_, '_>) -> Vec<u8> {
     for element in root.descendants().filter(Node::is_element) {
         let name = element.tag_name();
         write_texts(&[name.namespace().unwrap_or(""), name.name()], &mut out);
+
         let attributes = element.attributes();
-        let mut attributes: Vec<_> =
-            attributes.map(|it| [it.namespace().unwrap_or(""), it.name(), it.value()]).collect();
+        let mut attributes: Vec<_> = attributes
+            .map(|attribute| {
+                [attribute.namespace().unwrap_or(""), attribute.name(), attribute.value()]
+            })
+            .collect();
         attributes.sort_unstable();
         write_count(attributes.len(), &mut out);
         write_texts(attributes.as_flattened(), &mut out);
-        // This gives each element its place in the tree.
+
+        // The number of children determines the shape of the tree.
         write_count(element.children().filter(Node::is_element).count(), &mut out);
     }
     out
@@ -34,7 +42,7 @@ fn write_texts(texts: &[&str], out: &mut Vec<u8>) {
 }
 
 fn write_count(count: usize, out: &mut Vec<u8>) {
-    // A file has a few megabytes at most.
+    // The count always fits, because a file has at most a few megabytes.
     out.extend(u32::try_from(count).unwrap_or(u32::MAX).to_be_bytes());
 }
 
@@ -48,7 +56,7 @@ mod tests {
         content_hash(Document::parse(text).unwrap().root_element())
     }
 
-    /// CF-08
+    /// Each text is preceded by its length, and each list by its count (CF-08).
     #[test]
     fn the_encoding_is_as_specified() {
         let document = Document::parse("<a c='ü&amp;' b=''><d xmlns='x'/></a>").unwrap();

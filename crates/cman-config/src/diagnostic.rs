@@ -6,21 +6,20 @@ use crate::{
     source::Source,
     text::shown,
 };
-use core::ops::Range;
+use core::{fmt, ops::Range};
 
-/// Most problems that one list holds; the others are counted. A file with more is not a
-/// `cluster.conf` with mistakes but something else.
+/// The most problems that are listed. Any others are only counted, because a file with so many is
+/// probably not a `cluster.conf` at all.
 const PROBLEMS_MAX: usize = 200;
 
 /// One problem of a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Diagnostic {
-    /// The kind of the problem.
     pub code: Code,
-    /// How bad it is; always that of the code.
+    /// This is always the severity of `code`.
     pub severity: Severity,
-    /// The value in the file, and the expected one.
+    /// Says what the file has, and what was expected.
     pub message: String,
     /// Advice for the author.
     pub help: String,
@@ -125,6 +124,38 @@ impl Diagnostics {
     }
 }
 
+/// Writes `place: severity[code]: message`, the line with the problem underlined, and the help.
+fn write_problem(f: &mut fmt::Formatter<'_>, file_name: &str, found: &Diagnostic) -> fmt::Result {
+    let Diagnostic { code, severity, message, help, line, column, excerpt, .. } = found;
+    if *line == 0 {
+        writeln!(f, "{file_name}: {severity}[{code}]: {message}")?;
+        return writeln!(f, "  help: {help}");
+    }
+    writeln!(f, "{file_name}:{line}:{column}: {severity}[{code}]: {message}")?;
+    writeln!(f, "{line:>5} | {}", excerpt.text)?;
+    writeln!(
+        f,
+        "      | {:indent$}{:^<underline$}",
+        "",
+        "",
+        indent = excerpt.indent,
+        underline = excerpt.underline
+    )?;
+    writeln!(f, "  help: {help}")
+}
+
+impl fmt::Display for Diagnostics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for found in self {
+            write_problem(f, self.file_name(), found)?;
+        }
+        match self.omitted() {
+            0 => Ok(()),
+            omitted => writeln!(f, "{}: {omitted} more problems not shown", self.file_name()),
+        }
+    }
+}
+
 impl core::error::Error for Diagnostics {}
 
 impl<'a> IntoIterator for &'a Diagnostics {
@@ -139,11 +170,11 @@ impl<'a> IntoIterator for &'a Diagnostics {
 #[derive(Debug)]
 pub(crate) struct Findings<'s> {
     source: &'s Source<'s>,
-    /// With the offset, to put them into the order of the file. Errors and the rest apart, so that
-    /// a flood of warnings cannot crowd out an error.
+    /// The errors, each with its offset in the file, by which the result is sorted.
     errors: Vec<(usize, Diagnostic)>,
+    /// The warnings and notes. They are kept apart, so that they cannot crowd out an error.
     others: Vec<(usize, Diagnostic)>,
-    /// How many there are, listed or not.
+    /// The number of all problems, including those that are not listed.
     count: usize,
 }
 
@@ -163,7 +194,8 @@ impl<'s> Findings<'s> {
         self.report_with(code, range, || (message.into(), help.into()));
     }
 
-    /// Adds a problem whose message and help take some work, which is only done if it is listed.
+    /// Adds a problem whose message and help are expensive to compute. `texts` is called only if
+    /// the list still has room.
     pub(crate) fn report_with(
         &mut self,
         code: Code,
@@ -190,13 +222,14 @@ impl<'s> Findings<'s> {
         self.source.line_number(offset)
     }
 
-    /// The finished list.
+    /// Returns the problems in the order of the file. If there are too many, errors are preferred.
     pub(crate) fn into_diagnostics(self, file_name: &str) -> Diagnostics {
         let mut items = self.errors;
         items.extend(self.others);
         items.truncate(PROBLEMS_MAX);
         items.sort_by_key(|(offset, _)| *offset);
         let items: Vec<Diagnostic> = items.into_iter().map(|(_, problem)| problem).collect();
+
         let omitted = self.count - items.len();
         Diagnostics { file_name: file_name.to_owned(), items, omitted }
     }

@@ -1,5 +1,7 @@
-//! Parses a file into a tree of elements, and explains the problem of a file that is
-//! none.
+//! Parses the text of a file as XML, and explains the problem if it is not well-formed.
+//!
+//! The limits here protect the daemon from a file that would keep the XML parser busy for a long
+//! time. No real configuration comes close to them.
 
 use crate::{
     code::Code,
@@ -13,17 +15,18 @@ use std::borrow::Cow;
 
 /// The largest file that is read, in bytes. 4096 nodes with fencing take about a third of it.
 pub const FILE_SIZE_MAX: usize = 4 << 20;
-/// Most elements, comments and pieces of text. 4096 nodes with fencing take about a third.
+/// The most XML nodes: elements, comments and pieces of text. 4096 cluster nodes with fencing
+/// need about a third of them.
 const NODES_MAX: u32 = 200_000;
-/// Most attributes of one element. The XML reader compares each with each.
+/// The most attributes of one element. The parser needs quadratic time to check them.
 const ATTRIBUTES_MAX: usize = 2_000;
-/// Most levels of elements, so that programs may walk the tree recursively. Fencing needs six.
+/// The deepest nesting of elements, so that programs may walk the tree recursively. Fencing needs
+/// six.
 const DEPTH_MAX: usize = 100;
-/// Most mentions of XML name spaces, which mean nothing here. The XML reader copies them from
-/// element to element.
+/// The most declarations of XML namespaces. The parser copies them from element to element.
 const NAME_SPACES_MAX: usize = 100;
 
-/// Refuses a file of an unbearable size, before anything else looks at it.
+/// Refuses a file that is too large. This check comes before all others.
 pub(crate) fn check_size(bytes: &[u8]) -> Result<(), Box<Diagnostic>> {
     if bytes.len() <= FILE_SIZE_MAX {
         return Ok(());
@@ -35,7 +38,7 @@ pub(crate) fn check_size(bytes: &[u8]) -> Result<(), Box<Diagnostic>> {
     )))
 }
 
-/// The text with its lines, unless it is empty or would keep the XML reader busy for too long.
+/// Indexes the lines of a text. A text that is empty, or too expensive to parse, is refused.
 pub(crate) fn source(text: &str) -> Result<Source<'_>, Box<Diagnostic>> {
     if text.trim().is_empty() {
         return Err(Box::new(Diagnostic::without_place(
@@ -45,27 +48,32 @@ pub(crate) fn source(text: &str) -> Result<Source<'_>, Box<Diagnostic>> {
         )));
     }
     let source = Source::new(text);
-    match flood(&source) {
+    match find_excess(&source) {
         Some(problem) => Err(Box::new(problem)),
         None => Ok(source),
     }
 }
 
-/// Constructs that would make the XML reader work much longer than the size of the file justifies.
-fn flood(source: &Source<'_>) -> Option<Diagnostic> {
-    let flood = |offset, what: String| {
+/// Looks for constructs that would take the parser much longer than the size of the file justifies.
+fn find_excess(source: &Source<'_>) -> Option<Diagnostic> {
+    let refuse = |offset, what: String| {
         let help = "no cluster.conf needs that; check that this is the right file".to_owned();
         Some(Diagnostic::at(source, offset..offset + 1, Code::TooLarge, what, help))
     };
     let text = source.text();
     if let Some((at, _)) = text.match_indices("xmlns").nth(NAME_SPACES_MAX) {
-        return flood(at, format!("more than {NAME_SPACES_MAX} mentions of `xmlns`"));
+        return refuse(at, format!("more than {NAME_SPACES_MAX} mentions of `xmlns`"));
     }
-    // No `<` can stand within a tag, so all attributes of an element lie between two of them.
+
+    // A tag cannot contain `<`, so all attributes of an element lie between two of these
+    // characters. Each attribute has two quotation marks.
     let mut offset = 0;
     for piece in text.split('<') {
         if !piece.starts_with('!') && piece.matches(['"', '\'']).count() / 2 > ATTRIBUTES_MAX {
-            return flood(offset, format!("one element has more than {ATTRIBUTES_MAX} attributes"));
+            return refuse(
+                offset,
+                format!("one element has more than {ATTRIBUTES_MAX} attributes"),
+            );
         }
         offset += piece.len() + 1;
     }
@@ -80,8 +88,11 @@ pub(crate) fn report_encoding(source: &Source<'_>, declared: &str, findings: &mu
     findings.report(Code::EncodingContradicted, at..at + declared.len(), message, help);
 }
 
-/// The text as the XML reader accepts it, with every offset in its place: that of the file, but for
-/// an XML declaration that has blanks before it.
+/// Returns the text that is given to the parser.
+///
+/// This is normally the text of the file. But XML forbids whitespace before `<?xml ...?>`, and
+/// people often leave some there. In that case the declaration is replaced with spaces, so that all
+/// offsets and line numbers stay the same.
 pub(crate) fn markup<'s>(source: &Source<'s>, findings: &mut Findings<'_>) -> Cow<'s, str> {
     let text = source.text();
     let declaration = text.trim_start_matches([' ', '\t', '\r', '\n']);
@@ -92,9 +103,11 @@ pub(crate) fn markup<'s>(source: &Source<'s>, findings: &mut Findings<'_>) -> Co
     let Some(end) = declaration.find("?>").map(|end| begin + end + 2) else {
         return Cow::Borrowed(text);
     };
+
     let message = "there is whitespace before `<?xml`, so other programs will refuse this file";
     let help = "remove it: `<?xml` must be at the very beginning";
-    findings.report(Code::BlanksBeforeDeclaration, begin..begin + 5, message, help);
+    findings.report(Code::BlanksBeforeDeclaration, begin..begin + "<?xml".len(), message, help);
+
     let blank = |byte: u8| if byte == b'\n' { '\n' } else { ' ' };
     let mut markup: String = text.bytes().take(end).map(blank).collect();
     markup.push_str(text.get(end..).unwrap_or(""));
@@ -105,7 +118,7 @@ fn is_declaration(text: &str) -> bool {
     text.strip_prefix("<?xml").is_some_and(|rest| rest.starts_with([' ', '\t', '\r', '\n']))
 }
 
-/// The file as a tree of elements.
+/// Parses `markup` into a tree of elements.
 pub(crate) fn document<'m>(
     source: &Source<'_>,
     markup: &'m str,
@@ -116,14 +129,17 @@ pub(crate) fn document<'m>(
         Document::parse_with_options(markup, options)
     };
     let mut parsed = parse(false);
+
+    // A document type declaration is harmless as long as it declares no entities or defaults.
     let declares_nothing = || !["<!ENTITY", "<!ATTLIST"].iter().any(|what| markup.contains(what));
     if matches!(parsed, Err(Error::DtdDetected)) && declares_nothing() {
         let at = doctype(markup);
         let message = "`<!DOCTYPE ...>` has no effect";
         let help = "remove it; cluster.conf(5) lists all elements";
-        findings.report(Code::NoEffect, at..at + 9, message, help);
+        findings.report(Code::NoEffect, at..at + "<!DOCTYPE".len(), message, help);
         parsed = parse(true);
     }
+
     let document = parsed.map_err(|error| Box::new(explain(source, &error)))?;
     check_depth(source, &document)?;
     Ok(document)
@@ -142,12 +158,12 @@ fn check_depth(source: &Source<'_>, document: &Document<'_>) -> Result<(), Box<D
     Err(Box::new(Diagnostic::at(source, at..at + 1, Code::TooLarge, message, help)))
 }
 
-/// Where the document type declaration stands.
+/// Returns the offset of the document type declaration.
 fn doctype(markup: &str) -> usize {
     markup.find("<!DOCTYPE").unwrap_or(0)
 }
 
-/// Explains why the XML reader refuses the file.
+/// Explains why the XML parser refuses the file.
 fn explain(source: &Source<'_>, error: &Error) -> Diagnostic {
     let start = match error {
         Error::UnclosedRootNode | Error::UnexpectedEndOfStream => source.text().trim_end().len(),
@@ -155,6 +171,8 @@ fn explain(source: &Source<'_>, error: &Error) -> Diagnostic {
         other => source.offset_of(other.pos().row, other.pos().col),
     };
     let (code, message, help) = explanation(error);
+
+    // A typographic quotation mark or a similar character is a better explanation, if there is one.
     let is_comment = matches!(error, Error::InvalidComment(_));
     if code == Code::Malformed
         && !is_comment
@@ -166,7 +184,7 @@ fn explain(source: &Source<'_>, error: &Error) -> Diagnostic {
     Diagnostic::at(source, span, code, message, help)
 }
 
-/// The code, the message and the help for a refusal of the XML reader.
+/// Translates an error of the parser into a code, a message and advice.
 fn explanation(error: &Error) -> (Code, String, String) {
     let malformed = |message: String, help: String| (Code::Malformed, message, help);
     match error {
@@ -233,28 +251,28 @@ fn explanation(error: &Error) -> (Code, String, String) {
             // The reader repeats the place, which is shown anyway.
             let text = other.to_string();
             let message = text.rsplit_once(" at ").map_or(text.as_str(), |(before, _)| before);
-            malformed(shown(message), CORRECT.to_owned())
+            malformed(shown(message), GENERAL_HELP.to_owned())
         }
     }
 }
 
-/// `</close>` where `</open>` has to come first.
+/// Explains a closing tag `</close>` that appears where `</open>` is expected.
 fn wrong_close_tag(open: &str, close: &str) -> (Code, String, String) {
     let message = format!("`</{close}>` closes `<{open}>`, expected `</{open}>`");
     let help = format!("write `</{open}>` first, or close `<{open}` with `/>` where it is opened");
     (Code::Malformed, message, help)
 }
 
-/// Help where nothing better is known.
-const CORRECT: &str = "correct the XML here; it looks like <element name=\"value\"/>";
+/// The advice for errors that have no specific one.
+const GENERAL_HELP: &str = "correct the XML here; it looks like <element name=\"value\"/>";
 
-/// A character that cannot stand where it does. (It may be the first byte of a longer one.)
+/// Explains an unexpected byte. Unless it is ASCII, it is only a part of a character.
 fn unexpected(expected: &str, found: u8) -> (Code, String, String) {
     let found = if found.is_ascii() { format!("`{}`", char::from(found)) } else { "this".into() };
     let help = match expected {
         "a quote" => "put the value in quotation marks: name=\"value\"",
         "`\"`" | "`'`" => "end the value before it with a quotation mark: name=\"value\"",
-        _ => CORRECT,
+        _ => GENERAL_HELP,
     };
     let expected = if expected == "a quote" { "a quotation mark" } else { expected };
     let message = shown(&format!("{found}, expected {expected}"));

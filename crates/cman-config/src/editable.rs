@@ -1,5 +1,7 @@
-//! A file for programs that change it: its text, the places of all elements in it, and what it
-//! takes to write another text in the same way.
+//! An XML file that a program is going to edit.
+//!
+//! An editor replaces ranges of the text, so that comments and layout are preserved. For that it
+//! needs the position of each element, and must be able to save the result in the file's encoding.
 
 use crate::{
     code::Code,
@@ -17,7 +19,7 @@ pub struct EditableFile {
     name: String,
     bytes: Vec<u8>,
     text: String,
-    /// The text as the XML reader accepts it, with every offset in its place.
+    /// The text that is given to the XML parser. It has the same offsets as `text`.
     markup: String,
     form: Form,
 }
@@ -26,7 +28,7 @@ impl EditableFile {
     /// Decodes a file. `name` is only used to name it in messages.
     ///
     /// # Errors
-    /// The file is no text, empty, or too large.
+    /// The file is binary, empty, or too large.
     pub fn read(name: &str, bytes: &[u8]) -> Result<Self, Diagnostics> {
         Self::decode(name, bytes).map_err(|problem| Diagnostics::of_one(name, *problem))
     }
@@ -36,17 +38,20 @@ impl EditableFile {
         let Decoded { text, form, .. } = encoding::decode(bytes)?;
         let source = document::source(&text)?;
         let markup = document::markup(&source, &mut Findings::new(&source)).into_owned();
-        let (name, bytes) = (name.to_owned(), bytes.to_vec());
-        Ok(Self { name, bytes, text: text.into_owned(), markup, form })
+        Ok(Self {
+            name: name.to_owned(),
+            bytes: bytes.to_vec(),
+            text: text.into_owned(),
+            markup,
+            form,
+        })
     }
 
-    /// The name of the file.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The bytes of the file.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
@@ -58,7 +63,7 @@ impl EditableFile {
         &self.text
     }
 
-    /// The elements. Their ranges are those of [`Self::text`].
+    /// Parses the file. The ranges of the elements refer to [`Self::text`].
     ///
     /// # Errors
     /// The file is not well-formed XML.
@@ -68,12 +73,12 @@ impl EditableFile {
             .map_err(|problem| Diagnostics::of_one(&self.name, *problem))
     }
 
-    /// The bytes of another text for this file: in the same encoding, and with a byte order mark if
+    /// Encodes an edited text like this file: in the same encoding, and with a byte order mark if
     /// the file has one.
     ///
     /// # Errors
-    /// The text of the file itself would not become the same bytes again, as is possible in some
-    /// encodings of East Asia.
+    /// Decoding and encoding would change even the unedited file, as can happen in some East Asian
+    /// encodings.
     pub fn encode(&self, text: &str) -> Result<Vec<u8>, Diagnostics> {
         if self.form.encode(&self.text) == self.bytes {
             return Ok(self.form.encode(text));
@@ -85,7 +90,7 @@ impl EditableFile {
         Err(Diagnostics::of_one(&self.name, problem))
     }
 
-    /// A problem at a place in the file, which prevents a change.
+    /// Describes a problem in the range `at` of the text, which prevents an edit.
     #[must_use]
     pub fn problem(&self, at: Range<usize>, code: Code, message: &str, help: &str) -> Diagnostics {
         let source = Source::new(&self.text);

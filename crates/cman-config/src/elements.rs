@@ -1,4 +1,7 @@
-//! Reads single elements: each `clusternode`, and `cman`.
+//! Reads the elements `clusternode` and `cman`.
+//!
+//! The results may be incomplete. A value that cannot be used is reported and left out, and reading
+//! continues, so that the author sees all problems at once.
 
 use crate::{
     cluster_settings::{self, DSCP, EXPECTED_VOTES, MULTICAST_TTL, PORT, SHUTDOWN_TIMEOUT},
@@ -15,7 +18,7 @@ use core::{net::IpAddr, time::Duration};
 use roxmltree::{Attribute, Node};
 use std::path::PathBuf;
 
-/// Longest name of a node, in bytes: what the C libraries have room for.
+/// The longest name of a node, in bytes. The C libraries have no room for more.
 const NODE_NAME_MAX: usize = 254;
 
 /// The content of one `clusternode`, as far as it could be read.
@@ -24,7 +27,7 @@ pub(crate) struct NodeRead<'a, 'input> {
     pub(crate) element: Node<'a, 'input>,
     pub(crate) id: Option<NodeId>,
     pub(crate) name: Option<&'a str>,
-    /// Where others find it, if that is not its name.
+    /// Its host name or IP address, if that differs from its name.
     pub(crate) address: Option<&'a str>,
     pub(crate) votes: Option<u32>,
     pub(crate) votes_only: bool,
@@ -39,9 +42,11 @@ impl<'a, 'input> NodeRead<'a, 'input> {
             .and_then(|attribute| node_name(&attribute, findings));
         let address = value::optional(element, "address", findings)
             .and_then(|attribute| node_name(&attribute, findings));
+
         let example = "nodeid=\"...\", a number that no other node has; never change it later";
         let id = value::required(element, "nodeid", example, findings)
             .and_then(|attribute| node_id(&attribute, findings));
+
         let altnames = AltName::read_all(element, findings);
         let votes = votes(element, findings);
         let votes_only = switch(element, "votes_only", findings);
@@ -54,13 +59,18 @@ impl<'a, 'input> NodeRead<'a, 'input> {
         self.address.or(self.name)
     }
 
-    /// `None` if anything is missing or unreadable.
+    /// Returns the configuration of the node, or `None` if a value is missing or unusable.
     pub(crate) fn complete(&self) -> Option<NodeConfig> {
         let further = self.altnames.iter().map(|altname| altname.name.map(str::to_owned));
-        let (id, name, votes) = (self.id?, self.name?.to_owned(), self.votes?);
-        let (address, votes_only) = (self.address.map(str::to_owned), self.votes_only);
-        let (drained, further_names) = (self.drained, further.collect());
-        Some(NodeConfig { id, name, address, votes, votes_only, drained, further_names })
+        Some(NodeConfig {
+            id: self.id?,
+            name: self.name?.to_owned(),
+            address: self.address.map(str::to_owned),
+            votes: self.votes?,
+            votes_only: self.votes_only,
+            drained: self.drained,
+            further_names: further.collect(),
+        })
     }
 }
 
@@ -76,6 +86,7 @@ fn node_id(attribute: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> Option
     Number::new(1..=NODE_ID_MAX, help).read(attribute, findings).and_then(NodeId::new)
 }
 
+/// Checks that an attribute is a host name, or an IP address that other machines can reach.
 pub(crate) fn node_name<'a>(
     attribute: &Attribute<'a, '_>,
     findings: &mut Findings<'_>,
@@ -90,6 +101,7 @@ pub(crate) fn node_name<'a>(
         findings.report(Code::UnusableNodeAddress, attribute.range_value(), message, help);
         return None;
     }
+
     let problem = match name.len() {
         0 => "is empty".to_owned(),
         len if len > NODE_NAME_MAX => format!("has {len} bytes"),
@@ -108,7 +120,7 @@ pub(crate) fn node_name<'a>(
     None
 }
 
-/// The kind of an address to which other machines cannot send.
+/// Describes an address to which other machines cannot send. Any other address gives `None`.
 fn unreachable_kind(address: IpAddr) -> Option<&'static str> {
     if cman_types::address::is_refused_loopback(address.to_canonical()) {
         Some("a loopback address")
@@ -121,7 +133,7 @@ fn unreachable_kind(address: IpAddr) -> Option<&'static str> {
     }
 }
 
-/// The content of `cman`. `None`: not given, or not readable.
+/// The content of the element `cman`. A field is `None` if its value is absent or unusable.
 #[derive(Default, Debug)]
 pub(crate) struct Cman<'a, 'input> {
     pub(crate) element: Option<Node<'a, 'input>>,
@@ -171,7 +183,8 @@ impl<'a, 'input> Cman<'a, 'input> {
     }
 }
 
-/// The cluster suite kept the lower 16 bits of larger numbers.
+/// Reads `cluster_id`. Of a number that is too large, the lower 16 bits are used, as in the
+/// original cman.
 fn cluster_id(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u16> {
     let attribute = value::optional(cman, "cluster_id", findings)?;
     let help = "leave it out: it is then derived from the name of the cluster";
@@ -179,6 +192,7 @@ fn cluster_id(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u16> {
     let Some(large) = large else {
         return Number::or_zero(1..=u16::MAX, help).read(&attribute, findings);
     };
+
     let [.., high, low] = large.to_be_bytes();
     let id = Some(u16::from_be_bytes([high, low])).filter(|&id| id > 0);
     let used = id.map_or_else(|| "the default".to_owned(), |id| id.to_string());
@@ -188,47 +202,50 @@ fn cluster_id(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u16> {
     id
 }
 
-/// How datagrams for all nodes travel. Two ways of the cluster suite are replaced: broadcasts, and
-/// the transport of InfiniBand.
+/// Reads `transport` and the older attribute `broadcast`.
+///
+/// The original cman also offered broadcasts and InfiniBand's RDMA. These are replaced by unicast
+/// and by multicast, with a warning.
 fn transport(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Transport> {
     let transport = value::optional(cman, "transport", findings);
-    let is = |attribute: &Attribute<'_, '_>, words: &[&str]| {
+    let is_one_of = |attribute: &Attribute<'_, '_>, words: &[&str]| {
         words.iter().any(|word| attribute.value().trim().eq_ignore_ascii_case(word))
     };
     let broadcast = value::optional(cman, "broadcast", findings)
-        .filter(|attribute| !is(attribute, &["no", "off", "0"]));
+        .filter(|attribute| !is_one_of(attribute, &["no", "off", "0"]));
+
     match (&transport, &broadcast) {
-        (Some(transport), _) if is(transport, &["udpb"]) => {
-            replaced(transport, NO_BROADCAST, findings);
+        (Some(transport), _) if is_one_of(transport, &["udpb"]) => {
+            report_replaced(transport, NO_BROADCAST, findings);
             Some(Transport::Unicast)
         }
-        (Some(transport), _) if is(transport, &["rdma"]) => {
-            replaced(transport, NO_RDMA, findings);
+        (Some(transport), _) if is_one_of(transport, &["rdma"]) => {
+            report_replaced(transport, NO_RDMA, findings);
             Some(Transport::Multicast)
         }
-        // A node always finds out whom its multicasts do not reach.
-        (Some(transport), _) if is(transport, &["auto"]) => Some(Transport::Multicast),
+        // Multicast always falls back to unicast for the nodes that it does not reach.
+        (Some(transport), _) if is_one_of(transport, &["auto"]) => Some(Transport::Multicast),
         (Some(_), _) => {
             let transports = [("udp", Transport::Multicast), ("udpu", Transport::Unicast)];
             let chosen = choice(cman, "transport", &transports, findings);
             if let (Some(Transport::Multicast), Some(broadcast)) = (chosen, &broadcast) {
-                replaced(broadcast, TRANSPORT_DECIDES, findings);
+                report_replaced(broadcast, TRANSPORT_DECIDES, findings);
             }
             chosen
         }
-        (None, Some(broadcast)) if is(broadcast, &["yes"]) => {
-            replaced(broadcast, NO_BROADCAST, findings);
+        (None, Some(broadcast)) if is_one_of(broadcast, &["yes"]) => {
+            report_replaced(broadcast, NO_BROADCAST, findings);
             Some(Transport::Unicast)
         }
         (None, Some(broadcast)) => {
-            replaced(broadcast, NO_SWITCH, findings);
+            report_replaced(broadcast, NO_SWITCH, findings);
             None
         }
         (None, None) => None,
     }
 }
 
-/// The replacement, and how to write it.
+/// A sentence about what cman does instead of a setting, and the advice for the author.
 type Replacement = (&'static str, &'static str);
 
 const NO_BROADCAST: Replacement = (
@@ -242,12 +259,13 @@ const NO_RDMA: Replacement = (
 const TRANSPORT_DECIDES: Replacement = ("`transport` decides", "remove it");
 const NO_SWITCH: Replacement = ("\"no\" is used", "write broadcast=\"no\", or leave it out");
 
-fn replaced(
+fn report_replaced(
     attribute: &Attribute<'_, '_>,
     (instead, help): Replacement,
     findings: &mut Findings<'_>,
 ) {
-    let (name, value) = (attribute.name(), shown(attribute.value()));
+    let name = attribute.name();
+    let value = shown(attribute.value());
     let message = format!("`{name}` is \"{value}\"; {instead}");
     findings.report(Code::WayReplaced, attribute.range_value(), message, help);
 }
@@ -270,7 +288,7 @@ fn multicast_address(
     findings: &mut Findings<'_>,
 ) -> Option<IpAddr> {
     if transport == Some(Transport::Unicast) {
-        // It is not used in any case.
+        // The address is not used with unicast, so a wrong one is not an error.
         let given = value::optional(multicast, "addr", findings)?;
         return given.value().trim().parse().ok().filter(|&ip| reaches_other_machines(ip));
     }

@@ -1,4 +1,4 @@
-//! From the bytes of a file to its text.
+//! Decodes the bytes of a file into text.
 //!
 //! A byte order mark decides, then the encoding that the XML declaration names, then UTF-8. Nothing
 //! is guessed: a file in another encoding without a declaration is refused, with the place of its
@@ -8,8 +8,7 @@ use crate::{code::Code, diagnostic::Diagnostic, source::Source, text::shown};
 use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use std::borrow::Cow;
 
-/// How far into the file its XML declaration is looked for. It stands at the beginning, and editors
-/// put blanks before it at most.
+/// The XML declaration is searched for in this many bytes. Only whitespace may precede it.
 const DECLARATION_BYTES_MAX: usize = 4096;
 
 /// The text of a file.
@@ -17,13 +16,12 @@ const DECLARATION_BYTES_MAX: usize = 4096;
 pub(crate) struct Decoded<'b> {
     /// The text, without a byte order mark.
     pub(crate) text: Cow<'b, str>,
-    /// The encoding that the declaration names, where the file has another one.
+    /// The declared encoding, if the file turned out to have a different one.
     pub(crate) contradicted: Option<String>,
-    /// How the text was stored.
     pub(crate) form: Form,
 }
 
-/// How a text is stored in a file: what it takes to write another text in the same way.
+/// How a text is stored in a file: its encoding, and whether it has a byte order mark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Form {
     encoding: &'static Encoding,
@@ -61,11 +59,13 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Decoded<'_>, Box<Diagnostic>> {
         let message = "the file is UTF-32, expected UTF-8".to_owned();
         return Err(not_text(message, SAVE_AS_UTF_8));
     }
+
     if let Some((encoding, mark)) = Encoding::for_bom(bytes) {
         let rest = bytes.get(mark..).unwrap_or_default();
         let form = Form { encoding, has_mark: true };
         return decode_as(encoding, rest).map(|text| with_form(text, form));
     }
+
     let in_encoding = |encoding| {
         let form = Form { encoding, has_mark: false };
         decode_as(encoding, bytes).map(|text| with_form(text, form))
@@ -73,6 +73,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Decoded<'_>, Box<Diagnostic>> {
     if let Some(encoding) = utf_16_without_mark(bytes) {
         return in_encoding(encoding);
     }
+
     let Some(label) = declared_label(bytes) else {
         return decode_utf_8(bytes, None).map(plain);
     };
@@ -80,12 +81,12 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Decoded<'_>, Box<Diagnostic>> {
         .iter()
         .any(|name| label.eq_ignore_ascii_case(name.as_bytes()));
     match Encoding::for_label_no_replacement(label) {
-        // Every editor adds to an ASCII file in UTF-8 by now.
+        // A file that declares ASCII is read as UTF-8, because editors save new characters so.
         Some(encoding) if is_ascii_name || encoding == UTF_8 => {
             decode_utf_8(bytes, None).map(plain)
         }
-        // The declaration could not be read if this were true: something converted the file and
-        // left the declaration as it was.
+        // The declaration was readable as ASCII, so the file cannot be in this encoding. Some tool
+        // has converted the file, and left the declaration as it was.
         Some(encoding) if !encoding.is_ascii_compatible() => {
             let contradicted = Some(shown(&String::from_utf8_lossy(label)));
             decode_utf_8(bytes, None).map(|text| Decoded { contradicted, ..plain(text) })
@@ -101,7 +102,7 @@ fn not_text(message: String, help: &str) -> Box<Diagnostic> {
     Box::new(Diagnostic::without_place(Code::NotText, message, help))
 }
 
-/// Whether each character takes four bytes. Nothing but a byte order mark or a `<` looks so.
+/// Whether the file begins with a byte order mark or a `<` in UTF-32.
 fn is_utf_32(bytes: &[u8]) -> bool {
     matches!(
         bytes,
@@ -109,7 +110,7 @@ fn is_utf_32(bytes: &[u8]) -> bool {
     )
 }
 
-/// UTF-16 begins with `<` in two bytes where it has no byte order mark.
+/// Recognises UTF-16 without a byte order mark, by the two bytes of the initial `<`.
 fn utf_16_without_mark(bytes: &[u8]) -> Option<&'static Encoding> {
     match bytes {
         [b'<', 0, second, 0, ..] if *second != 0 => Some(UTF_16LE),
@@ -124,10 +125,12 @@ fn declared_label(bytes: &[u8]) -> Option<&[u8]> {
     let declaration = beginning.strip_prefix(b"<?xml")?;
     let end = declaration.windows(2).position(|pair| pair == b"?>")?;
     let declaration = declaration.get(..end)?;
+
     let name = b"encoding";
     let at = declaration.windows(name.len()).position(|window| window == name)?;
     let value = declaration.get(at + name.len()..)?.trim_ascii_start();
     let value = value.strip_prefix(b"=")?.trim_ascii_start();
+
     let (quote, value) = value.split_first()?;
     let is_quote = matches!(quote, b'"' | b'\'');
     value.split(|byte| byte == quote).next().filter(|label| is_quote && !label.is_empty())
@@ -146,13 +149,16 @@ fn decode_utf_8<'b>(
     if bytes.contains(&0) {
         return Err(binary());
     }
-    // Most such files come from Windows, and all others are shown well enough for a place.
+
+    // To show the line with the wrong byte, decode the file as Windows-1252. Most such files are in
+    // that encoding, and it is close enough for the others.
     let (text, _) = WINDOWS_1252.decode_without_bom_handling(bytes);
     let source = Source::new(&text);
-    // Each byte is one character there.
+    // Windows-1252 has one character for each byte.
     let offset = text.char_indices().nth(wrong_at).map_or(text.len(), |(offset, _)| offset);
     let found = text.get(offset..).and_then(|rest| rest.chars().next()).unwrap_or(' ');
     let byte = bytes.get(wrong_at).copied().unwrap_or(0);
+
     let (message, help) = match declared {
         Some(label) => (
             format!(
@@ -177,7 +183,7 @@ fn decode_utf_8<'b>(
     Err(Box::new(Diagnostic::at(&source, span, Code::NotText, message, help)))
 }
 
-/// Decodes what has a byte order mark or declares its encoding.
+/// Decodes a file whose encoding is known from its byte order mark or its declaration.
 fn decode_as<'b>(
     encoding: &'static Encoding,
     bytes: &'b [u8],
@@ -185,7 +191,8 @@ fn decode_as<'b>(
     if let Some(text) = encoding.decode_without_bom_handling_and_without_replacement(bytes) {
         return without_nul(text);
     }
-    // Once more, to see how far it goes.
+
+    // The file is not valid in this encoding. Decode it again to find the first wrong byte.
     let mut decoder = encoding.new_decoder_without_bom_handling();
     let mut before = String::new();
     before.reserve(decoder.max_utf8_buffer_length_without_replacement(bytes.len()).unwrap_or(0));
@@ -195,6 +202,7 @@ fn decode_as<'b>(
         DecoderResult::InputEmpty | DecoderResult::OutputFull => 0,
     };
     let byte = bytes.get(read.saturating_sub(malformed)).copied().unwrap_or(0);
+
     let name = encoding.name();
     let message = format!("byte 0x{byte:02x} is not {name}, the encoding that the file declares");
     let help = format!("{SAVE_AS_UTF_8}, with `<?xml version=\"1.0\"?>` as its first line");
@@ -224,7 +232,7 @@ mod tests {
         TEXT.replace("?>", &format!(" encoding=\"{encoding}\"?>"))
     }
 
-    /// The text, after it was written in the same way again.
+    /// Decodes a file, and checks that encoding the text gives the same bytes again.
     fn decoded(bytes: &[u8]) -> String {
         let Decoded { text, form, .. } = decode(bytes).unwrap();
         assert_eq!(form.encode(&text), bytes);
@@ -279,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn an_encoding_that_cannot_be_is_noted_and_the_text_read() {
+    fn a_file_that_wrongly_declares_utf_16_is_read_as_utf_8() {
         let text = declaring("UTF-16");
         let found = decode(text.as_bytes()).unwrap();
         assert_eq!((&*found.text, found.contradicted.as_deref()), (&*text, Some("UTF-16")));

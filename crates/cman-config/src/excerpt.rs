@@ -1,10 +1,10 @@
-//! The line that a problem is on.
+//! Cuts out the line of a file that a message shows below a problem.
 
 use crate::{secrets::hidden, text::printable};
 
-/// Characters of a line shown at most.
+/// The most characters of a line that are shown.
 const WIDTH_MAX: usize = 96;
-/// Characters shown before the problem when a line has to be shortened.
+/// The number of characters that are shown before the problem, if a line has to be shortened.
 const LEAD: usize = 40;
 
 /// A line of the file, shortened around the problem, and which part of it to underline. Empty for
@@ -12,18 +12,19 @@ const LEAD: usize = 40;
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Excerpt {
     pub(crate) text: String,
-    /// Characters before what is underlined.
+    /// The number of characters before the underline.
     pub(crate) indent: usize,
-    /// Characters that are underlined.
+    /// The length of the underline, in characters.
     pub(crate) underline: usize,
 }
 
 impl Excerpt {
-    /// Of a `line`, with `length` characters underlined from `column` (from 1) on.
+    /// Shortens `line`, and underlines `length` characters at `column`, which counts from 1.
     pub(crate) fn new(line: &str, column: usize, length: usize) -> Self {
         let at = column.saturating_sub(1);
         let fits = at.saturating_add(length) <= WIDTH_MAX;
         let skipped = if fits { 0 } else { at.saturating_sub(LEAD) };
+
         let mut text = String::new();
         if skipped > 0 {
             text.push_str("...");
@@ -34,28 +35,35 @@ impl Excerpt {
         if is_cut {
             text.push_str("...");
         }
+
         let room = text.chars().count().saturating_sub(indent).max(1);
         Self { text: text.trim_end().to_owned(), indent, underline: length.clamp(1, room) }
     }
 }
 
-/// The part of a line that is shown after `skipped` characters, without secrets, and whether more
-/// follows. Only the tag in which it begins is read besides, because a line can be very long.
+/// Returns the part of a line that follows `skipped` characters, with its secrets hidden, and
+/// whether the line continues after that part.
+///
+/// A secret value may begin before the part, so the search for secrets starts at the enclosing tag.
+/// It does not start at the beginning of the line, because a line can be very long.
 fn piece(line: &str, skipped: usize) -> (String, bool) {
     let start = offset(line, skipped);
     let (before, rest) = line.split_at_checked(start).unwrap_or((line, ""));
     let end = offset(rest, WIDTH_MAX);
+
     let tag = before.rfind('<').unwrap_or(0);
     let tag_and_piece = line.get(tag..start + end).unwrap_or_default();
     let before = before.get(tag..).unwrap_or_default().chars().count();
     (hidden(tag_and_piece).chars().skip(before).collect(), end < rest.len())
 }
 
-/// Where this many characters end.
+/// Returns the byte offset at which the first `count` characters end.
 fn offset(text: &str, count: usize) -> usize {
     let mut chars = text.chars();
-    // Faster than a search for the place by its index.
-    let _last = count.checked_sub(1).and_then(|last| chars.nth(last));
+    // `Chars::nth` is much faster than `CharIndices::nth` on a long line.
+    if count > 0 {
+        chars.nth(count - 1);
+    }
     text.len() - chars.as_str().len()
 }
 

@@ -1,8 +1,10 @@
 //! The feature level of a file, and the settings that need a level (CF-10).
 //!
-//! An earlier release ignores a setting that it does not know. So a release that knows the setting
-//! must ignore it too, until the level of the file keeps earlier releases out. Such settings are
-//! removed from the text before any reader sees it, so that no reader can forget the level.
+//! Nodes of different releases must understand a file in the same way. An earlier release ignores a
+//! setting that it does not know, and refuses a file whose feature level is too high for it. So a
+//! release that knows the setting must ignore it too, until the level of the file keeps earlier
+//! releases out. Such *later settings* are blanked out before the file is interpreted, so that no
+//! other module can forget to check the level.
 
 use crate::{
     code::Code,
@@ -18,7 +20,7 @@ use roxmltree::Node;
 /// The attribute of `<cluster>` that names the level.
 pub const LEVEL_ATTRIBUTE: &str = "feature_level";
 
-/// The levels that a release supports.
+/// The feature levels that a release supports. Tests use this type to imitate other releases.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Levels {
     pub(crate) highest: FeatureLevel,
@@ -74,12 +76,12 @@ fn collect_later_settings(
 }
 
 impl Levels {
-    /// Those of this release.
+    /// The levels of this release.
     pub(crate) const SUPPORTED: Self =
         Self { highest: FeatureLevel::HIGHEST, settings: later_settings };
 
-    /// The level of a file. `None`, and reported, if it is not supported: then the meaning of the
-    /// rest is unknown.
+    /// Reads the level of a file. An unsupported level is reported and gives `None`, because the
+    /// meaning of the rest of the file is then unknown.
     pub(crate) fn read(
         self,
         root: Node<'_, '_>,
@@ -87,10 +89,12 @@ impl Levels {
     ) -> Option<FeatureLevel> {
         let help = "leave it out: the command that needs a higher level writes it";
         let given = Number::new(1..=u16::MAX, help).of(root, LEVEL_ATTRIBUTE, findings);
-        let (level, highest) = (given.map_or(FeatureLevel::BASE, FeatureLevel), self.highest);
+        let level = given.map_or(FeatureLevel::BASE, FeatureLevel);
+        let highest = self.highest;
         if level <= highest {
             return Some(level);
         }
+
         let message = format!(
             "the configuration has feature level {level}, and this release of cman supports \
              levels up to {highest}"
@@ -100,8 +104,8 @@ impl Levels {
         None
     }
 
-    /// The text of the document with blanks in place of the settings that need more than `level`,
-    /// each of which is reported. `None` if it has none.
+    /// Reports each setting that needs more than `level`, and returns the text of the document with
+    /// spaces in their place. The result is `None` if there is no such setting.
     pub(crate) fn without_later_settings(
         self,
         root: Node<'_, '_>,
@@ -125,16 +129,17 @@ impl LaterSetting {
         Self { path: path.to_owned(), level }
     }
 
-    /// Where the document has this setting.
+    /// Returns the ranges of the text in which the document has this setting.
     #[must_use]
     pub fn places(&self, root: Node<'_, '_>) -> Vec<Range<usize>> {
         let mut elements = vec![root];
         for step in self.path.split('/') {
             if let Some(name) = step.strip_prefix('@') {
-                let found = elements.iter().filter_map(|&it| value::attribute(it, name));
+                let found = elements.iter().filter_map(|&element| value::attribute(element, name));
                 return found.map(|attribute| attribute.range()).collect();
             }
-            elements = elements.iter().flat_map(|&it| value::children(it, step)).collect();
+            elements =
+                elements.iter().flat_map(|&element| value::children(element, step)).collect();
         }
         elements.iter().map(Node::range).collect()
     }
@@ -184,20 +189,23 @@ mod tests {
         problems.iter().map(|problem| problem.code).collect()
     }
 
-    /// CF-10
+    /// The guard needs level 2 here, and the votes need level 3 (CF-10).
     #[test]
     fn a_setting_counts_only_from_its_level_on() {
         let read = |level| {
             let Parsed { config, warnings, .. } = parse(LATER, level, "<guard/>").unwrap();
             (config.feature_level.0, config.guard.is_some(), config.expected_votes, warnings.len())
         };
+
+        // The columns are: level, whether there is a guard, expected votes, number of warnings.
         assert_eq!(read(""), (1, false, 2, 3));
         assert_eq!(read("feature_level=\"1\""), (1, false, 2, 3));
         assert_eq!(read("feature_level=\"2\""), (2, true, 2, 2));
         assert_eq!(read("feature_level=\"3\""), (3, true, 5, 0));
     }
 
-    /// CF-10: the file may have come into force when no node knew the element.
+    /// The file may have been activated when no node knew the element, so a later release must not
+    /// refuse it (CF-10).
     #[test]
     fn below_its_level_a_setting_is_only_a_warning_whatever_it_contains() {
         let guard = "<guard timeout=\"größer\">text</guard>";
@@ -207,19 +215,20 @@ mod tests {
         assert!(parse(LATER, "feature_level=\"2\"", guard).is_err());
     }
 
-    /// CF-08, CF-10
+    /// Otherwise the two releases could not form a cluster (CF-08, CF-10).
     #[test]
     fn releases_with_and_without_a_setting_read_a_file_of_the_first_level_alike() {
         const SITES: Levels = Levels {
             highest: FeatureLevel(2),
             settings: || vec![LaterSetting::new("sites", FeatureLevel(2))],
         };
-        let [old, new] = [FIRST, SITES].map(|it| parse(it, "", "<sites votes=\"2\"/>").unwrap());
+        let [old, new] =
+            [FIRST, SITES].map(|levels| parse(levels, "", "<sites votes=\"2\"/>").unwrap());
         assert_eq!((&old.config, old.content_hash), (&new.config, new.content_hash));
         assert_eq!([codes(&old.warnings), codes(&new.warnings)], [[Code::UnknownElement]; 2]);
     }
 
-    /// CF-10
+    /// The other settings might mean something else at that level (CF-10).
     #[test]
     fn an_unknown_level_is_the_only_problem_that_is_reported() {
         let refused = parse(FIRST, "feature_level=\"2\"", "<witness/><cman port=\"x\"/>");
@@ -245,8 +254,8 @@ mod tests {
         paths
     }
 
-    /// CF-10: a new setting belongs in [`later_settings`] with a new level, never into a
-    /// stored list.
+    /// Each release has stored a list of the settings that it added. If this test fails for a new
+    /// setting, give the setting a new level in the schema, and do not edit those lists (CF-10).
     #[test]
     fn each_setting_that_a_release_ignores_needs_a_higher_level() {
         let releases = [
@@ -258,9 +267,11 @@ mod tests {
         let mut stored = BTreeSet::new();
         for (level, added) in releases {
             let is_later = |path: &String| {
-                let mut later = later_settings().into_iter().filter(|it| it.level > level);
-                later.any(|it| format!("{path}/").starts_with(&format!("{}/", it.path)))
+                let mut later =
+                    later_settings().into_iter().filter(|setting| setting.level > level);
+                later.any(|setting| format!("{path}/").starts_with(&format!("{}/", setting.path)))
             };
+
             let mut read = settings("", &CLUSTER);
             read.retain(|path| !is_later(path));
             stored.extend(added.lines().filter(|line| !line.starts_with('#')));

@@ -1,4 +1,9 @@
 //! How nodes are fenced: the content of `fencedevices`, and of `fence` and `unfence` of each node.
+//!
+//! A *fence device*, such as a power switch, is controlled by a program called its *agent*. Each
+//! node has a list of *methods*, which are tried in order, and each method uses one or more
+//! devices. A node that is fenced by cutting it off from storage also lists the devices that
+//! *unfence* it.
 
 use crate::config::NodeConfig;
 use cman_types::{
@@ -11,13 +16,15 @@ use std::sync::Arc;
 /// The longest time that fencing can be delayed.
 pub const FENCE_DELAY_MAX: Duration = Duration::from_secs(3600);
 
-/// The agent that relies on the guards of the nodes (`guard`), also called `cman`.
+/// The agent that waits until the guard of a node has let its watchdog reset the machine. A file
+/// may also call it `cman`.
 pub const GUARD_AGENT: &str = "fence_cman";
 
-/// Of two nodes without different delays, the one with the higher id fences later by this time.
+/// After a split, both nodes of a pair try to fence each other. To keep them from both succeeding,
+/// the node with the higher id waits for this time first.
 const PAIR_WAIT: Duration = Duration::from_secs(10);
 
-/// Actions of a fence agent after which the node can go on as before.
+/// The actions of a fence agent that do not stop the node.
 const HARMLESS: [&str; 11] = [
     "diag",
     "enable",
@@ -62,15 +69,18 @@ impl Fencing {
         nodes.iter().all(|node| self.methods(node.id).iter().any(FenceMethod::works_without_quorum))
     }
 
-    /// Whether a node runs the agents. One that only votes is not meant to have an
-    /// [`OPTIONS_FILE`], and no work waits for a fencing while it is alone.
+    /// Whether this node may run the fence agents.
+    ///
+    /// If a device needs an [`OPTIONS_FILE`], a node that only votes is left out, because it is not
+    /// expected to have that file. No failover is delayed by this: while that node is alone, no
+    /// service could run anyway.
     #[must_use]
     pub fn is_done_by(&self, node: &NodeConfig) -> bool {
-        let mut devices = self.nodes.iter().flat_map(|it| self.devices(it.node));
+        let mut devices = self.nodes.iter().flat_map(|fencing| self.devices(fencing.node));
         !node.votes_only || devices.all(|device| device.options_file().is_none())
     }
 
-    /// The ways to fence this node.
+    /// Returns the methods that fence this node.
     #[must_use]
     pub fn methods(&self, node: NodeId) -> &[FenceMethod] {
         self.of(node).map_or(&[], |fencing| &fencing.methods)
@@ -83,9 +93,10 @@ impl Fencing {
 
     /// The devices that take storage from a node, and leave it running.
     pub(crate) fn storage_devices(&self) -> impl Iterator<Item = &FenceDevice> {
-        self.nodes.iter().flat_map(|it| {
-            let by_agent = self.devices(it.node).filter(|device| device.has_storage_agent());
-            by_agent.chain(it.unfence.iter().flatten())
+        self.nodes.iter().flat_map(|node_fencing| {
+            let by_agent =
+                self.devices(node_fencing.node).filter(|device| device.has_storage_agent());
+            by_agent.chain(node_fencing.unfence.iter().flatten())
         })
     }
 
@@ -95,21 +106,22 @@ impl Fencing {
         self.devices(node).next().map(FenceDevice::delay).unwrap_or_default()
     }
 
-    /// How long one of two nodes waits before it begins to fence the other one. Different delays of
-    /// their devices replace this.
+    /// Returns how long `node` waits before it fences `other`, the second node of a pair. There is
+    /// no such wait if the operator has given their devices different delays.
     #[must_use]
     pub fn pair_wait(&self, node: NodeId, other: NodeId) -> Duration {
         let is_second = node > other && self.delay(node) == self.delay(other);
         if is_second { PAIR_WAIT } else { Duration::ZERO }
     }
 
-    /// The time in which each of two nodes has one turn to fence the other one.
+    /// Returns the length of a round in which each node of a pair makes one attempt to fence the
+    /// other one.
     #[must_use]
     pub fn pair_round(&self, node: NodeId, other: NodeId) -> Duration {
         (PAIR_WAIT + self.delay(node).max(self.delay(other))) * 2
     }
 
-    /// Whether this node has devices that give it access again.
+    /// Whether this node has devices that restore its access to storage before it joins.
     #[must_use]
     pub fn is_unfenced_at_start(&self, node: NodeId) -> bool {
         self.of(node).is_some_and(|fencing| fencing.unfence != Ok(Vec::new()))
@@ -123,12 +135,13 @@ impl Fencing {
     }
 }
 
-/// The content of a `fence_daemon` that is switched on. [`Duration::MAX`] stands for never.
+/// The settings of automatic fencing, from `fence_daemon`. A time of [`Duration::MAX`] means that
+/// cman waits for ever.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AutomaticFencing {
-    /// How long a lost node has time to return.
+    /// The time that a lost node has to return before it is fenced.
     pub after_loss: Duration,
-    /// How long absent nodes have time to join after another node has joined.
+    /// The time that absent nodes have to join, counted from the last join of another node.
     pub after_join: Duration,
     /// Whether nodes that were never members are fenced.
     pub fences_unknown: bool,
@@ -137,9 +150,8 @@ pub struct AutomaticFencing {
 /// How one node is fenced.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeFencing {
-    /// The node.
     pub node: NodeId,
-    /// The ways to fence it, in the order in which they are tried.
+    /// Its methods, in the order in which they are tried.
     pub methods: Vec<FenceMethod>,
     /// The devices that give the node access again before it joins the cluster.
     pub unfence: Uses,
@@ -148,7 +160,7 @@ pub struct NodeFencing {
 /// The devices of a method, or why they cannot be used.
 pub type Uses = Result<Vec<FenceDevice>, String>;
 
-/// One way to fence a node.
+/// One method of fencing a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FenceMethod {
     /// Its name, or its number within the node, from 1.
@@ -158,10 +170,13 @@ pub struct FenceMethod {
 }
 
 impl FenceMethod {
-    /// Whether it can be used, and does not rely on the guard.
+    /// Whether the method is usable by a node without quorum. That excludes the guard, because two
+    /// nodes without quorum would each assume that the other had been reset.
     #[must_use]
     pub fn works_without_quorum(&self) -> bool {
-        self.devices.as_ref().is_ok_and(|it| it.iter().all(|device| device.agent() != GUARD_AGENT))
+        self.devices
+            .as_ref()
+            .is_ok_and(|devices| devices.iter().all(|device| device.agent() != GUARD_AGENT))
     }
 }
 
@@ -171,6 +186,7 @@ impl FenceMethod {
 pub struct FenceDevice {
     /// Shared by all nodes, so that a large file does not become much larger in memory.
     pub(crate) definition: Arc<Definition>,
+    /// The attributes of the node's `device` element.
     pub(crate) own: Settings,
 }
 
@@ -191,7 +207,6 @@ pub(crate) struct Settings {
 }
 
 impl FenceDevice {
-    /// The name of the device.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.definition.name
@@ -231,11 +246,15 @@ impl FenceDevice {
             "plug" | "port" => self.agent_name() == "fence_mpath",
             _ => false,
         };
+        if !is_key {
+            return None;
+        }
+
         let digits = option.value.trim_start_matches("0x").trim_start_matches("0X");
-        u64::from_str_radix(digits, 16).ok().filter(|_| is_key)
+        u64::from_str_radix(digits, 16).ok()
     }
 
-    /// The same use of the device, with another value for one option.
+    /// Returns a copy in which one option has another value.
     #[must_use]
     pub fn with_option(&self, name: &str, value: &str) -> Self {
         let mut changed = self.clone();
@@ -244,7 +263,7 @@ impl FenceDevice {
         changed
     }
 
-    /// The action of the agent, in small letters. Without it the agent performs the default of the
+    /// The action of the agent, in lower case. Without one, the agent performs the default of the
     /// device.
     #[must_use]
     pub fn action(&self) -> Option<&str> {
@@ -261,7 +280,8 @@ impl FenceDevice {
     pub fn options(&self) -> impl Iterator<Item = &FenceOption> {
         let own = &self.own.options;
         let is_replaced = |shared: &&FenceOption| own.iter().any(|own| own.name == shared.name);
-        let shared = self.definition.settings.options.iter().filter(|it| it.name != OPTIONS_FILE);
+        let shared =
+            self.definition.settings.options.iter().filter(|option| option.name != OPTIONS_FILE);
         shared.filter(move |shared| !is_replaced(shared)).chain(own)
     }
 
@@ -269,10 +289,10 @@ impl FenceDevice {
     #[must_use]
     pub fn options_file(&self) -> Option<&str> {
         let mut shared = self.definition.settings.options.iter();
-        shared.find(|it| it.name == OPTIONS_FILE).map(|it| it.value.as_str())
+        shared.find(|option| option.name == OPTIONS_FILE).map(|option| option.value.as_str())
     }
 
-    /// Whether the node cannot go on as before once the agent is done.
+    /// Whether the agent's action switches the node off or cuts it off.
     #[must_use]
     pub fn stops_node(&self) -> bool {
         self.action().is_none_or(|action| !HARMLESS.contains(&action))
@@ -282,7 +302,6 @@ impl FenceDevice {
 /// An option of a fence agent. `Debug` hides the values of secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct FenceOption {
-    /// Its name.
     pub name: String,
     /// Its value, without line breaks.
     pub value: String,
@@ -292,7 +311,7 @@ impl FenceOption {
     /// Whether no output may show the value.
     #[must_use]
     pub fn is_secret(&self) -> bool {
-        // Here no token is a time.
+        // Elsewhere `token` is a timeout, but for a fence agent it is an access token.
         is_secret(&self.name, &self.value) || self.name.contains("token")
     }
 

@@ -1,4 +1,7 @@
-//! Further links: networks beside the one that the names of the nodes lead to.
+//! Additional networks between the nodes, for redundancy.
+//!
+//! The first link is the network to which the names of the nodes resolve. Each `altname` of a node
+//! gives its name on one *further link*: the first `altname` on the second link, and so on.
 
 use crate::{
     cluster_settings::PORT,
@@ -13,17 +16,17 @@ use core::net::IpAddr;
 use roxmltree::Node;
 use std::collections::BTreeSet;
 
-/// Most links beside the first one.
+/// The most links apart from the first one.
 const FURTHER_MAX: usize = 7;
 
-/// A link beside the first one.
+/// The parameters of a further link.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LinkConfig {
     /// The control port on this link; data uses the port below it.
     pub port: u16,
     /// The multicast address, if one is given.
     pub multicast: Option<IpAddr>,
-    /// How many links a multicast may pass.
+    /// The hop limit of multicasts.
     pub multicast_ttl: u8,
 }
 
@@ -54,7 +57,7 @@ impl Given {
 #[derive(Debug)]
 pub(crate) struct AltName<'a, 'input> {
     element: Node<'a, 'input>,
-    /// `None` if it is unreadable, or not the node's own.
+    /// This is `None` if the name is invalid, or already in use.
     pub(crate) name: Option<&'a str>,
     given: Given,
 }
@@ -82,8 +85,8 @@ impl<'a, 'input> AltName<'a, 'input> {
     }
 }
 
-/// The parameters of each further link. All nodes use the same ones: the first that are given
-/// count.
+/// Returns the parameters of each further link. All nodes must use the same ones, so the first
+/// value in the file counts for each parameter.
 pub(crate) fn links(
     cman: Option<Node<'_, '_>>,
     port_of_first: u16,
@@ -93,23 +96,29 @@ pub(crate) fn links(
     drop_shared_names(nodes, findings);
     let count = nodes.iter().map(|node| node.altnames.len()).max().unwrap_or(0);
     report_missing(nodes, count, findings);
+
+    // `altmulticast` has the parameters of the second link, for those that no `altname` gives.
     let altmulticast = cman.and_then(|cman| child(cman, "altmulticast"));
-    let second = altmulticast.map(|element| Given::read(element, "addr", findings));
-    let link = |at| {
-        let given = nodes.iter().filter_map(|node| node.altnames.get(at));
-        let given = given.map(|it: &AltName<'_, '_>| it.given).chain(second.filter(|_| at == 0));
-        LinkConfig {
-            port: given.clone().find_map(|it| it.port).unwrap_or(port_of_first),
-            multicast: given.clone().find_map(|it| it.multicast),
-            multicast_ttl: given.clone().find_map(|it| it.ttl).unwrap_or(MULTICAST_TTL_DEFAULT),
-        }
-    };
-    let links: Vec<_> = (0..count).map(link).collect();
+    let mut altmulticast = altmulticast.map(|element| Given::read(element, "addr", findings));
+    let mut links = Vec::new();
+    for index in 0..count {
+        let altnames = nodes.iter().filter_map(|node| node.altnames.get(index));
+        let mut sources: Vec<Given> = altnames.map(|altname| altname.given).collect();
+        sources.extend(altmulticast.take());
+
+        let ttl = sources.iter().find_map(|given| given.ttl);
+        links.push(LinkConfig {
+            port: sources.iter().find_map(|given| given.port).unwrap_or(port_of_first),
+            multicast: sources.iter().find_map(|given| given.multicast),
+            multicast_ttl: ttl.unwrap_or(MULTICAST_TTL_DEFAULT),
+        });
+    }
+
     report_contradictions(&links, nodes, findings);
     links
 }
 
-/// A node without a link that others have is not protected when another link fails.
+/// Warns of nodes that lack a link, because they have less redundancy than the others.
 fn report_missing(nodes: &[NodeRead<'_, '_>], count: usize, findings: &mut Findings<'_>) {
     for node in nodes.iter().filter(|node| node.altnames.len() < count) {
         let name = shown(node.name.unwrap_or_default());
@@ -119,7 +128,7 @@ fn report_missing(nodes: &[NodeRead<'_, '_>], count: usize, findings: &mut Findi
     }
 }
 
-/// All nodes use the same port and multicast address on a link.
+/// Warns of each `altname` whose port or multicast address is not the one that its link uses.
 fn report_contradictions(
     links: &[LinkConfig],
     nodes: &[NodeRead<'_, '_>],
@@ -133,12 +142,14 @@ fn report_contradictions(
                 let at = span_of(altname.element, "port");
                 findings.report(Code::LinkContradicted, at, message, help);
             }
+
             let Some(group) = link.multicast else { continue };
             if altname.given.multicast.is_some_and(|multicast| multicast != group) {
                 let message = format!("this link uses {group}, which is given first");
                 let at = span_of(altname.element, "mcast");
                 findings.report(Code::LinkContradicted, at, message, help);
             }
+
             let address = altname.name.and_then(|name| name.parse::<IpAddr>().ok());
             if address.is_some_and(|address| address.is_ipv4() != group.is_ipv4()) {
                 let message =
@@ -151,19 +162,19 @@ fn report_contradictions(
     }
 }
 
-/// The mode of the links: `link_mode` of `cman`, or `rrp_mode` of `totem` as in the cluster suite.
+/// The mode of the links: `link_mode` of `cman`, or `rrp_mode` of `totem` as in the original cman.
 pub(crate) fn mode(root: Node<'_, '_>, findings: &mut Findings<'_>) -> LinkMode {
     let mut read = |element: &str, attribute: &str, more: &[(&str, LinkMode)]| {
         let modes = [&[("active", LinkMode::Active), ("passive", LinkMode::Passive)], more];
         value::choice(child(root, element)?, attribute, &modes.concat(), findings)
     };
     let chosen = read("cman", "link_mode", &[]);
-    // Without a further link nothing else is possible, and with one all of them are used.
-    let suite = read("totem", "rrp_mode", &[("none", LinkMode::Active)]);
-    chosen.or(suite).unwrap_or_default()
+    // `none` means that there is only one link, and then both modes are the same.
+    let original = read("totem", "rrp_mode", &[("none", LinkMode::Active)]);
+    chosen.or(original).unwrap_or_default()
 }
 
-/// A name that leads to two nodes, or to the first link as well, connects nobody.
+/// Reports and drops each `altname` that another node or link already uses.
 fn drop_shared_names(nodes: &mut [NodeRead<'_, '_>], findings: &mut Findings<'_>) {
     let mut taken: BTreeSet<String> =
         nodes.iter().filter_map(NodeRead::host).map(comparable).collect();

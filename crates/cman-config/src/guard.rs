@@ -1,4 +1,8 @@
-//! The element `guard`: who resets a machine that has lost its quorum.
+//! The element `guard`.
+//!
+//! The guard is a program on each node that keeps renewing the machine's watchdog. When the node
+//! loses quorum, the guard stops the protected programs. If that fails, it lets the watchdog reset
+//! the machine.
 
 use crate::{
     cluster_settings::{GUARD_STOP_TIME, GUARD_TIMEOUT, WATCHDOG_TIMEOUT_MAX_SECONDS},
@@ -12,11 +16,12 @@ use roxmltree::Node;
 use std::path::PathBuf;
 
 const STOP_TIME_DEFAULT: Duration = Duration::from_secs(2);
-/// How much longer than a pause the watchdog must last. Half of this may have passed since its last
-/// renewal when the pause begins. The rest is for the error of its clock, and for the next renewal.
+/// The watchdog's timeout must exceed a tolerated pause by this margin. Half of the margin may have
+/// passed since the last renewal when the pause begins. The other half allows for the error of the
+/// watchdog's clock, and for the next renewal.
 const PAUSE_MARGIN: Duration = Duration::from_secs(1);
 
-/// What a guard does: see `cman-guard(8)`.
+/// The settings of the guard: see `cman-guard(8)`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GuardConfig {
     /// The watchdog device.
@@ -48,17 +53,18 @@ impl GuardConfig {
         )
     }
 
-    /// A number that changes with each setting, and is the same in every build.
+    /// Returns a hash of all settings. Nodes compare it, so it must be the same in every release.
     #[must_use]
     pub fn digest(&self) -> u64 {
         let Self { watchdog, timeout, stop_time, programs } = self;
-        let (timeout, stop_time) = (timeout.as_secs(), stop_time.as_secs());
+        let timeout = timeout.as_secs();
+        let stop_time = stop_time.as_secs();
         let text = format!("{} {timeout} {stop_time} {}", watchdog.display(), programs.join(" "));
         cman_types::hash::fnv_1a(text.as_bytes())
     }
 }
 
-/// The guard in a file, if there is one.
+/// Reads the element `guard`, if the file has one.
 pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<GuardConfig> {
     let element = child(root, "guard")?;
     let timeout = GUARD_TIMEOUT.read(element, findings);
@@ -74,13 +80,14 @@ pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Gu
         findings.report(Code::UnknownChoice, span_of(element, "watchdog"), message, help);
         return None;
     }
+
     let programs = names(text("programs").unwrap_or("pacemakerd"));
-    let is_no_name = |name: &&String| {
+    let is_invalid = |name: &&String| {
         name.starts_with('-')
             || name.ends_with(".service")
             || name.contains(['*', '?', '|', '"', '\''])
     };
-    if let Some(name) = programs.iter().find(is_no_name) {
+    if let Some(name) = programs.iter().find(is_invalid) {
         let message =
             format!("\"{}\" is not a valid process name, so it protects nothing", shown(name));
         let help = "write names as `ps -e` shows them, such as programs=\"postgres nginx\"";
@@ -89,7 +96,7 @@ pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Gu
     Some(GuardConfig { watchdog: watchdog.into(), timeout, stop_time, programs })
 }
 
-/// The names in a list of programs. A process has the name of its file, without the directory.
+/// Splits a list of programs into process names, which have no directory.
 fn names(list: &str) -> Vec<String> {
     let paths = list.split(|c: char| c.is_whitespace() || matches!(c, ',' | ';'));
     paths
@@ -102,7 +109,7 @@ fn names(list: &str) -> Vec<String> {
 mod tests {
     use super::{Duration, GuardConfig};
 
-    /// R-262
+    /// The watchdog must not reset a machine during a tolerated pause (R-262).
     #[test]
     fn the_timeout_for_a_tolerance_is_a_second_longer_within_its_limits() {
         let cases =
@@ -113,25 +120,30 @@ mod tests {
         }
     }
 
+    fn read(guard: &str) -> Option<GuardConfig> {
+        let text = format!(
+            "<cluster name=\"a\" config_version=\"1\">{guard}<clusternodes>\
+             <clusternode name=\"n1\" nodeid=\"1\"/></clusternodes></cluster>"
+        );
+        crate::parse("cluster.conf", text.as_bytes()).unwrap().config.guard
+    }
+
     #[test]
     fn a_guard_has_defaults() {
-        let read = |guard: &str| {
-            let text = format!(
-                "<cluster name=\"a\" config_version=\"1\">{guard}<clusternodes>\
-                 <clusternode name=\"n1\" nodeid=\"1\"/></clusternodes></cluster>"
-            );
-            crate::parse("cluster.conf", text.as_bytes()).unwrap().config.guard
-        };
         assert_eq!(read(""), None);
         let guard = read("<guard/>").unwrap();
         assert_eq!((guard.timeout.as_secs(), guard.stop_time.as_secs()), (5, 2));
         assert_eq!(guard.programs, ["pacemakerd"]);
+    }
+
+    #[test]
+    fn programs_are_split_into_process_names_and_hashed() {
         let guard = read("<guard timeout=\"10\" programs=\"mysqld  nginx\"/>").unwrap();
         assert_eq!((guard.timeout.as_secs(), guard.programs.len()), (10, 2));
+
         let listed = read("<guard timeout=\"10\" programs=\"/usr/sbin/db, nginx;a\"/>").unwrap();
         assert_eq!(listed.programs, ["db", "nginx", "a"]);
         assert_ne!(listed.digest(), guard.digest());
-        // Members compare it, so it is the same in each release.
         assert_eq!(listed.digest(), cman_types::hash::fnv_1a(b"/dev/watchdog 10 2 db nginx a"));
     }
 }

@@ -5,44 +5,28 @@
 //! pure: it opens no file, resolves no name and reads no clock, so the daemon, the tools and the
 //! simulator all judge a file alike.
 //!
-//! | module | content |
+//! A file passes through these stages:
+//!
+//! | stage | modules |
 //! |---|---|
-//! | `config` | the result: [`Config`], [`NodeConfig`], [`Transport`] |
-//! | `fencing` | how nodes are fenced: [`Fencing`] |
-//! | `own_node` | finds the node that this machine is: [`OwnNode`], and a common [`Family`] |
-//! | `overrides` | values that replace those of the file on one node: [`Overrides`] |
-//! | `code`, `diagnostic`, `excerpt`, `render` | problems: codes, places, lines, text for people |
-//! | `secrets` | finds secrets, and hides them in lines that messages show |
-//! | `redact` | a whole file without its secrets |
-//! | `source`, `text` | the text of the file, its places, and pieces of it for messages |
-//! | `editable` | a file for programs that change it: [`EditableFile`] |
-//! | [`mark`] | the comment that shows that a cluster has written a file |
-//! | `encoding` | decodes the bytes of the file |
-//! | `document`, `lookalikes` | parses the text into a tree of elements, or explains why it is none |
-//! | `schema` | all elements and attributes, and their treatment |
-//! | `feature_level` | the level of a file, and the settings that need one |
-//! | `content_hash` | the hash by which nodes compare their files |
-//! | `unused` | reports elements and attributes without effect |
-//! | `value` | one attribute: numbers, switches, addresses, with ranges |
-//! | `elements` | reads one `clusternode`, and `cman` |
-//! | `further_links` | further networks between the nodes: [`LinkConfig`] |
-//! | `read`, `read_fencing` | convert the tree of elements into a [`Config`] and a [`Fencing`] |
-//! | `rules` | checks the relations between several values |
-//! | `votes` | computes the expected votes |
-//! | `guard` | what resets a machine without quorum: [`GuardConfig`] |
-//! | `quorum_device` | the quorum device on another machine: [`QuorumDevice`] |
-//! | `witness` | the deciding vote on storage: [`WitnessConfig`] |
-//! | `quorum_options` | options for quorum: [`TieBreaker`] |
-//! | `services`, `steps`, `read_services` | what runs on one node at a time: [`ServiceConfig`] |
-//! | [`agent_parameters`] | the parameters that every OCF agent accepts |
-//! | `duration` | times as people write them |
-//! | [`service_settings`] | the table of the settings of a service |
-//! | `alert` | the command that reports failures: [`AlertConfig`] |
-//! | `maintenance` | a planned outage, or work on a service: [`Maintenance`] |
-//! | `own_units` | the units of cman, which no service can have |
-//! | [`combinations`] | the tie-breakers and kinds of fencing with which services are simulated |
-//! | `suggest` | finds the nearest known name for a misspelt one |
-//! | `template` | writes a minimal valid file |
+//! | The bytes are decoded, and parsed as XML. | `encoding`, `document`, `lookalikes` |
+//! | Settings that need a higher feature level than the file's are blanked out. | `feature_level` |
+//! | Unknown and obsolete names are reported. | `schema`, `unused`, `suggest` |
+//! | The elements are read. | `read`, `elements`, `read_fencing`, `read_services`, `value` |
+//! | The values are checked against each other. | `rules`, `votes`, `quorum_options` |
+//! | The problems are sorted and printed. | `code`, `diagnostic`, `excerpt`, `source`, `text` |
+//!
+//! The result is a [`Config`] and a [`Fencing`]. Smaller elements, such as `guard`, `witness` and
+//! `alert`, have a module of that name with both their type and their reader. The limits and
+//! feature levels of the settings are in two tables, `cluster_settings` and [`service_settings`].
+//!
+//! The crate also has helpers for the programs that use a configuration:
+//!
+//! - [`OwnNode`] finds the node that this machine is, and [`Overrides`] applies its command line.
+//! - [`EditableFile`] is the basis for editing a file, and [`template`] writes a new one.
+//! - [`redact`] removes the secrets of a file.
+//! - [`mark`] recognises a file that a running cluster has written.
+//! - [`combinations`] lists the set-ups in which services are simulated.
 //!
 //! Invariants:
 //! 1. A [`Config`] only exists for a file without errors.
@@ -90,7 +74,6 @@ mod read;
 mod read_fencing;
 mod read_services;
 mod redact;
-mod render;
 mod rules;
 mod schema;
 mod secrets;
@@ -190,20 +173,23 @@ fn parse_or_first_problem(
     if let Some(declared) = contradicted {
         document::report_encoding(&source, &declared, &mut findings);
     }
+
     let markup = document::markup(&source, &mut findings);
     let document = document::document(&source, &markup, &mut findings)?;
     let root = document.root_element();
+
     let Some(level) = levels.read(root, &mut findings) else {
         return Ok(Err(findings.into_diagnostics(file_name)));
     };
     let read = match levels.without_later_settings(root, level, &mut findings) {
         None => read::config(root, level, &mut findings),
         Some(markup) => {
-            // What this could report is reported already.
+            // The first parse has already reported any warning that this one could find.
             let document = document::document(&source, &markup, &mut Findings::new(&source))?;
             read::config(document.root_element(), level, &mut findings)
         }
     };
+
     let diagnostics = findings.into_diagnostics(file_name);
     Ok(match read {
         Some((config, fencing, disk_votes)) if !diagnostics.has_errors() => {

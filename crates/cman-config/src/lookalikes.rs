@@ -1,5 +1,7 @@
-//! Characters that look like those of XML: word processors, web pages and keyboards of other
-//! scripts put them in their place.
+//! Explains XML errors that are caused by lookalike characters.
+//!
+//! Word processors and web pages replace quotation marks, dashes and spaces with typographic ones.
+//! A configuration that was copied from there looks correct, but is not XML.
 
 use crate::source::Source;
 use core::ops::Range;
@@ -12,7 +14,7 @@ struct Lookalike {
     meant: char,
 }
 
-/// The character that this one resembles, if XML has no use for this one.
+/// Recognises a character that resembles a part of the XML syntax.
 fn lookalike(c: char) -> Option<Lookalike> {
     let (what, meant) = match c {
         '“' | '”' | '„' | '‟' | '″' | '«' | '»' => ("typographic quotation marks", '"'),
@@ -20,7 +22,7 @@ fn lookalike(c: char) -> Option<Lookalike> {
         '‐' | '‑' | '‒' | '–' | '—' | '−' => ("a typographic dash", '-'),
         '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{3000}' => ("a no-break space", ' '),
         '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => ("an invisible character", ' '),
-        // The full-width forms of ASCII stand in its order.
+        // The full-width forms are in the same order as the ASCII characters.
         '\u{ff01}'..='\u{ff5e}' => {
             let meant = char::from_u32(u32::from(c) - 0xff01 + u32::from('!'))?;
             ("a full-width character", meant)
@@ -30,18 +32,20 @@ fn lookalike(c: char) -> Option<Lookalike> {
     Some(Lookalike { what, meant })
 }
 
-/// Where the XML reader stopped at `offset` because of such a character: its place, a message and
-/// what to do.
+/// Checks whether a lookalike has made the XML parser stop at `offset`. If so, this returns the
+/// range of that character, a message, and advice.
 pub(crate) fn explain(
     source: &Source<'_>,
     offset: usize,
 ) -> Option<(Range<usize>, String, String)> {
     let text = source.text();
     let after = text.get(offset..)?;
+    // In a comment with wrong dashes, the parser stops at the `<!` before them.
     let begin = offset + after.strip_prefix("<!").map_or(0, |_| 2);
     let here = text.get(begin..)?.char_indices().next().map(|(at, c)| (begin + at, c));
     let here = here.filter(|&(_, c)| lookalike(c).is_some());
-    let (at, c) = here.or_else(|| quote_that_ends_nothing(text, offset))?;
+    let (at, c) = here.or_else(|| earlier_wrong_quote(text, offset))?;
+
     let Lookalike { what, meant } = lookalike(c)?;
     let message = format!("{what}, expected `{meant}`");
     let help = match meant {
@@ -54,9 +58,11 @@ pub(crate) fn explain(
     Some((at..at + c.len_utf8(), message, help))
 }
 
-/// A value that begins with `"` and ends with a typographic one continues up to the next `"`, and
-/// the reader stops only there. Within words such marks are apostrophes.
-fn quote_that_ends_nothing(text: &str, offset: usize) -> Option<(usize, char)> {
+/// Finds a typographic quotation mark earlier in the tag that contains `offset`.
+///
+/// If a value begins with `"` and ends with a typographic mark, the parser reads on to the next
+/// `"`, and only fails there. A mark inside a word is skipped, because it is an apostrophe.
+fn earlier_wrong_quote(text: &str, offset: usize) -> Option<(usize, char)> {
     let tag = text.get(..offset)?.rfind('<')?;
     let inside = text.get(tag..offset)?;
     let mut before = ' ';

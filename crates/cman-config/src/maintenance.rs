@@ -1,5 +1,7 @@
-//! The element `maintenance`: for a limited time, a larger tolerance, or services that are left
-//! alone.
+//! The element `maintenance`, which announces planned work.
+//!
+//! During a maintenance the cluster tolerates a longer outage, or does not monitor some services,
+//! or both.
 
 use crate::{
     cluster_settings::{MAINTENANCE_TOKEN, MAINTENANCE_TOLERANCE},
@@ -17,27 +19,28 @@ use core::time::Duration;
 use jiff::Timestamp;
 use roxmltree::Node;
 
-/// A maintenance. Its timeouts hold while the element exists, whatever the time is.
+/// A maintenance. Its timeouts apply for as long as the element exists, even after `until`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Maintenance {
-    /// The token timeout for this time. It stands in for a tolerance below feature level 5.
+    /// The token timeout during the maintenance. It is used in place of `tolerance` in clusters
+    /// below feature level 5.
     pub token: Option<Duration>,
-    /// The tolerance for this time.
+    /// The longest outage that has no effect during the maintenance.
     pub tolerance: Option<Duration>,
     /// Its planned end, in seconds since 1970.
     pub until: u64,
-    /// The services that are left alone.
+    /// The services that are not monitored.
     pub services: Covered,
-    /// The words of the operator; may be empty.
+    /// The operator's description of the work, which may be empty.
     pub reason: String,
 }
 
 /// The services of a maintenance.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Covered {
-    /// All, also those that are added meanwhile.
+    /// All services, including those that are added during the maintenance.
     All,
-    /// These. A service may have been removed meanwhile.
+    /// The services with these names. Some of them may no longer exist.
     Named(Vec<String>),
 }
 
@@ -45,7 +48,8 @@ impl Maintenance {
     /// The longest reason, in bytes.
     pub const REASON_MAX: usize = 200;
 
-    /// This maintenance with an announced outage, in the best form that the feature level has.
+    /// Announces an outage: as a tolerance if the feature level allows that, and otherwise as a
+    /// token timeout.
     #[must_use]
     pub fn with_outage(self, outage: Duration, level: FeatureLevel) -> Self {
         if level >= FeatureLevel::TOLERANCE {
@@ -64,11 +68,12 @@ impl Maintenance {
     /// Its planned end, as the file has it.
     #[must_use]
     pub fn until_text(&self) -> String {
-        let time = i64::try_from(self.until).ok().and_then(|it| Timestamp::from_second(it).ok());
+        let time =
+            i64::try_from(self.until).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
         time.unwrap_or(Timestamp::MAX).to_string()
     }
 
-    /// Whether it leaves this service alone.
+    /// Whether this service is not monitored.
     #[must_use]
     pub fn covers(&self, service: &str) -> bool {
         match &self.services {
@@ -82,13 +87,16 @@ pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Ma
     let element = child(root, "maintenance")?;
     let token = MAINTENANCE_TOKEN.read(element, findings).map(Duration::from_millis);
     let tolerance = MAINTENANCE_TOLERANCE.read(element, findings).map(Duration::from_millis);
-    let services = match attribute(element, "services").map_or("*", |it| it.value().trim()) {
+
+    let services = match attribute(element, "services").map_or("*", |given| given.value().trim()) {
         "*" => Covered::All,
         names => Covered::Named(node_names(names).map(str::to_owned).collect()),
     };
-    let reason = attribute(element, "reason").map_or("", |it| it.value()).to_owned();
+
+    let reason = attribute(element, "reason").map_or("", |given| given.value()).to_owned();
     if reason.len() > Maintenance::REASON_MAX {
-        let (length, most) = (reason.len(), Maintenance::REASON_MAX);
+        let length = reason.len();
+        let most = Maintenance::REASON_MAX;
         let message = format!("`reason` has {length} bytes, expected at most {most}");
         findings.report(Code::BadMaintenance, span_of(element, "reason"), message, "shorten it");
     }

@@ -1,11 +1,13 @@
-//! The comment by which a file shows that a running cluster has written it (R-208).
+//! The *mark*: an XML comment that shows that a running cluster has written a file.
 //!
-//! A comment is no part of the configuration, so the mark changes neither its identity nor what
-//! other programs read. It is copied together with the file.
+//! A node without stored state uses the mark to tell whether its cluster already exists. If it
+//! does, the node must join it, and must not found a second one (R-208). Because the mark is a
+//! comment, it changes neither the hash of the configuration nor what other programs read, and it
+//! is copied together with the file.
 
 use crate::editable::EditableFile;
 
-/// How the mark is recognised.
+/// The mark is recognised by this beginning alone.
 const BEGINNING: &str = "<!-- written by cmand";
 const REST: &str = ": nodes without state join this cluster, and do not found it -->";
 
@@ -15,13 +17,17 @@ pub fn is_marked(content: &[u8]) -> bool {
     EditableFile::read("", content).is_ok_and(|file| file.text().contains(BEGINNING))
 }
 
-/// The file with the mark after its last element. A file that has the mark, or that cannot be
+/// Appends the mark after the last element. A file that has the mark, or that cannot be
 /// changed in its encoding, stays as it is.
 #[must_use]
 pub fn marked(content: &[u8]) -> Vec<u8> {
     let add = || {
         let file = EditableFile::read("", content).ok()?;
-        let text = Some(file.text()).filter(|text| !text.contains(BEGINNING))?;
+        let text = file.text();
+        if text.contains(BEGINNING) {
+            return None;
+        }
+
         let end = file.document().ok()?.root_element().range().end;
         let (elements, tail) = text.split_at_checked(end)?;
         let line_break = if text.contains("\r\n") { "\r\n" } else { "\n" };
@@ -43,7 +49,7 @@ mod tests {
     const FILE: &str = "<cluster name=\"a\" config_version=\"1\">\n<clusternodes>\
         <clusternode name=\"n1\" nodeid=\"1\"/></clusternodes>\n</cluster>\n";
 
-    /// R-208.
+    /// The cluster must be able to mark a file without creating a new version (R-208).
     #[test]
     fn the_mark_changes_no_configuration_in_any_encoding() {
         let utf_16 = format!("\u{feff}{FILE}").encode_utf16().flat_map(u16::to_le_bytes).collect();

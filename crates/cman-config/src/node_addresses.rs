@@ -1,4 +1,7 @@
-//! How the addresses that a file gives its nodes relate to their names (CF-17).
+//! Recognises machines that have moved to new IP addresses (CF-17).
+//!
+//! A node may have an `address` in the file besides its name. If the name now resolves to a
+//! different address, the machine may have moved.
 
 use crate::{
     config::{Config, NodeConfig},
@@ -31,8 +34,8 @@ impl Config {
         })
     }
 
-    /// The node of a machine that has none of the written addresses, because it has moved. `own`
-    /// are its addresses, and `resolved` has the addresses of the names that resolve.
+    /// Finds the node of a machine that has none of the addresses in the file any more. `own` has
+    /// the machine's addresses, and `resolved` the addresses of the names that resolve.
     #[must_use]
     pub fn node_of_moved_machine(
         &self,

@@ -7,8 +7,10 @@ use crate::{
 use cman_types::NodeId;
 use core::net::IpAddr;
 
-/// Values that replace those of the file on this node. Votes are not among them: nodes that count
-/// differently could be quorate apart from each other, so votes are changed in the running cluster.
+/// Values that replace those of the file on this node.
+///
+/// Votes cannot be overridden, because two groups of nodes that count differently could both have
+/// quorum. They have to be changed in the running cluster instead.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Overrides {
     /// The name of the cluster, 1 to 16 bytes without control characters.
@@ -37,7 +39,7 @@ pub enum OverrideError {
     /// Port 0 does not exist, and port 1 leaves none below it for data.
     #[error("the port {0} cannot be used, because data needs the port below it; use 2 or higher")]
     Port(u16),
-    /// The address is none that a cluster can use.
+    /// The address is not a multicast address that reaches other machines.
     #[error("{0} is not a multicast address; use one in 224.0.0.0/4 or ff00::/8")]
     Multicast(IpAddr),
     /// `two_node` is for exactly two nodes with one vote each.
@@ -60,17 +62,15 @@ pub enum OverrideError {
     /// Another node has that id.
     #[error("the node id {id} belongs to {name} in the configuration; choose an unused one")]
     NodeId {
-        /// The id.
         id: NodeId,
-        /// Whose it is.
+        /// The node that has this id.
         name: String,
     },
     /// Another node has that name.
     #[error("the name \"{name}\" belongs to node {id} in the configuration; choose an unused one")]
     NodeName {
-        /// The name.
         name: String,
-        /// Whose it is.
+        /// The node that has this name.
         id: NodeId,
     },
 }
@@ -103,11 +103,11 @@ impl Config {
         if overrides.two_node && !self.two_node {
             self.become_two_node()?;
         }
-        let me = self.call_node(me, overrides)?;
+        let me = self.rename_node(me, overrides)?;
         Ok((self, me))
     }
 
-    /// The number follows the name, unless the file gives one of its own.
+    /// Renames the cluster. A cluster id that was derived from the old name is derived again.
     fn rename(&mut self, name: &str) -> Result<(), OverrideError> {
         let is_printable = !name.contains(char::is_control);
         if name.trim().is_empty() || name.len() > CLUSTER_NAME_MAX || !is_printable {
@@ -134,30 +134,34 @@ impl Config {
         Ok(())
     }
 
-    /// Gives a node another id and name.
-    fn call_node(
+    /// Applies the overrides of the id and the name to the node `me`.
+    fn rename_node(
         &mut self,
         me: NodeConfig,
         overrides: &Overrides,
     ) -> Result<NodeConfig, OverrideError> {
-        let called = NodeConfig {
+        // With a new name, the address is resolved from that name.
+        let address = if overrides.node_name.is_some() { None } else { me.address };
+        let renamed = NodeConfig {
             id: overrides.node_id.unwrap_or(me.id),
             name: overrides.node_name.clone().unwrap_or(me.name),
-            address: me.address.filter(|_| overrides.node_name.is_none()),
+            address,
             ..me
         };
+
         for other in self.nodes.iter().filter(|node| node.id != me.id) {
-            if other.id == called.id {
+            if other.id == renamed.id {
                 return Err(OverrideError::NodeId { id: other.id, name: other.name.clone() });
             }
-            if comparable(&other.name) == comparable(&called.name) {
-                return Err(OverrideError::NodeName { name: called.name, id: other.id });
+            if comparable(&other.name) == comparable(&renamed.name) {
+                return Err(OverrideError::NodeName { name: renamed.name, id: other.id });
             }
         }
+
         self.nodes.retain(|node| node.id != me.id);
-        self.nodes.push(called.clone());
+        self.nodes.push(renamed.clone());
         self.nodes.sort_unstable_by_key(|node| node.id);
-        Ok(called)
+        Ok(renamed)
     }
 }
 

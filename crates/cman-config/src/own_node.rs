@@ -1,4 +1,5 @@
-//! Which of the configured nodes this machine is.
+//! Finds out which of the configured nodes this machine is, by its host name or its addresses, and
+//! chooses the IP version that all nodes can use.
 
 use crate::config::{Config, NodeConfig, comparable};
 use cman_types::NodeId;
@@ -7,11 +8,11 @@ use core::net::IpAddr;
 /// The nodes that this machine may be.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OwnNode<'c> {
-    /// It is this one.
+    /// Exactly this node matches.
     Is(&'c NodeConfig),
-    /// These fit equally well, at least two.
+    /// Two or more nodes match equally well.
     OneOf(Vec<&'c NodeConfig>),
-    /// None fits.
+    /// No node matches.
     Unknown,
 }
 
@@ -27,8 +28,8 @@ impl<'c> OwnNode<'c> {
 }
 
 impl Config {
-    /// The node that a host of this name is. The first of these rules that fits decides; capitals
-    /// do not count, and addresses only match whole, however they are written:
+    /// Finds the node for a host name. Case is ignored, and an IP address matches only the same
+    /// address, in any notation. The first of these rules that matches decides:
     ///
     /// 1. the node has exactly this name;
     /// 2. its name is `host` without some or all of its domain (the longest such);
@@ -43,15 +44,17 @@ impl Config {
         if is_address(host) {
             return OwnNode::Unknown;
         }
+
         let names = || self.nodes.iter().filter(|node| !is_address(&node.name));
-        let shorter = names().filter(|node| is_domain_of(&node.name, host));
+        let shorter = names().filter(|node| is_short_form_of(&node.name, host));
         if let Some(node) = shorter.max_by_key(|node| node.name.len()) {
             return OwnNode::Is(node);
         }
-        match OwnNode::of(names().filter(|node| is_domain_of(host, &node.name))) {
+        match OwnNode::of(names().filter(|node| is_short_form_of(host, &node.name))) {
             OwnNode::Unknown => {}
             found => return found,
         }
+
         let label = first_label(host);
         let same_label =
             |name: &str| !label.is_empty() && first_label(name).eq_ignore_ascii_case(label);
@@ -86,9 +89,7 @@ impl Config {
 /// A version of the Internet Protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Family {
-    /// IPv4.
     V4,
-    /// IPv6.
     V6,
 }
 
@@ -99,13 +100,13 @@ impl Family {
         if address.is_ipv4() { Self::V4 } else { Self::V6 }
     }
 
-    /// The family that all nodes can use, by the addresses that the name of each resolves to: IPv6
-    /// if each has such an address, else IPv4. `None` if some have only the one and some only the
-    /// other. All nodes choose the same family, also if the order of their addresses differs.
+    /// Chooses the IP version for the cluster, given the addresses of each node. IPv6 is preferred
+    /// if every node has such an address. The result is `None` if no version is common to all
+    /// nodes. It does not depend on the order of the addresses, so all nodes choose the same.
     #[must_use]
     pub fn of_all(nodes: &[Vec<IpAddr>]) -> Option<Self> {
         let has = |addresses: &Vec<IpAddr>, family| {
-            let mut usable = addresses.iter().filter(|address| !holds_for_one_link(**address));
+            let mut usable = addresses.iter().filter(|address| !is_local(**address));
             usable.any(|address| Self::of(*address) == family)
         };
         [Self::V6, Self::V4]
@@ -123,8 +124,8 @@ impl core::fmt::Display for Family {
     }
 }
 
-/// Whether other machines may have the same address, or need to know the link as well.
-fn holds_for_one_link(address: IpAddr) -> bool {
+/// Whether an address is a loopback or link-local address, which does not identify a machine.
+fn is_local(address: IpAddr) -> bool {
     address.is_loopback()
         || match address {
             IpAddr::V4(v4) => v4.is_link_local(),
@@ -143,8 +144,8 @@ pub fn first_label(name: &str) -> &str {
     name.split('.').next().unwrap_or(name)
 }
 
-/// Whether `long` is `short` with a dot and a domain behind it.
-fn is_domain_of(short: &str, long: &str) -> bool {
+/// Whether `long` is `short` followed by a dot and a domain.
+fn is_short_form_of(short: &str, long: &str) -> bool {
     let Some((head, tail)) = long.split_at_checked(short.len()) else { return false };
     !short.is_empty() && head.eq_ignore_ascii_case(short) && tail.starts_with('.')
 }
@@ -153,6 +154,9 @@ fn is_domain_of(short: &str, long: &str) -> bool {
 mod tests {
     use super::*;
 
+    const NO_NODE: [u32; 0] = [];
+
+    /// Returns a cluster whose nodes have these names, and the ids 1, 2, 3 and so on.
     fn cluster(names: &[&str]) -> Config {
         let nodes: Vec<(u32, &str)> = (1..).zip(names.iter().copied()).collect();
         let text = crate::template("alpha", &nodes, None);
@@ -182,7 +186,7 @@ mod tests {
         assert_eq!(of_host(&config, "n1"), [1]);
         assert_eq!(of_host(&config, "n1.lab"), [1]);
         assert_eq!(of_host(&config, "N1.LAB.EXAMPLE"), [1]);
-        assert_eq!(of_host(&config, "n"), [0; 0]);
+        assert_eq!(of_host(&config, "n"), NO_NODE);
         assert_eq!(of_host(&config, "n2"), [2]);
         assert_eq!(of_host(&config, "n2.lab.example"), [3]);
         assert_eq!(of_host(&config, "n2.elsewhere"), [2]);
@@ -194,7 +198,7 @@ mod tests {
         let config = cluster(&["n1.cluster", "n2.cluster", "n3.east", "n3.west"]);
         assert_eq!(of_host(&config, "n1.example"), [1]);
         assert_eq!(of_host(&config, "N2.example.org"), [2]);
-        assert_eq!(of_host(&config, "n4.example"), [0; 0]);
+        assert_eq!(of_host(&config, "n4.example"), NO_NODE);
     }
 
     #[test]
@@ -206,13 +210,13 @@ mod tests {
 
     #[test]
     fn addresses_only_match_whole() {
-        let config = cluster(&["10.0.0.4", "node", "fd00:0::3"]);
+        let config = cluster(&["10.0.0.4", "node", "fd12:0::3"]);
         let hosts = cluster(&["10.0.0.9.lab"]);
-        assert_eq!(of_host(&hosts, "10.0.0.9"), [0; 0], "an address is no host name");
-        assert_eq!(of_host(&config, "FD00::3"), [3]);
+        assert_eq!(of_host(&hosts, "10.0.0.9"), NO_NODE, "an address is no host name");
+        assert_eq!(of_host(&config, "FD12::3"), [3]);
         assert_eq!(of_host(&config, "10.0.0.4"), [1]);
         for nothing in ["10", "10.0.0.4.example", ""] {
-            assert_eq!(of_host(&config, nothing), [0; 0], "{nothing}");
+            assert_eq!(of_host(&config, nothing), NO_NODE, "{nothing}");
         }
     }
 
@@ -222,7 +226,7 @@ mod tests {
             let nodes: Vec<_> = nodes.iter().map(|texts| addresses(texts)).collect();
             Family::of_all(&nodes)
         };
-        let (v4, v6) = ("10.0.0.1", "fd00::1");
+        let (v4, v6) = ("10.0.0.1", "fd12::1");
         assert_eq!(chosen(&[&[v4, v6], &[v6, v4]]), Some(Family::V6));
         assert_eq!(chosen(&[&[v4, v6], &[v4]]), Some(Family::V4));
         assert_eq!(chosen(&[&[v4], &[v6]]), None);
@@ -235,15 +239,19 @@ mod tests {
         let config = cluster(&["10.1.0.11", "10.1.0.12", "n3-hb", "n4-hb"]);
         let id = |id| NodeId::new(id).unwrap();
         let resolved = [
-            (id(3), addresses(&["10.2.0.3", "fd00::3"])),
+            (id(3), addresses(&["10.2.0.3", "fd12::3"])),
             (id(4), addresses(&["127.0.1.1", "10.2.0.4"])),
         ];
         let found = |own: &[&str]| ids(&config.node_of_addresses(&addresses(own), &resolved));
         assert_eq!(found(&["127.0.0.1", "10.1.0.12"]), [2]);
-        assert_eq!(found(&["127.0.0.1", "fd00::3"]), [3]);
+        assert_eq!(found(&["127.0.0.1", "fd12::3"]), [3]);
         assert_eq!(found(&["127.0.0.1", "::ffff:10.2.0.4"]), [4]);
-        assert_eq!(found(&["127.0.1.1", "10.9.9.9"]), [0; 0]);
+        assert_eq!(found(&["127.0.1.1", "10.9.9.9"]), NO_NODE);
         assert_eq!(found(&["10.1.0.11", "10.2.0.3"]), [1, 3]);
+    }
+
+    #[test]
+    fn the_attribute_address_takes_precedence_over_the_name() {
         let text = "<cluster name=\"a\" config_version=\"1\"><clusternodes><clusternode \
                     name=\"10.1.0.11\" nodeid=\"1\" address=\"10.2.0.1\"/></clusternodes>\
                     </cluster>";

@@ -1,8 +1,8 @@
-//! The units of the package. Each belongs to its own node, so no service can have it.
+//! The systemd units of cman itself. They run on every node, so no service may contain them.
 
 use crate::services::GENERATED_PREFIX;
 
-/// Their names without suffix and instance.
+/// The names of the units, without suffix and instance.
 const OWN_UNITS: [&str; 10] = [
     "cman",
     "cman-fence",
@@ -15,14 +15,15 @@ const OWN_UNITS: [&str; 10] = [
     "cman-web",
     "cman-witness",
 ];
-/// The first of them make a file unusable. This cannot grow, because a file with one of the others
-/// may be in force (CF-10).
+/// A service with one of the first five units is an error, and the others only get a warning.
+/// Earlier releases accepted those, so a running cluster may have such a file (CF-10).
 const REFUSED_IN_FILES: usize = 5;
 
 /// Whether a unit, with its suffix, is a part of cman.
 #[must_use]
 pub fn is_own_unit(unit: &str) -> bool {
-    let stem = [".service", ".socket", ".timer"].iter().find_map(|it| unit.strip_suffix(it));
+    let stem =
+        [".service", ".socket", ".timer"].iter().find_map(|suffix| unit.strip_suffix(suffix));
     stem.and_then(|stem| stem.split('@').next()).is_some_and(|name| OWN_UNITS.contains(&name))
         || unit.starts_with(GENERATED_PREFIX)
 }
@@ -40,7 +41,7 @@ mod tests {
         let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging"));
         let names = files.unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
         let units: Vec<_> = names.filter(|name| name.ends_with(".service")).collect();
-        assert!(units.len() == OWN_UNITS.len() && units.iter().all(|it| is_own_unit(it)));
+        assert!(units.len() == OWN_UNITS.len() && units.iter().all(|unit| is_own_unit(unit)));
         assert!(is_own_unit("cman-key-rotation.timer"));
         assert!(!is_own_unit("cman-backup.service") && !is_own_unit("cman.mount"));
     }

@@ -26,14 +26,16 @@ const CHOICES: [(&str, &[&str]); 4] = [
     ("force_ip_version", &["0", "4", "6"]),
 ];
 
-/// Whether the element describes a device on another machine, and no quorum disk.
+/// Whether the element describes a device on another machine, as opposed to a quorum disk.
 pub(crate) fn is_on_network(quorumd: Node<'_, '_>) -> bool {
     value::attribute(quorumd, "model").is_some_and(|model| model.value().trim() == "net")
 }
 
-/// The shortest `quorum_dev_poll`, and its default. With a device on another machine a takeover
-/// waits for almost four periods. Its program checks the server every 0.8 periods, but at most once
-/// a second.
+/// Returns the shortest allowed `quorum_dev_poll`, and its default.
+///
+/// With a device on another machine, a failover waits for almost four of these periods, so the
+/// default is short. `corosync-qdevice` checks its server every 0.8 periods, but at most once a
+/// second, so the period must be at least 1.25 s.
 pub(crate) fn poll_times(quorumd: Option<Node<'_, '_>>) -> (Duration, Duration) {
     if quorumd.is_some_and(is_on_network) {
         (Duration::from_millis(1250), Duration::from_secs(3))
@@ -42,22 +44,25 @@ pub(crate) fn poll_times(quorumd: Option<Node<'_, '_>>) -> (Duration, Duration) 
     }
 }
 
-/// Whether the device votes for half of the nodes at least: then it has one vote by default.
+/// Whether the device uses the algorithm `ffsplit`, which only decides between two equal halves.
+/// Such a device has one vote by default.
 pub(crate) fn splits_evenly(quorumd: Node<'_, '_>) -> bool {
     let algorithm = value::attribute(quorumd, "algorithm");
     is_on_network(quorumd) && algorithm.is_none_or(|algorithm| algorithm.value().trim() != "lms")
 }
 
-/// The settings, if the element describes a device on another machine.
+/// Reads the settings, if the element describes a device on another machine.
 pub(crate) fn read(
     quorumd: Node<'_, '_>,
     votes: u32,
     findings: &mut Findings<'_>,
 ) -> Option<QuorumDevice> {
+    // Any other model is reported as an error.
     value::choice(quorumd, "model", &[("net", ())], findings)?;
     if !is_on_network(quorumd) {
         return None;
     }
+
     let host = value::required(quorumd, "host", "host=\"qnetd.example.org\"", findings)?;
     let mut net = vec![("host", host.value().trim().to_owned())];
     for (name, words) in CHOICES {
@@ -65,11 +70,13 @@ pub(crate) fn read(
         let chosen = value::choice(quorumd, name, &choices, findings);
         net.extend(chosen.map(|chosen| (name, chosen.to_owned())));
     }
+
     let help = "leave it out for the default";
     for (name, most) in [("port", 65_535_u32), ("connect_timeout", 120_000)] {
         let number = Number::new(1..=most, help).of(quorumd, name, findings);
         net.extend(number.map(|number| (name, number.to_string())));
     }
+
     if let Some(given) = value::optional(quorumd, "tie_breaker", findings) {
         let text = given.value().trim();
         let is_node = text.parse::<u32>().is_ok_and(|id| id > 0);
@@ -88,6 +95,7 @@ pub(crate) fn read(
 mod tests {
     use crate::{Code, parse};
 
+    /// Returns the votes of the device, its settings and the warnings, or else the errors.
     fn read(quorumd: &str) -> Result<(u32, String, Vec<Code>), Vec<Code>> {
         let text = format!(
             "<cluster name=\"a\" config_version=\"1\"><quorumd {quorumd}/><clusternodes>\

@@ -1,4 +1,5 @@
-//! Options that change when a part of the cluster has quorum.
+//! The options `auto_tie_breaker` and `last_man_standing`, which change when a part of the cluster
+//! has quorum. They have the same meaning as in corosync's votequorum.
 
 use crate::{
     cluster_settings::LAST_MAN_STANDING_WINDOW,
@@ -13,11 +14,11 @@ use cman_types::{NodeId, VoteOptions};
 use core::{fmt, time::Duration};
 use roxmltree::{Attribute, Node};
 
-/// The window of `last_man_standing` where none is given.
+/// The default of `last_man_standing_window`.
 const WINDOW_DEFAULT: Duration = Duration::from_millis(10_000);
 
-/// The node that breaks a tie between two halves of the cluster. Of several nodes, the first one
-/// counts that did not give up its votes.
+/// The node that breaks a tie between two halves of the cluster. If that node has given up its
+/// votes, the next one in the order takes its place.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TieBreaker {
     /// The node with the lowest id.
@@ -42,7 +43,7 @@ impl fmt::Display for TieBreaker {
 }
 
 impl Config {
-    /// The options as the votes are counted by them.
+    /// Returns these options in the form that the code for counting votes uses.
     #[must_use]
     pub fn vote_options(&self) -> VoteOptions {
         let ascending = self.nodes.iter().map(|node| node.id);
@@ -64,11 +65,12 @@ pub(crate) struct QuorumOptions {
     pub(crate) expected_votes_tracking: bool,
 }
 
-/// What else decides about quorum.
+/// The other settings about quorum, with which these options may conflict.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Others {
+pub(crate) struct OtherSettings {
     /// One of two nodes may continue alone.
     pub(crate) two_node: bool,
+    /// The file has a quorum disk or device.
     pub(crate) disk: bool,
 }
 
@@ -76,7 +78,7 @@ impl QuorumOptions {
     pub(crate) fn read(
         cman: Node<'_, '_>,
         nodes: &[NodeRead<'_, '_>],
-        others: Others,
+        others: OtherSettings,
         findings: &mut Findings<'_>,
     ) -> Self {
         Self {
@@ -98,8 +100,14 @@ fn is_on(cman: Node<'_, '_>, option: &str, detail: &str, findings: &mut Findings
     is_on
 }
 
-/// A quorum disk gives quorum to a part that must not have it with this option.
-fn exclude_disk(cman: Node<'_, '_>, name: &str, others: Others, findings: &mut Findings<'_>) {
+/// Reports that the option `name` is combined with a quorum disk. The disk could give quorum to one
+/// part of the cluster while the option gives it to another.
+fn exclude_disk(
+    cman: Node<'_, '_>,
+    name: &str,
+    others: OtherSettings,
+    findings: &mut Findings<'_>,
+) {
     if others.disk {
         let message = format!(
             "`{name}` cannot be combined with a quorum disk: two parts of the cluster could have \
@@ -114,7 +122,7 @@ fn exclude_disk(cman: Node<'_, '_>, name: &str, others: Others, findings: &mut F
 fn tie_breaker(
     cman: Node<'_, '_>,
     nodes: &[NodeRead<'_, '_>],
-    others: Others,
+    others: OtherSettings,
     findings: &mut Findings<'_>,
 ) -> Option<TieBreaker> {
     const NAME: &str = "auto_tie_breaker";
@@ -130,6 +138,7 @@ fn tie_breaker(
         findings.report(Code::OptionsExclude, span_of(cman, NAME), message, help);
     }
     exclude_disk(cman, NAME, others, findings);
+
     let chosen = value::optional(cman, NODE, findings);
     chosen.map_or(Some(TieBreaker::Lowest), |chosen| chosen_nodes(&chosen, nodes, findings))
 }
@@ -137,7 +146,7 @@ fn tie_breaker(
 /// The window of `last_man_standing`, if that is on.
 fn last_man_standing(
     cman: Node<'_, '_>,
-    others: Others,
+    others: OtherSettings,
     findings: &mut Findings<'_>,
 ) -> Option<Duration> {
     const NAME: &str = "last_man_standing";
@@ -155,6 +164,7 @@ fn last_man_standing(
     Some(window.map_or(WINDOW_DEFAULT, Duration::from_millis))
 }
 
+/// Parses `auto_tie_breaker_node`.
 fn chosen_nodes(
     attribute: &Attribute<'_, '_>,
     nodes: &[NodeRead<'_, '_>],
@@ -167,6 +177,7 @@ fn chosen_nodes(
     if text.eq_ignore_ascii_case("highest") {
         return Some(TieBreaker::Highest);
     }
+
     let mut chosen = Vec::new();
     for word in text.split_ascii_whitespace() {
         let id = word.parse().ok().and_then(NodeId::new);

@@ -17,7 +17,7 @@ use crate::{
     further_links, guard,
     lookalikes::describe,
     maintenance, quorum_device,
-    quorum_options::{Others, QuorumOptions},
+    quorum_options::{OtherSettings, QuorumOptions},
     read_fencing, read_services, rules,
     text::shown,
     unused,
@@ -28,47 +28,52 @@ use cman_types::FeatureLevel;
 use core::time::Duration;
 use roxmltree::Node;
 
-/// Reads everything below the root, and the votes of the quorum disk; `None` if a compulsory value
-/// is missing or unreadable.
+/// Reads a whole document. Returns the configuration, the fencing and the votes of the quorum disk,
+/// or `None` if a compulsory value is missing or unusable.
 pub(crate) fn config(
     root: Node<'_, '_>,
     feature_level: FeatureLevel,
     findings: &mut Findings<'_>,
 ) -> Option<(Config, Fencing, u32)> {
     if !value::is_named(root, "cluster") {
-        wrong_root(root, findings);
+        report_wrong_root(root, findings);
         return None;
     }
-    namespace(root, findings);
+    report_namespace(root, findings);
     unused::check(root, findings);
+
     let cman = child(root, "cman");
     let name = cluster_name(root, findings);
     let config_version = config_version(root, findings);
     let mut nodes = nodes(root, findings);
     let token = child(root, "totem").and_then(|totem| TOKEN.read(totem, findings));
     let tolerance = TOLERANCE.read(root, findings).map(Duration::from_millis);
+
     let quorumd = child(root, "quorumd");
     let (shortest_poll, default_poll) = quorum_device::poll_times(quorumd);
     let cman = cman.map(|cman| Cman::read(cman, shortest_poll, findings)).unwrap_or_default();
     rules::check(&cman, &nodes, findings);
+
     let port = cman.port.unwrap_or(PORT_DEFAULT);
     let links = further_links::links(cman.element, port, &mut nodes, findings);
+
     let quorum = votes::quorum(&cman, &nodes, quorumd, findings);
     let quorum_device =
         quorumd.and_then(|element| quorum_device::read(element, quorum.disk_votes, findings));
-    let others = Others { two_node: quorum.two_node, disk: quorumd.is_some() };
-    let options = cman.element.map(|it| QuorumOptions::read(it, &nodes, others, findings));
+    let others = OtherSettings { two_node: quorum.two_node, disk: quorumd.is_some() };
+    let options =
+        cman.element.map(|element| QuorumOptions::read(element, &nodes, others, findings));
     let options = options.unwrap_or_default();
+
     let fencing = read_fencing::fencing(root, &nodes, findings);
-
     read_fencing::report_unfit(root, &fencing, quorum.two_node, findings);
-
     let witness = witness::read(root, &fencing, findings);
     let witness_poll = witness.as_ref().map(|witness| witness.poll);
 
     let name = name?;
     let mut nodes: Vec<NodeConfig> = nodes.iter().filter_map(NodeRead::complete).collect();
     nodes.sort_by_key(|node| node.id);
+
     let is_fenced = fencing.automatic.is_some() && fencing.covers(&nodes);
     let is_unfenced_pair = quorum.two_node && !is_fenced;
     let cluster = read_services::Cluster {
@@ -78,6 +83,7 @@ pub(crate) fn config(
         is_two_node: quorum.two_node,
     };
     let services = read_services::read(root, &cluster, findings);
+
     let config = Config {
         config_version: config_version?,
         feature_level,
@@ -116,7 +122,7 @@ pub(crate) fn config(
     Some((config, fencing, quorum.disk_votes))
 }
 
-fn wrong_root(root: Node<'_, '_>, findings: &mut Findings<'_>) {
+fn report_wrong_root(root: Node<'_, '_>, findings: &mut Findings<'_>) {
     let message = format!(
         "the root element is `<{}>`, expected `<cluster>`",
         shown(value::written_name(root))
@@ -125,8 +131,8 @@ fn wrong_root(root: Node<'_, '_>, findings: &mut Findings<'_>) {
     findings.report(Code::WrongRoot, value::tag_span(root), message, help);
 }
 
-/// The cluster suite did not look at XML namespaces.
-fn namespace(root: Node<'_, '_>, findings: &mut Findings<'_>) {
+/// An XML namespace on the root only gets a warning, because the original cman ignored it.
+fn report_namespace(root: Node<'_, '_>, findings: &mut Findings<'_>) {
     if let Some(namespace) = root.tag_name().namespace() {
         let message = format!("the XML namespace \"{}\" means nothing here", shown(namespace));
         let help = "remove `xmlns`, and write `<cluster>` without a prefix";
@@ -134,13 +140,14 @@ fn namespace(root: Node<'_, '_>, findings: &mut Findings<'_>) {
     }
 }
 
-/// The name as the file has it. Programs see its beginning, see [`usable_name`].
+/// Returns the full name of the cluster. If it is too long, [`usable_name`] truncates it later.
 fn cluster_name<'a>(root: Node<'a, '_>, findings: &mut Findings<'_>) -> Option<&'a str> {
     let attribute =
         value::required(root, "name", "name=\"...\", the name of the cluster", findings)?;
     let name = attribute.value();
     let span = attribute.range_value();
     let found = format!("the cluster name \"{}\"", shown(name));
+
     let control = name.chars().find(|c| c.is_control());
     if name.trim().is_empty() || control.is_some() {
         let problem = control.map_or_else(|| "is empty".to_owned(), describe);
@@ -149,6 +156,7 @@ fn cluster_name<'a>(root: Node<'a, '_>, findings: &mut Findings<'_>) -> Option<&
         findings.report(Code::BadClusterName, span, format!("{found} {problem}, {expected}"), help);
         return None;
     }
+
     if name.len() > CLUSTER_NAME_MAX {
         let used = shown(usable_name(name));
         let message = format!(

@@ -1,7 +1,8 @@
-//! From the elements about fencing to a [`Fencing`].
+//! Reads the elements about fencing into a [`Fencing`].
 //!
-//! No problem here is an error: the cluster itself works without fencing, and files of the cluster
-//! suite must stay usable. Unusable settings keep the reason, for the program that fences.
+//! All problems here are warnings, because the cluster itself works without fencing, and files of
+//! the original cman must stay usable. A method or device that cannot be used is kept together with
+//! the reason, which the fencing program then reports.
 
 use crate::{
     code::Code,
@@ -19,7 +20,9 @@ use core::time::Duration;
 use roxmltree::Node;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The fencing in a file.
+const POST_JOIN_DELAY_DEFAULT_SECONDS: u64 = 6;
+
+/// Reads the fence devices, the methods of all nodes, and the settings of automatic fencing.
 pub(crate) fn fencing(
     root: Node<'_, '_>,
     nodes: &[NodeRead<'_, '_>],
@@ -30,26 +33,35 @@ pub(crate) fn fencing(
     let mut not_fenced = Vec::new();
     let mut key_owners = BTreeMap::new();
     for node in nodes {
-        let (fence, unfence) = (child(node.element, "fence"), child(node.element, "unfence"));
+        let fence = child(node.element, "fence");
+        let unfence = child(node.element, "unfence");
         let methods = fence.map(|fence| methods(fence, &devices, findings)).unwrap_or_default();
-        let unfence = unfence.map_or_else(|| Ok(Vec::new()), |it| devices.uses(it, findings));
+        let unfence =
+            unfence.map_or_else(|| Ok(Vec::new()), |element| devices.uses(element, findings));
         report_shared_keys(node, &methods, &mut key_owners, findings);
         if methods.is_empty() {
             not_fenced.push(node);
         }
-        if let Some(id) = node.id.filter(|_| fence.is_some() || unfence != Ok(Vec::new())) {
+
+        let has_settings = fence.is_some() || unfence != Ok(Vec::new());
+        if has_settings && let Some(id) = node.id {
             fencing.nodes.push(NodeFencing { node: id, methods, unfence });
         }
     }
     fencing.nodes.sort_by_key(|found| found.node);
-    fencing.automatic = child(root, "fence_daemon").and_then(|it| automatic(it, findings));
+    fencing.automatic =
+        child(root, "fence_daemon").and_then(|element| automatic(element, findings));
+
+    // A cluster without any fencing needs no warning.
     if not_fenced.len() < nodes.len() {
-        not_fenced.into_iter().for_each(|node| report_not_fenced(node, findings));
+        for node in not_fenced {
+            report_not_fenced(node, findings);
+        }
     }
     fencing
 }
 
-/// What `fence_daemon` says about times, if it switches automatic fencing on.
+/// Reads `fence_daemon`. The result is `None` unless the element switches automatic fencing on.
 fn automatic(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<AutomaticFencing> {
     if !switch(element, "automatic", findings) {
         let message = "this version does nothing with `<fence_daemon>`";
@@ -58,6 +70,8 @@ fn automatic(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Autom
         findings.report(Code::NotUsedYet, tag_span(element), message, help);
         return None;
     }
+
+    // As in the original cman, a delay of -1 means that nodes are never fenced.
     let seconds = |name, default, findings: &mut Findings<'_>| match given(element, name) {
         Some(text) if text.trim() == "-1" => Duration::MAX,
         Some(text) => delay(text, name, default, element, findings),
@@ -65,43 +79,54 @@ fn automatic(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Autom
     };
     Some(AutomaticFencing {
         after_loss: seconds("post_fail_delay", 0, findings),
-        after_join: seconds("post_join_delay", 6, findings),
+        after_join: seconds("post_join_delay", POST_JOIN_DELAY_DEFAULT_SECONDS, findings),
         fences_unknown: !switch(element, "clean_start", findings),
     })
 }
 
-/// Reports ways of fencing that need something else than this cluster has.
+/// Warns of kinds of fencing that cannot protect this cluster.
 pub(crate) fn report_unfit(
     root: Node<'_, '_>,
     fencing: &Fencing,
     two_node: bool,
     findings: &mut Findings<'_>,
 ) {
-    let mut report = |element: Option<Node<'_, '_>>, message: &str, help: &str| {
-        if let Some(element) = element {
-            findings.report(Code::FencingUnfit, tag_span(element), message, help);
-        }
+    let mut report = |element: Node<'_, '_>, message: &str, help: &str| {
+        findings.report(Code::FencingUnfit, tag_span(element), message, help);
     };
+
     let guard = child(root, "guard");
-    report(
-        guard.filter(|_| two_node),
-        "two nodes alone cannot use the guard: each would assume that the other is dead",
-        "add a witness or a third node, or use a power switch; see cman-two-nodes(7)",
-    );
+    if two_node && let Some(guard) = guard {
+        report(
+            guard,
+            "two nodes alone cannot use the guard: each would assume that the other is dead",
+            "add a witness or a third node, or use a power switch; see cman-two-nodes(7)",
+        );
+    }
+
     let methods = fencing.nodes.iter().flat_map(|node| &node.methods);
     let mut devices = methods.flat_map(|method| method.devices.iter().flatten());
-    let needs_guard = devices.any(|device| device.agent() == GUARD_AGENT);
-    report(
-        child(root, "fencedevices").filter(|_| needs_guard && guard.is_none()),
-        "the agent fence_cman always fails, because there is no `<guard>`",
-        "write `<guard/>` within `<cluster>`; see cman-guard(8)",
-    );
-    let unfences = fencing.nodes.iter().any(|node| node.unfence != Ok(Vec::new()));
-    report(
-        child(root, "fence_daemon").filter(|_| two_node && fencing.automatic.is_some() && unfences),
-        "if two nodes only cut each other off from storage, both keep running after a split",
-        "use an agent that switches the machine off, or add a third node that only votes",
-    );
+    let lacks_guard = guard.is_none() && devices.any(|device| device.agent() == GUARD_AGENT);
+    if lacks_guard && let Some(element) = child(root, "fencedevices") {
+        report(
+            element,
+            "the agent fence_cman always fails, because there is no `<guard>`",
+            "write `<guard/>` within `<cluster>`; see cman-guard(8)",
+        );
+    }
+
+    let fences_at_storage = fencing.nodes.iter().any(|node| node.unfence != Ok(Vec::new()));
+    if two_node
+        && fencing.automatic.is_some()
+        && fences_at_storage
+        && let Some(element) = child(root, "fence_daemon")
+    {
+        report(
+            element,
+            "if two nodes only cut each other off from storage, both keep running after a split",
+            "use an agent that switches the machine off, or add a third node that only votes",
+        );
+    }
 }
 
 /// Reports a reservation key that an earlier node has too. `owners` has the node of each key.
@@ -139,7 +164,7 @@ fn report_not_fenced(node: &NodeRead<'_, '_>, findings: &mut Findings<'_>) {
     });
 }
 
-/// The ways to fence one node.
+/// Reads the methods of one node.
 fn methods(
     fence: Node<'_, '_>,
     devices: &Devices<'_>,
@@ -162,6 +187,7 @@ fn methods(
     methods.collect()
 }
 
+/// Reads the devices of a method. The method is unusable unless one of them stops the node.
 fn devices_of_method(
     method: Node<'_, '_>,
     devices: &Devices<'_>,
@@ -181,7 +207,8 @@ fn devices_of_method(
     Err(problem.to_owned())
 }
 
-/// The fence devices by name, or why they cannot be used.
+/// The fence devices by name. Each has its line in the file, and either its definition or the
+/// reason why it cannot be used.
 struct Devices<'a>(BTreeMap<&'a str, (usize, Result<Arc<Definition>, String>)>);
 
 impl<'a> Devices<'a> {
@@ -211,7 +238,8 @@ impl<'a> Devices<'a> {
     /// The devices that a `method` or `unfence` element uses, or the first reason why it cannot.
     fn uses(&self, parent: Node<'_, '_>, findings: &mut Findings<'_>) -> Uses {
         // All of them are read, so that all problems are reported.
-        let uses: Vec<_> = children(parent, "device").map(|it| self.device(it, findings)).collect();
+        let uses: Vec<_> =
+            children(parent, "device").map(|element| self.device(element, findings)).collect();
         uses.into_iter().collect()
     }
 
@@ -249,7 +277,8 @@ impl<'a> Devices<'a> {
     }
 }
 
-/// The cluster suite used the options of `fencedevice` where both elements have one.
+/// Warns of an option that differs between `device` and `fencedevice`. cman uses the node's value,
+/// whereas the original cman used the shared one.
 fn report_contradictions(element: Node<'_, '_>, device: &FenceDevice, findings: &mut Findings<'_>) {
     let shared = &device.definition.settings.options;
     for own in &device.own.options {
@@ -266,7 +295,8 @@ fn report_contradictions(element: Node<'_, '_>, device: &FenceDevice, findings: 
     }
 }
 
-/// By default `fence_scsi` counts the nodes, so the keys of others change when one is removed.
+/// Warns of `fence_scsi` without a setting for keys. It then derives each key from the node's
+/// position in the list, so removing a node changes the keys of others.
 fn report_positions(element: Node<'_, '_>, device: &FenceDevice, findings: &mut Findings<'_>) {
     let has_key = device.options().any(|option| ["key", "key_value"].contains(&&*option.name));
     if device.agent_name() == "fence_scsi" && !has_key {
@@ -297,7 +327,7 @@ fn given<'a>(element: Node<'a, '_>, name: &str) -> Option<&'a str> {
     attribute(element, name).map(|found| found.value()).filter(|value| !value.trim().is_empty())
 }
 
-/// The same of an attribute that is needed; reports that it is missing.
+/// Returns the value of a compulsory attribute, or reports that it is missing or empty.
 fn required<'a>(
     element: Node<'a, '_>,
     name: &str,
@@ -313,8 +343,10 @@ fn required<'a>(
     found
 }
 
-/// All attributes but `others`. Those that the program that fences does not use are options of the
-/// agent, which receives one on each line.
+/// Reads all attributes of an element apart from `others`.
+///
+/// cman itself uses the action and the delay. The rest are options for the agent, which receives
+/// them one per line, so a value must not contain a line break.
 fn settings(
     element: Node<'_, '_>,
     others: &[&str],
@@ -328,6 +360,7 @@ fn settings(
         delay,
         options: Vec::new(),
     };
+
     let mut problem = None;
     for found in element.attributes().filter(|found| found.namespace().is_none()) {
         let name = found.name();
@@ -336,18 +369,20 @@ fn settings(
         }
         if found.value().contains(['\n', '\r', '\0']) {
             let text = format!("`{}` has a line break, which no fence agent can read", shown(name));
-            // Not the value: it may be a secret.
+            // The message points at the name, because the value may be a secret.
             let span = found.range_qname();
             findings.report(Code::FenceDeviceIncomplete, span, text.clone(), "remove it");
             problem.get_or_insert(text);
         }
-        let (name, value) = (name.to_owned(), found.value().to_owned());
-        settings.options.push(FenceOption { name, value });
+        settings
+            .options
+            .push(FenceOption { name: name.to_owned(), value: found.value().to_owned() });
     }
     problem.map_or(Ok(settings), Err)
 }
 
-/// The seconds of an attribute such as `delay`.
+/// Parses a delay in seconds. An unusable value is reported, and replaced by `default` or the
+/// limit.
 fn delay(
     given: &str,
     name: &str,
@@ -375,40 +410,53 @@ fn delay(
 mod tests {
     use super::*;
 
-    /// By itself only if `fence_daemon` says so; of two nodes the survivor then waits for it.
+    const FENCE: &str = r#"<fence><method name="1"><device name="p"/></method></fence>"#;
+
+    /// Parses a cluster of two nodes, given the attributes of `fence_daemon`, the content of each
+    /// node, and the attributes of `cman`.
+    fn read(daemon: &str, fence: &str, cman: &str) -> crate::Parsed {
+        let node = |id| format!(r#"<clusternode name="n{id}" nodeid="{id}">{fence}</clusternode>"#);
+        let text = format!(
+            r#"<cluster name="a" config_version="1"><fence_daemon {daemon}/><cman {cman}/>
+            <clusternodes>{}{}</clusternodes>
+            <fencedevices><fencedevice name="p" agent="fence_x"/></fencedevices></cluster>"#,
+            node(1),
+            node(2)
+        );
+        crate::parse("cluster.conf", text.as_bytes()).unwrap()
+    }
+
     #[test]
-    fn automatic_fencing_is_switched_on() {
-        let read = |daemon: &str, methods: &str, cman: &str| {
-            let node =
-                |id| format!(r#"<clusternode name="n{id}" nodeid="{id}">{methods}</clusternode>"#);
-            let text = format!(
-                r#"<cluster name="a" config_version="1"><fence_daemon {daemon}/><cman {cman}/>
-                <clusternodes>{}{}</clusternodes>
-                <fencedevices><fencedevice name="p" agent="fence_x"/></fencedevices></cluster>"#,
-                node(1),
-                node(2)
-            );
-            crate::parse("cluster.conf", text.as_bytes()).unwrap()
-        };
-        let method = r#"<fence><method name="1"><device name="p"/></method></fence>"#;
-        assert_eq!(read("post_join_delay=\"3\"", method, "").fencing.automatic, None);
-        let found = read("automatic=\"1\" post_fail_delay=\"4\" clean_start=\"1\"", method, "");
+    fn fencing_is_automatic_only_if_fence_daemon_says_so() {
+        assert_eq!(read("post_join_delay=\"3\"", FENCE, "").fencing.automatic, None);
+
+        let found = read("automatic=\"1\" post_fail_delay=\"4\" clean_start=\"1\"", FENCE, "");
         let expected = AutomaticFencing {
             after_loss: Duration::from_secs(4),
             after_join: Duration::from_secs(6),
             fences_unknown: false,
         };
         assert_eq!(found.fencing.automatic, Some(expected));
+    }
+
+    #[test]
+    fn a_delay_of_minus_one_never_ends_and_an_invalid_one_is_the_default() {
         for (given, expected) in [("-1", Duration::MAX), ("soon", Duration::from_secs(6))] {
-            let found = read(&format!("automatic=\"1\" post_join_delay=\"{given}\""), method, "");
+            let found = read(&format!("automatic=\"1\" post_join_delay=\"{given}\""), FENCE, "");
             assert_eq!(found.fencing.automatic.unwrap().after_join, expected);
         }
+    }
+
+    #[test]
+    fn the_survivor_of_a_pair_waits_for_fencing_only_if_both_nodes_have_a_method() {
         let two_node = "two_node=\"1\" expected_votes=\"1\"";
-        let pair = |methods| {
-            let found = read("automatic=\"1\"", methods, two_node);
-            (found.config.survivor_acts, found.config.quorum_rule())
-        };
-        assert_eq!(pair(method), (true, (2, false)));
-        assert_eq!(pair(""), (false, (1, true)), "nobody can fence them");
+
+        let fenced = read("automatic=\"1\"", FENCE, two_node).config;
+        assert!(fenced.survivor_acts);
+        assert_eq!(fenced.quorum_rule(), (2, false));
+
+        let unfenced = read("automatic=\"1\"", "", two_node).config;
+        assert!(!unfenced.survivor_acts);
+        assert_eq!(unfenced.quorum_rule(), (1, true));
     }
 }

@@ -1,9 +1,9 @@
-//! The configuration without its secrets.
+//! Removes the secrets from a configuration, so that it can be attached to a bug report.
 //!
-//! This is no XML parser, because an invalid configuration is worth sending too. It copies tags and
-//! white space, and replaces the values of attributes whose names suggest a secret. It removes text
-//! between tags and the content of comments, where `cluster.conf` has no settings, and everything
-//! that it does not understand.
+//! An invalid file is worth sending too, so this module does not use the XML parser. It copies tags
+//! and whitespace, and replaces the values of attributes whose names suggest a secret. It removes
+//! comments, text between tags, and everything that it does not understand, because a secret could
+//! be there, and a setting cannot.
 
 use cman_types::secret::{HIDDEN as BLANK, is_secret};
 
@@ -25,7 +25,7 @@ pub fn redact(text: &str) -> String {
     safe
 }
 
-/// Text outside of tags. White space is copied, the rest is removed.
+/// Copies the text between two tags if it is whitespace. Otherwise only its line breaks are kept.
 fn push_between(safe: &mut String, text: &str) {
     if text.trim().is_empty() {
         safe.push_str(text);
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_that_do_not_pair_end_it() {
+    fn the_rest_of_a_file_is_dropped_after_unpaired_quotes() {
         for text in [
             r#"<a passwd="hush/>"#,
             r#"<a passwd=hush x="1"/>"#,
@@ -154,7 +154,7 @@ mod tests {
         }
 
         #[test]
-        fn anything_at_all_is_survived(text in r#"[<>"'=a-z \n!-]{0,60}"#) {
+        fn no_input_causes_a_panic(text in r#"[<>"'=a-z \n!-]{0,60}"#) {
             let _any = redact(&text);
         }
     }

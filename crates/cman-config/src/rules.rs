@@ -1,4 +1,5 @@
-//! Checks the relations between several values.
+//! Checks that involve several values, such as the uniqueness of node ids. Each function reports
+//! the violations of one rule.
 
 use crate::{
     code::Code,
@@ -9,12 +10,11 @@ use crate::{
     text::shown,
     value::{attribute, child, span_of, tag_span},
 };
-use cman_types::limits::NODES_MAX;
+use cman_types::{NodeId, limits::NODES_MAX};
 use core::net::IpAddr;
 use roxmltree::Node;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Checks everything that takes more than one value to see.
 pub(crate) fn check(cman: &Cman<'_, '_>, nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) {
     node_count(nodes, findings);
     unique_ids(nodes, findings);
@@ -52,13 +52,8 @@ fn unique_ids(nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) {
 
 /// The smallest node id that no node has.
 fn free_id(nodes: &[NodeRead<'_, '_>]) -> u32 {
-    let mut taken: Vec<u32> = nodes.iter().filter_map(|node| node.id).map(|id| id.get()).collect();
-    taken.sort_unstable();
-    taken.dedup();
-    (1..).zip(&taken).find(|(free, taken)| free != *taken).map_or_else(
-        || u32::try_from(taken.len()).unwrap_or(u32::MAX).saturating_add(1),
-        |(free, _)| free,
-    )
+    let taken: BTreeSet<u32> = nodes.iter().filter_map(|node| node.id).map(NodeId::get).collect();
+    (1..u32::MAX).find(|id| !taken.contains(id)).unwrap_or(u32::MAX)
 }
 
 fn unique_names(nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) {
@@ -75,12 +70,14 @@ fn unique_names(nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) {
     }
 }
 
-/// Where a name leads is checked by those who resolve it.
+/// Compares the addresses as they are written. Names are not resolved here, so two names for the
+/// same machine are only noticed by the daemon.
 fn unique_addresses(nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) {
     let mut owners = BTreeMap::new();
     for node in nodes {
         let Some(host) = node.host() else { continue };
         let Some(owner) = owners.insert(comparable(host), node) else { continue };
+        // Two equal names have already been reported.
         if node.address.or(owner.address).is_none() {
             continue;
         }
@@ -94,10 +91,12 @@ fn unique_addresses(nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) {
 }
 
 fn transport(element: Node<'_, '_>, findings: &mut Findings<'_>) {
-    // Where `udpu` replaces a broadcast, that has a warning of its own.
+    // This looks at the attribute, and not at the resulting transport. A broadcast also results in
+    // unicast, but has its own warning.
     let is_udpu = |given: &str| given.trim().eq_ignore_ascii_case("udpu");
     if attribute(element, "transport").is_some_and(|given| is_udpu(given.value()))
-        && let Some(address) = child(element, "multicast").and_then(|it| attribute(it, "addr"))
+        && let Some(address) =
+            child(element, "multicast").and_then(|multicast| attribute(multicast, "addr"))
     {
         let message = "the multicast address is not used with transport=\"udpu\"";
         let help = "remove `<multicast>`, or write transport=\"udp\"";
@@ -105,7 +104,7 @@ fn transport(element: Node<'_, '_>, findings: &mut Findings<'_>) {
     }
 }
 
-/// The nodes named by an address must be of the family of the multicast address.
+/// The addresses of the nodes must have the same IP version as the multicast address.
 fn address_families(
     cman: &Cman<'_, '_>,
     element: Node<'_, '_>,
@@ -113,12 +112,16 @@ fn address_families(
     findings: &mut Findings<'_>,
 ) {
     // A multicast address that is not used does no harm.
-    let multicast = cman.multicast.filter(|_| cman.transport != Some(Transport::Unicast));
-    let Some(multicast) = multicast else { return };
+    if cman.transport == Some(Transport::Unicast) {
+        return;
+    }
+    let Some(multicast) = cman.multicast else { return };
+
     let addresses = nodes.iter().filter_map(|node| node.host()?.parse::<IpAddr>().ok());
     let other = addresses.into_iter().find(|node| node.is_ipv4() != multicast.is_ipv4());
     if let (Some(other), Some(at)) = (other, child(element, "multicast")) {
-        let (family, other_family) = (Family::of(multicast), Family::of(other));
+        let family = Family::of(multicast);
+        let other_family = Family::of(other);
         let message = format!(
             "the multicast address is an {family} address, but the node \"{other}\" has an \
              {other_family} address"

@@ -114,6 +114,7 @@ const REPEATED: Element = Element { once: false, ..PLAIN };
 /// The defaults for the elements within a service, which were added together.
 const SERVICE_PART: Element = Element { level: FeatureLevel::SERVICE_STEPS, ..REPEATED };
 
+// The advice that several names share.
 const NO_LOCKS: Treatment =
     NotUsedYet("locks are not managed by this version; it may stay in the file");
 const NO_DAEMON: Treatment = NoEffect("remove it; cman has no other daemon beneath it");
@@ -205,7 +206,6 @@ static FENCE_DAEMON: Element = Element {
     ..PLAIN
 };
 
-/// What resets machines that have lost their quorum.
 static GUARD: Element = Element {
     name: "guard",
     attributes: &[
@@ -217,7 +217,6 @@ static GUARD: Element = Element {
     ..PLAIN
 };
 
-/// The list of services.
 static SERVICES: Element = Element {
     name: "services",
     level: FeatureLevel::SERVICES,
@@ -225,7 +224,6 @@ static SERVICES: Element = Element {
     ..PLAIN
 };
 
-/// What runs on one node at a time.
 static SERVICE: Element = Element {
     name: "service",
     attributes: &SERVICE_ATTRIBUTES,
@@ -302,7 +300,7 @@ static ALERT: Element = Element {
     ..PLAIN
 };
 
-/// The deciding vote on storage.
+/// The tie-breaker on shared storage.
 static WITNESS: Element = Element {
     name: "witness",
     level: FeatureLevel::WITNESS,
@@ -405,7 +403,7 @@ const RINGS: Treatment = NoEffect("nothing is needed instead: every path is prob
 const ENCRYPTION: Treatment =
     NoEffect("encryption is on, unless `<cman encryption=\"off\"/>` switches it off");
 
-/// Times.
+/// The settings of corosync's protocol, of which only two still have a meaning.
 pub(crate) static TOTEM: Element = Element {
     name: "totem",
     attributes: &[
@@ -510,7 +508,7 @@ static ALTNAME: Element = Element {
 pub(crate) static FENCE: Element =
     Element { name: "fence", children: &[Checked(&METHOD)], ..PLAIN };
 
-/// One way to fence a node.
+/// One method of fencing a node.
 pub(crate) static METHOD: Element = Element {
     name: "method",
     attributes: &[("name", Read)],
@@ -545,7 +543,7 @@ pub(crate) static FENCEDEVICE: Element = Element {
     ..PLAIN
 };
 
-/// Every element whose content is checked.
+/// The elements that are searched for a name that stands in the wrong place.
 pub(crate) static ELEMENTS: [&Element; 24] = [
     &CLUSTER,
     &CMAN,
@@ -590,9 +588,12 @@ mod tests {
     fn the_manual_has_every_name_in_its_place() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manual/cluster.conf.5.md");
         let manual = std::fs::read_to_string(path).unwrap();
+
+        // The manual has one chapter for each treatment.
         let (read, rest) = manual.split_once("## KNOWN, BUT NOT USED").unwrap();
         let (unused, rest) = rest.split_once("## WITHOUT EFFECT").unwrap();
         let (gone, _) = rest.split_once("## EXAMPLES").unwrap();
+
         for element in ELEMENTS {
             assert!(read.contains(&format!("\n### {}\n", element.name)), "{}", element.name);
             for (name, treatment) in names(element) {

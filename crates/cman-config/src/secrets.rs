@@ -4,7 +4,8 @@ use crate::EditableFile;
 use cman_types::secret::is_secret;
 use std::borrow::Cow;
 
-/// Whether a file has a password or a similar value. A file that is no XML may have one.
+/// Whether a file contains a password or a similar value. A file that cannot be parsed is assumed
+/// to contain one.
 #[must_use]
 pub fn has_secrets(bytes: &[u8]) -> bool {
     let Ok(file) = EditableFile::read("", bytes) else { return true };
@@ -13,10 +14,13 @@ pub fn has_secrets(bytes: &[u8]) -> bool {
     attributes.any(|attribute| is_secret(attribute.name(), attribute.value()))
 }
 
-/// The line with each character of a secret value replaced, so that columns stay. It need not be
-/// valid XML: without a closing quotation mark, the value takes the rest of the line.
+/// Replaces each character of a secret value with `*`, so that the columns stay the same.
+///
+/// The line need not be valid XML. A value without a closing quotation mark extends to the end of
+/// the line.
 pub(crate) fn hidden(line: &str) -> Cow<'_, str> {
     let mut hidden = String::new();
+    // The line has been copied to `hidden` up to `copied`, and searched up to `from`.
     let mut copied = 0;
     let mut from = 0;
     let alert_start = line.find("<alert").unwrap_or(usize::MAX);
@@ -25,7 +29,9 @@ pub(crate) fn hidden(line: &str) -> Cow<'_, str> {
         let (start, mut end) = value_after(line, from + at + 1);
         let value = line.get(start..end).unwrap_or_default();
         let name = name_at_end(before);
-        // The attribute of the alert command may be misspelt.
+
+        // The command of an alert often contains an access token. Its attribute may be misspelt,
+        // so all attributes of `alert` count as secret, except for the two times.
         let is_alert = alert_start < before.len() && !["delay", "repeat"].contains(&name);
         if is_alert || is_secret(name, value) {
             if !is_end_of_attribute(line.get(end + 1..).unwrap_or_default()) {
@@ -38,6 +44,7 @@ pub(crate) fn hidden(line: &str) -> Cow<'_, str> {
         }
         from = end;
     }
+
     if copied == 0 {
         return Cow::Borrowed(line);
     }
@@ -59,7 +66,7 @@ fn name_at_end(text: &str) -> &str {
     text.trim_end().rsplit(|c: char| c.is_whitespace() || "<>\"'".contains(c)).next().unwrap_or("")
 }
 
-/// Where the value begins and ends that stands after this offset.
+/// Returns the start and the end of the value that follows `offset`, without its quotation marks.
 fn value_after(line: &str, offset: usize) -> (usize, usize) {
     let rest = line.get(offset..).unwrap_or_default();
     let start = offset + (rest.len() - rest.trim_start().len());
@@ -67,6 +74,7 @@ fn value_after(line: &str, offset: usize) -> (usize, usize) {
     let Some(quote) = value.chars().next().filter(|c| matches!(c, '"' | '\'')) else {
         return (start, line.len());
     };
+
     let start = start + 1;
     let length = value.get(1..).and_then(|value| value.find(quote));
     (start, length.map_or(line.len(), |length| start + length))

@@ -1,4 +1,7 @@
-//! Services: addresses and steps that run on one node at a time.
+//! The configuration of services.
+//!
+//! A service runs on one node at a time. It consists of IP addresses and *steps*, such as mounts
+//! and systemd units. The node that runs it holds the service's lock in the cluster.
 
 mod setting;
 mod setting_order;
@@ -17,7 +20,7 @@ pub const OTHER_NODES: &str = "*";
 
 /// The most addresses of one service.
 pub const ADDRESSES_MAX: usize = 32;
-/// The names of the units that the keeper generates begin with this.
+/// The prefix of the systemd units that cman generates for services.
 pub const GENERATED_PREFIX: &str = "cman-service-";
 
 /// One service. It has at least one address or step.
@@ -27,11 +30,11 @@ pub struct ServiceConfig {
     pub name: String,
     /// The addresses that move with it.
     pub addresses: Vec<ServiceAddress>,
-    /// Whether the addresses come after the steps, and go before them.
+    /// Whether the addresses are added after the steps have started, and removed before they stop.
     pub address_last: bool,
     /// Whether outgoing connections of its node use the addresses as their source.
     pub address_source: bool,
-    /// They start in this order, and stop in reverse.
+    /// The steps start in this order, and stop in reverse.
     pub steps: Vec<Step>,
     /// The nodes that are named for it, the best one first.
     pub nodes: Vec<NodeId>,
@@ -45,20 +48,20 @@ pub struct ServiceConfig {
     pub discarded_copy: Option<NodeId>,
     /// How its health is checked.
     pub check: Option<ServiceCheck>,
-    /// What makes a node a candidate.
+    /// The check that a node must pass to be a candidate for a failover.
     pub ready: Option<ReadyCheck>,
-    /// Whether a successor waits until a lost node is fenced. Only a service with steps does.
+    /// Whether a failover waits until the lost node is fenced. This is false without steps.
     pub fencing: bool,
-    /// Its unit has ended this long after its node has lost the lock, and a successor waits for
-    /// that (LK-12). Only a unit without fencing has more than [`cman_types::lock::STOP_TIME`].
+    /// The time within which a node stops the service after losing its lock. A failover waits for
+    /// this time (LK-12). It is [`cman_types::lock::STOP_TIME`], unless fencing is off.
     pub stop_time: Duration,
     /// The time after which a stop is ended by force, if the operator has set one.
     pub stop_timeout: Option<Duration>,
     /// How long a read from one of its disks may hang before the storage counts as failed.
     pub storage_timeout: Duration,
-    /// Whether it returns to a better node.
+    /// Whether it moves back when a more preferred node becomes available.
     pub failback: bool,
-    /// Whether it is to run.
+    /// This is false while the operator has stopped the service.
     pub enabled: bool,
 }
 
@@ -94,19 +97,23 @@ pub struct ReadyCheck {
 /// An address of a service. It is displayed as `IP[/PREFIX][@INTERFACE]`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ServiceAddress {
-    /// The address itself.
     pub ip: IpAddr,
     /// The length of the prefix of its subnet.
     pub prefix: Option<u8>,
-    /// By default the interface with an address of the same subnet.
+    /// Without a name, the interface with an address in the same subnet is used.
     pub interface: Option<String>,
 }
 
 impl fmt::Display for ServiceAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.ip)?;
-        self.prefix.map_or(Ok(()), |prefix| write!(f, "/{prefix}"))?;
-        self.interface.as_ref().map_or(Ok(()), |interface| write!(f, "@{interface}"))
+        if let Some(prefix) = self.prefix {
+            write!(f, "/{prefix}")?;
+        }
+        if let Some(interface) = &self.interface {
+            write!(f, "@{interface}")?;
+        }
+        Ok(())
     }
 }
 
@@ -141,15 +148,20 @@ impl ServiceConfig {
     /// The node with the other copy of its DRBD resource; `None` if `node` has no copy.
     #[must_use]
     pub fn partner_of(&self, node: NodeId) -> Option<NodeId> {
-        self.drbd().filter(|_| self.nodes.contains(&node))?;
+        if self.drbd().is_none() || !self.nodes.contains(&node) {
+            return None;
+        }
         self.nodes.iter().copied().find(|other| *other != node)
     }
 
     /// Whether two services have an address or a step in common.
     #[must_use]
     pub fn shares_work_with(&self, other: &Self) -> bool {
-        self.ips().any(|ip| other.ips().any(|it| it == ip))
-            || self.steps.iter().any(|step| other.steps.iter().any(|it| it.overlaps(step)))
+        self.ips().any(|ip| other.ips().any(|other_ip| other_ip == ip))
+            || self
+                .steps
+                .iter()
+                .any(|step| other.steps.iter().any(|other_step| other_step.overlaps(step)))
     }
 
     /// The nodes that it prefers over all others, the best one first.
@@ -180,7 +192,11 @@ impl ServiceConfig {
     pub fn rank(&self, node: &NodeConfig) -> Option<usize> {
         let preferred = self.preferred_nodes();
         let named = preferred.iter().position(|&id| id == node.id);
-        named.or_else(|| (self.admits_others && !node.votes_only).then_some(preferred.len()))
+        if named.is_none() && self.admits_others && !node.votes_only {
+            // All unnamed nodes share the last place.
+            return Some(preferred.len());
+        }
+        named
     }
 
     /// Whether a node is one of the service's nodes. An [obstacle](Self::obstacle) may still keep
@@ -190,7 +206,7 @@ impl ServiceConfig {
         self.rank(node).is_some()
     }
 
-    /// Why a node with a rank must not run the service at present.
+    /// Returns the reason why one of the service's nodes must not run it at present, if any.
     #[must_use]
     pub fn obstacle(&self, node: &NodeConfig, fencing: &Fencing) -> Option<&'static str> {
         if node.drained {

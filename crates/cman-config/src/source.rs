@@ -1,4 +1,4 @@
-//! The text of the file, and from an offset to line and column.
+//! Converts between byte offsets in the text of a file, and lines and columns.
 
 use core::ops::Range;
 
@@ -11,17 +11,15 @@ pub(crate) struct Source<'s> {
 }
 
 impl<'s> Source<'s> {
-    /// A line ends with a line feed, a carriage return, or both: what editors of all systems write.
+    /// Indexes the lines of a text. A line ends with a line feed, a carriage return, or both.
     pub(crate) fn new(text: &'s str) -> Self {
         let mut line_starts = vec![0];
         line_starts.extend(text.match_indices('\n').map(|(at, _)| at + 1));
+
         let returns = text.match_indices('\r').map(|(at, _)| at + 1);
         let alone = returns.filter(|&at| text.as_bytes().get(at) != Some(&b'\n'));
-        let feeds = line_starts.len();
         line_starts.extend(alone);
-        if line_starts.len() > feeds {
-            line_starts.sort_unstable();
-        }
+        line_starts.sort_unstable();
         Self { text, line_starts }
     }
 
@@ -29,8 +27,8 @@ impl<'s> Source<'s> {
         self.text
     }
 
-    /// The offset of a place that the XML reader names by line and column, both from 1. It counts
-    /// line feeds alone.
+    /// Converts a line and a column of the XML parser, both counted from 1, into an offset. Unlike
+    /// this type, the parser ends lines only at line feeds.
     pub(crate) fn offset_of(&self, line: u32, column: u32) -> usize {
         let index = |n: u32| usize::try_from(n).unwrap_or(usize::MAX).saturating_sub(1);
         let start = match index(line) {

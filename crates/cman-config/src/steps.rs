@@ -1,4 +1,6 @@
 //! The steps of a service: a DRBD resource, mounts, systemd units and OCF agents.
+//!
+//! The node that runs a service starts its steps in order, and stops them in reverse.
 
 use cman_types::{FeatureLevel, text::one_line};
 use core::fmt;
@@ -54,6 +56,23 @@ impl Agent {
     pub fn path(&self) -> String {
         format!("{}/resource.d/{}/{}", Self::OCF_ROOT, self.provider, self.name)
     }
+
+    /// `name` has the form `[[ocf:]PROVIDER:]NAME`.
+    #[must_use]
+    pub fn new(name: &str, mut parameters: Vec<(String, String)>) -> Self {
+        // Some of Pacemaker's tools print `ocf::heartbeat:NAME`, with two colons.
+        let rest = name.strip_prefix("ocf:").map(|rest| rest.trim_start_matches(':'));
+        let name = rest.filter(|rest| rest.contains(':')).unwrap_or(name);
+        let (provider, name) = name.split_once(':').unwrap_or((DEFAULT_PROVIDER, name));
+        parameters.sort();
+        Self { provider: provider.to_owned(), name: name.to_owned(), parameters }
+    }
+
+    /// `PROVIDER:NAME`.
+    #[must_use]
+    pub fn full_name(&self) -> String {
+        format!("{}:{}", self.provider, self.name)
+    }
 }
 
 impl Step {
@@ -71,8 +90,8 @@ impl Step {
         }
     }
 
-    /// Whether it is the agent `IPsrcaddr`. That puts the address of the service into the node's
-    /// own routes, which the kernel then deletes with the address (KP-40).
+    /// Whether it is the agent `IPsrcaddr`, which makes the service's address the source of the
+    /// node's routes. The kernel deletes such routes when the address is removed (KP-40).
     #[must_use]
     pub fn rewrites_routes(&self) -> bool {
         matches!(self, Self::Agent(agent) if agent.name == "IPsrcaddr")
@@ -106,7 +125,7 @@ impl Step {
         }
     }
 
-    /// Whether both use the same thing, as far as their names tell.
+    /// Whether both steps manage the same resource, as far as their configuration shows.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {
@@ -114,25 +133,6 @@ impl Step {
             (Self::Agent(a), Self::Agent(b)) => a.without_labels() == b.without_labels(),
             _ => self == other,
         }
-    }
-}
-
-impl Agent {
-    /// `name` has the form `[[ocf:]PROVIDER:]NAME`.
-    #[must_use]
-    pub fn new(name: &str, mut parameters: Vec<(String, String)>) -> Self {
-        // Some tools of Pacemaker print two colons after the class.
-        let rest = name.strip_prefix("ocf:").map(|rest| rest.trim_start_matches(':'));
-        let name = rest.filter(|rest| rest.contains(':')).unwrap_or(name);
-        let (provider, name) = name.split_once(':').unwrap_or((DEFAULT_PROVIDER, name));
-        parameters.sort();
-        Self { provider: provider.to_owned(), name: name.to_owned(), parameters }
-    }
-
-    /// `PROVIDER:NAME`.
-    #[must_use]
-    pub fn full_name(&self) -> String {
-        format!("{}:{}", self.provider, self.name)
     }
 }
 

@@ -1,10 +1,10 @@
-//! The nearest known name to a misspelt one.
+//! Finds the known name that is closest to a misspelt one, for "did you mean ...?".
 
-/// Longer names are never compared: 64 letters are not a misspelt name.
+/// Longer names get no suggestion, which limits the time of the comparison.
 const NAME_LEN_MAX: usize = 64;
 
-/// The candidate that `name` was most likely meant to be: at most a third of its letters apart
-/// (inserted, dropped, changed, or two neighbours swapped), case aside. Ties go to the first.
+/// Returns the candidate with the smallest edit distance from `name`, ignoring case. The distance
+/// may be at most a third of the name's length. Of equally close candidates, the first one wins.
 pub(crate) fn nearest<'a>(
     name: &str,
     candidates: impl Iterator<Item = &'a str>,
@@ -14,6 +14,7 @@ pub(crate) fn nearest<'a>(
     if name.len() > NAME_LEN_MAX {
         return None;
     }
+
     let apart_max = (name.len() / 3).max(1);
     candidates
         .map(|candidate| (distance(&name, &lower(candidate)), candidate))
@@ -26,7 +27,8 @@ fn lower(text: &str) -> Vec<char> {
     text.chars().flat_map(char::to_lowercase).collect()
 }
 
-/// Edit distance with swaps of neighbours, row by row.
+/// Counts the insertions, deletions, replacements and swaps of neighbours that turn one text into
+/// the other. This is the usual dynamic programming, which keeps the last two rows of its table.
 fn distance(from: &[char], to: &[char]) -> usize {
     let mut before_last: Vec<usize> = Vec::new();
     let mut last: Vec<usize> = (0..=to.len()).collect();
@@ -37,8 +39,11 @@ fn distance(from: &[char], to: &[char]) -> usize {
         current.push(left);
         for (column, &want) in to.iter().enumerate() {
             let at = |row: &[usize], column: usize| row.get(column).copied().unwrap_or(usize::MAX);
-            let mut best = at(&last, column).saturating_add(usize::from(have != want));
-            best = best.min(at(&last, column + 1).saturating_add(1)).min(left + 1);
+            let by_replacing = at(&last, column).saturating_add(usize::from(have != want));
+            let by_deleting = at(&last, column + 1).saturating_add(1);
+            let by_inserting = left + 1;
+            let mut best = by_replacing.min(by_deleting).min(by_inserting);
+
             let swapped =
                 column > 0 && to.get(column - 1) == Some(&have) && previous_char == Some(want);
             if swapped {
@@ -62,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn distances() {
+    fn each_edit_counts_once() {
         assert_eq!(apart("", "abc"), 3);
         assert_eq!(apart("abc", ""), 3);
         assert_eq!(apart("votes", "votes"), 0);

@@ -22,8 +22,8 @@ pub fn template(cluster_name: &str, nodes: &[(u32, &str)], token_ms: Option<u64>
     text
 }
 
-/// The text as it must stand in the value of an attribute. Characters that XML cannot hold at all
-/// become the replacement character.
+/// Escapes a text for the value of an attribute. Characters that XML cannot represent at all become
+/// the replacement character.
 #[must_use]
 pub fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());

@@ -1,9 +1,9 @@
-//! Pieces of the file as messages show them.
+//! Makes text from the file safe to quote in a message.
 
-/// Longest piece of the file that a message repeats, in characters.
+/// The longest quotation in a message, in characters.
 const SHOWN_MAX: usize = 60;
 
-/// A piece of the file as messages show it: short, and without control characters.
+/// Shortens a text for a message, and replaces its control characters.
 #[must_use]
 pub fn shown(text: &str) -> String {
     let mut out: String = text.chars().take(SHOWN_MAX).map(printable).collect();

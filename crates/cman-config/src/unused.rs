@@ -1,6 +1,7 @@
-//! Finds what is unknown, historic, or not used yet.
+//! Reports the elements and attributes that have no effect, because they are unknown, obsolete or
+//! repeated.
 //!
-//! Walks along the [schema](crate::schema), so its depth is that of the schema, not of the file.
+//! The recursion follows the [schema](crate::schema), so a deeply nested file cannot deepen it.
 
 use crate::{
     code::Code,
@@ -25,11 +26,12 @@ pub(crate) fn check(root: Node<'_, '_>, findings: &mut Findings<'_>) {
 /// One pass over the file.
 struct Walk<'f, 's> {
     findings: &'f mut Findings<'s>,
-    /// The reported names. A problem of all nodes is reported only for the first.
+    /// The ignored names that have been reported, each with its element. An attribute that every
+    /// node has is thus reported only once.
     noted: BTreeSet<(&'static str, &'static str)>,
 }
 
-/// Attributes of one element without effect, for the same reason.
+/// The attributes of one element that are ignored for the same reason. They share one message.
 struct Ignored {
     code: Code,
     help: &'static str,
@@ -57,6 +59,7 @@ impl Walk<'_, '_> {
             };
             self.findings.report(code, span, message, help);
         }
+
         let mut seen = BTreeMap::new();
         for child in node.children() {
             if child.is_element() {
@@ -80,6 +83,7 @@ impl Walk<'_, '_> {
             }
             return;
         }
+
         let span = attribute.range_qname();
         let Some((known, treatment)) = schema.attribute(name) else {
             if schema.takes_options {
@@ -91,6 +95,7 @@ impl Walk<'_, '_> {
                 (message, help_for_attribute(name, schema))
             });
         };
+
         let (code, help) = match treatment.with_value(attribute.value().trim()) {
             Treatment::Read | Treatment::ReadFrom(_) | Treatment::SilentFor(..) => return,
             Treatment::NoEffect(help) => (Code::NoEffect, help),
@@ -128,6 +133,7 @@ impl Walk<'_, '_> {
         });
     }
 
+    /// Checks one child of an element. `seen` counts the earlier children of each name.
     fn child<'n>(
         &mut self,
         node: Node<'n, '_>,
@@ -142,9 +148,10 @@ impl Walk<'_, '_> {
         let inside = schema.name;
         match schema.child(name) {
             Some(Child::Checked(element)) => {
-                let before = seen.entry(name).or_insert(0);
-                *before += 1;
-                match *before {
+                let count = seen.entry(name).or_insert(0);
+                *count += 1;
+                // A repetition is reported only at the second occurrence.
+                match *count {
                     1 => self.element(node, element),
                     _ if !element.once => self.element(node, element),
                     2 => {
@@ -171,7 +178,7 @@ impl Walk<'_, '_> {
                     self.findings.report(Code::NotUsedYet, span, message, *help);
                 }
             }
-            // Elements have no value.
+            // `SilentFor` depends on a value, so the schema never uses it for an element.
             Some(Child::Unchecked(_, Treatment::SilentFor(..))) | None => {
                 self.findings.report_with(Code::UnknownElement, span, || {
                     let message = format!("`<{}>` is not an element of `<{inside}>`", shown(name));
@@ -182,7 +189,8 @@ impl Walk<'_, '_> {
     }
 
     fn stray_text(&mut self, node: Node<'_, '_>, schema: &'static Element) {
-        // Unlike the file, the document has blanks in place of settings of a higher level.
+        // Use the text of the document and not of the file, because settings of a higher feature
+        // level have been blanked out there.
         let raw = node.document().input_text().get(node.range()).unwrap_or("");
         let text = raw.trim();
         if text.is_empty() {
@@ -205,7 +213,7 @@ fn help_for_foreign(known: bool) -> String {
     help.to_owned()
 }
 
-/// The attribute that the author may have meant.
+/// Returns the advice for an unknown attribute, which may be misplaced or misspelt.
 fn help_for_attribute(name: &str, schema: &Element) -> String {
     let elsewhere = ELEMENTS.iter().find(|element| element.reads(name));
     if let Some(element) = elsewhere {
@@ -222,7 +230,7 @@ fn help_for_attribute(name: &str, schema: &Element) -> String {
     }
 }
 
-/// The element that the author may have meant.
+/// Returns the advice for an unknown element, which may be misplaced or misspelt.
 fn help_for_element(name: &str, schema: &Element) -> String {
     if let Some(parent) = ELEMENTS.iter().find(|element| element.child(name).is_some()) {
         return format!("it belongs in `<{}>`", parent.name);

@@ -1,5 +1,8 @@
-//! One attribute: numbers, switches, addresses, with ranges. Each reader returns `None` for an
-//! attribute that is left out, and for one whose problem it has reported.
+//! Finds elements and attributes, and reads single values: numbers, switches and addresses.
+//!
+//! Each reader returns `None` both for an attribute that is left out, and for one whose problem it
+//! has reported. The original cman read values very leniently, and its files must stay usable. So a
+//! value that it accepted is often replaced with a warning, instead of being refused.
 
 use crate::{code::Code, diagnostic::Findings, text::shown};
 use core::{
@@ -9,13 +12,13 @@ use core::{
 };
 use roxmltree::{Attribute, Node};
 
-/// Where the beginning of an element stands: `<` and its name, with its prefix.
+/// Returns the range of the `<` and the name with which an element begins.
 pub(crate) fn tag_span(node: Node<'_, '_>) -> Range<usize> {
     let start = node.range().start;
     start..start.saturating_add(1 + written_name(node).len())
 }
 
-/// Where the value of this attribute stands, or the element if it has none.
+/// Returns the range of an attribute's value, or of the element's name if the attribute is missing.
 pub(crate) fn span_of(element: Node<'_, '_>, name: &str) -> Range<usize> {
     attribute(element, name).map_or_else(|| tag_span(element), |attribute| attribute.range_value())
 }
@@ -28,8 +31,8 @@ pub fn written_name<'a>(node: Node<'a, '_>) -> &'a str {
     tag.split(|c: char| c.is_ascii_whitespace() || matches!(c, '/' | '>')).next().unwrap_or("")
 }
 
-/// Whether this element belongs to `cluster.conf`. One of an XML namespace means something else,
-/// also if its name is known, unless everything around it is of that namespace.
+/// Whether this element belongs to `cluster.conf`. An element in a different XML namespace than its
+/// parent belongs to another program, even if cman knows its name.
 pub(crate) fn is_ours(node: Node<'_, '_>) -> bool {
     let namespace = node.tag_name().namespace();
     let around = node.parent_element().map(|parent| parent.tag_name().namespace());
@@ -54,8 +57,8 @@ pub(crate) fn child<'a, 'input>(parent: Node<'a, 'input>, name: &str) -> Option<
     children(parent, name).next()
 }
 
-/// The attribute of this name without an XML namespace. The search of the XML reader ignores
-/// namespaces.
+/// Finds the attribute that has this name and no XML namespace. The parser's own search would also
+/// match attributes in other namespaces.
 #[must_use]
 pub fn attribute<'a, 'input>(node: Node<'a, 'input>, name: &str) -> Option<Attribute<'a, 'input>> {
     node.attributes().find(|given| given.namespace().is_none() && given.name() == name)
@@ -76,8 +79,8 @@ pub(crate) fn required<'a, 'input>(
     found
 }
 
-/// An attribute that may be left out. An empty one counts as left out, as it did for the cluster
-/// suite, and is reported.
+/// An attribute that may be left out. An empty one counts as left out, as it did in the original
+/// cman, and is reported.
 pub(crate) fn optional<'a, 'input>(
     node: Node<'a, 'input>,
     name: &str,
@@ -96,12 +99,12 @@ pub(crate) fn optional<'a, 'input>(
 /// The treatment of a number outside its range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OutOfRange {
-    /// Nothing sensible can be done with it.
+    /// The number is an error.
     Refused,
-    /// The cluster suite took 0 as not given.
+    /// The number 0 selects the default, as in the original cman. Others are errors.
     ZeroIsDefault,
-    /// The same, and it used every number from this one on; the nearest that can be used has the
-    /// same purpose.
+    /// The number 0 selects the default. The original cman accepted every number from this one on,
+    /// so such a number is replaced by the nearest limit of the range.
     ClampedFrom(u64),
 }
 
@@ -121,7 +124,7 @@ impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Number<T> {
         Self { range, out_of_range: OutOfRange::Refused, unit: "", help }
     }
 
-    /// The same, but 0 stands for the default.
+    /// A number without a unit, for which 0 selects the default.
     pub(crate) const fn or_zero(range: RangeInclusive<T>, help: &'static str) -> Self {
         Self { range, out_of_range: OutOfRange::ZeroIsDefault, unit: "", help }
     }
@@ -136,7 +139,7 @@ impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Number<T> {
         self.read(&optional(node, name, findings)?, findings)
     }
 
-    /// The number in this attribute; `None`, and reported, if it is none or cannot be used.
+    /// Returns the number in this attribute, or reports why it cannot be used as it is.
     pub(crate) fn read(
         &self,
         attribute: &Attribute<'_, '_>,
@@ -146,7 +149,9 @@ impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Number<T> {
         let text = text.strip_prefix('+').unwrap_or(text);
         let digits = text.bytes().take_while(u8::is_ascii_digit).count();
         let (digits, rest) = text.split_at(digits);
-        // The cluster suite read `5405/udp` as 5405. But `10,000` is not 10, and `10 s` not 10 ms.
+
+        // The original cman ignored text after the digits, as in `5405/udp`. That is still allowed,
+        // unless it would change the meaning: `10,000` is not 10, and `10 s` is not 10 ms.
         let is_unit = rest.is_empty() || self.unit.is_empty() || rest.trim() == self.unit.trim();
         let is_number =
             !digits.is_empty() && is_unit && !rest.contains(|c: char| c.is_ascii_digit());
@@ -155,38 +160,44 @@ impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Number<T> {
         if rest.is_empty() && used.is_some() && used == number.and_then(|n| T::try_from(n).ok()) {
             return used;
         }
+
         let name = attribute.name();
         let found = format!("`{name}` is \"{}\"", shown(attribute.value()));
         let span = attribute.range_value();
-        let (low, high, unit) = (self.range.start(), self.range.end(), self.unit);
+        let low = self.range.start();
+        let high = self.range.end();
+        let unit = self.unit;
         let expected = format!("expected a number from {low} to {high}{unit}");
         if let Some(used) = used {
             let message = format!("{found}, {expected}; {used}{unit} is used");
             findings.report(Code::ValueReplaced, span, message, self.help);
             return Some(used);
         }
+
         let negative = text.strip_prefix('-').is_some_and(|rest| rest.parse::<u64>().is_ok());
-        // The cluster suite read what does not begin with a digit as 0, and `0x10` as well.
+        // The original cman read `0x10`, and any text that does not begin with a digit, as 0.
         let is_zero = !negative && digits.bytes().all(|digit| digit == b'0');
         if is_zero && self.out_of_range != OutOfRange::Refused {
             let message = format!("{found}, {expected}; the default is used");
             findings.report(Code::ValueReplaced, span, message, self.help);
             return None;
         }
+
         let is_number = rest.is_empty() && !digits.is_empty() || negative;
         let code = if is_number { Code::OutOfRange } else { Code::NotANumber };
         findings.report(code, span, format!("{found}, {expected}"), self.help);
         None
     }
 
-    /// The number that is used where this one is written, if any is.
+    /// Returns `number` if it is in the range, or the nearest limit if it may be clamped.
     fn used(&self, number: u64) -> Option<T> {
-        let (low, high) = (*self.range.start(), *self.range.end());
-        let is_outside =
-            |from| matches!(self.out_of_range, OutOfRange::ClampedFrom(first) if from >= first);
+        let low = *self.range.start();
+        let high = *self.range.end();
+        let may_clamp =
+            matches!(self.out_of_range, OutOfRange::ClampedFrom(first) if number >= first);
         match T::try_from(number).ok() {
             Some(exact) if self.range.contains(&exact) => Some(exact),
-            _ if !is_outside(number) => None,
+            _ if !may_clamp => None,
             Some(below) if below < low => Some(low),
             _ => Some(high),
         }
@@ -205,8 +216,8 @@ impl Number<u64> {
     }
 }
 
-/// A switch that the cluster suite read as a number: 0 is off, and so was everything that is no
-/// number.
+/// Reads a switch, which should be `1` or `0`. As in the original cman, any other number means on,
+/// and any other text means off.
 pub(crate) fn switch(node: Node<'_, '_>, name: &str, findings: &mut Findings<'_>) -> bool {
     let Some(attribute) = optional(node, name, findings) else { return false };
     let text = attribute.value().trim();
@@ -223,7 +234,7 @@ pub(crate) fn switch(node: Node<'_, '_>, name: &str, findings: &mut Findings<'_>
     is_on
 }
 
-/// One of a few words, each with what it stands for; `None`, and reported, if it is none of them.
+/// Reads an attribute that must be one of the words in `choices`, and returns its meaning.
 pub(crate) fn choice<T: Copy>(
     node: Node<'_, '_>,
     name: &str,
@@ -236,6 +247,7 @@ pub(crate) fn choice<T: Copy>(
     if let Some(&(_, meaning)) = found {
         return Some(meaning);
     }
+
     let words: Vec<String> = choices.iter().map(|(word, _)| format!("\"{word}\"")).collect();
     let expected = words.join(" or ");
     let message = format!("`{name}` is \"{}\", expected {expected}", shown(attribute.value()));
@@ -253,8 +265,7 @@ pub(crate) fn reaches_other_machines(address: IpAddr) -> bool {
     }
 }
 
-/// An address for multicast; `None`, and reported, if it cannot be used for that. One that should
-/// not is reported as well.
+/// Reads a multicast address. One that is reserved for routing protocols only gets a warning.
 pub(crate) fn multicast_address(
     node: Node<'_, '_>,
     name: &str,
@@ -269,6 +280,7 @@ pub(crate) fn multicast_address(
         findings.report(Code::BadAddress, span, message, help);
         return None;
     };
+
     if !reaches_other_machines(address) {
         let confined = address.is_multicast();
         let what = if confined { "never leaves the machine" } else { "is not a multicast address" };

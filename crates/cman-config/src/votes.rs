@@ -1,8 +1,9 @@
-//! How many votes are expected, so that at most one part of a divided cluster is quorate.
+//! Determines the expected votes, so that at most one part of a divided cluster has quorum.
 //!
-//! Quorum takes a majority of the expected votes, E / 2 + 1. A quorum disk lends its votes to one
-//! part of a divided cluster. Two parts without a common vote have S + D votes together at most:
-//! the sum of the nodes and the disk. So both can only be quorate if E is lower than that.
+//! Quorum needs a majority of the expected votes. A quorum disk lends its votes to one part of a
+//! divided cluster, so two parts together have at most the votes of all nodes and of the disk. If
+//! fewer votes than that sum were expected, both parts could have a majority. So a lower value in
+//! the file is raised to the sum. The only exception is `two_node`.
 
 use crate::{
     cluster_settings::EXPECTED_VOTES_MAX,
@@ -19,7 +20,7 @@ use roxmltree::Node;
 pub(crate) struct Quorum {
     pub(crate) two_node: bool,
     pub(crate) expected_votes: u32,
-    /// The votes of the quorum disk that are part of them.
+    /// The votes of the quorum disk, which `expected_votes` includes.
     pub(crate) disk_votes: u32,
 }
 
@@ -31,9 +32,11 @@ pub(crate) fn quorum(
     findings: &mut Findings<'_>,
 ) -> Quorum {
     let sum = nodes.iter().filter_map(|node| node.votes).map(u64::from).sum();
-    if let (true, Some(element)) = (cman.two_node, cman.element) {
+    if cman.two_node
+        && let Some(element) = cman.element
+    {
         if nodes.len() != 1 {
-            two_node(cman, element, nodes, findings);
+            check_two_node(cman, element, nodes, findings);
             if disk.is_some() {
                 let message = "`two_node` is combined with a quorum disk: either node continues \
                                without the disk, so both may act until one is fenced";
@@ -48,6 +51,7 @@ pub(crate) fn quorum(
         let help = "remove `two_node` until there are two nodes again";
         findings.report(Code::TwoNodeAlone, span_of(element, "two_node"), message, help);
     }
+
     let disk = disk.map(|disk| Disk { element: disk, votes: disk_votes(disk, nodes, findings) });
     let expected_votes = expected_votes(cman, nodes, sum, disk.as_ref(), findings);
     let disk_votes = disk.map_or(0, |disk| disk.votes);
@@ -76,7 +80,8 @@ fn disk_votes(disk: Node<'_, '_>, nodes: &[NodeRead<'_, '_>], findings: &mut Fin
     Number::new(0..=u64::from(EXPECTED_VOTES_MAX), help).read(&given, findings).unwrap_or(0)
 }
 
-/// The expected votes: as given, but at least all that there are.
+/// Returns the expected votes of the file, raised if necessary to the votes of the nodes (`sum`)
+/// and of the disk together.
 fn expected_votes(
     cman: &Cman<'_, '_>,
     nodes: &[NodeRead<'_, '_>],
@@ -95,45 +100,49 @@ fn expected_votes(
         findings.report(Code::NoVotes, span_of(first.element, "votes"), message, help);
         return 1;
     }
+
     let all = sum + disk.map_or(0, |disk| disk.votes);
-    let all_known = u32::try_from(all).unwrap_or(EXPECTED_VOTES_MAX).min(EXPECTED_VOTES_MAX);
+    let all_capped = u32::try_from(all).unwrap_or(EXPECTED_VOTES_MAX).min(EXPECTED_VOTES_MAX);
     let voters = match disk {
         Some(disk) if disk.votes > 0 => {
             format!("the nodes have {sum} votes and the quorum disk {}", disk.votes)
         }
         _ => format!("the nodes have {sum} votes"),
     };
+
     let given = cman.expected_votes.zip(cman.element);
     match given {
         Some((expected, element)) if u64::from(expected) < all => {
             let message =
-                format!("`expected_votes` is {expected}, but {voters}; {all_known} are used");
+                format!("`expected_votes` is {expected}, but {voters}; {all_capped} are used");
             let span = span_of(element, "expected_votes");
             findings.report(Code::ExpectedBelowSum, span, message, raised_help(nodes, all, disk));
-            return all_known;
+            return all_capped;
         }
         Some((expected, element)) if u64::from(expected / 2 + 1) > all => {
             let needed = expected / 2 + 1;
             let message =
                 format!("`expected_votes` is {expected}, but {voters}, and quorum needs {needed}");
-            let help = format!("write expected_votes=\"{all_known}\"");
+            let help = format!("write expected_votes=\"{all_capped}\"");
             let span = span_of(element, "expected_votes");
             findings.report(Code::NeverQuorate, span, message, help);
         }
         _ => {}
     }
+
+    // What remains are two hints for a quorum disk, whose votes depend on another program.
     let Some(disk) = disk.filter(|disk| !quorum_device::is_on_network(disk.element)) else {
-        return given.map_or(all_known, |(expected, _)| expected);
+        return given.map_or(all_capped, |(expected, _)| expected);
     };
     let span = tag_span(disk.element);
     let Some((expected, _)) = given else {
         if disk.votes > 0 {
             let message =
-                format!("`expected_votes` is not given; {voters}, and {all_known} are used");
+                format!("`expected_votes` is not given; {voters}, and {all_capped} are used");
             let help = raised_help(nodes, all, Some(disk));
             findings.report(Code::ExpectedBelowSum, span, message, help);
         }
-        return all_known;
+        return all_capped;
     };
     let message = "a quorum disk has votes only while a program such as qdiskd runs on the nodes";
     let help = format!("keep its votes in `expected_votes`: {voters}");
@@ -157,7 +166,7 @@ fn raised_help(nodes: &[NodeRead<'_, '_>], all: u64, disk: Option<&Disk<'_, '_>>
 
 /// `two_node` lets each of two nodes continue alone. With any other number of nodes or votes,
 /// separated parts of the cluster could act at the same time.
-fn two_node(
+fn check_two_node(
     cman: &Cman<'_, '_>,
     element: Node<'_, '_>,
     nodes: &[NodeRead<'_, '_>],
@@ -173,13 +182,18 @@ fn two_node(
         };
         findings.report(Code::TwoNodeMisused, span_of(element, "two_node"), message, help);
     }
+
     for node in nodes {
         let Some(votes) = node.votes.filter(|&votes| votes != 1) else { continue };
         let message = format!("`two_node` needs 1 vote per node, but this node has {votes}");
         let help = "remove `votes`, or `two_node`";
         findings.report(Code::TwoNodeMisused, span_of(node.element, "votes"), message, help);
     }
-    if let (2, Some(expected)) = (nodes.len(), cman.expected_votes.filter(|&votes| votes != 1)) {
+
+    if nodes.len() == 2
+        && let Some(expected) = cman.expected_votes
+        && expected != 1
+    {
         let message =
             format!("`expected_votes` is {expected}, but `two_node` overrides it; 1 is used");
         let help =
@@ -187,6 +201,7 @@ fn two_node(
         let span = span_of(element, "expected_votes");
         findings.report(Code::TwoNodeDecides, span, message, help);
     }
+
     if cman.wait_for_all == Some(false) {
         let message = "without `wait_for_all`, two nodes that start without contact both become \
                        quorate (split brain)";
@@ -212,7 +227,8 @@ mod tests {
         (parsed.config, parsed.warnings.iter().map(|problem| problem.code).collect())
     }
 
-    /// R-141: a majority of what is expected, or of what is here if that is more.
+    /// Quorum is a majority of the expected votes, or of the present ones if those are more
+    /// (R-141).
     fn is_quorate(votes: u32, expected: u32) -> bool {
         votes > votes.max(expected) / 2
     }
@@ -240,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_helps_even_clusters_with_one_vote_and_any_with_one_less_than_nodes() {
+    fn a_disk_with_one_vote_helps_only_even_clusters_and_the_default_helps_all() {
         for nodes in 2..=16 {
             let one = config(nodes, "", "<quorumd votes=\"1\"/>").0.expected_votes;
             let none = config(nodes, "", "").0.expected_votes;
@@ -250,10 +266,13 @@ mod tests {
                 let same = |n| is_quorate(n, one) == is_quorate(n, none);
                 assert!((0..=nodes).all(same), "without the disk nothing changes");
             } else {
+                // With an odd number of nodes, a disk with one vote only does harm. Neither a bare
+                // majority without the disk has quorum, nor a minority with the disk.
                 assert!(is_quorate(half + 1, none) && !is_quorate(half + 1, one));
-                assert!(!is_quorate(half + 1, one), "nor does the disk help a minority");
             }
-            // The votes that qdiskd registers without a value.
+
+            // By default the disk has one vote less than there are nodes. Then a single node with
+            // the disk has quorum, but without the disk all nodes are needed.
             let last = config(nodes, "", "<quorumd/>").0.expected_votes;
             assert_eq!(last, 2 * nodes - 1);
             assert!(is_quorate(1 + nodes - 1, last) && is_quorate(nodes, last));

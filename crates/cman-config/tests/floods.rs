@@ -1,4 +1,5 @@
-//! Files made to be slow are refused or read in the time their size warrants.
+//! Checks that very large or repetitive files are handled quickly, and get a message of limited
+//! length.
 
 use cman_config::{Code, FILE_SIZE_MAX, parse};
 use std::time::{Duration, Instant};
@@ -6,10 +7,11 @@ use std::time::{Duration, Instant};
 /// A generous bound, in a build without optimisation on a busy machine.
 const TIME_MAX: Duration = Duration::from_secs(30);
 
-/// A quarter of the largest file: what grows too fast shows here, too.
+/// A quarter of the largest file is enough to reveal quadratic behaviour.
 const FLOOD_SIZE: usize = FILE_SIZE_MAX / 4;
 
-/// `head`, as many of `piece` as fit (numbered where it has a `#`), and `tail`.
+/// Repeats `piece` between `head` and `tail` until the file has [`FLOOD_SIZE`]. A `#` in the piece
+/// becomes a running number.
 fn flood(head: &str, piece: &str, tail: &str) -> String {
     let mut text = head.to_owned();
     for n in 0.. {
@@ -40,6 +42,7 @@ fn floods_are_answered_in_time() {
         flood("<cluster ", "\"", "/>"),
         flood("<!DOCTYPE a [<!ENTITY a0 \"x\">", "<!ENTITY a# \"&a0;&a0;&a0;\">", "]><a>&a9;</a>"),
     ];
+
     for text in floods {
         let start = Instant::now();
         let answer = parse("file.conf", text.as_bytes());
@@ -55,6 +58,8 @@ fn floods_are_answered_in_time() {
 fn errors_are_not_crowded_out_by_warnings() {
     let text = format!("<cluster>{}</cluster>", "<x/>".repeat(300));
     let problems = parse("file.conf", text.as_bytes()).expect_err("it has no name");
+
+    // There are 300 warnings and 3 errors, of which 200 are listed.
     assert_eq!((problems.len(), problems.omitted()), (200, 103));
     assert_eq!(problems.iter().filter(|problem| problem.code == Code::UnknownElement).count(), 197);
     assert!(problems.has_errors());

@@ -15,7 +15,7 @@ fn manual() -> String {
     fs::read_to_string(path).unwrap()
 }
 
-/// The blocks of the manual that begin with this fence, without it.
+/// Returns the content of the code blocks that begin with this Markdown fence.
 fn blocks<'m>(manual: &'m str, fence: &str) -> Vec<&'m str> {
     manual.split(fence).skip(1).map(|rest| rest.split("\n```").next().unwrap_or(rest)).collect()
 }
@@ -41,19 +41,22 @@ fn number_after(text: &str, words: &str) -> Option<u16> {
     rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
 }
 
-/// The level that the reader asks for when it finds a setting, such as `witness/@ping`, in a file
-/// of level 1. There is none if the setting needs no higher level than its element.
+/// Returns the feature level that a setting such as `witness/@ping` needs, or `None` if it needs no
+/// higher level than its element. This parses a file of level 1 that has only the setting, and
+/// takes the level from the warning.
 fn needed_level(path: &str) -> Option<u16> {
     let (elements, attribute) = match path.split_once('@') {
         Some((elements, name)) => (elements, format!(" {name}='1'")),
         None => (path, String::new()),
     };
     let elements: Vec<_> = elements.split_terminator('/').collect();
+
     let mut text = "<cluster".to_owned();
     text.extend(elements.iter().map(|name| format!("><{name}")));
     text += &format!("{attribute}>");
     text.extend(elements.iter().rev().map(|name| format!("</{name}>")));
     text += "</cluster>";
+
     // Such a file lacks its nodes, so it is never valid.
     let problems = parse("cluster.conf", text.as_bytes()).unwrap_err().to_string();
     number_after(&problems, &format!("`{path}` needs feature level "))
@@ -73,11 +76,12 @@ fn element_paths() -> Vec<String> {
     paths
 }
 
-/// CF-10
+/// The manual must state the level of every element and attribute that needs one (CF-10).
 #[test]
 fn the_feature_levels_are_those_of_the_manual() {
     let manual = manual();
     assert!(manual.contains(&format!("supports the levels 1 to {}.", FeatureLevel::HIGHEST)));
+
     let mut elements = vec![("cluster".to_owned(), String::new())];
     for path in element_paths() {
         let name = path.rsplit('/').next().unwrap();
@@ -87,6 +91,7 @@ fn the_feature_levels_are_those_of_the_manual() {
         elements.push((name.to_owned(), format!("{path}/")));
     }
     assert!(elements.iter().any(|(name, _)| name == "service"), "the samples are missing");
+
     for (name, prefix) in elements {
         for (attribute, text) in descriptions(&manual, &name).1 {
             let path = format!("{prefix}@{attribute}");
@@ -155,6 +160,7 @@ fn the_table_of_quorum_disks_is_right() {
         let cells = row.split('|').filter_map(|cell| cell.trim().parse().ok());
         let [nodes, disk, expected, quorum, with_disk, without] =
             <[u32; 6]>::try_from(cells.collect::<Vec<_>>()).unwrap();
+
         let names: String = (1..=nodes)
             .map(|id| format!("<clusternode name=\"n{id}\" nodeid=\"{id}\"/>"))
             .collect();
@@ -164,6 +170,8 @@ fn the_table_of_quorum_disks_is_right() {
         );
         let config = parse("cluster.conf", text.as_bytes()).unwrap().config;
         assert_eq!((config.expected_votes, config.expected_votes / 2 + 1), (expected, quorum));
+
+        // The last two columns say how many nodes may fail, with and without the disk.
         let may_fail = |disk| (0..nodes).rev().find(|failed| nodes - failed + disk >= quorum);
         assert_eq!((may_fail(disk), may_fail(0)), (Some(with_disk), Some(without)), "{row}");
         count += 1;
@@ -171,7 +179,6 @@ fn the_table_of_quorum_disks_is_right() {
     assert_eq!(count, 9);
 }
 
-/// The default of everything, as the manual gives it.
 #[test]
 fn the_defaults_are_those_of_the_manual() {
     let text = cman_config::template("alpha", &[(1, "n1")], None);
@@ -191,16 +198,22 @@ fn the_defaults_are_those_of_the_manual() {
     assert_eq!((port, token), (PORT_DEFAULT, TOKEN_DEFAULT));
     assert!(manual.contains(&format!("Default: {port}, and thus {}.", port - 1)));
     assert!(manual.contains(&format!("milliseconds. Default: {}.", token.as_millis())));
-    let (low, high) = (TOKEN_MIN.as_millis(), TOKEN_MAX.as_millis());
+    let low = TOKEN_MIN.as_millis();
+    let high = TOKEN_MAX.as_millis();
     assert!(manual.contains(&format!("from {low} to {high} milliseconds")));
+
     assert_eq!(shutdown_timeout, SHUTDOWN_TIMEOUT_DEFAULT);
-    let (high, default) = (SHUTDOWN_TIMEOUT_MAX.as_millis(), shutdown_timeout.as_millis());
+    let high = SHUTDOWN_TIMEOUT_MAX.as_millis();
+    let default = shutdown_timeout.as_millis();
     let sentence =
         format!("from 1 to {high} milliseconds.\n  Default: {default}. *Why:* a program");
     assert!(manual.contains(&sentence), "{sentence}");
+
     assert_eq!(device_poll, DEVICE_POLL_DEFAULT);
-    let (high, default) = (DEVICE_POLL_MAX.as_millis(), device_poll.as_millis());
+    let high = DEVICE_POLL_MAX.as_millis();
+    let default = device_poll.as_millis();
     let sentence = format!("from 1 to {high} milliseconds.\n  Default: {default}. *Why:* a device");
     assert!(manual.contains(&sentence), "{sentence}");
+
     assert_eq!((encryption, two_node, wait_for_all), (true, false, false));
 }

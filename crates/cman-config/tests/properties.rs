@@ -3,7 +3,7 @@
 use cman_config::{Severity, parse, template};
 use proptest::prelude::*;
 
-/// Pieces that get far into the reader when strung together.
+/// Fragments of a configuration. Random sequences of them reach more code than random bytes do.
 const PIECES: &[&str] = &[
     "<cluster",
     "</cluster>",
@@ -61,7 +61,8 @@ const PIECES: &[&str] = &[
     "127.0.0.1",
 ];
 
-/// Properties of the result for any input.
+/// Checks that a file is refused exactly if it has an error, that its problems are sorted, and that
+/// their text has no control characters.
 fn check_answer(bytes: &[u8]) -> Result<(), TestCaseError> {
     let problems = match parse("file.conf", bytes) {
         Ok(parsed) => {

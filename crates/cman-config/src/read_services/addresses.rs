@@ -11,10 +11,10 @@ use crate::{
 use core::net::IpAddr;
 use roxmltree::{Attribute, Node};
 
-/// The limit of Linux, in bytes.
+/// Linux's limit for the name of an interface, in bytes.
 const INTERFACE_NAME_MAX: usize = 15;
 
-/// What is wrong, and what to do.
+/// A code, a message and advice.
 type Problem = (Code, String, &'static str);
 
 const FREE_ADDRESS: &str = "write a free address of the network in which clients reach the nodes";
@@ -23,12 +23,14 @@ pub(super) fn read(
     service: Node<'_, '_>,
     findings: &mut Findings<'_>,
 ) -> Vec<Placed<ServiceAddress>> {
+    // The interface of the service applies to each address that names none itself.
     let common = interface(service, findings);
     let mut found = Vec::new();
     if let Some(given) = optional(service, "address", findings) {
         let address = short_form(given.value().trim(), common.clone());
         found.extend(placed(&given, address, findings));
     }
+
     for element in within_limit(children(service, "address"), ADDRESSES_MAX, "addresses", findings)
     {
         let example = "ip=\"...\", with the length of a prefix if it needs one";
@@ -39,17 +41,24 @@ pub(super) fn read(
     found
 }
 
+/// Pairs an address with the position of its attribute, or reports its problem.
 fn placed(
     given: &Attribute<'_, '_>,
     address: Result<ServiceAddress, Problem>,
     findings: &mut Findings<'_>,
 ) -> Option<Placed<ServiceAddress>> {
     let span = given.range_value();
-    let report = |(code, message, help): Problem| findings.report(code, span, message, help);
-    Some((address.map_err(report).ok()?, given.range_value()))
+    match address {
+        Ok(address) => Some((address, span)),
+        Err((code, message, help)) => {
+            findings.report(code, span, message, help);
+            None
+        }
+    }
 }
 
-/// The attribute belongs to feature level 2, so it admits only what release 0.3.0 does (CF-10).
+/// Parses the attribute `address` of a service. Release 0.3.0 reads this attribute too, and knows
+/// neither prefixes nor link-local addresses, so these are refused here (CF-10).
 fn short_form(text: &str, interface: Option<String>) -> Result<ServiceAddress, Problem> {
     let address = long_form(text, interface)?;
     if address.prefix.is_none() && !is_link_local(address.ip) {
@@ -60,6 +69,7 @@ fn short_form(text: &str, interface: Option<String>) -> Result<ServiceAddress, P
     Err((Code::BadAddress, message, "write `<address ip=\"...\"/>` within the service instead"))
 }
 
+/// Parses the attribute `ip` of an element `address`, which has the form `IP[/PREFIX]`.
 fn long_form(text: &str, interface: Option<String>) -> Result<ServiceAddress, Problem> {
     let (ip, prefix) = text.split_once('/').map_or((text, None), |(ip, rest)| (ip, Some(rest)));
     let Ok(ip) = ip.parse().map(|ip: IpAddr| ip.to_canonical()) else {
@@ -71,6 +81,7 @@ fn long_form(text: &str, interface: Option<String>) -> Result<ServiceAddress, Pr
         };
         return Err((Code::BadAddress, message, help));
     };
+
     let is_broadcast = matches!(ip, IpAddr::V4(v4) if v4.is_broadcast());
     if is_broadcast || ip.is_loopback() || ip.is_multicast() || ip.is_unspecified() {
         let message = format!("{ip} cannot move between machines, expected a unicast address");
@@ -80,6 +91,7 @@ fn long_form(text: &str, interface: Option<String>) -> Result<ServiceAddress, Pr
         let message = format!("{ip} is link-local, so its subnet does not identify the interface");
         return Err((Code::BadService, message, "name the interface"));
     }
+
     let prefix = prefix.map(|text| prefix_length(ip, text)).transpose()?;
     Ok(ServiceAddress { ip, prefix, interface })
 }
@@ -100,9 +112,11 @@ fn prefix_length(ip: IpAddr, text: &str) -> Result<u8, Problem> {
         );
         return Err((Code::BadAddress, message, "write the length as `ip address` shows it"));
     };
+
+    // The first address of a subnet is reserved, and in IPv4 the last one too. Subnets of one or
+    // two addresses are the exception.
     let host_mask = (1_u128 << (width - length)) - 1;
     let host = bits & host_mask;
-    // A subnet of two addresses reserves none.
     if host_mask > 1 && (host == 0 || host == host_mask && ip.is_ipv4()) {
         let message = format!("{ip}/{length} stands for a whole subnet, expected one host in it");
         return Err((Code::BadService, message, FREE_ADDRESS));

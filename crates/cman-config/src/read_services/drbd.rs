@@ -1,5 +1,7 @@
-//! The element `drbd`, and what it demands of its service (DR-01). The keepers check the resource
-//! itself, because only the nodes know it.
+//! Reads the element `drbd`, and checks that its service can use DRBD safely (DR-01).
+//!
+//! DRBD mirrors a local disk between two nodes, so each of them has a *copy* of the data. The DRBD
+//! resource itself is configured outside `cluster.conf`, and is checked later, on those nodes.
 
 use super::{Cluster, Placed, steps::is_name};
 use crate::{
@@ -61,6 +63,7 @@ pub(super) fn check_nodes(
     if service.drbd().is_none() {
         return;
     }
+
     let is_fenced_at_storage = |node: &&NodeConfig| {
         let kind = FenceKind::of(cluster.fencing, node.id);
         service.nodes.contains(&node.id) && matches!(kind, FenceKind::Storage | FenceKind::Mixed)
@@ -89,8 +92,8 @@ pub(super) fn check_nodes(
     findings.report(Code::BadService, tag_span(element), message, help);
 }
 
-/// A name that is not among the service's `nodes` only gets a warning, because the node may have
-/// been removed since cman wrote it.
+/// Reads `discarded_copy`, the node whose data the operator has given up. A name that is not among
+/// the service's `nodes` only gets a warning, because that node may have been removed since.
 pub(super) fn discarded_copy(
     element: Node<'_, '_>,
     nodes: &[NodeId],

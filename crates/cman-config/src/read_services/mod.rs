@@ -1,4 +1,7 @@
-//! From the element `services` to a list of [`ServiceConfig`].
+//! Reads the element `services` into a list of [`ServiceConfig`].
+//!
+//! A service consists of IP addresses and *steps*, such as mounts and systemd units. This module
+//! reads the service's own attributes, and checks that the cluster has the fencing that it needs.
 
 mod addresses;
 mod drbd;
@@ -27,7 +30,7 @@ use owners::Owners;
 use roxmltree::Node;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A value, and where the file has it.
+/// A value, with its position in the file.
 type Placed<T> = (T, Range<usize>);
 
 /// What a service is checked against.
@@ -55,6 +58,7 @@ pub(crate) fn read(
         findings.report(Code::BadService, tag_span(surplus), message, help);
         return Vec::new();
     }
+
     let by_name = cluster.nodes.iter().map(|node| (comparable(&node.name), node)).collect();
     let mut owners = Owners::of_nodes(cluster.nodes);
     let mut services = Vec::new();
@@ -81,6 +85,7 @@ fn service(
         findings.report(Code::MissingAttribute, tag_span(element), message, help);
     }
     report_unmet_needs(element, findings);
+
     let (nodes, admits_others) = nodes(element, by_name, findings);
     let fencing = values::is_on(element, &settings::FENCING, findings) && has("unit");
     if fencing && has("stop_time") {
@@ -90,21 +95,25 @@ fn service(
     }
     let stop_timeout = values::time(element, &settings::STOP_TIMEOUT, findings);
     let stop_time = values::time(element, &settings::STOP_TIME, findings);
-    let (addresses, steps) = (addresses::read(element, findings), steps::read(element, findings));
+
+    let addresses = addresses::read(element, findings);
+    let steps = steps::read(element, findings);
     drbd::check_order(&steps, findings);
     if let Some(name) = &name {
-        // Only a repeated name needs the line. Those who use commands never see the file.
+        // A conflict over the name can only be described by the line. Other conflicts name the
+        // service, because somebody who uses the commands never sees the file.
         let line = findings.line_of(element.range().start);
         owners.claimant = format!("the service on line {line}");
         owners.claim("name", name, &span_of(element, "name"), findings);
         owners.claimant = format!("the service {name}");
-        addresses
-            .iter()
-            .for_each(|(it, at)| owners.claim("address", &it.ip.to_string(), at, findings));
+        for (address, at) in &addresses {
+            owners.claim("address", &address.ip.to_string(), at, findings);
+        }
         for (index, (step, at)) in steps.iter().enumerate() {
             owners.claim_step((name, index), step, at, findings);
         }
     }
+
     let address_last = values::is_on(element, &settings::ADDRESS_LAST, findings);
     let address_source = values::is_on(element, &settings::ADDRESS_SOURCE, findings);
     Some(ServiceConfig {
@@ -128,6 +137,7 @@ fn service(
     })
 }
 
+/// Warns of each setting that has no effect, because the service lacks another one.
 fn report_unmet_needs(service: Node<'_, '_>, findings: &mut Findings<'_>) {
     for &Setting { name, needs, .. } in Order::Validation.settings() {
         if !has(service, name) {
@@ -144,9 +154,10 @@ fn report_unmet_needs(service: Node<'_, '_>, findings: &mut Findings<'_>) {
     }
 }
 
-/// Whether a service has a setting, as an attribute or as child elements.
+/// Whether a service has a setting, as an attribute or as child elements. Any step counts as
+/// `unit`.
 fn has(service: Node<'_, '_>, name: &str) -> bool {
-    attribute(service, name).is_some_and(|it| !it.value().trim().is_empty())
+    attribute(service, name).is_some_and(|given| !given.value().trim().is_empty())
         || name == "address" && child(service, name).is_some()
         || name == "unit" && steps::elements(service).next().is_some()
 }
@@ -193,7 +204,8 @@ fn check(
 ) -> Option<ServiceCheck> {
     let interval = values::time(element, &settings::CHECK_INTERVAL, findings);
     let timeout = values::time(element, &settings::CHECK_TIMEOUT, findings);
-    // A program may answer late after its start, but an address works at once.
+    // Only a unit gets a grace period by default: a program may need time to start, whereas an
+    // address works at once.
     let default = if has_unit { settings::CHECK_GRACE.default } else { None };
     let grace = values::time(element, &Setting { default, ..settings::CHECK_GRACE }, findings);
     let command = values::text(element, &settings::CHECK, findings).map(str::to_owned);
@@ -210,7 +222,7 @@ fn ready(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<ReadyChec
     Some(ReadyCheck { command, interval, timeout, is_required })
 }
 
-/// The named nodes, and whether the others are admitted.
+/// Reads `nodes`. Returns the named nodes, and whether all others may run the service too.
 fn nodes(
     element: Node<'_, '_>,
     by_name: &BTreeMap<String, &NodeConfig>,
@@ -219,7 +231,9 @@ fn nodes(
     let Some(given) = optional(element, "nodes", findings) else { return (Vec::new(), true) };
     let mut names: Vec<&str> = node_names(given.value()).collect();
     let admits_others = names.pop_if(|last| *last == OTHER_NODES).is_some() || names.is_empty();
-    let (mut nodes, mut seen) = (Vec::new(), BTreeSet::new());
+
+    let mut nodes = Vec::new();
+    let mut seen = BTreeSet::new();
     for name in names {
         let (problem, help) = match by_name.get(&comparable(name)) {
             Some(node) if node.votes_only => ("only votes", "remove it from the list".to_owned()),
@@ -233,14 +247,14 @@ fn nodes(
         };
         let message = format!("\"{}\" in `nodes` {problem}", shown(name));
         findings.report(Code::ServiceNodeUnusable, given.range_value(), message, help);
-        // A list that is cut short would cause false errors about fencing.
+        // Admit all other nodes, because an incomplete list would cause false errors about fencing.
         return (nodes, true);
     }
     (nodes, admits_others)
 }
 
-/// Unusable names are skipped: an operator who removes a node by hand should not have to correct a
-/// list that cman has generated.
+/// Reads `spread_order`. Unusable names are skipped, because an operator who removes a node by hand
+/// should not have to correct a list that cman has generated.
 fn spread_order(element: Node<'_, '_>, by_name: &BTreeMap<String, &NodeConfig>) -> Vec<NodeId> {
     let Some(list) = attribute(element, settings::SPREAD_ORDER.name) else { return Vec::new() };
     let mut seen = BTreeSet::new();
@@ -263,8 +277,10 @@ fn help_for_node(name: &str, by_name: &BTreeMap<String, &NodeConfig>) -> String 
     }
 }
 
-/// A node that is admitted without being named may lack a fence method, as each new node does at
-/// first. It does not run the service until it has one.
+/// Reports a service that could run twice, or could never fail over, for lack of fencing.
+///
+/// Every node that the service names must have a fence method. Other nodes may lack one, as each
+/// new node does at first, and then do not run the service until they have one.
 fn check_fencing(
     element: Node<'_, '_>,
     service: &ServiceConfig,
@@ -282,9 +298,11 @@ fn check_fencing(
             "give both nodes a power switch, or add a third vote; see cman-two-nodes(7)",
         );
     }
-    let lasting = service.steps.iter().find(|step| !matches!(step, Step::Unit(_)));
+
+    // A unit can be killed, but a mount, an agent or DRBD may go on writing until it is fenced.
+    let unkillable_step = service.steps.iter().find(|step| !matches!(step, Step::Unit(_)));
     if !service.fencing {
-        if let Some(step) = lasting {
+        if let Some(step) = unkillable_step {
             report(
                 format!("the service {name} has fencing off, but only fencing ends its {step}"),
                 "leave fencing on, and set it up, for example with `cman fence watchdog`",
@@ -292,6 +310,7 @@ fn check_fencing(
         }
         return;
     }
+
     let is_fenced = |node: &&NodeConfig| fencing.devices(node.id).next().is_some();
     let mut unfenced = nodes.iter().filter(|node| !is_fenced(node));
     let problem = if !nodes.iter().filter(is_fenced).any(|node| service.is_meant_for(node)) {
@@ -303,11 +322,12 @@ fn check_fencing(
     } else {
         return;
     };
+
     let help = "set up fencing, for example with `cman fence watchdog`";
     let other_way = "; or, if the unit writes no shared data, write fencing=\"off\" (`cman service \
                      add --fencing off`)";
     report(
         format!("the service {name} waits until a lost node is fenced, but {problem}"),
-        &format!("{help}{}", if lasting.is_some() { "" } else { other_way }),
+        &format!("{help}{}", if unkillable_step.is_some() { "" } else { other_way }),
     );
 }

@@ -1,4 +1,6 @@
-//! The element `mount`. The keepers check what only a node can know.
+//! Reads the element `mount`.
+//!
+//! Only the form of the values is checked here. Whether the device exists is checked on the nodes.
 
 use super::steps::is_name;
 use crate::{
@@ -16,11 +18,11 @@ const VALUE_MAX: usize = 1024;
 
 /// The tags of `fstab` for which udev has a directory `/dev/disk/by-TAG`.
 const TAGS: [&str; 5] = ["LABEL", "UUID", "PARTLABEL", "PARTUUID", "ID"];
-/// A file may have only these, because release 0.4.0 refuses any other (CF-10).
+/// The tags that `cluster.conf` may contain. Release 0.4.0 would refuse any other (CF-10).
 const TAGS_IN_FILES: [&str; 4] = ["LABEL=", "UUID=", "PARTLABEL=", "PARTUUID="];
 
-/// A mount on one of these or above it would hide what the node needs, and its stop would end the
-/// programs of the node.
+/// The directories that the node itself needs. A mount on one of them, or on a parent, would hide
+/// their files, and unmounting it would kill the node's own programs.
 const NEEDED: [&str; 18] = [
     "/bin",
     "/boot",
@@ -55,20 +57,22 @@ pub(super) fn read(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option
     Some(Mount { device: device?, directory: directory?, file_system, options })
 }
 
+/// Validates and normalises an attribute with `check`, and reports its problem if it has one.
 fn checked(
     given: Option<Attribute<'_, '_>>,
     check: fn(&str) -> Result<String, Problem>,
     findings: &mut Findings<'_>,
 ) -> Option<String> {
     let given = given?;
-    let (name, value) = (given.name(), given.value());
+    let name = given.name();
+    let value = given.value();
     let (message, help) = match check(value) {
         Ok(_) if value.len() > VALUE_MAX => (
             format!("`{name}` has {} bytes, expected at most {VALUE_MAX}", value.len()),
             "shorten it",
         ),
         Ok(value) => return Some(value),
-        // Options may have a password.
+        // The options are not repeated in the message, because they may contain a password.
         Err((problem, help)) if name == "options" => (format!("the options {problem}"), help),
         Err((problem, help)) => (format!("the {name} \"{}\" {problem}", shown(value)), help),
     };
@@ -77,8 +81,8 @@ fn checked(
 }
 
 impl Mount {
-    /// The link that udev makes for a tag such as `LABEL="my db"`, as `blkid` or `fstab` write it.
-    /// `None` if the text is not a tag.
+    /// Converts a tag such as `LABEL="my db"` into the path of the link that udev creates for it.
+    /// The tag may be quoted as in `blkid` or `fstab`. The result is `None` for any other text.
     #[must_use]
     pub fn device_of_tag(text: &str) -> Option<String> {
         let (tag, value) = text.split_once('=')?;
@@ -96,6 +100,8 @@ impl Mount {
             } else if c == '\\' {
                 c = characters.next_if(|next| " \"\\".contains(*next)).unwrap_or(c);
             }
+
+            // udev escapes all other ASCII characters in hexadecimal.
             if !c.is_ascii() || c.is_ascii_alphanumeric() || "#+-.:=@_".contains(c) {
                 link.push(c);
             } else {
@@ -115,7 +121,8 @@ impl Mount {
             let code = digits.and_then(|digits| u8::from_str_radix(digits, 8).ok());
             match code.filter(|code| code.is_ascii() && *code != 0) {
                 Some(code) => {
-                    result.extend([char::from(code)].into_iter().chain(piece.chars().skip(3)))
+                    result.push(char::from(code));
+                    result.extend(piece.chars().skip(3));
                 }
                 None => result.extend(["\\", piece]),
             }
@@ -126,7 +133,7 @@ impl Mount {
 
 fn device(text: &str) -> Result<String, Problem> {
     let is_tag = TAGS_IN_FILES.iter().any(|tag| text.starts_with(tag));
-    let link = Mount::device_of_tag(text).filter(|_| is_tag);
+    let link = if is_tag { Mount::device_of_tag(text) } else { None };
     let help = "write a path that is the same on all nodes, such as /dev/disk/by-label/db";
     let path = normal_path(link.as_deref().unwrap_or(text));
     path.ok_or(("is not the absolute path of a block device", help))
@@ -141,6 +148,8 @@ fn directory(text: &str) -> Result<String, Problem> {
     Ok(path)
 }
 
+/// Removes `.` and extra slashes from an absolute path. A relative path, or one with `..`, gives
+/// `None`.
 fn normal_path(text: &str) -> Option<String> {
     let parts = text.strip_prefix('/')?.split('/').filter(|part| !["", "."].contains(part));
     let parts: Vec<_> = parts.collect();
@@ -149,7 +158,7 @@ fn normal_path(text: &str) -> Option<String> {
 
 fn file_system(text: &str) -> Result<String, Problem> {
     let problem = ("is not a valid file system type", "write one such as ext4, or leave it out");
-    is_name(text, "-_.").then(|| text.to_owned()).ok_or(problem)
+    if is_name(text, "-_.") { Ok(text.to_owned()) } else { Err(problem) }
 }
 
 fn options(text: &str) -> Result<String, Problem> {

@@ -1,4 +1,6 @@
-//! Each name, address and step belongs to one service.
+//! Checks that no two services use the same name, address, unit, device or directory.
+//!
+//! Two such services could run on different nodes, and the resource would then be active twice.
 
 use crate::{
     agent_parameters::NAME,
@@ -12,16 +14,18 @@ use cman_types::secret::HIDDEN;
 use core::ops::Range;
 use std::collections::BTreeMap;
 
-/// The owners so far, in the words of a message.
+/// Records which service or node owns each resource that has been read so far.
 #[derive(Debug, Default)]
 pub(super) struct Owners {
-    /// By kind and value.
+    /// Maps the kind and the value of a resource to a description of its owner, such as "the
+    /// service web".
     all: BTreeMap<(&'static str, String), String>,
-    /// The service whose claims follow.
+    /// The description of the service that is being read.
     pub(super) claimant: String,
 }
 
 impl Owners {
+    /// Begins with the names and addresses of the nodes, which no service may use.
     pub(super) fn of_nodes(nodes: &[NodeConfig]) -> Self {
         let mut owners = Self::default();
         for node in nodes {
@@ -33,6 +37,7 @@ impl Owners {
         owners
     }
 
+    /// Records a resource for the claimant, and reports a conflict if it already has an owner.
     pub(super) fn claim(
         &mut self,
         kind: &'static str,
@@ -43,6 +48,7 @@ impl Owners {
         self.claim_as((kind, value.to_owned()), value, span, findings);
     }
 
+    /// Like [`Self::claim`], for a resource that messages call by another `name` than its key.
     fn claim_as(
         &mut self,
         key: (&'static str, String),
@@ -77,10 +83,12 @@ impl Owners {
                 self.claim("device", &mount.device, span, findings);
                 self.claim("directory", &mount.directory, span, findings);
             }
-            // In a copy without secrets, different agents look the same.
+            // In a redacted copy of the file the values are hidden, so different agents would look
+            // the same.
             Step::Agent(agent) if agent.parameters.iter().any(|(_, value)| value == HIDDEN) => {}
             Step::Agent(agent) => {
-                // Within one service, a name may tell two agents apart, since one lock covers both.
+                // One service may have two agents that differ only in their instance name, because
+                // they always run on the same node.
                 let key = ("agent", format!("{:?}", agent.without_labels()));
                 if self.all.get(&key) != Some(&self.claimant) || agent.value(NAME).is_none() {
                     self.claim_as(key, &agent.name, span, findings);
@@ -90,17 +98,22 @@ impl Owners {
         }
     }
 
-    /// A mount hides earlier ones below it, and cannot end before later ones.
+    /// Reports a directory that overlaps an earlier mount.
+    ///
+    /// Mounting over an earlier mount would hide it. Mounting inside an earlier mount is allowed
+    /// only in the same service, because the outer mount cannot be unmounted before the inner one.
     fn check_nesting(&self, directory: &str, span: &Range<usize>, findings: &mut Findings<'_>) {
         let key = |path: &str| ("directory", path.to_owned());
         let parents = directory.match_indices('/').filter_map(|(at, _)| directory.get(..at));
         let mut above = parents.filter_map(|parent| self.all.get_key_value(&key(parent)));
-        // `0` is the character after `/`.
+        // `0` follows `/` in ASCII, so this range contains exactly the paths below the directory.
         let mut below =
             self.all.range(key(&format!("{directory}/"))..key(&format!("{directory}0")));
         let nested = below.next().or_else(|| above.find(|(_, owner)| **owner != self.claimant));
         let Some(((_, other), owner)) = nested else { return };
-        let (directory, other) = (shown(directory), shown(other));
+
+        let directory = shown(directory);
+        let other = shown(other);
         let message = format!("the directory \"{directory}\" overlaps \"{other}\" of {owner}");
         let help = "use separate directories, or mount both in one service, the outer one first";
         findings.report(Code::ServiceConflict, span.clone(), message, help);

@@ -1,9 +1,11 @@
-//! The steps of a service: the attribute `unit`, or the elements `drbd`, `mount`, `unit` and
-//! `agent`.
+//! Reads the steps of a service: the things that start in order, and stop in reverse.
+//!
+//! A service has either the attribute `unit` as its only step, or a sequence of the elements
+//! `drbd`, `mount`, `unit` and `agent`.
 
 use super::{Placed, drbd, mounts, within_limit};
 use crate::{
-    agent_parameters::{NAME, SECRET, needs_fourth_level},
+    agent_parameters::{NAME, SECRET, is_extension},
     code::Code,
     diagnostic::Findings,
     feature_level::LEVEL_ATTRIBUTE,
@@ -15,11 +17,12 @@ use crate::{
 use cman_types::{FeatureLevel, secret::HIDDEN};
 use roxmltree::{Attribute, Node};
 
-/// The limit of systemd, in bytes.
+/// systemd's limit for the name of a unit, in bytes.
 const UNIT_NAME_MAX: usize = 255;
 /// The longest name of a provider, an agent or a parameter, in bytes.
 const NAME_MAX: usize = 64;
-/// Together these stay far below the limit of Linux for an environment.
+/// An agent gets its parameters as environment variables. This limit and the next keep them far
+/// below Linux's limit for an environment.
 const PARAMETERS_MAX: usize = 64;
 const VALUE_MAX: usize = 4096;
 
@@ -65,12 +68,13 @@ fn step(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Placed<Ste
     Some((step, name.range_value()))
 }
 
-/// The name of the unit. As for `systemctl`, one without a suffix is a service.
+/// Returns the full name of a unit. As in `systemctl`, the default suffix is `.service`.
 fn unit(given: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> Option<String> {
     let text = given.value().trim();
     let split = text.rsplit_once('.').filter(|(_, suffix)| UNIT_SUFFIXES.contains(suffix));
     let (stem, suffix) = split.unwrap_or((text, "service"));
     let unit = format!("{stem}.{suffix}");
+
     let is_name = unit.len() <= UNIT_NAME_MAX
         && !unit.starts_with(['-', '.', '@'])
         && stem.chars().all(|c| c.is_ascii_alphanumeric() || ":-_.\\@".contains(c));
@@ -86,6 +90,8 @@ fn unit(given: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> Option<String
     } else {
         return Some(unit);
     };
+
+    // Some of cman's own units only get a warning, because earlier releases accepted them.
     let message = format!("the unit \"{}\" {problem}", shown(text));
     let is_usable = is_name && !stem.ends_with('@') && !is_refused_in_files(&unit);
     let code = if is_usable { Code::OwnUnit } else { Code::BadService };
@@ -99,12 +105,13 @@ fn agent(
     findings: &mut Findings<'_>,
 ) -> Option<Agent> {
     let agent = Agent::new(name.value().trim(), parameters(element, findings));
-    if let Some(help) = own_way(&agent) {
+    if let Some(help) = built_in_alternative(&agent) {
         let message =
             format!("the agent {} would hide the service's mount or address from cman", agent.name);
         findings.report(Code::BadService, name.range_value(), message, help);
         return None;
     }
+
     if is_name(&agent.provider, "-_.") && is_name(&agent.name, "-_.") {
         check_own_parameters(&agent, element, findings);
         check_level(&agent, element, findings);
@@ -117,9 +124,11 @@ fn agent(
     None
 }
 
-/// What replaces an agent that mounts a disk or adds an address. cman could not keep those from a
-/// second service, or from being the address of a node.
-fn own_way(agent: &Agent) -> Option<&'static str> {
+/// For an agent that mounts a disk or adds an address, returns advice on what to use instead.
+///
+/// cman does not understand the parameters of agents. So it could not notice that another service
+/// or a node uses the same disk or address.
+fn built_in_alternative(agent: &Agent) -> Option<&'static str> {
     match agent.name.as_str() {
         "Filesystem" if agent.level_without_disk().is_none() => {
             Some("use `--mount`, or the element `mount`")
@@ -129,7 +138,8 @@ fn own_way(agent: &Agent) -> Option<&'static str> {
     }
 }
 
-/// Checks the instance name, and the list of secrets. A copy without secrets has neither.
+/// Checks the instance name, and the list of secret parameters. In a redacted copy of the file,
+/// both are hidden and cannot be checked.
 fn check_own_parameters(agent: &Agent, element: Node<'_, '_>, findings: &mut Findings<'_>) {
     if let Some(name) = agent.value(NAME).filter(|&name| name != HIDDEN && !is_name(name, "-_.")) {
         let message = format!("`{NAME}` is \"{}\", which is not a valid name", shown(name));
@@ -144,20 +154,20 @@ fn check_own_parameters(agent: &Agent, element: Node<'_, '_>, findings: &mut Fin
     }
 }
 
-/// Reports an agent that nodes with release 0.4.0 could not run, while the level admits them.
+/// Reports an agent that release 0.4.0 cannot run, if the file's feature level still allows nodes
+/// with that release.
 fn check_level(agent: &Agent, element: Node<'_, '_>, findings: &mut Findings<'_>) {
     let level = element.document().root_element().attribute(LEVEL_ATTRIBUTE);
     if level.and_then(|level| level.trim().parse().ok()).map(FeatureLevel) >= Some(agent.level()) {
         return;
     }
+
     let help = format!("write {LEVEL_ATTRIBUTE}=\"4\" in `<cluster>` when all nodes support it");
     if agent.level_without_disk() == Some(FeatureLevel::AGENT_EXTENSIONS) {
         // This is an error, because those nodes would refuse the whole file.
         let message = "the agent Filesystem needs feature level 4 for this kind of file system";
         findings.report(Code::BadService, tag_span(element), message, help);
-    } else if let Some((name, _)) =
-        agent.parameters.iter().find(|(name, _)| needs_fourth_level(name))
-    {
+    } else if let Some((name, _)) = agent.parameters.iter().find(|(name, _)| is_extension(name)) {
         let message = format!("`{name}` needs feature level 4: older nodes cannot run this step");
         findings.report(Code::UnknownAttribute, tag_span(element), message, help);
     }
@@ -169,7 +179,9 @@ fn parameters(agent: Node<'_, '_>, findings: &mut Findings<'_>) -> Vec<(String, 
         let name = required(element, "name", "name=\"...\"", findings);
         let value = required(element, "value", "value=\"...\"", findings);
         let Some((name, value)) = name.zip(value) else { continue };
-        let (name, value) = (name.value(), value.value());
+        let name = name.value();
+        let value = value.value();
+
         let (problem, help) = if !is_name(name, "_") {
             (
                 "must consist of letters, digits and `_`".to_owned(),

@@ -1,4 +1,5 @@
-//! The columns of the table in [`settings`](super::settings).
+//! The types that describe one setting of a service. [`settings`](super::settings) has the table of
+//! all settings.
 
 use super::{
     ServiceConfig,
@@ -18,7 +19,7 @@ pub struct Setting {
     pub default: Option<Value<'static>>,
     /// The settings without which it has no effect.
     pub needs: &'static [&'static Self],
-    /// The lowest feature level at which it counts, because earlier releases ignore it (CF-10).
+    /// The feature level that has added it. In a file of a lower level it is ignored (CF-10).
     pub level: FeatureLevel,
     /// The option of `cman service add` and `set`, if a single one stands for it.
     pub option: Option<CommandOption>,
@@ -54,7 +55,7 @@ impl Setting {
             (Value::Port(port), _) => Some(port.to_string()),
             (Value::Switch(true), Kind::OnOff) => Some("on".to_owned()),
             (Value::Switch(false), Kind::OnOff) => Some("off".to_owned()),
-            // Writing it could raise the feature level for nothing.
+            // A default is left out, because writing it could raise the feature level needlessly.
             (Value::Switch(_), _) if Some(value) == self.default => None,
             (Value::Switch(is_on), _) => Some(u8::from(is_on).to_string()),
         }
@@ -115,9 +116,7 @@ pub enum Value<'a> {
     Text(&'a str),
     /// Whole seconds.
     Time(Duration),
-    /// A TCP port.
     Port(u16),
-    /// On or off.
     Switch(bool),
 }
 

@@ -11,7 +11,8 @@ pub enum Order {
     Display,
     /// The attributes that the editor writes.
     File,
-    /// The search for settings that lack what they need. A command reports only the first one.
+    /// The check for settings that depend on a missing one. The order matters, because a command
+    /// reports only the first problem.
     Validation,
 }
 

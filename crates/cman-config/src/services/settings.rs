@@ -275,7 +275,7 @@ pub const ADDRESS_LAST: Setting = Setting {
     value_in: |service| Some(Value::Switch(service.address_last)),
 };
 
-/// Whether outgoing connections of the holder use the addresses as their source.
+/// Whether outgoing connections of the active node use the addresses as their source.
 pub const ADDRESS_SOURCE: Setting = Setting {
     name: "address_source",
     kind: Kind::Flag,
@@ -290,7 +290,7 @@ pub const ADDRESS_SOURCE: Setting = Setting {
     value_in: |service| Some(Value::Switch(service.address_source)),
 };
 
-/// The readiness check, which makes a node a candidate.
+/// The readiness check, which a node must pass to be a candidate for a failover.
 pub const READY: Setting = Setting {
     name: "ready",
     kind: Kind::Command,
@@ -410,6 +410,7 @@ mod tests {
     #[test]
     fn each_value_in_a_file_reaches_the_service() {
         for setting in ALL {
+            // Choose a value that differs from the default.
             let is_on = setting.default != Some(Value::Switch(true));
             let (text, expected) = match setting.kind {
                 Kind::Addresses | Kind::Steps | Kind::Nodes | Kind::SpreadOrder | Kind::Node => {
@@ -422,6 +423,8 @@ mod tests {
                 Kind::OnOff => (if is_on { "on" } else { "off" }, Value::Switch(is_on)),
                 Kind::Choice(words) => (words[1], Value::Text(words[1])),
             };
+
+            // Add the settings without which this one could have no effect.
             let mut attributes = format!("{}='{text}'", setting.name);
             let fencing = if setting.name == STOP_TIME.name { "off" } else { "on" };
             for (name, value) in [("check", "true"), ("ready", "true"), ("fencing", fencing)] {
@@ -429,6 +432,7 @@ mod tests {
                     attributes += &format!(" {name}='{value}'");
                 }
             }
+
             let file = format!(
                 "<cluster name='a' config_version='1' feature_level='{}'>\
                  <fence_daemon automatic='1'/>\

@@ -1,4 +1,8 @@
-//! What only a witness on a shared disk has: its slots, and the disks that fencing takes away.
+//! The checks for a witness on a shared disk (DW-09).
+//!
+//! Each node writes to its own *slot* on the disk. A slot never passes to another node, because two
+//! machines could then write to it. The disk must also be out of reach of storage fencing, or a
+//! fenced node could never get the witness's vote again.
 
 use super::{StoreKind, WitnessConfig};
 use crate::{
@@ -12,17 +16,17 @@ use crate::{
 use cman_types::{FeatureLevel, NodeId};
 use roxmltree::Node;
 
-/// How many nodes a witness on a disk can have in its life.
+/// The number of slots on the disk. The slots of former nodes count too.
 pub const DISK_SLOTS_MAX: usize = 16;
 
-/// The paths in the option `devices` of a fence device at the storage.
+/// Returns the paths in the option `devices` of a fence device that uses SCSI reservations.
 fn named_disks(device: &FenceDevice) -> impl Iterator<Item = &str> {
     let lists = device.options().filter(|option| option.name == "devices");
     lists.flat_map(|list| list.value.split([',', ' '])).filter(|path| !path.is_empty())
 }
 
 impl Fencing {
-    /// The disks that its devices at the storage name, each once.
+    /// Returns the disks from which fencing cuts a node off, sorted and without duplicates.
     pub(super) fn fenced_disks(&self) -> Vec<String> {
         let mut disks: Vec<_> =
             self.storage_devices().flat_map(named_disks).map(str::to_owned).collect();
@@ -33,7 +37,7 @@ impl Fencing {
 }
 
 impl WitnessConfig {
-    /// Completes a new witness for this cluster, if it is a disk.
+    /// If this new witness is on a disk, gives each node a slot, and records the fenced disks.
     pub fn assign_disk(&mut self, config: &Config, fencing: &Fencing) {
         if self.location.kind == StoreKind::Disk {
             self.slots = config.nodes.iter().map(|node| node.id).collect();
@@ -42,7 +46,7 @@ impl WitnessConfig {
     }
 }
 
-/// DW-09
+/// Checks the feature level, the slots and the fencing of a witness on a disk.
 pub(super) fn check(
     element: Node<'_, '_>,
     witness: &WitnessConfig,
@@ -59,6 +63,8 @@ pub(super) fn check(
         return;
     }
     check_slots(element, &witness.slots, config, findings);
+
+    // A fence device that names no disks may act on all of them.
     let own = witness.location.local_path();
     let is_cut_off = |device: &&FenceDevice| {
         named_disks(device).next().is_none() || named_disks(device).any(|disk| disk == own)
@@ -124,33 +130,36 @@ mod tests {
             node(2)
         );
         let parsed = crate::parse("cluster.conf", text.as_bytes());
-        parsed.map(|it| it.config).map_err(|problems| problems.to_string())
+        parsed.map(|parsed| parsed.config).map_err(|problems| problems.to_string())
     }
 
     fn with_slots(slots: &str) -> Result<Config, String> {
         read(&DISK.replace("1 7 2", slots), r#"agent="fence_apc""#)
     }
 
-    /// DW-09
+    /// Checks the slots of one file, and then which changes of the slots are allowed (DW-09).
     #[test]
     fn each_node_has_a_slot_that_never_passes_to_another_one() {
         assert!(with_slots("1 7").unwrap_err().contains(r#"write slots="1 7 2""#));
         assert!(with_slots("1 2 1").unwrap_err().contains("distinct node ids"));
         let full: Vec<_> = (2..=17).map(|id| id.to_string()).collect();
         assert!(with_slots(&full.join(" ")).unwrap_err().contains("16 nodes"));
+
         let may =
             |next| with_slots("1 7 2").unwrap().check_next_witness(&with_slots(next).unwrap());
         assert_eq!(may("1 7 2 8"), Ok(()));
         for next in ["1 2", "2 7 1", "1 8 2"] {
             assert!(may(next).is_err(), "{next}");
         }
-        let (both, mut only_first) = (with_slots("1 2").unwrap(), with_slots("1 2").unwrap());
+
+        let both = with_slots("1 2").unwrap();
+        let mut only_first = both.clone();
         only_first.nodes.truncate(1);
         assert_eq!(both.check_next_witness(&only_first), Ok(()));
         assert!(only_first.check_next_witness(&both).is_err(), "an id returns to its slot");
     }
 
-    /// DW-09
+    /// A fenced node must keep its access to the witness (DW-09).
     #[test]
     fn fencing_at_the_storage_must_name_other_disks() {
         let scsi = |devices| read(DISK, &format!(r#"agent="/usr/sbin/fence_scsi" {devices}"#));

@@ -1,4 +1,8 @@
-//! The element `witness`: a deciding vote on storage that all nodes reach.
+//! The element `witness`.
+//!
+//! A witness is a tie-breaker that needs no server of its own. It is a log on storage that all
+//! nodes can reach: a directory, a disk or a bucket. Its last record says which nodes have its
+//! vote.
 
 mod disk;
 
@@ -16,9 +20,7 @@ use cman_types::{NodeId, NodeSet, secret::HIDDEN};
 use core::{fmt, net::IpAddr, time::Duration};
 use roxmltree::Node;
 
-/// The period of the polls where none is given.
 const POLL_DEFAULT_MS: u64 = 1000;
-/// The longest id.
 const ID_BYTES_MAX: usize = 64;
 
 /// A witness: see `cman-witness(8)`.
@@ -26,19 +28,20 @@ const ID_BYTES_MAX: usize = 64;
 pub struct WitnessConfig {
     /// Where its log is.
     pub location: Location,
-    /// The server of a bucket, if it is not that of the cloud.
+    /// The server of a bucket, if it is not the cloud provider's default.
     pub endpoint: Option<String>,
-    /// Tells its log from all others, and names its directory.
+    /// Distinguishes its log from all others, and is the name of its directory.
     pub id: String,
     /// The keys of a bucket.
     pub credentials: Option<Credentials>,
-    /// The period P of the polls.
+    /// How often the nodes read the log.
     pub poll: Duration,
     /// An address that a node with a working network can ping, such as the gateway (W-17).
     pub ping: Option<IpAddr>,
-    /// The nodes that test the store. While there are any, the witness has no vote.
+    /// A new witness is on trial until these nodes have tested the storage. It has no vote during
+    /// that time.
     pub trial: Option<NodeSet>,
-    /// The owners of the slots of a disk, with former nodes (DW-09).
+    /// For a disk: the node that owns each slot, including former nodes (DW-09).
     pub slots: Vec<NodeId>,
     /// For a disk: the disks that fencing takes from a node. They come from the fence devices.
     pub fenced_disks: Vec<String>,
@@ -64,7 +67,7 @@ impl WitnessConfig {
     /// Reads the address to ping.
     ///
     /// # Errors
-    /// What is wrong with it, as a clause.
+    /// A clause that says what is wrong with it.
     pub fn parse_ping(text: &str) -> Result<IpAddr, &'static str> {
         // A name would need the DNS at the very moment when the network fails.
         let address: IpAddr = text.parse().map_err(|_| "it is not an IPv4 or IPv6 address")?;
@@ -136,7 +139,8 @@ impl Location {
     /// Reads a URL.
     ///
     /// # Errors
-    /// What is wrong with it, as a clause. It does not repeat the URL, which may contain a key.
+    /// A clause that says what is wrong with it. It does not repeat the URL, which may contain a
+    /// key.
     pub fn parse(url: &str) -> Result<Self, &'static str> {
         let of_scheme = |&(scheme, kind): &(&str, _)| Some((kind, url.strip_prefix(scheme)?));
         let (kind, rest) = SCHEMES
@@ -155,7 +159,7 @@ impl Location {
             Err("the name of its bucket must consist of letters, digits, `-`, `_` and `.`")
         } else if path.contains(|c: char| c.is_control() || "?#".contains(c)) {
             Err("its path contains `?`, `#` or a control character")
-        } else if !path.is_empty() && path.split('/').any(|it| ["", ".", ".."].contains(&it)) {
+        } else if !path.is_empty() && path.split('/').any(|part| ["", ".", ".."].contains(&part)) {
             Err("its path contains `//`, `.` or `..`")
         } else {
             Ok(Self { kind, bucket: bucket.to_owned(), path: path.to_owned() })
@@ -171,7 +175,7 @@ impl Location {
     /// Checks the server of a bucket.
     ///
     /// # Errors
-    /// What is wrong with it, as a clause.
+    /// A clause that says what is wrong with it.
     pub fn check_endpoint(&self, endpoint: &str) -> Result<(), &'static str> {
         let rest = endpoint.strip_prefix("https://").or_else(|| endpoint.strip_prefix("http://"));
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/[]".contains(c);
@@ -187,7 +191,8 @@ impl Location {
 
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = SCHEMES.iter().find(|(_, kind)| *kind == self.kind).map_or("", |it| it.0);
+        let scheme =
+            SCHEMES.iter().find(|(_, kind)| *kind == self.kind).map_or("", |entry| entry.0);
         let separator = if self.path.is_empty() { "" } else { "/" };
         write!(f, "{scheme}{}{separator}{}", self.bucket, self.path)
     }
@@ -205,7 +210,7 @@ impl Config {
     /// # Errors
     /// The reason against it, as a clause.
     pub fn check_next_witness(&self, next: &Self) -> Result<(), &'static str> {
-        // A copy of the log at another place is another witness.
+        // The location is a part of the identity, because a copy of the log can vote differently.
         let id = |config: &Self| {
             let witness = config.voting_witness()?.clone();
             Some((witness.id, witness.location, witness.endpoint))
@@ -215,7 +220,8 @@ impl Config {
             return Err("it replaces one deciding vote with another, so a node that misses the \
                         change could act by the old one; remove that in a change of its own");
         }
-        // DW-09
+
+        // On a disk, slots may only be appended, and a removed node may not return (DW-09).
         let both = self.voting_witness().zip(next.voting_witness());
         let returns = |id: &NodeId| self.node(*id).is_none() && next.node(*id).is_some();
         if both.is_some_and(|(present, next)| {
@@ -230,7 +236,7 @@ impl Config {
 
 const ADD_HELP: &str = "let `cman witness add` write this element";
 
-/// The witness in a file, if there is one.
+/// Reads the element `witness`, if the file has one.
 pub(crate) fn read(
     root: Node<'_, '_>,
     fencing: &Fencing,
@@ -240,17 +246,22 @@ pub(crate) fn read(
     let url = value::required(element, "url", "url=\"s3://BUCKET/NAME\"", findings);
     let id = value::required(element, "id", "it with `cman witness add`", findings);
     let poll = WITNESS_POLL.read(element, findings).unwrap_or(POLL_DEFAULT_MS);
+
     let text = |name| value::attribute(element, name).map(|found| found.value().trim().to_owned());
     let mut refuse = |name, why: &str| {
         let message = format!("`{name}` of the witness cannot be used: {why}");
         findings.report(Code::BadWitness, span_of(element, name), message, ADD_HELP);
     };
     let location = Location::parse(url?.value().trim()).map_err(|why| refuse("url", why)).ok()?;
-    let (id, endpoint) = (id?.value().trim().to_owned(), text("endpoint"));
-    if !(1..=ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(|it| it.is_ascii_alphanumeric()) {
+    let id = id?.value().trim().to_owned();
+    if !(1..=ID_BYTES_MAX).contains(&id.len())
+        || !id.bytes().all(|byte| byte.is_ascii_alphanumeric())
+    {
         refuse("id", "it must consist of 1 to 64 letters and digits");
     }
-    if let Some(Err(why)) = endpoint.as_ref().map(|it| location.check_endpoint(it)) {
+
+    let endpoint = text("endpoint");
+    if let Some(Err(why)) = endpoint.as_ref().map(|endpoint| location.check_endpoint(endpoint)) {
         refuse("endpoint", why);
     }
     let credentials = text("credentials").map(Credentials);
@@ -259,6 +270,7 @@ pub(crate) fn read(
         (true, None) => refuse("credentials", "a bucket needs them"),
         _ => {}
     }
+
     let ping = text("ping").and_then(|address| {
         WitnessConfig::parse_ping(&address).map_err(|why| refuse("ping", why)).ok()
     });
@@ -266,34 +278,36 @@ pub(crate) fn read(
         let nodes = node_ids(&ids).map(NodeSet::from_iter);
         nodes.ok_or_else(|| refuse("trial", "it is not a list of node ids")).ok()
     });
+
     let is_disk = location.kind == StoreKind::Disk;
-    let slots = text("slots").filter(|_| is_disk).and_then(|ids| {
+    let slots = if is_disk { text("slots") } else { None };
+    let slots = slots.and_then(|ids| {
         let is_unique = |ids: &Vec<NodeId>| NodeSet::from_iter(ids.clone()).len() == ids.len();
         let owners = node_ids(&ids).filter(is_unique);
         owners.ok_or_else(|| refuse("slots", "it is not a list of distinct node ids")).ok()
     });
-    let (poll, slots) = (Duration::from_millis(poll), slots.unwrap_or_default());
     let fenced_disks = if is_disk { fencing.fenced_disks() } else { Vec::new() };
+
     Some(WitnessConfig {
         location,
         endpoint,
         id,
         credentials,
-        poll,
+        poll: Duration::from_millis(poll),
         ping,
         trial,
-        slots,
+        slots: slots.unwrap_or_default(),
         fenced_disks,
     })
 }
 
-/// At least one id, separated by blanks.
+/// Parses a list of one or more node ids, separated by spaces.
 fn node_ids(text: &str) -> Option<Vec<NodeId>> {
     let ids = text.split_whitespace().map(|id| NodeId::new(id.parse().ok()?));
     ids.collect::<Option<Vec<_>>>().filter(|ids| !ids.is_empty())
 }
 
-/// Reports the settings that a witness excludes.
+/// Reports the settings that cannot be combined with the witness.
 pub(crate) fn check(
     root: Node<'_, '_>,
     config: &Config,
@@ -302,6 +316,7 @@ pub(crate) fn check(
 ) {
     let (Some(element), Some(witness)) = (child(root, "witness"), &config.witness) else { return };
     disk::check(element, witness, config, fencing, findings);
+
     let others = [
         ("`two_node`", config.two_node && witness.trial.is_none()),
         ("`<quorumd>`", config.has_quorumd),
@@ -314,6 +329,7 @@ pub(crate) fn check(
         let help = format!("remove {other}, or the witness");
         findings.report(Code::OptionsExclude, tag_span(element), message, help);
     }
+
     if witness.credentials.is_some() && !config.encryption {
         let message = "without encryption, the credentials would travel to the nodes as plain text";
         let help = "remove encryption=\"off\", or use a directory as the witness";
@@ -334,10 +350,12 @@ mod tests {
              </clusternodes></cluster>"
         );
         let parsed = crate::parse("cluster.conf", text.as_bytes());
-        parsed.map(|it| it.config).map_err(|found| found.iter().map(|it| it.code).collect())
+        parsed
+            .map(|parsed| parsed.config)
+            .map_err(|found| found.iter().map(|problem| problem.code).collect())
     }
 
-    /// W-02
+    /// The vote of the witness is not among the expected votes of the file (W-02).
     #[test]
     fn a_witness_sets_the_period_and_leaves_the_votes() {
         let config = read(DIRECTORY).unwrap();
@@ -367,7 +385,7 @@ mod tests {
         }
     }
 
-    /// W-17
+    /// A node pings this address to find out whether its own network works (W-17).
     #[test]
     fn only_the_address_of_another_machine_can_be_pinged() {
         for good in ["10.0.0.1", "2001:db8::1", "fe80::1"] {
@@ -396,9 +414,9 @@ mod tests {
         assert_eq!(read(plain), Err(vec![Code::BadWitness]));
     }
 
-    /// W-10
+    /// Two tie-breakers could give quorum to different halves (W-10).
     #[test]
-    fn only_one_thing_decides() {
+    fn a_witness_excludes_other_tie_breakers() {
         let two_node = "<cman two_node=\"1\"/>";
         let device = "<quorumd model=\"net\" host=\"q\"/>";
         for other in [two_node, device, "<cman auto_tie_breaker=\"1\"/>"] {
@@ -406,11 +424,18 @@ mod tests {
         }
         let on_trial = DIRECTORY.replace("/>", " trial=\"1 2\"/>");
         assert!(read(&format!("{two_node}{on_trial}")).is_ok());
+    }
+
+    /// A node that misses the change would still use the old tie-breaker (W-10).
+    #[test]
+    fn one_change_cannot_replace_a_tie_breaker_with_another() {
+        let device = "<quorumd model=\"net\" host=\"q\"/>";
         let may = |from: &str, to: &str| read(from).unwrap().check_next_witness(&read(to).unwrap());
         let moved = DIRECTORY.replace("/mnt", "/srv");
         for (from, to) in [("", DIRECTORY), (DIRECTORY, ""), (device, device)] {
             assert_eq!(may(from, to), Ok(()), "{from} {to}");
         }
+
         let other = DIRECTORY.replace("a1", "a2");
         for (from, to) in
             [(DIRECTORY, &*other), (DIRECTORY, &moved), (DIRECTORY, device), (device, DIRECTORY)]
