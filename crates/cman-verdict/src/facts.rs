@@ -1,4 +1,4 @@
-//! The input from which the health of a cluster is judged, and simple questions about node.
+//! The input from which the health of a cluster is judged, and simple queries on that input.
 
 use crate::words;
 use cman_ipc::{
@@ -46,7 +46,7 @@ impl Facts<'_> {
     #[must_use]
     pub fn is_unhealthy(&self, service: &ServiceStatus) -> bool {
         match service.state {
-            // A running service has a reason only if something is wrong with node.
+            // The `reason` of a running service is empty unless something is wrong.
             ServiceState::Running => !service.reason.is_empty(),
             // A service whose check fails is listed as down, even though its processes are running.
             ServiceState::Down => self.diagnosis.problems.iter().any(|problem| {

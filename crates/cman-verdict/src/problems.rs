@@ -116,9 +116,9 @@ fn no_quorum(facts: &Facts<'_>) -> Option<Finding> {
         return Some(Finding::needing_attention(Problem::new(ProblemCode::NoQuorum, text).on(own)));
     }
 
-    // A node without a view has just started, and has not had the time to find the others.
     let text = format!("{}{}", why(facts), describe_absent_nodes(facts));
     let absent = facts.absent_names();
+    // A node without a view has just started, and has not had the time to find the others.
     if absent.is_empty() || outlook.ends_by_itself() || facts.status.view.is_none() {
         return Some(without_advice(text));
     }

@@ -75,7 +75,7 @@ impl<'a> Verdict<'a> {
         };
 
         let weak_point = Loss::smallest(&facts.diagnosis.redundancy);
-        // A member that does not respond may be dead already, so no further failure is allowed for.
+        // A member that does not respond may be dead already, so the reserve cannot be promised.
         let has_late_member = problems.iter().any(|problem| problem.code == ProblemCode::NodeLate);
         let may_fail =
             if health == Health::Critical || has_late_member { 0 } else { weak_point.reserve() };

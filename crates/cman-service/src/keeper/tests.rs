@@ -195,8 +195,9 @@ impl Bench {
         self.service.advance(self.now)
     }
 
-    /// Sends an input, and leaves out the actions that only log, publish or store something, and
-    /// `WithdrawPermits`, which accompanies each stop. The caller has to answer probes of disks.
+    /// Sends an input, and leaves out the actions that most tests ignore: those that log, store, or
+    /// publish the state or the details of a failure, and `WithdrawPermits`, which accompanies each
+    /// stop. The caller has to answer probes of disks.
     fn send_leaving_probes(&mut self, input: Input) -> Vec<Action> {
         let mut actions = self.send_unfiltered(input);
         actions.retain(|action| {

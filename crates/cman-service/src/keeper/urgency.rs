@@ -5,8 +5,8 @@
 //! without service although there is a *successor*, a healthy node that could take over.
 //!
 //! The keeper uses the mildest remedy that can help (KP-45). It first waits. It then thaws a file
-//! system that a backup has frozen, and then kills the processes. Only if that does not end the
-//! service has the stop *failed*, which gets the whole machine fenced.
+//! system that a backup has frozen, and then kills the processes. If even that does not end the
+//! service, the stop has *failed*. For a service with fencing, that gets the whole machine fenced.
 
 use super::{Action, Service, phase::Phase, plan::Assignment, storage::Condition};
 use cman_types::Instant;

@@ -99,7 +99,7 @@ impl PlannedWork {
             NoStandby => self.has_drained_node || !self.stopped_nodes.is_empty(),
             NotFenceable => !self.stopped_nodes.is_empty(),
             NodeWithdrew => false,
-            // These appear only after the end of a maintenance, or the addition of a witness.
+            // These are expected after the end of a maintenance, or the addition of a witness.
             VoteDelayed | WitnessTrial | WitnessVoteNew => true,
             _ => problem.node.is_some_and(|node| self.stopped_nodes.contains(node)),
         }

@@ -1,9 +1,9 @@
 //! Tests of which alert messages an operator gets when three nodes go through typical faults.
 //!
 //! Each node has a [`Schedule`], and offers to send the alerts. The node with the oldest offer is
-//! the sender. With the default settings, a problem is due after 30 s, and its message goes out 10
-//! s later. A message lists each problem as `New`, still `Open`, `Resolved`, or `Passed` if it has
-//! come and gone since the last message.
+//! the sender. With the default settings, a problem is due after 30 s, and its message goes out
+//! 10 s later. A message lists each problem as `New`, still `Open`, `Resolved`, or `Passed` if it
+//! has come and gone since the last message.
 
 use super::{
     planned::PlannedWork,

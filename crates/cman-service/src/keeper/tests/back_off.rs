@@ -12,7 +12,7 @@ fn tried_node() -> Bench {
     let plan = Plan { check: Some(health_check()), ..default_plan() };
     let mut bench = Bench::holder(fenced_unit(), plan);
 
-    // Five failures are within the grace time, and three more make the service count as failed.
+    // Five failures are within the grace time, and three more make the service unhealthy.
     for _ in 0..8 {
         bench.send(Input::Checked(failed("status 1")));
         bench.wait_ms(CHECK_INTERVAL_MS);

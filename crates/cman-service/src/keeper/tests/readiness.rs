@@ -14,6 +14,9 @@ const TOLERANCE: Duration = Duration::from_secs(5);
 const STATUS_FAILED: i32 = 1;
 /// More runs than any failover in these tests needs.
 const RUNS_MAX: u64 = 10;
+/// The rank of a node that is a candidate although it is not ready. The value is spelt out here,
+/// because nodes with different releases compare their ranks.
+const LAST_RESORT_RANK: u32 = 1 << 20;
 
 /// A node on which the service has just been configured.
 fn node_awaiting_first_result(if_none_ready: IfNoneReady) -> Bench {
@@ -95,7 +98,7 @@ fn three_failures_in_a_row_end_a_required_service_without_a_back_off() {
     assert_eq!(bench.fail_ready_check(), []);
     assert_eq!(bench.fail_ready_check(), [RemoveAddress, Release, no_candidate(NOT_READY)]);
 
-    // The node does not volunteer while it is not ready, but at once when it is.
+    // Even without a holder, the node is a candidate again only when it is ready.
     assert_eq!(bench.watch_peers(None, Standby::Missing), []);
     assert_eq!(bench.pass_ready_check(), [Release, candidate()]);
 }
@@ -129,9 +132,9 @@ fn a_node_that_is_not_ready_is_a_candidate_only_as_a_last_resort() {
         "ready nodes may still be in their head start"
     );
 
-    // The node volunteers only if there is neither a holder nor a candidate.
+    // The node becomes a candidate only if there is neither a holder nor another candidate.
     assert_eq!(bench.watch_peers(None, Standby::Available), []);
-    let last_resort = [Release, Request { rank: crate::reports::LAST_RESORT_RANK, obstacle: None }];
+    let last_resort = [Release, Request { rank: LAST_RESORT_RANK, obstacle: None }];
     assert_eq!(bench.watch_peers(None, Standby::Missing), last_resort);
 
     // Another candidate may be a last resort too, so only a holder makes the node withdraw.
@@ -141,7 +144,7 @@ fn a_node_that_is_not_ready_is_a_candidate_only_as_a_last_resort() {
         [Release, no_candidate(NOT_READY)]
     );
 
-    // The node volunteers again and wins. It starts although another node is still a candidate.
+    // The node is a last resort again, and wins. It starts although there is another candidate.
     assert_eq!(bench.watch_peers(None, Standby::Missing), last_resort);
     bench.watch_peers(None, Standby::Available);
     let held_here = Peers {

@@ -23,7 +23,7 @@ fn failed_stop() -> UnitState {
 }
 
 /// Lets `seconds` pass, in which each attempt to stop ends with the observation `result`. Returns
-/// the other actions, without repetitions.
+/// the actions other than these attempts, without consecutive duplicates.
 fn fail_to_stop_for_seconds(bench: &mut Bench, seconds: u64, result: &Input) -> Vec<Action> {
     let mut actions = bench.send(result.clone());
     for _ in 0..seconds * 10 {
@@ -90,7 +90,7 @@ fn only_its_stop_command_ends_work_outside_of_the_control_group() {
     );
 }
 
-/// They get SIGTERM, and SIGKILL after 10 s (KP-06).
+/// The remaining processes get SIGTERM, and SIGKILL after 10 s (KP-06).
 #[test]
 fn processes_that_outlive_their_unit_end_before_the_release() {
     let mut bench = Bench::holder(fenced_unit(), default_plan());
