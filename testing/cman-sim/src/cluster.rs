@@ -31,7 +31,7 @@ pub struct Cluster {
     pub name: String,
     /// A number that stands for the cluster's secret key.
     pub key: u64,
-    /// The real `cluster.conf` from which the other fields were derived, if there is one.
+    /// The version of the configuration.
     pub config_version: u64,
     /// The votes of its nodes, ascending by node id.
     pub votes: Vec<(NodeId, u32)>,
@@ -73,7 +73,7 @@ pub struct Cluster {
     /// For locks that do not use the default: how long their work may take to stop after the lock
     /// is lost.
     pub stop_times: BTreeMap<LockName, StopTime>,
-    /// The real file from which it follows, if it does.
+    /// The real `cluster.conf` from which the other fields were derived, if there is one.
     pub conf: Option<Arc<Conf>>,
 }
 

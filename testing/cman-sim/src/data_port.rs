@@ -89,6 +89,7 @@ impl DataPorts {
         }
     }
 }
+
 #[cfg(test)]
 mod tests {
     use super::*;

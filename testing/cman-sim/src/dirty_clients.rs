@@ -99,6 +99,7 @@ impl DirtyClients {
         }
     }
 }
+
 fn wait_for_merges(world: &mut World, within: Duration) -> Check {
     let until = world.now + nanos(within);
     while !has_finished_merging(world) && world.now < until {

@@ -250,7 +250,7 @@ impl Faults {
         self.change_network(world, Quality { late, late_max, jitter, ..world.options.quality });
     }
 
-    /// Keeps multicast from one host, or from all.
+    /// Blocks incoming multicast for a while, on one host or on all.
     fn block_multicast(&mut self, world: &mut World) -> Option<()> {
         let victim = self.victim(world)?;
         let duration = self.percent_of_token(50..800);
@@ -400,8 +400,9 @@ impl Faults {
     }
 
     fn impair_disk(&mut self, world: &mut World) -> Option<()> {
-        // A failed write leaves an out-of-date state on the disk. Once votes have changed, the
-        // guarantees exclude that (decision 16, and `docs/manual/backup.md`, "Back up").
+        // A failed write leaves an out-of-date state on the disk. Once votes may have changed, the
+        // guarantees exclude that (decision 16). The manual warns of such a state only where it
+        // comes from a backup (`docs/manual/backup.md`, "Back up").
         if world.votes.may_differ(&world.cluster()) {
             return None;
         }
@@ -508,8 +509,8 @@ pub fn coordinator(world: &World) -> Option<usize> {
     living.max_by_key(|&host| world.hosts[host].view().map_or(0, |view| view.members.len()))
 }
 
-/// The running node with the lowest id besides the coordinator. It takes over first, unless the
-/// nodes differ in how often they have restarted.
+/// The running node with the lowest id besides the coordinator. This approximates the first deputy:
+/// the protocol prefers the daemon that has run longest, and uses the id only to break a tie.
 #[must_use]
 pub fn deputy(world: &World) -> Option<usize> {
     let first = coordinator(world)?;

@@ -1,8 +1,9 @@
 //! Runs with one fault that never ends, such as a cut path or a node that stalls again and again.
 //!
 //! The cluster must settle, and not evict and readmit nodes forever (INV-STABILITY). A node may
-//! install at most 4 views in the first minute, and 2 in each later one. If all nodes can still
-//! reach each other through at most one relaying node, the view must not change at all.
+//! install at most 4 views in the first minute, and 2 in each later one. The view must not
+//! change at all if datagrams are only lost at random, or if paths are cut for good but all nodes
+//! can still reach each other through at most one relaying node.
 
 use cman_types::Prng;
 use core::time::Duration;

@@ -12,9 +12,11 @@
 //! 6. Nodes crash in the quiet cluster. The survivors must detect that in time, and a majority must
 //!    never lose quorum.
 //!
-//! In this file, `token` is the time after which a silent node is declared dead. Several options
-//! are drawn from separate generators, whose seeds are mixed with a constant, so that they do not
-//! change the other draws.
+//! The *token timeout* is the time after which a silent node is declared dead. `Cluster::token` is
+//! its configured value, and `Cluster::silence_limit` the effective one, which may be longer.
+//!
+//! Several options are drawn from separate generators, whose seeds are mixed with a constant, so
+//! that they do not change the other draws.
 
 use cman_types::{FeatureLevel, Instant, MemberId, NodeId, Prng, View, VoteOptions};
 use core::time::Duration;
@@ -170,8 +172,9 @@ fn draw_cluster(prng: &mut Prng, nodes: usize) -> Cluster {
             *votes = total + 1;
         }
     }
+
+    // Some clusters have gaps between their node ids.
     if prng.below(4) == 0 {
-        // Some clusters have gaps between their node ids.
         let mut id = 0;
         for (node, _) in &mut cluster.votes {
             id += 1 + u32::try_from(prng.below(50)).unwrap_or(0);
@@ -238,8 +241,8 @@ fn draw_device(seed: u64, cluster: &mut Cluster) {
     if prng.below(6) != 0 || cluster.two_node || cluster.vote_options.exclude_devices() {
         return;
     }
-    let of_nodes = cluster.expected_votes();
-    cluster.device_votes = 1 + u32::try_from(prng.below(of_nodes.into())).unwrap_or(0);
+    let node_votes = cluster.expected_votes();
+    cluster.device_votes = 1 + u32::try_from(prng.below(node_votes.into())).unwrap_or(0);
     cluster.device_poll = quorum_device::PERIOD;
     cluster.device_configured = prng.below(2) == 0;
 }
@@ -281,21 +284,24 @@ fn draw_options(prng: &mut Prng, run_options: &RunOptions, cluster: &Cluster) ->
         load: if run_options.silent { None } else { Some(load) },
     }
 }
+
 /// Draws the rate and the sizes of messages. Most runs send only about [`MESSAGES_MIN`] messages,
 /// because many short runs find more faults than a few long ones. One run in 32 sends enough to
 /// fill the send windows.
 fn draw_load(prng: &mut Prng, cluster: &Cluster) -> MessageLoad {
     let mut load = MessageLoad::plain();
+
+    // A run lasts longer than `SAFETY_PHASE_MIN`, so a rate that is slightly too low is enough.
     let most = if prng.below(32) == 0 { 7_000 } else { 1_500 };
     let wanted = most - prng.below(MESSAGES_MIN);
     let host_time = SAFETY_PHASE_MIN * u32::try_from(cluster.len()).unwrap_or(1);
     load.gap = Duration::from_nanos(nanos(host_time) * BURST_MEAN / wanted);
     // A tolerance makes the whole run longer, which should not multiply its messages.
     load.gap = load.gap.mul_f64(cluster.silence_limit().div_duration_f64(cluster.token));
+
     if prng.below(4) == 0 {
         load.small = SEVERAL_DATAGRAMS_BYTES;
     }
-
     if prng.below(8) == 0 {
         load.large = VERY_LARGE_BYTES;
     }
@@ -556,7 +562,8 @@ pub fn is_whole(world: &World) -> bool {
         return false;
     };
 
-    // A node that has lost its state does not vote, except in a view of all nodes.
+    // A node that has lost its state abstains, which means that its votes do not count. A view of
+    // all nodes always gives such a node its votes back.
     let cluster = &world.hosts[0].cluster;
     let mut voters = View::clone(view);
     if living.len() != cluster.len() {
@@ -576,6 +583,7 @@ pub fn is_whole(world: &World) -> bool {
     };
     view.members.len() == living.len() && living.iter().all(is_working_member)
 }
+
 /// Waits until the cluster [`is_whole`], and fails the run if that takes longer than `within`.
 pub fn become_whole(world: &mut World, within: Duration) -> Check {
     let until = world.now + nanos(within);
@@ -730,7 +738,7 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
     world.crash_together(victims);
     let survivors = world.living();
 
-    // A node that has stalled waits longer for the others. That extra time is halved with each
+    // After a stall, a death takes longer to detect. That extra time is halved with each
     // token timeout, so after the quiet phase a 64th of the timeout may be left of it.
     let stall_allowance = cluster.token / 64;
     let view_change =

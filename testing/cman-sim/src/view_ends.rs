@@ -25,6 +25,8 @@ impl ViewEnds {
     /// Called when the proposer of a ballot sends its plan. The members may come from several
     /// previous views, and `lineages` has the end of each. Returns how many of these have a hole.
     ///
+    /// Units that follow a hole and are left out with it do not count as further holes.
+    ///
     /// The proposer's own reply is never sent, so a hole that only this reply shows is not found.
     pub fn end(&mut self, ballot: ViewId, lineages: &[ViewEnd]) -> u64 {
         let replies = self.replies.remove(&ballot).unwrap_or_default();
@@ -45,6 +47,7 @@ impl ViewEnds {
         holes
     }
 }
+
 /// Whether the planned rest of a sequence skips a sequence number that was assigned.
 fn has_hole(holdings: &[&Holdings], plan: &[OrderRecord]) -> bool {
     let end_of = |record: &OrderRecord| record.first.saturating_add(record.run.count.into());
