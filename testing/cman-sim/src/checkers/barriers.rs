@@ -5,7 +5,8 @@
 //! members pass together, so when a node passes for the n-th time, each other member must either
 //! have passed n times, or have passed n - 1 times and be waiting.
 //!
-//! A barrier can also be set up for a fixed number of nodes. Then only the replies are checked.
+//! A barrier can also be set up for a fixed number of nodes. The product makes these nodes wait for
+//! each other too, but this checker has no model for that, and checks only the replies.
 
 use cman_node::{BarrierChange, BarrierEvent, BarrierName, BarrierRequest, Session};
 use cman_types::{MemberId, ViewId};
@@ -54,7 +55,8 @@ pub struct Barriers {
     /// The barriers that wait for a fixed number of nodes, and not for all members.
     for_fixed_number: BTreeSet<BarrierName>,
     /// The nodes whose client disconnected while it was waiting at a barrier. The other members
-    /// learn of this only later, so they may still count the node as arrived.
+    /// learn of this only later, so they may still count the node as arrived. The checker does not
+    /// track when they learn it, and excuses the node at this barrier for the rest of the run.
     abandoned: BTreeSet<(MemberId, BarrierName)>,
     /// The number of waits that succeeded, and the number of those that ended with an error.
     pub ended: (u64, u64),

@@ -17,6 +17,9 @@
 //! - They were excused earlier, and have both kept quorum and stayed apart since.
 //!   `Host::other_clusters` remembers this, so the excuse survives a change of configuration and
 //!   passes to nodes that join.
+//!
+//! These cases are real limits of the product, and not of the simulation: no protocol can exclude a
+//! cluster of which it has never heard.
 
 use cman_types::{MemberId, View};
 use std::{collections::BTreeMap, rc::Rc};
@@ -47,7 +50,8 @@ fn check_among(
     let has_quorum = |host: &Host| host.claims_quorum(now) && is_included(host);
     let Some(mine) = hosts.get(host).filter(|host| has_quorum(host)) else { return Ok(()) };
     // With `two_node`, both nodes may continue when they lose contact. See "Without fencing" in
-    // `docs/manual/two-nodes.md`.
+    // `docs/manual/two-nodes.md`. A pair that decides by fencing is still checked, because its
+    // `cluster.conf` results in a `Cluster` without this flag.
     if mine.cluster.two_node {
         return Ok(());
     }

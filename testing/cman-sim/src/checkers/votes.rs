@@ -33,9 +33,11 @@ pub struct Votes {
     pub changed: bool,
     /// The votes of the quorum device, for each node that has them.
     pub devices: BTreeMap<NodeId, u32>,
-    /// Whether an administrator has declared that the absent nodes are off. If that is false, there
-    /// is a split brain, so INV-QUORUM is no longer checked. See "Most nodes are gone" in
-    /// `docs/manual/concepts.md`.
+    /// Whether the run has done something that can cause a split brain. The world then checks
+    /// neither INV-QUORUM nor INV-MAJORITY. Usually an administrator has declared that the absent
+    /// nodes are off ("Most nodes are gone" in `docs/manual/concepts.md`). Runs also set this when
+    /// they stop a clock or restore an old disk ("Network and clocks" in `docs/manual/limits.md`,
+    /// and the file `state` in `docs/manual/cmand.8.md`).
     pub administrator_overrode: bool,
 }
 

@@ -17,8 +17,9 @@ const WINDOW_MAX: Real = 2_000_000_000;
 /// A host may send this many control datagrams in a window, plus [`DATAGRAMS_PER_NODE`].
 const DATAGRAMS_BASE: u64 = 400;
 
-/// A view change costs three datagrams to each node, which may be repeated every 40 to 60 ms. In
-/// two seconds that makes about 100 for each node, and relays can double the number.
+/// A view change costs three datagrams in each direction for each node, which may be repeated every
+/// 40 to 60 ms. In two seconds a host then sends about 100 to each node, and relays can double
+/// that.
 const DATAGRAMS_PER_NODE: u64 = 300;
 
 /// Recent activity of one host.

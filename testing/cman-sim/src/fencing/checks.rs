@@ -40,7 +40,8 @@ impl Machines {
             // Besides services, the simulator has plain programs that write without a lock. They
             // stand for clusters below feature level 3, where the members can miss that a fenced
             // node has been back if all who saw it are absent or have restarted. So these writes
-            // count only if the view has a daemon with which the node last had quorum (FR-13).
+            // count only if the view has a daemon with which the node last had quorum (FR-13). See
+            // "Below level 3" in `docs/manual/releases.md`.
             let mut last_quorum = self.machines[host].writes_with.iter().flatten();
             self.has_writing_service(host) || last_quorum.any(|member| view.contains(member))
         };

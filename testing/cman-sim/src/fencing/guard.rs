@@ -76,9 +76,10 @@ impl SimulatedGuard {
     /// changed, the guard first withdraws its old promise and waits for the reply, as the real
     /// guard does.
     fn update_promise(&mut self, world: &mut World, host: usize, configured: Times) {
-        let Some(daemon) = world.hosts[host].me().filter(|_| !world.is_stalled(host)) else {
+        let Some(daemon) = world.hosts[host].me() else { return };
+        if world.is_stalled(host) {
             return;
-        };
+        }
         let may_change = world.hosts[host].claims_quorum(world.now);
 
         if self.promise == Promise::Made(daemon) {

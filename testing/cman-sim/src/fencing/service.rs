@@ -62,8 +62,8 @@ pub(super) struct Service {
     next_report_at: Real,
 }
 
-/// An attempt to fence a node, or to probe whether its device can be reached. An attempt that a
-/// program has requested runs to its end, whatever happens in the cluster meanwhile.
+/// An attempt to fence a node, or to probe whether its device can be reached. An automatic attempt
+/// is cancelled when its reason no longer holds. An attempt that a program has requested is not.
 #[derive(Clone)]
 struct Attempt {
     decision: Decision,

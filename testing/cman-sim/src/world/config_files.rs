@@ -157,7 +157,7 @@ impl World {
 
     /// Decides whether to store or refuse a file that the node of a host has received. `adopts`
     /// means that other nodes already have this configuration in force, and that it is not just a
-    /// proposal. `is_voter` means that the node's votes still count.
+    /// proposal. `is_voter` means that a quorum may still need the node's votes.
     fn store_config(&mut self, index: usize, file: &ConfigFile, adopts: bool, is_voter: bool) {
         let Some((cluster, key)) = self.read_config(&file.content) else { return };
         let cluster = Rc::clone(cluster);

@@ -32,8 +32,8 @@ impl World {
     pub(super) fn handle_node_events(&mut self, index: usize) {
         let mut batch = VecDeque::new();
         // A node reports the end of a view as its last deliveries, with a `Transitional` event
-        // among them,
-        // followed by the next view. The checkers need to know in which phase a delivery is.
+        // among them, followed by the next view. The checkers need to know in which phase a
+        // delivery is.
         let mut is_after_transitional = false;
         let mut had_events = false;
         while let Some(running) = &mut self.hosts[index].running {
@@ -166,8 +166,8 @@ impl World {
         self.report_ring(index, event.ring);
 
         // The daemon writes to its state directory in which view it has last seen each node.
-        // Clusters below feature level 3 rely on that write for fencing, so there it never fails
-        // (FR-13).
+        // Clusters below feature level 3 rely on that write for fencing (FR-13), so the simulator
+        // never lets it fail there. "Below level 3" in `docs/manual/releases.md` names the risk.
         let host = &mut self.hosts[index];
         if matches!(host.disk.mode(), DiskMode::Works(_))
             || host.in_force().feature_level < FeatureLevel::STORED_FENCING
@@ -331,6 +331,8 @@ impl World {
         let host = &self.hosts[index];
         let expected =
             host.running.as_ref().is_none_or(|running| running.stop_expected) || !host.observed;
+        // The simulator does not track which configuration the cluster has agreed on. So it excuses
+        // the stop if any configuration of the run omits the node.
         let is_removed = self.rules_vary
             && self.config_files.iter().any(|config| config.position(host.node).is_none());
         if !expected && !is_removed {

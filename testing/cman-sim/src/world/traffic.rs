@@ -142,7 +142,8 @@ impl World {
     fn check_send_rate(&mut self, index: usize, count: u64) {
         if count > 0 {
             let host = &self.hosts[index];
-            let (token, node) = (nanos(host.cluster.token), host.node);
+            let token = nanos(host.cluster.token);
+            let node = host.node;
             let check = self.work.sends(self.now, token, index, node, count);
             self.note_check(check);
         }
