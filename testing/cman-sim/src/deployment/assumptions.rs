@@ -22,6 +22,8 @@ use crate::{
 pub(super) const OVERLAP_MAX: Duration = Duration::from_secs(100);
 /// The longest that one phase of a breach lasts.
 const BREACH_MAX: Duration = Duration::from_secs(30);
+/// The largest number of writes by which a restored state directory is out of date.
+const ROLLED_BACK_WRITES_MAX: usize = 8;
 
 impl Deployment<'_> {
     pub(super) fn break_assumption(&mut self, host: usize) -> Check {
@@ -119,7 +121,7 @@ impl Deployment<'_> {
         self.world.log(host, || "gets an old state directory".to_owned());
         self.world.votes.administrator_overrode = true;
         self.keepers.machines.reboot(self.world, host, Duration::from_secs(1));
-        self.world.hosts[host].disk.roll_back(1 + self.prng.index(8));
+        self.world.hosts[host].disk.roll_back(1 + self.prng.index(ROLLED_BACK_WRITES_MAX));
 
         let other = self.draw_host();
         self.inject_network_fault(other);

@@ -36,16 +36,29 @@ const NETWORK_FAULTS: [FaultKind; 8] = [
 /// For how long a shutdown waits for the release of the locks, and then for the end of the daemon.
 const HAND_OVER_TIME: Duration = Duration::from_secs(15);
 
+/// The longest that a machine stays off in a reboot, or that its daemon stalls.
+const MACHINE_FAULT_SECONDS_MAX: u64 = 8;
+/// The longest that a keeper stays frozen or dead.
+const KEEPER_FAULT_SECONDS_MAX: u64 = 5;
+/// The limits for a fault of systemd or of the units. A repeated value is drawn more often.
+const UNIT_FAULT_SECONDS_MAX: [u64; 4] = [30, 30, 30, 120];
+/// The longest that the store of the witness hangs, or delays a write.
+const STORE_FAULT_SECONDS_MAX: u64 = 12;
+/// One percent, as a rate per million.
+const PERCENT: u64 = 10_000;
+
 impl Deployment<'_> {
     pub(super) fn inject_network_fault(&mut self, host: usize) {
         let other = self.draw_host();
         match self.prng.below(8) {
             0 | 1 => _ = self.faults.inject(self.world, one_of(&mut self.prng, &NETWORK_FAULTS)),
+            // `split` cuts the given hosts off from all others.
             2 => drop(split(self.world, &[host, other])),
             3 => drop(split(self.world, &(0..self.layout.nodes / 2).collect::<Vec<_>>())),
             // The port of the host goes down, which also cuts it off from the witness.
             4 | 5 => {
-                self.keepers.machines.plug(self.world, host, false);
+                let is_plugged = false;
+                self.keepers.machines.plug(self.world, host, is_plugged);
                 set_way(self.world, host, Way { is_away: true, ..Way::default() });
             }
             _ => drop(split(self.world, &[host])),
@@ -64,7 +77,7 @@ impl Deployment<'_> {
 
         let kind = self.prng.below(9);
         for host in hosts {
-            let span = self.seconds_up_to(8);
+            let span = self.seconds_up_to(MACHINE_FAULT_SECONDS_MAX);
             match kind {
                 0 | 1 => self.keepers.machines.reboot(self.world, host, span),
                 2 | 3 => restart(&self.keepers, self.world, host),
@@ -99,9 +112,9 @@ impl Deployment<'_> {
     /// The keeper, systemd or a unit fails, or readiness changes.
     pub(super) fn inject_work_fault(&mut self, host: usize) {
         let index = self.draw_work();
-        let keeper_span = self.seconds_up_to(5);
+        let keeper_span = self.seconds_up_to(KEEPER_FAULT_SECONDS_MAX);
         let kind = self.prng.below(10);
-        let most = one_of(&mut self.prng, &[30, 30, 30, 120]);
+        let most = one_of(&mut self.prng, &UNIT_FAULT_SECONDS_MAX);
         let span = self.seconds_up_to(most);
         let until = self.world.hosts[host].clock.local(self.world.now) + span;
 
@@ -128,7 +141,7 @@ impl Deployment<'_> {
     /// The quorum device, the store of the witness or its program fails. A cluster without a
     /// witness also gets a fault of the network.
     pub(super) fn inject_arbiter_fault(&mut self, host: usize) {
-        let span = self.seconds_up_to(12);
+        let span = self.seconds_up_to(STORE_FAULT_SECONDS_MAX);
         let token = self.world.cluster().token;
         let poll = self.world.cluster().device_poll;
         if let Some(device) = &mut self.world.quorum_device {
@@ -137,8 +150,8 @@ impl Deployment<'_> {
         let Some(store) = &mut self.world.witness else {
             return self.inject_network_fault(host);
         };
-        // A `Way` describes how the requests of a host to the store fare. Its rates are per
-        // million.
+
+        // A `Way` describes the delays and the errors of a host's requests to the store.
         let good = Way::default();
         let prng = &mut self.prng;
         let way = match prng.below(8) {
@@ -146,8 +159,8 @@ impl Deployment<'_> {
             1 => return witness::restart(self.world, host),
             2 => Way { is_unmounted: true, ..good },
             3 => Way { there: up_to(prng, poll), back: up_to(prng, poll), ..good },
-            4 => Way { jitter: up_to(prng, poll * 2), lost: 200_000, ..good },
-            5 => Way { failing: 800_000, jitter: poll / 8, ..good },
+            4 => Way { jitter: up_to(prng, poll * 2), lost: 20 * PERCENT, ..good },
+            5 => Way { failing: 80 * PERCENT, jitter: poll / 8, ..good },
             6 => Way { late_writes: span, ..good },
             _ => Way { is_away: true, ..good },
         };

@@ -48,9 +48,20 @@ const CRASH_REMEMBERED_FOR: Duration = seconds(300);
 /// How long the round goes on after the services should be back, to see that they stay.
 const AFTERMATH_MAX: Duration = seconds(100);
 
-/// For how long cman tolerates a disk that returns errors, and one that hangs.
+/// The interval at which each node probes its disks.
+const DISK_PROBE_INTERVAL: Duration = seconds(2);
+/// From the beginning of disk errors, or of a hang of the disk, until cman stops the service.
 const DISK_ERRORS_TOLERATED: Duration = seconds(12);
 const DISK_HANG_TOLERATED: Duration = seconds(62);
+/// A service that has lost its disk is killed if it has not stopped after this time.
+const KILL_WITHOUT_DISK: Duration = seconds(5);
+/// Killed processes end within this time, unless they are waiting for a disk.
+const EXIT_AFTER_KILL: Duration = seconds(2);
+/// If they are still there after this time, their node leaves the cluster in order to be fenced.
+const DROP_OUT_AFTER_KILL: Duration = seconds(10);
+/// A node that cannot write its state blocks the others for this long, and then hands over its
+/// services and leaves.
+const UNWRITABLE_STATE_TOLERATED: Duration = seconds(11);
 /// When cman kills a failed service that does not stop, and gives up on a start that does not end.
 /// Both include a margin of 2 s.
 const STOP_TIMEOUT: Duration = seconds(62);
@@ -59,6 +70,8 @@ const START_TIMEOUT: Duration = seconds(122);
 const FAILBACK_DELAY: Duration = seconds(65);
 /// Each node may try the service once, but the service must then stay on a healthy one.
 const STARTS_MAX: u64 = 3;
+/// A change of the configuration has reached all nodes within this time.
+pub(super) const CHANGE_SETTLES: Duration = seconds(3);
 
 /// A lasting fault. It hits the holder of a service, unless its name or description says otherwise.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -125,19 +138,20 @@ impl Fault {
     /// For how long a service may fail to serve its clients.
     fn outage_max(self) -> Duration {
         match self {
-            // The units get 5 s to stop, and the node is fenced 10 s after they were killed.
-            Self::Disk(DiskPath::Hangs) => DISK_HANG_TOLERATED + seconds(5 + 10) + FENCING + START,
-            // The units are killed after 5 s, and need a moment to end.
-            Self::Disk(_) | Self::Glitch => DISK_ERRORS_TOLERATED + seconds(7) + START,
+            Self::Disk(DiskPath::Hangs) => {
+                DISK_HANG_TOLERATED + KILL_WITHOUT_DISK + DROP_OUT_AFTER_KILL + FENCING + START
+            }
+            Self::Disk(_) | Self::Glitch => {
+                DISK_ERRORS_TOLERATED + KILL_WITHOUT_DISK + EXIT_AFTER_KILL + START
+            }
             // This counts from the return of the array.
-            Self::Array(_) => seconds(2) + STOP + START,
+            Self::Array(_) => DISK_PROBE_INTERVAL + STOP + START,
             Self::FailingCheck => FAILED_CHECKS + STOP + START,
             Self::EndlessStop => FAILED_CHECKS + STOP_TIMEOUT + START,
             Self::EndlessStart => STOP + START_TIMEOUT + STOP + START * 2,
             Self::CrashOnLastNode => STOP + START,
             Self::Network(_) => FENCING + START,
-            // The node blocks the others for 10 s, and then hands over its other services.
-            Self::StateDirectory => STOP + seconds(11) + STOP + FENCING + START,
+            Self::StateDirectory => STOP + UNWRITABLE_STATE_TOLERATED + STOP + FENCING + START,
             Self::DiskOfStandby(_) | Self::Store => Duration::ZERO,
             Self::Replication => FREEZE,
         }
@@ -205,11 +219,13 @@ impl Deployment<'_> {
         self.inject(fault, &target, broken)?;
         let aftermath = self.seconds_up_to(AFTERMATH_MAX.as_secs());
         if let Fault::Array(_) = fault {
-            self.watch(fault, seconds(20) + aftermath * 2, Outage::Unavoidable)?;
+            let array_outage = seconds(20) + aftermath * 2;
+            self.watch(fault, array_outage, Outage::Unavoidable)?;
             self.repair_parts();
             self.watch(fault, fault.outage_max() + POLL_INTERVAL * 2, Outage::Limited)?;
         } else {
-            self.watch(fault, self.outage_max(fault) + seconds(10) + aftermath, Outage::Limited)?;
+            let margin = seconds(10);
+            self.watch(fault, self.outage_max(fault) + margin + aftermath, Outage::Limited)?;
         }
 
         // After these faults, no other node is better off, so a failover would only add to the
@@ -273,7 +289,7 @@ impl Deployment<'_> {
 
         // A failback that is still to come would be mistaken for an effect of the fault.
         let has_failback = self.services(on).iter().any(|service| service.failback);
-        self.run_for(if has_failback { FAILBACK_DELAY + STOP + START } else { seconds(3) })?;
+        self.run_for(if has_failback { FAILBACK_DELAY + STOP + START } else { CHANGE_SETTLES })?;
 
         let mut services = self.services(on).into_iter();
         let Some(service) = services.find(|current| current.name == service.name) else {
@@ -372,7 +388,8 @@ impl Deployment<'_> {
         let has_started = |this: &Self| this.keepers.starts[target.index] > starts;
         self.crash(target);
         self.wait_until(STOP, |this| has_started(this) || this.keepers.copies(target.index) == 0)?;
-        if !self.wait_until(seconds(2), has_started)? {
+        let restart_delay_max = seconds(2);
+        if !self.wait_until(restart_delay_max, has_started)? {
             return self.fail("served despite a lasting fault", "the last node waits".to_owned());
         }
 
@@ -386,7 +403,8 @@ impl Deployment<'_> {
     /// quorum device, which are behind the same cable.
     pub(super) fn break_network(&mut self, host: usize, cable: Cable) {
         self.world.set_cable(host, cable);
-        self.keepers.machines.plug(self.world, host, false);
+        let is_plugged = false;
+        self.keepers.machines.plug(self.world, host, is_plugged);
     }
 
     /// Breaks the disk path of a host. Like PostgreSQL, the program may crash at the first error,

@@ -31,6 +31,12 @@ const RENEWAL_HEARTBEATS: u32 = 4;
 const DETECTION_MARGIN: Duration = Duration::from_millis(1300);
 /// If an interruption has an effect on a service, that shows within this time after its end.
 const AFTERMATH: Duration = Duration::from_secs(10);
+/// A cluster has become calm within this time after its last change.
+const SETTLING_TIME: Duration = Duration::from_secs(20);
+/// For how long a round waits for the faults of units from earlier rounds to end.
+const UNIT_FAULTS_END: Duration = Duration::from_secs(150);
+/// The largest number of interruptions in a random series.
+const SERIES_MAX: u64 = 4;
 
 /// What is interrupted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,7 +69,7 @@ struct Holding {
 impl Deployment<'_> {
     /// A round with a random series of interruptions.
     pub(super) fn interrupt_repeatedly(&mut self, victim: usize) -> Check {
-        self.wait_until(AFTERMATH * 15, |this| !this.keepers.has_faulty_units(this.world))?;
+        self.wait_until(UNIT_FAULTS_END, |this| !this.keepers.has_faulty_units(this.world))?;
         self.pass_quiet_period()?;
         self.recover()?;
 
@@ -76,7 +82,7 @@ impl Deployment<'_> {
 
         let timing = self.world.hosts[self.living_hosts()[0]].in_force().timing();
         let mut series = Vec::new();
-        for _ in 0..=self.prng.below(4) {
+        for _ in 0..=self.prng.below(SERIES_MAX) {
             let host = self.draw_victim();
             let kind =
                 one_of(&mut self.prng, &[Kind::Network, Kind::Port(host), Kind::Pause(host)]);
@@ -89,7 +95,7 @@ impl Deployment<'_> {
 
     /// Each kind of interruption hits each host for the whole tolerance.
     pub(crate) fn interrupt_everything(&mut self) -> Check {
-        self.run_for(AFTERMATH * 2)?;
+        self.run_for(SETTLING_TIME)?;
         expect(self.world, self.is_calm(), "the cluster is calm")?;
 
         let hosts = self.living_hosts();
@@ -108,7 +114,7 @@ impl Deployment<'_> {
     /// The holder of a service dies. The others must have a view without it after the tolerance,
     /// [`DETECTION_MARGIN`] and `further_wait`. They must then still tolerate all interruptions.
     pub(crate) fn time_detection(&mut self, further_wait: Duration) -> Check {
-        self.run_for(AFTERMATH * 2)?;
+        self.run_for(SETTLING_TIME)?;
         let victim = self.keepers.holder(MAIN_SERVICE).unwrap_or_default();
         let tolerance = self.world.hosts[victim].in_force().timing().tolerance;
         self.kill_machine(victim);
@@ -122,9 +128,11 @@ impl Deployment<'_> {
     /// Two machines die a few seconds apart. Both must be out of the view soon after the tolerance
     /// has passed for the second one.
     pub(crate) fn time_two_detections(&mut self) -> Check {
-        self.run_for(AFTERMATH * 2)?;
+        self.run_for(SETTLING_TIME)?;
         let tolerance = self.world.hosts[0].in_force().timing().tolerance;
-        for delay in [tolerance / 4, tolerance + DETECTION_MARGIN + REPAIR_TIME / 5] {
+        let between_deaths = tolerance / 4;
+        let after_second_death = tolerance + DETECTION_MARGIN + REPAIR_TIME / 5;
+        for delay in [between_deaths, after_second_death] {
             let coordinating_host = coordinator(self.world);
             let victim = self
                 .living_hosts()
@@ -140,7 +148,7 @@ impl Deployment<'_> {
     /// A member leaves while its coordinator is cut off. The coordinator must learn of the
     /// departure as soon as it is back.
     pub(crate) fn leave_during_interruption(&mut self) -> Check {
-        self.run_for(AFTERMATH * 2)?;
+        self.run_for(SETTLING_TIME)?;
         let coordinating_host = coordinator(self.world);
         let holders: Vec<_> = self
             .holdings(coordinating_host)
@@ -169,10 +177,11 @@ impl Deployment<'_> {
     /// the world make sure that the two never have a lease at once.
     pub(crate) fn pause_at_end_of_split(&mut self) -> Check {
         for paused in [0, 1] {
-            self.run_for(AFTERMATH * 2)?;
+            self.run_for(SETTLING_TIME)?;
             let timing = self.world.hosts[paused].in_force().timing();
             split(self.world, &[paused]);
-            self.run_for(timing.token - timing.heartbeat_interval * 3)?;
+            let just_before_timeout = timing.token - timing.heartbeat_interval * 3;
+            self.run_for(just_before_timeout)?;
             self.world.stall(paused, AFTERMATH);
             self.run_for(AFTERMATH)?;
 
@@ -220,6 +229,8 @@ impl Deployment<'_> {
         let daemons = self.daemons();
         let before = self.membership();
         let resets_before = self.keepers.machines.watchdog_resets;
+
+        // A message is in flight when the interruption begins. It must arrive on every host.
         self.world.start_delivery_log();
         let payload_len = 100;
         let is_safe = true;

@@ -17,6 +17,8 @@ use crate::cluster::{Cluster, address};
 pub(super) const TOKENS_MS: [u64; 6] = [600, 1000, 1800, 1800, 1800, 4000];
 /// The polling periods of the witness to draw from.
 pub(super) const POLLS_MS: [u64; 4] = [500, 1000, 1000, 3000];
+/// A cluster size that suits the arbiter is drawn with the weight `SIZE_WEIGHT / size`.
+const SIZE_WEIGHT: usize = 24;
 
 /// The times in a `cluster.conf`.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +44,8 @@ impl Times {
     }
 }
 
+/// Draws the tolerance, which is the longest interruption that the cluster must ride out: not set,
+/// 5 s, or between 1 s and 8 s.
 pub(super) fn draw_tolerance_ms(prng: &mut Prng) -> Option<u64> {
     match prng.below(4) {
         0 => None,
@@ -112,8 +116,9 @@ impl Layout {
         // Small clusters are the most common, so the weight falls with the size. Arbiters matter
         // for even sizes, and a plain majority for odd ones. Other sizes are drawn only rarely.
         let weight = |count: usize| {
-            let suits = count.is_multiple_of(2) != (row.arbiter == Arbiter::Majority);
-            if suits { 24 / count } else { 1 }
+            let is_even = count.is_multiple_of(2);
+            let suits = if row.arbiter == Arbiter::Majority { !is_even } else { is_even };
+            if suits { SIZE_WEIGHT / count } else { 1 }
         };
         let counts = row.nodes.clone().flat_map(|count| core::iter::repeat_n(count, weight(count)));
         let nodes = nodes.unwrap_or(one_of(prng, &counts.collect::<Vec<_>>()));

@@ -30,6 +30,12 @@ const OUTAGE_MAX: Duration = Duration::from_secs(600);
 const OUTAGE_AFTER_THE_END: Duration = Duration::from_secs(4);
 /// Stalls and hanging programs of earlier rounds end within this time.
 const SETTLING_TIME: Duration = Duration::from_secs(30);
+/// The beginning or the end of a maintenance has reached all members within this time.
+const SWITCH_MAX: Duration = Duration::from_secs(90);
+/// The longest maintenance that is begun among random faults.
+const SHORT_MAINTENANCE_SECONDS_MAX: u64 = 60;
+/// The longest outage is slow to simulate, so only one in this many maintenances announces it.
+const LONGEST_OUTAGE_ONCE_IN: u64 = 40;
 /// Enough for the slowest fence agent and the start of a service.
 const AGENT_AND_START_TIME: Duration = Duration::from_secs(40);
 const DAY: Duration = Duration::from_secs(86_400);
@@ -84,7 +90,7 @@ impl Deployment<'_> {
             return Ok(());
         }
 
-        let length = self.seconds_up_to(60);
+        let length = self.seconds_up_to(SHORT_MAINTENANCE_SECONDS_MAX);
         let maintenance = self.maintenance(on, OUTAGE_MIN, length);
         let toggle = |this: &mut Self| {
             if this.world.hosts[on].in_force().timing().is_extended() {
@@ -101,15 +107,19 @@ impl Deployment<'_> {
     /// A round in which random faults and commands follow the beginning or the end of a
     /// maintenance.
     pub(super) fn disturb_maintenance(&mut self, victim: usize) -> Check {
+        const TOGGLES_MAX: u64 = 2;
+        const TOGGLE_GAP_MAX: Duration = Duration::from_millis(2500);
+        const AFTERMATH_MAX: Duration = Duration::from_secs(50);
+
         let on = self.draw_host();
-        for _ in 0..=self.prng.below(2) {
+        for _ in 0..=self.prng.below(TOGGLES_MAX) {
             self.toggle_maintenance(on)?;
-            self.run_for_up_to(OUTAGE_MIN / 4)?;
+            self.run_for_up_to(TOGGLE_GAP_MAX)?;
         }
 
         let faults = [Self::disturb, Self::cut_off, Self::lose_for_good];
         one_of(&mut self.prng, &faults)(self, victim)?;
-        self.run_for_up_to(OUTAGE_MIN * 5)
+        self.run_for_up_to(AFTERMATH_MAX)
     }
 
     /// A round with a maintenance that goes as planned. The announced outage must have no effect,
@@ -128,7 +138,7 @@ impl Deployment<'_> {
             return Ok(());
         }
 
-        let outage = if self.once_in(40) { OUTAGE_MAX } else { OUTAGE_MIN };
+        let outage = if self.once_in(LONGEST_OUTAGE_ONCE_IN) { OUTAGE_MAX } else { OUTAGE_MIN };
         let expires = self.once_in(2);
         self.begin_maintenance(on, outage, if expires { outage } else { DAY })?;
         let length = if self.once_in(2) { outage } else { up_to(&mut self.prng, outage) };
@@ -142,7 +152,7 @@ impl Deployment<'_> {
             self.retry_edit(on, "maintenance end", cman_edit::end_maintenance)?;
         }
         let has_ended = |this: &Self| !this.world.hosts[on].in_force().timing().is_extended();
-        if !self.wait_until(outage + SETTLING_TIME * 3, has_ended)? {
+        if !self.wait_until(outage + SWITCH_MAX, has_ended)? {
             return self.fail("a maintenance ends", format!("it goes on at host {on}"));
         }
 
@@ -154,9 +164,11 @@ impl Deployment<'_> {
     /// timeout and `fence_delay` have passed, and its services must move without a further wait.
     /// The remaining nodes must be able to end the maintenance, and to go through another one.
     pub(crate) fn die_in_maintenance(&mut self, fence_delay: Duration) -> Check {
+        const ANNOUNCED_OUTAGE: Duration = Duration::from_secs(30);
+
         self.run_for(SETTLING_TIME)?;
         let victim = self.keepers.holder(MAIN_SERVICE).unwrap_or_default();
-        self.begin_maintenance(victim, OUTAGE_MIN * 3, DAY)?;
+        self.begin_maintenance(victim, ANNOUNCED_OUTAGE, DAY)?;
 
         let cluster = self.world.hosts[victim].in_force();
         let detection_time = match self.layout.arbiter {
@@ -188,22 +200,26 @@ impl Deployment<'_> {
         const OBSERVER: usize = 0;
         const REBOOTING: usize = 2;
         const ABSENT: usize = 3;
+        const ANNOUNCED_OUTAGE: Duration = Duration::from_secs(40);
+        const BEFORE_REBOOT: Duration = Duration::from_secs(100);
+        const REBOOT_TIME: Duration = Duration::from_secs(10);
+        const OBSERVED_FOR: Duration = Duration::from_secs(120);
 
         self.shut_down(ABSENT)?;
         self.kill_machine(ABSENT);
         self.recover()?;
-        self.begin_maintenance(OBSERVER, OUTAGE_MIN * 4, DAY)?;
-        self.run_for(OUTAGE_MIN * 10)?;
+        self.begin_maintenance(OBSERVER, ANNOUNCED_OUTAGE, DAY)?;
+        self.run_for(BEFORE_REBOOT)?;
 
         self.shut_down(REBOOTING)?;
-        self.keepers.machines.reboot(self.world, REBOOTING, OUTAGE_MIN);
+        self.keepers.machines.reboot(self.world, REBOOTING, REBOOT_TIME);
 
         // No message is delivered during a ballot, which is the vote on a new view.
         let is_frozen = |this: &Self| {
             status(this.world, OBSERVER)
                 .is_some_and(|own| own.patience.ballot_age > Some(REPAIR_TIME))
         };
-        let has_frozen = self.wait_until(OUTAGE_MIN * 12, is_frozen)?;
+        let has_frozen = self.wait_until(OBSERVED_FOR, is_frozen)?;
         expect(self.world, !has_frozen, "no ballot holds messages back")?;
         let has_joined = self.common_member().is_some();
         expect(self.world, has_joined, "the machine joins again")
@@ -221,7 +237,7 @@ impl Deployment<'_> {
         self.retry_edit(on, "maintenance begin", |file| {
             cman_edit::begin_maintenance(file, &maintenance)
         })?;
-        let is_ready = self.wait_until(SETTLING_TIME * 3, Self::is_calm)?;
+        let is_ready = self.wait_until(SWITCH_MAX, Self::is_calm)?;
         expect(self.world, is_ready, "each member gets a long lease")
     }
 

@@ -84,6 +84,8 @@ use layout::Layout;
 const ROUNDS: u32 = 3;
 /// The largest number of random faults and commands in one round.
 const EVENTS_MAX: u64 = 5;
+/// The limits for the pause after such an event. A repeated value is drawn more often.
+const EVENT_GAP_SECONDS_MAX: [u64; 4] = [1, 6, 6, 16];
 /// How often a condition is tested while the simulation waits for it.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -122,6 +124,7 @@ pub(crate) fn run(run_options: &RunOptions, only_disks: bool) -> Outcome {
     let has_disk = only_disks || run_options.seed % 2 == 1;
     // Clusters that were upgraded from 0.3.0 stay at level 2, which has no witness on a disk.
     let is_upgraded = !has_disk && run_options.seed % 4 == 2;
+    // Of the other clusters, one in seven has level 4.
     let level = match run_options.seed % 7 {
         _ if is_upgraded => FeatureLevel(2),
         // At this level, a maintenance still has a token timeout instead of a tolerance.
@@ -322,7 +325,7 @@ impl<'a> Deployment<'a> {
 
         for number in 0..=self.prng.below(EVENTS_MAX) {
             let host = if self.once_in(4) { self.draw_host() } else { victim };
-            // The first event is drawn from the first half, which has no repair.
+            // The first event must not be a repair, so it is drawn from the numbers 0 to 5 only.
             let choices = if number == 0 { 6 } else { 12 };
             match self.prng.below(choices) {
                 0..3 => self.inject_network_fault(host),
@@ -332,7 +335,7 @@ impl<'a> Deployment<'a> {
                 9 => self.heal(),
                 _ => self.operate(host)?,
             }
-            let seconds_max = layout::one_of(&mut self.prng, &[1, 6, 6, 16]);
+            let seconds_max = layout::one_of(&mut self.prng, &EVENT_GAP_SECONDS_MAX);
             self.run_for_up_to(Duration::from_secs(seconds_max))?;
         }
         Ok(())

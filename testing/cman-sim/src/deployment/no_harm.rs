@@ -13,7 +13,7 @@ use core::time::Duration;
 
 use super::{
     Deployment, POLL_INTERVAL,
-    half_broken::{Fault, Target, seconds},
+    half_broken::{CHANGE_SETTLES, Fault, Target, seconds},
     layout::one_of,
 };
 use crate::{
@@ -36,6 +36,17 @@ const RECOVERY: Duration = seconds(200);
 const FAILOVER: Duration = seconds(150);
 /// Within this time, every node reports the problem.
 const NOTICE: Duration = seconds(25);
+/// How much longer than [`NOTICE`] a problem may last.
+const EXTRA_SECONDS_MAX: u64 = 200;
+/// How much longer than [`NOTICE`] an array may be slow. The total stays below the 70 s for which
+/// cman waits when the checks of a service with a disk time out.
+const SLOW_ARRAY_EXTRA_SECONDS_MAX: u64 = 25;
+/// The latest moment after its start at which a program becomes overloaded.
+const OVERLOAD_DELAY_SECONDS_MAX: u64 = 90;
+/// How much later than for the other hosts an array may return for the holder.
+const HOLDER_LAG_MAX: Duration = seconds(50);
+/// For how long a holder is cut off, so that its watchdog has time to fire.
+const QUORUM_LOSS: Duration = seconds(40);
 
 /// A problem that a failover cannot cure. A [`FailureKind`] is the cause that the failed health
 /// checks report.
@@ -179,7 +190,7 @@ impl Deployment<'_> {
         if target.service.check.is_none() {
             let name = format!("name=\"{}\"", target.service.name);
             self.replace(target.holder, &name, &format!("{name} check=\"query\""))?;
-            self.run_for(seconds(3))?;
+            self.run_for(CHANGE_SETTLES)?;
         }
         Ok(())
     }
@@ -202,7 +213,7 @@ impl Deployment<'_> {
         // now.
         let now = self.world.hosts[holder].clock.local(self.world.now);
         self.keepers.system(holder).units[index].started_at = now;
-        let length = NOTICE + self.seconds_up_to(200);
+        let length = NOTICE + self.seconds_up_to(EXTRA_SECONDS_MAX);
 
         match trouble {
             SharedTrouble::LongRecovery(kind) => {
@@ -214,7 +225,7 @@ impl Deployment<'_> {
                 self.expect_service(trouble, target, FAILOVER * nodes + RECOVERY)
             }
             SharedTrouble::Overload(kind) => {
-                let after = self.seconds_up_to(90);
+                let after = self.seconds_up_to(OVERLOAD_DELAY_SECONDS_MAX);
                 self.break_on_all_hosts(index, kind, |program| {
                     program.overloaded_after = Some(after)
                 });
@@ -258,7 +269,7 @@ impl Deployment<'_> {
                 self.break_on_all_hosts(index, FailureKind::TimedOut, |program| {
                     program.is_unresponsive = true
                 });
-                let length = NOTICE + self.seconds_up_to(25);
+                let length = NOTICE + self.seconds_up_to(SLOW_ARRAY_EXTRA_SECONDS_MAX);
                 self.expect_alarm(trouble, length)?;
                 self.end_trouble(trouble, target)
             }
@@ -271,7 +282,7 @@ impl Deployment<'_> {
                 for host in hosts.into_iter().filter(|host| *host != holder) {
                     self.defects(host).disk_path = DiskPath::Works;
                 }
-                self.run_for_up_to(seconds(50))?;
+                self.run_for_up_to(HOLDER_LAG_MAX)?;
                 self.end_trouble(trouble, target)
             }
             SharedTrouble::WrongStop => self.break_program_everywhere(target),
@@ -283,7 +294,7 @@ impl Deployment<'_> {
             SharedTrouble::SlowStopWithoutQuorum => {
                 self.defects(holder).programs[index].never_stops = true;
                 split(self.world, &[holder]);
-                self.run_for(seconds(40))
+                self.run_for(QUORUM_LOSS)
             }
             SharedTrouble::Shutdown => self.shut_all_down(),
         }

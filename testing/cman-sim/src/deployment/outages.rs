@@ -107,7 +107,8 @@ impl Deployment<'_> {
         if self.layout.arbiter == Arbiter::Device {
             // The simulated server gives its vote only while it reaches a single side.
             let device_votes = u32::from(!situation.includes(Trouble::FIREWALLS));
-            return (votes + device_votes) * 2 > all_votes + 1;
+            let all_votes_with_device = all_votes + 1;
+            return (votes + device_votes) * 2 > all_votes_with_device;
         }
         if votes * 2 != all_votes {
             return votes * 2 > all_votes;

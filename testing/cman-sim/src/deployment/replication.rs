@@ -29,7 +29,10 @@ use crate::{
     violation::{Check, Violation},
 };
 
+/// The largest number of random faults and commands in one round.
 const EVENTS_MAX: u64 = 6;
+/// The limits for the pause after each fault or command. A repeated value is drawn more often.
+const EVENT_GAP_SECONDS_MAX: [u64; 4] = [1, 4, 4, 16];
 /// In the scenarios, the first two hosts have the copies.
 const THIRD_HOST: usize = 2;
 /// Longer than a failover with the slowest fencing.
@@ -179,7 +182,7 @@ impl Deployment<'_> {
                 6 => self.inject_work_fault(host),
                 _ => self.operate(host)?,
             }
-            let most = one_of(&mut self.prng, &[1, 4, 4, 16]);
+            let most = one_of(&mut self.prng, &EVENT_GAP_SECONDS_MAX);
             self.run_for_up_to(Duration::from_secs(most))?;
         }
         if self.once_in(2) { self.lose_for_good(victim) } else { Ok(()) }

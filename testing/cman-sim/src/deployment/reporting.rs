@@ -55,6 +55,9 @@ const ANNOUNCED_WITHIN: Duration = seconds(45);
 const AFTERMATH: Duration = seconds(80);
 /// A service that needs longer to return is waiting for an operator, which other rounds judge.
 const RETURN_MAX: Duration = seconds(400);
+/// A reboot, or the time in which the service cannot start, lasts this long plus a random extra.
+const INCIDENT_MIN: Duration = seconds(20);
+const INCIDENT_EXTRA_SECONDS_MAX: u64 = 80;
 
 /// What happens to the service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -142,6 +145,7 @@ impl Deployment<'_> {
             digest: Digest::default(),
         };
 
+        // The nodes have to see the service running before they can record its outage.
         self.follow(watch, &target, seconds(1), |_| false)?;
         let was_healthy = self.first_unhealthy().is_none();
         self.cause_incident(watch, &target);
@@ -185,7 +189,7 @@ impl Deployment<'_> {
 
     fn cause_incident(&mut self, watch: &mut Watch, target: &Target) {
         let Target { index, holder, .. } = *target;
-        let length = seconds(20) + self.seconds_up_to(80);
+        let length = INCIDENT_MIN + self.seconds_up_to(INCIDENT_EXTRA_SECONDS_MAX);
         match watch.incident {
             Incident::Move => self.move_service(holder, &watch.service, MoveTarget::Elsewhere),
             Incident::Crash => self.crash(target),

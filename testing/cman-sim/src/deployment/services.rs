@@ -39,6 +39,12 @@ const UNEXPLAINED_DELAY: Duration = Duration::from_secs(12 + 20);
 const STEPS_TIME: Duration = Duration::from_secs(50);
 /// Longer than each fault of a unit, and the back-off after it.
 const SETTLE_MAX: Duration = Duration::from_secs(500);
+/// The longest that a step stays unable to start or to stop.
+const STEP_FAULT_SECONDS_MAX: u64 = 40;
+/// How often readiness changes in one round.
+const READINESS_CHANGES: u32 = 3;
+/// The length of the maintenance for an upgrade. The administrator ends it long before that.
+const UPGRADE_SECONDS: u64 = 3600;
 
 /// The steps that the service with this index can have. It uses the first few of them.
 fn steps(index: usize, has_fencing: bool) -> [Step; STEPS_MAX] {
@@ -150,7 +156,7 @@ impl Deployment<'_> {
             return;
         };
         let work = Work::of(&service);
-        let span = self.seconds_up_to(40);
+        let span = self.seconds_up_to(STEP_FAULT_SECONDS_MAX);
         let step = self.prng.index(work.steps.len());
         let until = self.world.hosts[host].clock.local(self.world.now) + span;
 
@@ -258,7 +264,7 @@ impl Deployment<'_> {
             self.keepers.system(host).explains_unreadiness = names_cause;
         }
 
-        for _ in 0..3 {
+        for _ in 0..READINESS_CHANGES {
             let mut expected = self.hosts_for(&service);
             let ready = self.draw_readiness();
             if is_required || expected.iter().any(|host| ready.contains(host)) {
@@ -305,7 +311,7 @@ impl Deployment<'_> {
         let maintenance = Maintenance {
             token: None,
             tolerance: None,
-            until: self.world.wall_ms(on) / 1000 + 3600,
+            until: self.world.wall_ms(on) / 1000 + UPGRADE_SECONDS,
             services: Covered::Named(vec![work.name.clone()]),
             reason: String::new(),
         };

@@ -22,6 +22,11 @@ use crate::{
 
 /// Longer than the pauses between five machines, and a slow stop on each of them.
 const SHUTDOWN_MAX: Duration = seconds(500);
+/// A new cluster, or one in which a service has moved, is stable after this time.
+const SETTLING_TIME: Duration = seconds(30);
+/// The limits for the time between the shutdowns: they begin together, almost together, or far
+/// apart.
+const SPREAD_SECONDS: [u64; 3] = [0, 3, 200];
 
 /// How far the shutdown of one machine has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,7 +46,7 @@ impl Deployment<'_> {
     /// Shuts all machines down, and then boots them again.
     pub(super) fn shut_all_down(&mut self) -> Check {
         let began = self.world.now;
-        let spread_seconds = one_of(&mut self.prng, &[0, 3, 200]);
+        let spread_seconds = one_of(&mut self.prng, &SPREAD_SECONDS);
         let mut stages = Vec::new();
         for host in self.living_hosts() {
             stages.push((host, Stage::BeginsAt(began + nanos(self.seconds_up_to(spread_seconds)))));
@@ -60,7 +65,6 @@ impl Deployment<'_> {
     pub(crate) fn shut_down_beside_dead_member(&mut self, dead: usize) -> Check {
         const OUTAGE: Duration = seconds(120);
         const DAY: Duration = seconds(86_400);
-        const SETTLING_TIME: Duration = seconds(30);
         let leaving = (dead + 1) % 3;
         let survivor = (dead + 2) % 3;
 
@@ -97,15 +101,16 @@ impl Deployment<'_> {
     pub(crate) fn shut_down_after_reboot_of_partner(&mut self) -> Check {
         const FIRST: usize = 0;
         const SECOND: usize = 1;
+        const REBOOT_TIME: Duration = seconds(20);
         let has_new_vote = |this: &Self| {
             status(this.world, FIRST).is_some_and(|own| {
                 own.quorate && own.device.is_some_and(|device| device.alive && device.waiting)
             })
         };
 
-        self.run_for(seconds(30))?;
+        self.run_for(SETTLING_TIME)?;
         self.run_shutdown(vec![(FIRST, Stage::BeginsAt(self.world.now))])?;
-        self.keepers.machines.reboot(self.world, FIRST, seconds(20));
+        self.keepers.machines.reboot(self.world, FIRST, REBOOT_TIME);
         let is_back = self.wait_until(SHUTDOWN_MAX, has_new_vote)?;
         expect(self.world, is_back, "the node returns with a new vote of the witness")?;
 

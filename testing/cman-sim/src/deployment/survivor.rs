@@ -32,6 +32,12 @@ const STORE_OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// it need not renew.
 const SOLE_VOTE_POLLS: u32 = 12;
 const PAUSE_SECONDS_MAX: u64 = 5;
+const REBOOT_SECONDS_MAX: u64 = 8;
+const KEY_ROTATIONS_MAX: u64 = 3;
+/// The longest time from the arrival of the new machines until a survivor dies.
+const FAILOVER_DELAY_MAX: Duration = Duration::from_secs(15);
+/// The longest that a machine runs after it has been replaced.
+const REPLACED_UPTIME_MAX: Duration = Duration::from_secs(20);
 
 impl Deployment<'_> {
     /// What may happen to a survivor. Each function takes its host.
@@ -165,7 +171,7 @@ impl Deployment<'_> {
     }
 
     fn rotate_keys(&mut self, on: usize) -> Check {
-        for _ in 0..=self.prng.below(3) {
+        for _ in 0..=self.prng.below(KEY_ROTATIONS_MAX) {
             self.retry_command(on, "key rotate", |this| this.rotate_key(on))?;
         }
         Ok(())
@@ -219,7 +225,7 @@ impl Deployment<'_> {
     }
 
     fn reboot_survivor(&mut self, host: usize) -> Check {
-        let span = self.seconds_up_to(8);
+        let span = self.seconds_up_to(REBOOT_SECONDS_MAX);
         self.keepers.machines.reboot(self.world, host, span);
         self.run_for(span)
     }
@@ -243,7 +249,7 @@ impl Deployment<'_> {
         }
 
         if !dead.is_empty() {
-            self.run_for_up_to(Duration::from_secs(15))?;
+            self.run_for_up_to(FAILOVER_DELAY_MAX)?;
             self.kill_machine(survivor);
         }
         Ok(())
@@ -271,7 +277,7 @@ impl Deployment<'_> {
 
         split(self.world, &[host]);
         self.revive(host);
-        self.run_for_up_to(Duration::from_secs(20))?;
+        self.run_for_up_to(REPLACED_UPTIME_MAX)?;
         self.kill_machine(host);
         self.recover()
     }

@@ -41,6 +41,12 @@ const FAILED_STOP_TIME: Duration = seconds(130);
 pub(crate) const NOTICE_TIME: Duration = seconds(20);
 /// Longer than any planned move.
 const MOVE_TIME: Duration = seconds(45);
+/// The limits for the time between two independent events.
+const GAP_SECONDS_MAX: [u64; 3] = [1, 10, 90];
+/// The outage of the network that a maintenance announces.
+const ANNOUNCED_OUTAGE: Duration = seconds(10);
+/// How often the services are checked for an outage.
+const SAMPLE_INTERVAL: Duration = seconds(1);
 /// The index of the address and the units that a second service with fencing uses.
 const SECOND_WORK: usize = 3;
 
@@ -110,7 +116,7 @@ impl Trouble {
     /// The faults that keep a service from stopping.
     pub(super) const HANGS: &[Self] = &[Self::HungBackend, Self::Disk(DiskPath::Hangs)];
 
-    /// Whether this may not be the second event. An operator plans work only on a healthy cluster.
+    /// Whether this can only be the first event. An operator plans work only on a healthy cluster.
     /// And fencing by the watchdog assumes that it does not fail while its node is cut off
     /// (INV-FENCED).
     const fn must_come_first(self) -> bool {
@@ -171,7 +177,7 @@ impl Deployment<'_> {
                 }
             }
             _ => {
-                let gap_max = one_of(&mut self.prng, &[1, 10, 90]);
+                let gap_max = one_of(&mut self.prng, &GAP_SECONDS_MAX);
                 Coincidence {
                     first: (self.draw_trouble(Trouble::ALL), first_victim),
                     gap: self.seconds_up_to(gap_max),
@@ -295,7 +301,10 @@ impl Deployment<'_> {
                 self.kill_machine(host);
             }
             Trouble::Drain => _ = self.drain(host, host)?,
-            Trouble::Maintenance => self.begin_maintenance(host, seconds(10), OUTAGE_MAX * 10)?,
+            Trouble::Maintenance => {
+                let longer_than_round = OUTAGE_MAX * 10;
+                self.begin_maintenance(host, ANNOUNCED_OUTAGE, longer_than_round)?;
+            }
             Trouble::Network(cable) => self.break_network(host, cable),
             Trouble::Firewall => drop(split(self.world, &[host])),
             Trouble::InboundFirewall => {
@@ -352,11 +361,11 @@ impl Deployment<'_> {
         // The outages are added up, so that a service cannot hide behind short recoveries.
         let mut outages = BTreeMap::<String, Duration>::new();
         while self.world.now < end {
-            self.run_for(seconds(1))?;
+            self.run_for(SAMPLE_INTERVAL)?;
             for name in self.needless_outages(situation, on) {
                 end = end.max(self.world.now + nanos(CALM));
                 let outage = outages.entry(name.clone()).or_default();
-                *outage += seconds(1);
+                *outage += SAMPLE_INTERVAL;
                 if *outage > OUTAGE_MAX {
                     let Situation { troubles, gap, .. } = situation;
                     let what = format!("{troubles:?}, {gap:?} apart, keep {name} out");

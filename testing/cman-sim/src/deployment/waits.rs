@@ -30,6 +30,9 @@ const OVERHEAD: Duration = Duration::from_millis(1500);
 const BOOT_MAX: Duration = Duration::from_secs(120);
 /// Longer than the longest `post_join_delay`, with `post_fail_delay` and the start of an agent.
 const ALL_DELAYS: Duration = Duration::from_secs(200);
+/// The times that a fence agent may take.
+const AGENT_SECONDS: [u64; 4] = [0, 3, 6, 20];
+const REBOOT_TIME: Duration = Duration::from_secs(5);
 
 /// Why a node is absent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,7 +54,7 @@ pub(crate) enum Case {
 impl Deployment<'_> {
     /// A round with a random case.
     pub(super) fn time_some_wait(&mut self, victim: usize) -> Check {
-        let agent_seconds = one_of(&mut self.prng, &[0, 3, 6, 20]);
+        let agent_seconds = one_of(&mut self.prng, &AGENT_SECONDS);
         let cases = [
             Case::PowerCut { agent_seconds },
             Case::SlowDevice { agent_seconds },
@@ -188,7 +191,7 @@ impl Deployment<'_> {
     fn reboot_all(&mut self) -> Check {
         let hosts = self.living_hosts();
         for &host in &hosts {
-            self.keepers.machines.reboot(self.world, host, Duration::from_secs(5));
+            self.keepers.machines.reboot(self.world, host, REBOOT_TIME);
         }
         if self.wait_until(BOOT_MAX, |this| all_claim(this.world, &hosts))? {
             return Ok(());

@@ -17,6 +17,8 @@ use super::{Surroundings, job_name, process::Process};
 const TURN_MAX: Duration = Duration::from_secs(8);
 /// The program has only one request at a time.
 const REQUEST_ID: u64 = 1;
+/// A program that is waiting for the lock gives up in one of this many steps.
+const GIVES_UP_ONCE_IN: u64 = 2000;
 
 #[derive(Clone, Copy, Debug)]
 enum Phase {
@@ -94,7 +96,8 @@ impl Job {
     fn advance(&mut self, around: &mut Surroundings<'_>) {
         let now = around.now;
         let chance = &mut *around.chance;
-        // The system has the time at which the processes of the job end, or `None` if they have.
+        // `jobs` has the time at which the processes of the job end, or `None` once they have
+        // ended.
         match (&mut self.phase, &mut around.system.jobs[self.index]) {
             (Phase::Holding { grant, held_at, until }, Some(end)) => {
                 let is_held = self.process.holds(around.world, grant);
@@ -116,8 +119,7 @@ impl Job {
                 self.process.send(LockRequest::Acquire { id: REQUEST_ID, terms });
                 self.phase = Phase::Waiting;
             }
-            // Now and then the program gives up waiting.
-            (Phase::Waiting, _) if chance.once_in(2000) => self.release(),
+            (Phase::Waiting, _) if chance.once_in(GIVES_UP_ONCE_IN) => self.release(),
             _ => {}
         }
     }

@@ -43,8 +43,9 @@ use crate::{
 const TICK: Duration = Duration::from_millis(100);
 /// The keeper notices the loss of a lock within this time.
 const LATENESS_MAX: Duration = Duration::from_millis(50);
-/// Reading the configuration takes at most this time. The rule that stops units which run without
-/// their lock assumes less than a second (KP-10).
+/// Reading the configuration takes at most this time. It must be less than the second for which the
+/// nodes delay their requests for a new service, so that a node on which its unit is already
+/// running can occupy the lock first (KP-10).
 const READING_TIME_MAX: Duration = Duration::from_millis(700);
 const CHECK_TIME_MAX: Duration = Duration::from_millis(400);
 /// The connection on which the keeper tells the cluster not to rely on this machine's watchdog.

@@ -204,8 +204,10 @@ impl Keepers {
 
     /// The hosts on which any part of the work of a lock runs.
     fn workers(&self, lock: usize) -> impl Iterator<Item = usize> {
+        // A mounted file system counts here even on a host that is cut off from the storage.
+        let has_storage = true;
         let works = move |host: &usize| {
-            Part::ALL.iter().any(|part| self.hosts[*host].system.has(*part, lock, true))
+            Part::ALL.iter().any(|part| self.hosts[*host].system.has(*part, lock, has_storage))
         };
         (0..self.hosts.len()).filter(works)
     }

@@ -18,7 +18,8 @@ use crate::{
     world::{Cable, World},
 };
 
-/// DRBD notices a dead connection within this time.
+/// The simulated DRBD notices a dead connection within this time. With the settings of
+/// `docs/manual/drbd.md`, the real one may take up to 5 s.
 const NOTICE_TIME: Duration = Duration::from_millis(2600);
 const CONNECT_TIME: Duration = Duration::from_secs(2);
 const RESYNC_TIME: Duration = Duration::from_secs(8);

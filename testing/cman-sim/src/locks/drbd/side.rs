@@ -1,8 +1,9 @@
 //! DRBD on one machine: its state in the kernel, and what it has stored on its disk.
 //!
 //! Before DRBD continues without its peer, it calls a *handler*. That program asks the *keeper*,
-//! `cman-services`, for permission. This happens when a primary loses its peer, whose writes are
-//! then frozen until the answer, and when a side is to be promoted to primary without a connection.
+//! `cman-services`, for permission. This happens when a side is to be promoted to primary without
+//! a connection, and when a primary loses its peer. The primary's writes are then frozen until the
+//! answer arrives.
 
 use cman_ipc::copies::CopyLink;
 use cman_service::drbd::DiskState;
