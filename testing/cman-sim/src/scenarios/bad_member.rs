@@ -281,8 +281,8 @@ fn growing_cluster(world: &mut World) -> Check {
 }
 
 /// Host 0 has quorum alone, because the others have given up their votes. Host 1 returns, and three
-/// more start just before it is admitted. Host 0 must keep quorum, although none of the four may
-/// give grants yet.
+/// more start just before it is admitted. Host 0 must keep quorum, although the three late nodes
+/// may give grants only after its current lease has ended.
 fn growing_in_one_batch(world: &mut World) -> Check {
     settle(world)?;
     for host in 1..6 {
@@ -442,7 +442,6 @@ fn twin_of_the_coordinator(world: &mut World) -> Check {
     // An operator starts the twin three times, after pauses of so many tokens. Errors are
     // collected, so that its host is removed in any case.
     let mut result = Ok(());
-
     for pause in [0, 1, 20] {
         let pause = token(world) * pause;
         result = result.and(world.run_for(pause));

@@ -1,8 +1,8 @@
 //! Scenarios in which a node cannot write to its state directory (FR-20).
 //!
 //! A service with fencing starts only when enough members have stored the grant of its lock on
-//! disk. In a pair, one node with a broken disk would so block every start on its healthy partner.
-//! The broken node therefore leaves the cluster, but only if the others can go on without it.
+//! disk. In a pair, one node with a broken disk would therefore block every start on its healthy
+//! partner. So the broken node leaves the cluster, but only if the others can go on without it.
 //!
 //! In each scenario, two services begin on host 0. A keeper is the program on each node that
 //! requests their locks and runs them.

@@ -80,6 +80,7 @@ fn outage(world: &mut World) -> Check {
     let are_sent = (0..3).all(|host| world.send_message(host, 100, SAFE).is_some());
     expect(world, are_sent, "each node accepts a message")?;
 
+    // Each of the three nodes delivers three messages.
     until(world, SHORT_TOKEN * 5 / 2, "all deliver all", |world| {
         world.logged_deliveries().len() >= 3 * 3
     })?;
@@ -120,7 +121,6 @@ fn missed_poll(world: &mut World, device_poll: Duration) -> Check {
     // simulator fail the run if both nodes have quorum meanwhile.
     let with_long_poll = if device_poll == LONG_POLL { switched } else { behind };
     lose_server(world, with_long_poll, LONG_POLL);
-
     world.run_for(LONG)?;
     expect(world, version(world, behind) == Some(1), "one has missed the switch")?;
 

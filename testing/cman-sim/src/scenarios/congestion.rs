@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
-    helpers::{PERCENT, coordinator, deputy, expect, member, nothing_changed},
+    helpers::{PERCENT, SAFE, coordinator, deputy, expect, member, nothing_changed},
     message_helpers::stats,
     programs::Programs,
 };
@@ -253,7 +253,7 @@ fn blocked_delivery(world: &mut World) -> Check {
     // A safe message waits until all members have it, and holds up all later messages. The flood
     // must stop instead of piling up behind it.
     world.crash(member(world));
-    world.send_message(coordinator(world), 10, true);
+    world.send_message(coordinator(world), 10, SAFE);
     programs.run_for(world, SECOND)?;
 
     let held_bytes = stats(world, sender).held_bytes;

@@ -1,13 +1,17 @@
 //! Scenarios in which nodes start with different configuration files, which were copied by hand.
 //!
 //! Each side may then be a majority by its own file. Still, only one side may have quorum, as long
-//! as the sides hear each other. Nodes learn of a conflict from hellos, which nodes send to
-//! find each other, and from refusals of their own hellos. A node that the preferred (usually the
-//! newer) file names takes that file over.
+//! as the sides hear each other. The checkers of the simulator fail a run as soon as two
+//! sides have quorum, so some scenarios need no assertion of their own.
 //!
-//! The checkers of the simulator fail a run as soon as two sides have quorum, so some scenarios
-//! need no assertion of their own. The nodes n1, n2, ... run on the hosts 0, 1, ... A node "acts"
-//! when it has quorum. A "token" is the token timeout, after which a silent member counts as dead.
+//! Nodes find each other by sending hellos: with multicast to all nodes, and otherwise only to the
+//! nodes in their file. A node learns of a conflict from a hello with another file, or when its own
+//! hello is refused. It then helps no side to gain quorum for a while. If a newer file names the
+//! node, it takes that file over.
+//!
+//! Quorum rests on a lease, which the coordinator of a view (the agreed list of members) gives out
+//! once a majority has promised not to support another side. A node "acts" when it has quorum. A
+//! "token" is the token timeout, after which a silent member counts as dead.
 
 use cman_types::Instant;
 use std::rc::Rc;
@@ -16,11 +20,22 @@ use super::{
     PlainPlay, Scenario,
     helpers::{
         all_claim, allow_different_configurations, coordinator, expect, lose_frames, settle, split,
-        start_hosts, status, together, token, until, wait_together,
+        start_hosts, status, stop_losing_frames, together, token, until, wait_together,
     },
     quorum_device::with_slow_device,
 };
 use crate::{cluster::Cluster, disk::DiskMode, violation::Check, world::World};
+
+// The hosts of the nodes n1 to n5, as indices into `world.hosts`.
+const N1: usize = 0;
+const N2: usize = 1;
+const N3: usize = 2;
+const N4: usize = 3;
+const N5: usize = 4;
+
+// The values of `Cluster::multicast`.
+const UNICAST: bool = false;
+const MULTICAST: bool = true;
 
 /// The name, description, number of nodes and function of each scenario. The comments name the
 /// rules in `docs/spec` that a scenario tests.
@@ -113,7 +128,7 @@ const CASES: [(&str, &str, usize, PlainPlay); 12] = [
 
 pub(super) fn all() -> Vec<Scenario> {
     // Having all nodes of its own file does not exempt a side from R-193.
-    let complete = [("unicast", false), ("multicast", true)].map(|(name, multicast)| {
+    let complete = [("unicast", UNICAST), ("multicast", MULTICAST)].map(|(name, multicast)| {
         Scenario::new(
             format!("complete-beside-a-quorum-{name}"),
             "all nodes of an old file start beside a quorum that names one of them: they wait",
@@ -122,9 +137,13 @@ pub(super) fn all() -> Vec<Scenario> {
         )
     });
 
-    // R-193 also holds during a view change. The flags say whether the cluster, and whether the
-    // starting node, uses multicast.
-    let transports = [("unicast", false, false), ("multicast", true, true), ("mixed", true, false)];
+    // R-193 also holds during a view change. Each variant has a name, the transport of the cluster,
+    // and the transport of the starting node.
+    let transports = [
+        ("unicast", UNICAST, UNICAST),
+        ("multicast", MULTICAST, MULTICAST),
+        ("mixed", MULTICAST, UNICAST),
+    ];
     let during_view_change = transports.map(|(name, multicast, own_multicast)| {
         Scenario::new(
             format!("copied-file-during-a-view-change-{name}"),
@@ -137,52 +156,42 @@ pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(Scenario::plain).chain(complete).chain(during_view_change).collect()
 }
 
-/// Three nodes get two more. The operator copies the new file, starts the new nodes again and
-/// again, and restarts one old node after the other.
-fn copied_configuration(world: &mut World) -> Check {
-    settle(world)?;
-    allow_different_configurations(world);
-    let newer = Rc::new(Cluster { config_version: 2, ..Cluster::plain(5) });
-    for id in [3, 4] {
-        let node = newer.votes[id].0;
-        let is_observed = false;
-        world.add_host((*newer).clone(), node, is_observed);
-    }
-
-    for restarted in 0..3 {
-        for _ in 0..4 {
-            start_hosts(world, &[3, 4]);
-            world.run_for(token(world))?;
-        }
-        world.crash(restarted);
-        world.copy_config(restarted, &newer);
-        world.start(restarted);
-        world.run_for(token(world) * 3)?;
-    }
-
-    for host in 0..5 {
-        world.start(host);
-    }
-    let all = [0, 1, 2, 3, 4];
-    until(world, token(world) * 40, "all have quorum", |world| all_claim(world, &all))
-}
-
 /// Returns a file without multicast that names only the nodes of these hosts. Also tells the
 /// checkers to expect different files.
 fn unicast_file(world: &mut World, config_version: u64, named: &[usize]) -> Cluster {
     allow_different_configurations(world);
     Cluster {
         config_version,
-        multicast: false,
+        multicast: UNICAST,
         hosts: Some(world.hosts.iter().map(|host| host.node).collect()),
         votes: named.iter().map(|&host| (world.hosts[host].node, 1)).collect(),
         ..(*world.cluster()).clone()
     }
 }
 
-/// The same with multicast.
+/// Like [`unicast_file`], but with multicast.
 fn multicast_file(world: &mut World, config_version: u64, named: &[usize]) -> Cluster {
-    Cluster { multicast: true, ..unicast_file(world, config_version, named) }
+    Cluster { multicast: MULTICAST, ..unicast_file(world, config_version, named) }
+}
+
+/// Turns on two-node mode, in which either node has quorum alone once the two have met.
+fn in_two_node_mode(file: Cluster) -> Cluster {
+    Cluster { two_node: true, wait_for_all: true, ..file }
+}
+
+/// Copies the file to these hosts, and starts their nodes.
+fn start_with(world: &mut World, file: Cluster, hosts: &[usize]) {
+    let file = Rc::new(file);
+    for &host in hosts {
+        world.copy_config(host, &file);
+        world.start(host);
+    }
+}
+
+/// Stores the file on a host as one with which a cluster has already had quorum.
+fn store_as_agreed(world: &mut World, file: &Rc<Cluster>, host: usize) {
+    world.hosts[host].cluster = Rc::clone(file);
+    world.hosts[host].config_agreed = true;
 }
 
 fn cut_between(world: &mut World, host: usize, others: &[usize]) {
@@ -195,263 +204,308 @@ fn restart(world: &mut World, host: usize) {
     world.start(host);
 }
 
-/// Copies the file to these hosts, and starts their nodes.
-fn start_with(world: &mut World, file: Cluster, hosts: &[usize]) {
-    let file = Rc::new(file);
-    for &host in hosts {
-        world.copy_config(host, &file);
-        world.start(host);
-    }
-}
-
 /// Starts n3 and n4 with version 3 of the file, which names n2, n3 and n4, and waits for their
 /// quorum.
 fn start_new_nodes(world: &mut World, multicast: bool) -> Check {
-    let newest = Cluster { multicast, ..unicast_file(world, 3, &[1, 2, 3]) };
-    start_with(world, newest, &[2, 3]);
-    until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[2, 3]))
+    let newest = Cluster { multicast, ..unicast_file(world, 3, &[N2, N3, N4]) };
+    start_with(world, newest, &[N3, N4]);
+    until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[N3, N4]))
 }
 
-/// n3 and n4 have quorum. n1 and n2 start with two different older files, which name only n1 and
-/// n2.
-fn old_files_beside_a_quorum(world: &mut World) -> Check {
-    start_new_nodes(world, false)?;
-    for (host, version, tokens_to_wait) in [(0, 2, 1), (1, 1, 10)] {
-        let file = unicast_file(world, version, &[0, 1]);
-        start_with(world, Cluster { two_node: true, wait_for_all: true, ..file }, &[host]);
-        world.run_for(token(world) * tokens_to_wait)?;
+/// A cluster of three nodes gets two more. The operator copies the new file to one old node after
+/// the other, and restarts it. The new nodes may be rejected meanwhile, and are started repeatedly.
+fn copied_configuration(world: &mut World) -> Check {
+    settle(world)?;
+    allow_different_configurations(world);
+    let newer = Rc::new(Cluster { config_version: 2, ..Cluster::plain(5) });
+    for host in [N4, N5] {
+        let (node, _) = newer.votes[host];
+        let is_observed = false;
+        world.add_host((*newer).clone(), node, is_observed);
     }
-    expect(world, all_claim(world, &[1, 2, 3]), "the second old node joins the new ones")
+
+    for restarted in [N1, N2, N3] {
+        for _ in 0..4 {
+            start_hosts(world, &[N4, N5]);
+            world.run_for(token(world))?;
+        }
+        world.crash(restarted);
+        world.copy_config(restarted, &newer);
+        world.start(restarted);
+        world.run_for(token(world) * 3)?;
+    }
+
+    let all = [N1, N2, N3, N4, N5];
+    start_hosts(world, &all);
+    until(world, token(world) * 40, "all have quorum", |world| all_claim(world, &all))
 }
 
-/// n3 and n4 have quorum. n1 and n2 start with an older file that names only these two, so no node
-/// of that file is missing.
+/// n3 and n4 have quorum. n1 and n2 start with two different older files, by which either of them
+/// could act alone once they have met. Instead, n2 must join n3 and n4, whose file names it.
+fn old_files_beside_a_quorum(world: &mut World) -> Check {
+    start_new_nodes(world, UNICAST)?;
+
+    let file_of_n1 = in_two_node_mode(unicast_file(world, 2, &[N1, N2]));
+    start_with(world, file_of_n1, &[N1]);
+    world.run_for(token(world))?;
+
+    let file_of_n2 = in_two_node_mode(unicast_file(world, 1, &[N1, N2]));
+    start_with(world, file_of_n2, &[N2]);
+    world.run_for(token(world) * 10)?;
+
+    expect(world, all_claim(world, &[N2, N3, N4]), "the second old node joins the new ones")
+}
+
+/// n3 and n4 have quorum. n1 and n2 start with an older file that names only these two. Although no
+/// node of that file is missing, they must not get a quorum of their own.
 fn complete_beside_a_quorum(world: &mut World, multicast: bool) -> Check {
     start_new_nodes(world, multicast)?;
-    let old = Cluster { multicast, ..unicast_file(world, 1, &[0, 1]) };
-    start_with(world, old, &[0, 1]);
+
+    let old = Cluster { multicast, ..unicast_file(world, 1, &[N1, N2]) };
+    start_with(world, old, &[N1, N2]);
     world.run_for(token(world) * 10)?;
-    expect(world, all_claim(world, &[1, 2, 3]), "the second old node joins the new ones")
+
+    expect(world, all_claim(world, &[N2, N3, N4]), "the second old node joins the new ones")
 }
 
-/// n3 has an old file that names n2, n3 and n5. The newer file names all but n3, and comes with a
-/// new key. n5 is down, and n4 starts when n1 and n2 have long been in a view without quorum.
+/// n3 was removed from the cluster, but runs with its old file and key. Its conflict with n2 must
+/// not keep the nodes of the newer file from getting quorum. n5 is down throughout.
 fn removed_node_knows_a_member(world: &mut World) -> Check {
-    let old = unicast_file(world, 1, &[1, 2, 4]);
-    start_with(world, old, &[2]);
+    const OLD_KEY: Option<u8> = Some(0);
+    const NEW_KEY: Option<u8> = Some(2);
 
-    let newer = unicast_file(world, 2, &[0, 1, 3, 4]);
-    for host in [0, 1, 3] {
-        // The current key comes first. n3 has only key 0.
-        world.hosts[host].keys = vec![Some(2), Some(0)];
+    let old = unicast_file(world, 1, &[N2, N3, N5]);
+    start_with(world, old, &[N3]);
+
+    // n1 and n2 stay in a view without quorum for a long time, until n4 completes their majority.
+    let newer = unicast_file(world, 2, &[N1, N2, N4, N5]);
+    for host in [N1, N2, N4] {
+        world.hosts[host].keys = vec![NEW_KEY, OLD_KEY];
         start_with(world, newer.clone(), &[host]);
-        if host == 3 {
-            wait_together(world, token(world) / 2, &[0, 1, 3])?;
+        if host == N4 {
+            wait_together(world, token(world) / 2, &[N1, N2, N4])?;
         }
         world.run_for(token(world) * 10)?;
     }
-    expect(world, all_claim(world, &[0, 1, 3]), "the nodes with the newer file have quorum")
+
+    expect(world, all_claim(world, &[N1, N2, N4]), "the nodes with the newer file have quorum")
 }
 
-/// n1 and n2 have quorum, so the lease of n1 rests on a promise of n2. n3 has a newer file that
-/// names only n2 and n3. n2 restarts on the side of n3, takes over that file, and restarts again.
-/// It must still keep its promise to n1, which its file no longer names.
+/// The lease of n1 rests on a promise of n2. n2 takes over a file that no longer names n1, and
+/// restarts. It must still keep its promise, and give n3 no quorum until that lease has ended.
 fn file_and_a_promise(world: &mut World) -> Check {
-    split(world, &[2]);
-    let old = multicast_file(world, 1, &[0, 1]);
-    let newer = multicast_file(world, 2, &[1, 2]);
-    start_with(world, old, &[0, 1]);
-    world.hosts[2].cluster = Rc::new(newer);
-    world.hosts[2].config_agreed = true;
-    world.start(2);
-    until(world, token(world) * 4, "the old nodes have quorum", |world| all_claim(world, &[0, 1]))?;
+    // n1 and n2 get quorum, while n3 runs with the newer file behind a cut.
+    split(world, &[N3]);
+    let old = multicast_file(world, 1, &[N1, N2]);
+    let newer = multicast_file(world, 2, &[N2, N3]);
+    start_with(world, old, &[N1, N2]);
+    store_as_agreed(world, &Rc::new(newer), N3);
+    world.start(N3);
+    until(world, token(world) * 4, "the old nodes have quorum", |world| {
+        all_claim(world, &[N1, N2])
+    })?;
     world.run_for(token(world) * 2)?;
 
+    // n2 restarts on the side of n3, and takes over the newer file. Its disk is slow, so that it
+    // sends a hello meanwhile. The hello tells n3 that n2 hears it, and n3 stops holding back
+    // because of the conflict.
     world.heal();
-    split(world, &[0]);
-    // The disk of n2 is slow. While it writes, n2 sends a hello that names n3, so that n3 stops
-    // waiting for it.
-    world.set_disk_mode(1, DiskMode::Works(token(world) / 8));
-    restart(world, 1);
+    split(world, &[N1]);
+    world.set_disk_mode(N2, DiskMode::Works(token(world) / 8));
+    restart(world, N2);
 
-    // A short cut keeps n2 out of a ballot with n3, which would delay the one after the next
-    // restart.
+    // A short cut keeps n2 from starting a view change with n3 now, which would delay their view
+    // after the second restart.
     world.run_for(token(world) / 10)?;
-    world.cut_for(token(world) / 5, vec![(1, 2)]);
-    let is_stored = |world: &World| world.hosts[1].cluster.config_version == 2;
+    world.cut_for(token(world) / 5, vec![(N2, N3)]);
+    let is_stored = |world: &World| world.hosts[N2].cluster.config_version == 2;
     until(world, token(world) * 4, "n2 has stored the configuration", is_stored)?;
 
-    restart(world, 1);
-    until(world, token(world) * 10, "n2 and n3 have quorum", |world| all_claim(world, &[1, 2]))
+    restart(world, N2);
+    until(world, token(world) * 10, "n2 and n3 have quorum", |world| all_claim(world, &[N2, N3]))
 }
 
-/// The old file names n1 and n2, the newer one n3 and n4. n1 hears only n2, so only n2 knows of the
-/// conflict. n2 must not help n1 to get quorum.
+/// n1 and n2 have the old file, but only n2 hears the nodes with the newer one. Since n2 knows of
+/// the conflict, it must not help n1 to get quorum.
 fn known_to_a_candidate(world: &mut World) -> Check {
-    cut_between(world, 0, &[2, 3]);
-    let old = multicast_file(world, 1, &[0, 1]);
-    let newer = multicast_file(world, 2, &[2, 3]);
-    start_with(world, old.clone(), &[1]);
-    start_with(world, newer.clone(), &[2]);
+    cut_between(world, N1, &[N3, N4]);
+    let old = multicast_file(world, 1, &[N1, N2]);
+    let newer = multicast_file(world, 2, &[N3, N4]);
+    start_with(world, old.clone(), &[N2]);
+    start_with(world, newer.clone(), &[N3]);
     world.run_for(token(world) * 3)?;
 
-    start_with(world, old, &[0]);
+    start_with(world, old, &[N1]);
     world.run_for(token(world) * 2)?;
-    expect(world, !all_claim(world, &[0]), "the old nodes have no quorum")?;
+    expect(world, !all_claim(world, &[N1]), "the old nodes have no quorum")?;
 
-    start_with(world, newer, &[3]);
-    until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[2, 3]))
+    start_with(world, newer, &[N4]);
+    until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[N3, N4]))
 }
 
-/// The old file names n1, n2 and n5, which is down. n1 and n2 form a view, but have no quorum yet,
-/// because they have only just started. Then n3 and n4 start with a newer file, and the coordinator
-/// of the view does not hear them.
+/// n1 and n2 form a view, but have no quorum yet, because they have only just started and n5 is
+/// missing. Then n3 and n4 start with a newer file. The coordinator of the view does not hear them,
+/// so its other member has to keep it from getting quorum.
 fn known_to_a_member(world: &mut World) -> Check {
-    let old = multicast_file(world, 1, &[0, 1, 4]);
-    let newer = multicast_file(world, 2, &[2, 3]);
-    start_with(world, old, &[0, 1]);
-    wait_together(world, token(world), &[0, 1])?;
+    let old = multicast_file(world, 1, &[N1, N2, N5]);
+    let newer = multicast_file(world, 2, &[N3, N4]);
+    start_with(world, old, &[N1, N2]);
+    wait_together(world, token(world), &[N1, N2])?;
 
-    cut_between(world, coordinator(world), &[2, 3]);
-    start_with(world, newer, &[2, 3]);
+    cut_between(world, coordinator(world), &[N3, N4]);
+    start_with(world, newer, &[N3, N4]);
     world.run_for(token(world) * 4)?;
-    expect(world, all_claim(world, &[2, 3]), "the new nodes have quorum")
+
+    expect(world, all_claim(world, &[N3, N4]), "the new nodes have quorum")
 }
 
-/// n3 and n4 have quorum with version 3, and refuse n1, which has version 1. Then they are cut off,
-/// for less time than a refusal is remembered. n2 starts with version 2. n1 must remember the
-/// refusal even after it has taken over that file.
+/// n1 is refused by a quorum that has version 3 of the file. It must remember the refusal even
+/// after it has taken over version 2 from another node.
 fn file_after_a_refusal(world: &mut World) -> Check {
-    start_new_nodes(world, true)?;
-    let old = multicast_file(world, 1, &[0, 1]);
-    start_with(world, old, &[0]);
+    start_new_nodes(world, MULTICAST)?;
+    let version_1 = multicast_file(world, 1, &[N1, N2]);
+    start_with(world, version_1, &[N1]);
     world.run_for(token(world))?;
 
-    split(world, &[0, 1]);
+    // The quorum is cut off for the rest of the run, which is shorter than a refusal is remembered.
+    split(world, &[N1, N2]);
     world.run_for(token(world) * 3)?;
-    let between = multicast_file(world, 2, &[0, 1]);
-    start_with(world, between, &[1]);
+    let version_2 = multicast_file(world, 2, &[N1, N2]);
+    start_with(world, version_2, &[N2]);
     world.run_for(token(world) * 3)?;
-    expect(world, !all_claim(world, &[0]), "the old nodes have no quorum")
+
+    expect(world, !all_claim(world, &[N1]), "the old nodes have no quorum")
 }
 
 /// No node of the old file is missing when n1 and n2 start, so they could have quorum at once. The
 /// answer to their first hello has to stop them.
 fn without_a_common_node(world: &mut World) -> Check {
-    let old = multicast_file(world, 1, &[0, 1]);
-    let newer = multicast_file(world, 2, &[2, 3]);
-    start_with(world, newer, &[2, 3]);
-    until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[2, 3]))?;
+    let old = multicast_file(world, 1, &[N1, N2]);
+    let newer = multicast_file(world, 2, &[N3, N4]);
+    start_with(world, newer, &[N3, N4]);
+    until(world, token(world) * 4, "the new nodes have quorum", |world| {
+        all_claim(world, &[N3, N4])
+    })?;
 
     world.run_for(token(world) / 100)?;
-    start_with(world, old, &[0, 1]);
+    start_with(world, old, &[N1, N2]);
     world.run_for(token(world) * 3)?;
-    expect(world, all_claim(world, &[2, 3]), "the new nodes keep quorum")
+
+    expect(world, all_claim(world, &[N3, N4]), "the new nodes keep quorum")
 }
 
-/// n1 and n2 have quorum by a file that also names n4. The newer file names n3 and n4 in two-node
-/// mode, where one vote suffices once both have met. n3 has long been running, and hears nothing
-/// from n1 and n2. Then n4 starts.
+/// n1 and n2 have quorum by a file that also names n4. n3 hears nothing from them, and has long
+/// been waiting for n4 with a newer file in two-node mode. When n4 starts, the vote of n3 alone
+/// would be enough for the pair, but it must not get quorum beside n1 and n2.
 fn late_start(world: &mut World) -> Check {
-    let old = unicast_file(world, 1, &[0, 1, 3]);
-    let pair = Cluster { two_node: true, wait_for_all: true, ..unicast_file(world, 2, &[2, 3]) };
-    start_with(world, old, &[0, 1]);
-    start_with(world, pair.clone(), &[2]);
-    until(world, token(world) * 4, "the old nodes have quorum", |world| all_claim(world, &[0, 1]))?;
+    let old = unicast_file(world, 1, &[N1, N2, N4]);
+    let pair = in_two_node_mode(unicast_file(world, 2, &[N3, N4]));
+    start_with(world, old, &[N1, N2]);
+    start_with(world, pair.clone(), &[N3]);
+    until(world, token(world) * 4, "the old nodes have quorum", |world| {
+        all_claim(world, &[N1, N2])
+    })?;
 
-    let phase = u32::try_from(world.prng.below(30)).unwrap_or(0);
-    world.run_for(token(world) * 3 + token(world) * phase / 100)?;
-    start_with(world, pair, &[3]);
+    // The random delay varies the time between the start of n4 and the next hello to it.
+    let delay_percent = u32::try_from(world.prng.below(30)).unwrap_or(0);
+    world.run_for(token(world) * 3 + token(world) * delay_percent / 100)?;
+    start_with(world, pair, &[N4]);
     world.run_for(token(world) * 3)
 }
 
-/// The old file names n1, n2 and n3, the newer one n3 and n4. n3 starts with the old file, and
-/// takes over the newer one a token later. That is about when n1 and n2 can get quorum.
+/// Only n3 is named in both files. It starts with the old file, and takes over the newer one a
+/// token later, at about the time when n1 and n2 can get quorum. Only one of the two pairs may get
+/// it.
 fn taken_over(world: &mut World) -> Check {
-    let old = unicast_file(world, 1, &[0, 1, 2]);
-    let newer = unicast_file(world, 2, &[2, 3]);
-    start_with(world, newer, &[3]);
+    let old = unicast_file(world, 1, &[N1, N2, N3]);
+    let newer = unicast_file(world, 2, &[N3, N4]);
+    start_with(world, newer, &[N4]);
     world.run_for(token(world) * 3)?;
 
-    // A node that does not know when its earlier promises end waits for a whole lease after its
-    // start.
+    // As after a reboot, the nodes do not know when their earlier promises end. So each waits for
+    // the length of a lease after its start, which delays the quorum of n1 and n2.
     for host in &mut world.hosts {
         host.promised_until = Instant::FAR;
     }
-    start_with(world, old.clone(), &[2]);
-    let phase = u32::try_from(20 + world.prng.below(20)).unwrap_or(0);
-    world.run_for(token(world) * phase / 100)?;
-    start_with(world, old, &[0, 1]);
+    start_with(world, old.clone(), &[N3]);
+
+    let delay_percent = u32::try_from(20 + world.prng.below(20)).unwrap_or(0);
+    world.run_for(token(world) * delay_percent / 100)?;
+    start_with(world, old, &[N1, N2]);
     world.run_for(token(world) * 4)
 }
 
-/// n1 and n2 agree on a view that has no quorum by the old file, and only its coordinator installs
-/// it. The newer file lets either of the two act alone once they have met. The other node takes
-/// that file over, and then completes the old view. This must not count as their meeting.
+/// In two-node mode, a node may act alone only after it has met its partner. A view that the two
+/// have agreed on under an older file must not count as that meeting, even if a node installs it
+/// after it has taken over the newer file.
 fn file_after_a_confirmation(world: &mut World) -> Check {
-    let old = Cluster { wait_for_all: true, ..multicast_file(world, 1, &[0, 1, 2]) };
-    let pair = Cluster { two_node: true, wait_for_all: true, ..multicast_file(world, 2, &[0, 1]) };
+    let old = Cluster { wait_for_all: true, ..multicast_file(world, 1, &[N1, N2, N3]) };
+    let pair = in_two_node_mode(multicast_file(world, 2, &[N1, N2]));
 
+    // n1 and n2 agree on a view, which has no quorum because it waits for n3. Only its coordinator
+    // installs it, since the frames that would tell the other node are lost.
     for kind in ["Install", "Heartbeat"] {
         lose_frames(world, kind, None);
     }
-    start_with(world, old, &[0, 1]);
+    start_with(world, old, &[N1, N2]);
     let installer = |world: &World| {
-        (0..2).find(|&host| status(world, host).is_some_and(|status| status.working))
+        [N1, N2].into_iter().find(|&host| status(world, host).is_some_and(|status| status.working))
     };
     until(world, token(world) * 2, "a node installs a view", |world| installer(world).is_some())?;
+    let (coordinator_host, other) = if installer(world) == Some(N1) { (N1, N2) } else { (N2, N1) };
 
-    let (coordinator_host, other) = if installer(world) == Some(0) { (0, 1) } else { (1, 0) };
-
+    // The coordinator restarts with the newer file, passes it on, and crashes again.
     world.crash(coordinator_host);
-    world.script = None;
+    stop_losing_frames(world);
     start_with(world, pair, &[coordinator_host]);
     let is_stored = |world: &World| world.hosts[other].cluster.config_version == 2;
     until(world, token(world) * 3, "the other node has stored the newer file", is_stored)?;
     world.crash(coordinator_host);
+
+    // The other node completes the old view, and then finds itself alone.
     wait_together(world, token(world) * 4, &[other])?;
     world.run_for(token(world) * 2)?;
     expect(world, !all_claim(world, &[other]), "it waits for all nodes")
 }
 
-/// n1 has the newer file, which names n1 and n2. n3 and n4 have an older one, and get quorum when
-/// they stop hearing n1. So they send no refusals to n1, which has only their hellos to hold it
-/// back when n2 starts.
+/// n3 and n4 get quorum by an old file, because they do not hear the nodes with the newer one. So
+/// they send no refusals either. Their hellos alone must keep n1 and n2 from getting quorum.
 fn heard_one_way(world: &mut World) -> Check {
-    let old = multicast_file(world, 1, &[2, 3]);
-    let newer = multicast_file(world, 2, &[0, 1]);
-    let newer = Rc::new(newer);
-    for host in &mut world.hosts[..2] {
-        host.cluster = Rc::clone(&newer);
-        host.config_agreed = true;
+    let old = multicast_file(world, 1, &[N3, N4]);
+    let newer = Rc::new(multicast_file(world, 2, &[N1, N2]));
+    for host in [N1, N2] {
+        store_as_agreed(world, &newer, host);
     }
-    world.start(0);
-    start_with(world, old, &[2, 3]);
+    world.start(N1);
+    start_with(world, old, &[N3, N4]);
     world.run_for(token(world))?;
 
-    world.cut(&[(0, 2), (0, 3), (1, 2), (1, 3)]);
-    until(world, token(world) * 6, "the old nodes have quorum", |world| all_claim(world, &[2, 3]))?;
+    // The paths are cut in one direction only.
+    world.cut(&[(N1, N3), (N1, N4), (N2, N3), (N2, N4)]);
+    until(world, token(world) * 6, "the old nodes have quorum", |world| {
+        all_claim(world, &[N3, N4])
+    })?;
 
-    world.start(1);
-    wait_together(world, token(world), &[0, 1])?;
+    world.start(N2);
+    wait_together(world, token(world), &[N1, N2])?;
     world.run_for(token(world))
 }
 
-/// n2 crashes, and n1 keeps quorum while its next view waits for the vote of the quorum device.
-/// Then n3 starts for the first time, with a file that names only n3. `multicast` is the setting in
-/// that file.
+/// n2 crashes, and n1 keeps quorum while its next view waits for the vote of the quorum device (an
+/// external server). Then n3 starts for the first time, with a file that names only n3, and must
+/// not get quorum. `multicast` is the setting in that file.
 fn during_a_view_change(world: &mut World, multicast: bool) -> Check {
     let timeout = token(world);
-    start_hosts(world, &[0, 1]);
-    until(world, timeout * 12, "two nodes have quorum", |world| all_claim(world, &[0, 1]))?;
+    start_hosts(world, &[N1, N2]);
+    until(world, timeout * 12, "two nodes have quorum", |world| all_claim(world, &[N1, N2]))?;
     world.run_for(timeout * 8)?;
 
-    world.crash(1);
+    world.crash(N2);
     world.run_for(timeout * 3 / 2)?;
-    let waits = !together(world, &[0]) && all_claim(world, &[0]);
-    expect(world, waits, "the first node keeps quorum, and waits for the device")?;
+    let is_waiting = !together(world, &[N1]) && all_claim(world, &[N1]);
+    expect(world, is_waiting, "the first node keeps quorum, and waits for the device")?;
 
-    let file = Cluster { device_votes: 0, multicast, ..unicast_file(world, 1, &[2]) };
-    start_with(world, file, &[2]);
-    wait_together(world, timeout * 8, &[0])
+    let file = Cluster { device_votes: 0, multicast, ..unicast_file(world, 1, &[N3]) };
+    start_with(world, file, &[N3]);
+    wait_together(world, timeout * 8, &[N1])
 }

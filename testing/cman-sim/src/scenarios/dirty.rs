@@ -2,8 +2,8 @@
 //!
 //! A program marks its node as dirty if it has state, such as locks, that becomes invalid once
 //! other nodes continue without it. A node without the mark is clean. Two dirty partitions never
-//! merge. A dirty node that was away from the side with quorum is "disallowed": it is rejected, and
-//! ends.
+//! merge. A dirty node from another partition is "disallowed": it may not join. It ends when the
+//! side with quorum rejects it.
 //!
 //! A "token" is the token timeout, after which a silent member counts as dead.
 
@@ -228,8 +228,8 @@ fn short_stall(world: &mut World) -> Check {
         expect(world, are_undisturbed, "all are where they were")?;
     }
 
-    // The third node stalls for longer than a token while the coordinator stalls too. At most one
-    // node may end.
+    // The third node stalls for longer than a token. The coordinator stalls too at first, so the
+    // others cannot go on without the third node meanwhile. At most one node may end.
     let third = others(world, &[hub, ordinary]);
     world.stall(hub, token(world) * 8 / 10);
     for &host in &third {

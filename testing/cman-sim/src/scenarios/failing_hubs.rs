@@ -1,23 +1,26 @@
 //! Scenarios in which the coordinator or a deputy is itself the node with the bad connection.
 //!
-//! The coordinator exchanges heartbeats with all members, which renews their leases. While it is
-//! silent, the next member in line, its deputy, does so in its place. Either of them is called a
-//! hub. A member that cannot reach the hub asks another member to relay its frames. A node "has
-//! contact" while heartbeats and replies get through.
+//! The coordinator exchanges heartbeats with all members, which renews the leases on which their
+//! quorum rests. While it is silent, the next member in line, its deputy, "acts" in its place, and
+//! further deputies follow one by one. The node that sends the heartbeats is called the hub. A node
+//! "has contact" while heartbeats and replies get through.
 //!
-//! A hub that hears too little takes healthy members for dead, and proposes a view without them.
-//! The members that it still reaches must not follow it, because that would cost the healthy
-//! majority its quorum. A ballot is one attempt to agree on a new view. A "token" is the token
-//! timeout, after which a silent member counts as dead.
+//! A hub that hears too little takes healthy members for dead, and proposes a view (a list of
+//! members) without them. The members that it still reaches must not follow it, because that would
+//! cost the healthy majority its quorum. A ballot is one attempt to agree on a new view.
+//!
+//! A member that cannot reach the hub asks another member to relay its frames. That would hide most
+//! of these faults, so many scenarios drop all `Relay` frames. A path is a pair of hosts
+//! `(from, to)`. A "token" is the token timeout, after which a silent member counts as dead.
 
 use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        PERCENT_LOST, coordinator, deputy, expect, few_views, heal, kept_quorum, leave,
-        lose_frames, member, others, paths_from, paths_to, paths_to_and_from, settle, token, until,
-        wait_together,
+        PERCENT_LOST, all_hosts, coordinator, deputy, expect, few_views, heal, kept_quorum, leave,
+        lose_frames, member, others, paths_from, paths_to, paths_to_and_from, settle,
+        stop_losing_frames, token, until, wait_together,
     },
 };
 use crate::{
@@ -162,9 +165,19 @@ pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(Scenario::plain).collect()
 }
 
-/// A coordinator whose replies from the others are old can give only a short lease. The last member
-/// gets such a lease, and then no more heartbeats. The other members have contact again, so no
-/// earlier deputy steps in, and the last member has to become a hub before its turn.
+fn percent_of_token(world: &World, percent: u32) -> Duration {
+    token(world) * percent / 100
+}
+
+/// Ends all faults, and waits until the evictions of earlier rounds delay no node's rejoin.
+fn start_new_round(world: &mut World) -> Check {
+    heal(world)?;
+    world.run_for(REJOIN_DELAY_MAX)
+}
+
+/// The last member in line gets a short lease, and then no more heartbeats. The others have
+/// contact, so no earlier deputy steps in. The member must become a hub before its turn, or its
+/// lease ends.
 fn short_lease(world: &mut World) -> Check {
     for percent in [16, 20, 24] {
         settle(world)?;
@@ -172,29 +185,30 @@ fn short_lease(world: &mut World) -> Check {
         let last = member(world);
         let timeout = token(world);
 
+        // While the coordinator lacks fresh replies of a majority, it gives only short leases.
         for host in others(world, &[hub, last]) {
             lose_frames(world, "HeartbeatReply", Some((host, hub)));
         }
-        world.run_for(timeout * percent / 100)?;
-        world.script = None;
+        world.run_for(percent_of_token(world, percent))?;
+        stop_losing_frames(world);
 
+        // The replies arrive again, but the last member gets no renewal of its short lease.
         lose_frames(world, "Relay", None);
-        world.cut_for(timeout * 6 / 10, vec![(hub, last)]);
+        world.cut_for(percent_of_token(world, 60), vec![(hub, last)]);
         world.run_for(timeout)?;
-        world.script = None;
+        stop_losing_frames(world);
 
-        kept_quorum(world, &others(world, &[]))?;
+        kept_quorum(world, &all_hosts(world))?;
     }
     Ok(())
 }
 
-/// The host that `deaf` picks hears nothing for most of a token, and then `heard` members for a
-/// moment.
-fn nearly_deaf(world: &mut World, deaf: fn(&World) -> usize, heard: usize) -> Check {
+/// The host that `pick_deaf` picks hears nothing for most of a token, and then `heard_count`
+/// members for a moment.
+fn nearly_deaf(world: &mut World, pick_deaf: fn(&World) -> usize, heard_count: usize) -> Check {
     for percent in [80, 85, 90, 95] {
-        heal(world)?;
-        world.run_for(REJOIN_DELAY_MAX)?;
-        receive_briefly(world, deaf(world), heard, token(world) * percent / 100)?;
+        start_new_round(world)?;
+        receive_briefly(world, pick_deaf(world), heard_count, percent_of_token(world, percent))?;
     }
     heal(world)
 }
@@ -212,31 +226,35 @@ pub(crate) fn receive_briefly(
     heard.sort_by_key(|&host| host != deputy(world));
     heard.truncate(count);
 
+    // In that moment the direct paths work. The paths from the other members to the heard ones are
+    // cut instead, so that the others cannot be heard through a relay.
     let direct: Vec<(usize, usize)> = heard.iter().map(|&host| (host, deaf)).collect();
-    // The paths on which the others could use these members as relays are cut for that moment.
-    let unheard = rest.iter().filter(|host| !heard.contains(host));
-    let relayed = unheard.flat_map(|&host| heard.iter().map(move |&relay| (host, relay)));
-    let relayed: Vec<(usize, usize)> = relayed.collect();
+    let mut to_relays = Vec::new();
+    for &unheard in rest.iter().filter(|host| !heard.contains(host)) {
+        to_relays.extend(heard.iter().map(|&relay| (unheard, relay)));
+    }
 
     world.lost_quorum.clear();
     world.cut(&paths_to(world, deaf));
     let timeout = token(world);
     world.run_for(deaf_for)?;
 
-    world.cut(&relayed);
+    world.cut(&to_relays);
     world.mend(&direct);
     world.run_for(world.cluster().heartbeat_interval())?;
     world.cut(&direct);
-    world.mend(&relayed);
+    world.mend(&to_relays);
 
     wait_together(world, timeout * 4, &rest)?;
     kept_quorum(world, &rest)
 }
 
+/// A deaf coordinator recovers just when two members have given up on it. The other nodes must keep
+/// quorum, and install at most one new view.
 fn deaf_until_some_give_up(world: &mut World) -> Check {
     settle(world)?;
     let rest = others(world, &[coordinator(world)]);
-    let deaf_for = token(world) * 72 / 100;
+    let deaf_for = percent_of_token(world, 72);
     let have_given_up = receive_again_when_given_up(world, deaf_for, 2)?;
     expect(world, have_given_up, "two members look for another view")?;
 
@@ -246,19 +264,20 @@ fn deaf_until_some_give_up(world: &mut World) -> Check {
     heal(world)
 }
 
-/// Makes the coordinator deaf, except for a moment after `deaf_for`. In that moment it hears all
-/// but `unheard` members. It does hear its deputy, which therefore postpones its own proposal. The
-/// coordinator recovers when the unheard members have given up their view. Returns whether they did
-/// so within a token.
+/// Makes the coordinator deaf until `unheard_count` members have given up their view, and returns
+/// whether they did so in time.
+///
+/// The deputy must not replace the coordinator before then. So after `deaf_for`, the coordinator
+/// hears the deputy and the remaining members for a moment, which postpones the deputy's proposal.
 pub(crate) fn receive_again_when_given_up(
     world: &mut World,
     deaf_for: Duration,
-    unheard: usize,
+    unheard_count: usize,
 ) -> Result<bool, Violation> {
     let hub = coordinator(world);
     let timeout = token(world);
     let mut unheard_hosts = others(world, &[hub, deputy(world)]);
-    unheard_hosts.truncate(unheard);
+    unheard_hosts.truncate(unheard_count);
     let inbound = paths_to(world, hub);
     let heard: Vec<_> =
         inbound.iter().copied().filter(|(from, _)| !unheard_hosts.contains(from)).collect();
@@ -270,7 +289,7 @@ pub(crate) fn receive_again_when_given_up(
     world.mend(&heard);
     world.run_for(world.cluster().token / 40)?;
     world.cut(&heard);
-    world.script = None;
+    stop_losing_frames(world);
 
     let is_any_still_in_view = |world: &World| {
         let mut running =
@@ -291,6 +310,7 @@ fn small_part(world: &mut World) -> Check {
     let leaving = member(world);
     let rest = others(world, &[hub, leaving]);
 
+    // The leave starts a ballot, in which `FlushReply` is a member's answer to the proposal.
     lose_frames(world, "Relay", None);
     for &host in rest.iter().skip(2) {
         lose_frames(world, "FlushReply", Some((host, hub)));
@@ -299,13 +319,13 @@ fn small_part(world: &mut World) -> Check {
     world.run_for(token(world) * 5)?;
 
     kept_quorum(world, &rest)?;
-    world.script = None;
+    stop_losing_frames(world);
     heal(world)
 }
 
-/// One member seems to lag behind with messages, because its acknowledgements are lost. It still
-/// has contact, so it asks for no relay. Shortly before the coordinator would evict it, the
-/// coordinator stops hearing the two other members.
+/// The coordinator is about to evict a member that seems to lag behind with messages, when it stops
+/// hearing the two other members. These two must take the coordinator for the faulty node, and must
+/// not follow it into a view without the laggard.
 fn blames_a_laggard(world: &mut World) -> Check {
     settle(world)?;
     let hub = coordinator(world);
@@ -313,16 +333,18 @@ fn blames_a_laggard(world: &mut World) -> Check {
     let timeout = token(world);
     let unheard = others(world, &[hub, laggard]);
 
+    // Only the acknowledgements of the laggard are lost. It has contact, so it asks for no relay.
     world.set_load(Some(MessageLoad { gap: timeout / 20, ..MessageLoad::plain() }));
     lose_frames(world, "Relay", None);
     lose_frames(world, "Ack", Some((laggard, hub)));
-    world.run_for(timeout * 145 / 100)?;
+    world.run_for(percent_of_token(world, 145))?;
 
-    world.cut_for(timeout * 4 / 10, unheard.iter().map(|&host| (host, hub)).collect());
+    let paths_to_hub = unheard.iter().map(|&host| (host, hub)).collect();
+    world.cut_for(percent_of_token(world, 40), paths_to_hub);
     world.run_for(timeout * 4)?;
     kept_quorum(world, &others(world, &[hub]))?;
 
-    world.script = None;
+    stop_losing_frames(world);
     world.set_load(None);
     heal(world)
 }
@@ -340,30 +362,35 @@ fn after_a_gap(world: &mut World) -> Check {
 
     lose_frames(world, "Relay", None);
     world.cut(&paths_to_and_from(world, hub));
-    world.run_for(timeout * 6 / 10)?;
+    world.run_for(percent_of_token(world, 60))?;
+
     world.mend(&heard);
     world.run_for(timeout / 8)?;
     world.cut(&heard);
-    world.run_for(timeout / 2)?;
 
+    // By the end of this time, the third member has been silent for more than a token.
+    world.run_for(timeout / 2)?;
     let keeps_view =
         world.hosts[hub].running.as_ref().is_some_and(|running| running.node.is_working());
     expect(world, keeps_view, "the coordinator proposes nothing yet")?;
-    world.script = None;
+    stop_losing_frames(world);
     heal(world)
 }
 
-/// The second deputy becomes a hub only when the coordinator has already been silent for a token.
+/// The first deputy crashes shortly before it would propose a view. So the second deputy becomes
+/// the hub when the coordinator has already been silent for a token. It must wait for the replies
+/// of the members before it proposes, or it would leave them out.
 fn late_deputy(world: &mut World) -> Check {
     settle(world)?;
-    let has_proposed = crash_both_hubs(world, token(world) * 8 / 10)?;
+    let has_proposed = crash_both_hubs(world, percent_of_token(world, 80))?;
     expect(world, !has_proposed, "the deputy crashes before it proposes")
 }
 
-/// Crashes the coordinator, and after `pause` its deputy. Returns whether a ballot began between
-/// the crashes. That can happen early, because the deputy's last contact may be a quarter of a
-/// token old even without losses (R-110). Without such a ballot, the others may install only one
-/// view.
+/// Crashes the coordinator, and after `pause` its deputy. The others must install only one view, or
+/// at most two if the deputy had already begun a ballot. Returns whether it had.
+///
+/// The deputy can begin earlier than a token after the crash, because its last contact may be a
+/// quarter of a token old even without losses (R-110).
 pub(crate) fn crash_both_hubs(world: &mut World, pause: Duration) -> Result<bool, Violation> {
     let hub = coordinator(world);
     let first_deputy = deputy(world);
@@ -383,8 +410,9 @@ pub(crate) fn crash_both_hubs(world: &mut World, pause: Duration) -> Result<bool
     Ok(has_proposed)
 }
 
-/// The coordinator crashes. When the deputy has become the hub, it stops hearing `unheard` members.
-fn unheard_by_deputy(world: &mut World, unheard: usize) -> Check {
+/// The coordinator crashes. When the deputy has become the hub, it stops hearing `unheard_count`
+/// members. These must reach it through a relay, so that all survivors keep quorum.
+fn unheard_by_deputy(world: &mut World, unheard_count: usize) -> Check {
     settle(world)?;
     let hub = coordinator(world);
     let first_deputy = deputy(world);
@@ -392,8 +420,8 @@ fn unheard_by_deputy(world: &mut World, unheard: usize) -> Check {
     let members = others(world, &[hub, first_deputy]);
 
     world.crash(hub);
-    world.run_for(token(world) * 4 / 10)?;
-    let paths: Vec<_> = members[..unheard].iter().map(|&host| (host, first_deputy)).collect();
+    world.run_for(percent_of_token(world, 40))?;
+    let paths: Vec<_> = members[..unheard_count].iter().map(|&host| (host, first_deputy)).collect();
     world.cut(&paths);
 
     wait_together(world, token(world) * 2, &rest)?;
@@ -402,15 +430,16 @@ fn unheard_by_deputy(world: &mut World, unheard: usize) -> Check {
     heal(world)
 }
 
-/// After a short outage of the coordinator, one member loses it for good. The earlier outage must
-/// not make the third node doubt the coordinator.
+/// The coordinator has a short outage, and later loses its connection to one member for good. The
+/// third node must follow it into a view without that member, because the outage is over and no
+/// longer suggests that the coordinator is at fault.
 fn cut_off_after_outage(world: &mut World) -> Check {
     settle(world)?;
     let hub = coordinator(world);
     let lost = member(world);
     let rest = others(world, &[lost]);
 
-    world.cut_for(token(world) * 4 / 10, paths_to_and_from(world, hub));
+    world.cut_for(percent_of_token(world, 40), paths_to_and_from(world, hub));
     world.run_for(token(world))?;
     world.lost_quorum.clear();
 
@@ -419,12 +448,13 @@ fn cut_off_after_outage(world: &mut World) -> Check {
     wait_together(world, token(world) * 4, &rest)?;
     kept_quorum(world, &rest)?;
 
-    world.script = None;
+    stop_losing_frames(world);
     heal(world)
 }
 
-/// The coordinator falls mute, but reaches its deputy once more. The deputy must remain the hub,
-/// because a change of hubs would leave a gap in the leases of the members.
+/// The coordinator can no longer send, and the deputy becomes the hub. Then the deputy alone hears
+/// the coordinator for a moment. It must remain the hub, because another change of hubs would leave
+/// a gap in the leases of the members.
 fn one_echo(world: &mut World) -> Check {
     settle(world)?;
     let hub = coordinator(world);
@@ -433,7 +463,8 @@ fn one_echo(world: &mut World) -> Check {
 
     lose_frames(world, "Relay", None);
     world.cut(&paths_from(world, hub));
-    world.run_for(token(world) * 35 / 100)?;
+    world.run_for(percent_of_token(world, 35))?;
+
     world.mend(&[(hub, first_deputy)]);
     world.run_for(token(world) / 10)?;
     world.cut(&[(hub, first_deputy)]);
@@ -441,57 +472,59 @@ fn one_echo(world: &mut World) -> Check {
     wait_together(world, token(world) * 4, &rest)?;
     kept_quorum(world, &rest)?;
     let view = world.hosts[first_deputy].view();
-    let proposed =
+    let deputy_has_proposed =
         view.is_some_and(|view| view.id.coordinator.node == world.hosts[first_deputy].node);
-    expect(world, proposed, "the deputy that began to act proposes the next view")?;
+    expect(world, deputy_has_proposed, "the deputy that began to act proposes the next view")?;
 
-    world.script = None;
+    stop_losing_frames(world);
     heal(world)
 }
 
 /// Large datagrams do not reach half of the members, so they lag behind with messages. Quorum needs
 /// these members and not the coordinator, so the coordinator blames itself and gives up its view.
-/// `unaware` members do not receive the hellos by which it announces that.
-fn without_messages(world: &mut World, unaware: usize) -> Check {
+/// All other nodes must keep quorum, even if `unaware_count` of them do not receive the hellos (the
+/// datagrams of a node without a view) that tell them so.
+fn without_messages(world: &mut World, unaware_count: usize) -> Check {
+    const DATAGRAM_BYTES_MAX: usize = 900;
+    const MESSAGE_BYTES_MAX: usize = 1200;
+
     for _ in 0..2 {
-        heal(world)?;
-        world.run_for(REJOIN_DELAY_MAX)?;
+        start_new_round(world)?;
         let hub = coordinator(world);
         let gap = token(world) / 4;
         let rest = others(world, &[hub]);
         let lagging = &rest[3..];
 
         for (from, to) in between(&others(world, lagging), lagging) {
-            world.network.set_size_limit(from, to, Some(900));
+            world.network.set_size_limit(from, to, Some(DATAGRAM_BYTES_MAX));
         }
-        for &host in &rest[..unaware] {
+        for &host in &rest[..unaware_count] {
             lose_frames(world, "Hello", Some((hub, host)));
         }
 
         world.lost_quorum.clear();
-        world.set_load(Some(MessageLoad { gap, small: 1200, ..MessageLoad::plain() }));
+        world.set_load(Some(MessageLoad { gap, small: MESSAGE_BYTES_MAX, ..MessageLoad::plain() }));
         let has_given_up = |world: &World| {
             world.hosts[hub].running.as_ref().is_some_and(|running| !running.node.is_working())
         };
         until(world, token(world) * 8, "the coordinator gives up", has_given_up)?;
 
-        // The coordinator's probes get through now, so it could propose a view with the members
-        // that did not lag.
+        // Large datagrams get through again. The coordinator could now propose a view with only the
+        // members that did not lag, and these must not follow it.
         world.heal();
         world.run_for(token(world) * 2)?;
         kept_quorum(world, &rest)?;
-        world.script = None;
+        stop_losing_frames(world);
         world.set_load(None);
     }
     heal(world)
 }
 
-/// The coordinator may evict the member that it has heard least, so only a majority has to keep
-/// quorum. The checkers of the simulator make sure of that.
+/// Most datagrams to the coordinator are lost. It may evict the member that it has heard least, so
+/// only a majority has to keep quorum. The checkers of the simulator fail the run otherwise.
 fn lossy_coordinator(world: &mut World) -> Check {
     for percent in [90, 95, 98] {
-        heal(world)?;
-        world.run_for(REJOIN_DELAY_MAX)?;
+        start_new_round(world)?;
         let hub = coordinator(world);
         world.lose_for(token(world) * 4, paths_to(world, hub), percent * PERCENT_LOST);
         world.run_for(token(world) * 4)?;
@@ -499,6 +532,8 @@ fn lossy_coordinator(world: &mut World) -> Check {
     heal(world)
 }
 
+/// The coordinator and the deputy each propose a view without the other. The third node must side
+/// with the deputy, which has been its relay.
 fn against_each_other(world: &mut World) -> Check {
     settle(world)?;
     let hub = coordinator(world);
@@ -510,7 +545,8 @@ fn against_each_other(world: &mut World) -> Check {
     world.cut(&[(hub, third)]);
     world.run_for(timeout * 4)?;
 
-    // The coordinator stops hearing the deputy. The first path recovers when the deputy proposes.
+    // The coordinator stops hearing the deputy. As soon as the deputy proposes a view, the third
+    // node hears the coordinator directly again, and so can receive both proposals.
     world.cut(&[(first_deputy, hub)]);
     let before = world.hosts[first_deputy].proposing;
     world.run_while(world.now + nanos(timeout * 2), |world| {
@@ -524,7 +560,8 @@ fn against_each_other(world: &mut World) -> Check {
 }
 
 /// Two deputies that cannot reach each other both propose a view, and each waits for the lease of
-/// the other to end. After `pause`, the path between them recovers.
+/// the other to end. After `pause`, the path between them recovers. The deputy whose ballot has the
+/// higher number must keep quorum, and so must all ordinary members.
 fn deputies_meet(world: &mut World, pause: Duration) -> Check {
     settle(world)?;
     let hub = coordinator(world);
@@ -532,12 +569,14 @@ fn deputies_meet(world: &mut World, pause: Duration) -> Check {
     let rival = member(world);
     let apart = between(&[first_deputy], &[rival]);
     let timeout = token(world);
-    let before = [first_deputy, rival].map(|host| (host, world.hosts[host].proposing));
+    let old_proposals = [first_deputy, rival].map(|host| (host, world.hosts[host].proposing));
 
     world.cut(&apart);
     world.crash(hub);
     let both_propose = |world: &World| {
-        before.iter().all(|&(host, old_proposal)| world.hosts[host].proposing != old_proposal)
+        old_proposals
+            .iter()
+            .all(|&(host, old_proposal)| world.hosts[host].proposing != old_proposal)
     };
     let have_proposed =
         world.run_while(world.now + nanos(timeout * 2), |world| !both_propose(world))?;
@@ -553,11 +592,15 @@ fn deputies_meet(world: &mut World, pause: Duration) -> Check {
     world.run_for(timeout * 2)?;
 
     kept_quorum(world, &others(world, &[hub, first_deputy, rival]))?;
-    let has_lost = |deputy| world.lost_quorum.iter().any(|&(_, host)| host == deputy);
+
     // Without a pause, the deputy with the lower ballot may still propose again and win (R-31).
     // Then it is enough that one of the two keeps quorum.
-    let stays =
-        !has_lost(higher) || (pause.is_zero() && !(has_lost(first_deputy) && has_lost(rival)));
-    expect(world, stays, "the deputy with the higher ballot keeps quorum")?;
+    let has_kept_quorum = |deputy| world.lost_quorum.iter().all(|&(_, host)| host != deputy);
+    let has_winner_kept_quorum = if pause.is_zero() {
+        has_kept_quorum(first_deputy) || has_kept_quorum(rival)
+    } else {
+        has_kept_quorum(higher)
+    };
+    expect(world, has_winner_kept_quorum, "the deputy with the higher ballot keeps quorum")?;
     heal(world)
 }

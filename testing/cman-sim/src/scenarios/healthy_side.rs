@@ -151,7 +151,7 @@ fn switch_down(world: &mut World) -> Check {
 }
 
 /// The nodes are connected by a direct cable, so the survivor loses its carrier when its partner
-/// stops. The gateway is down too. The survivor so sees two faults of its own, and must still keep
+/// stops. The gateway is down too. So the survivor sees two faults of its own, and must still keep
 /// quorum.
 fn dead_partner(world: &mut World) -> Check {
     enum Stop {

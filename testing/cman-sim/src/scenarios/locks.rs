@@ -5,10 +5,14 @@
 //! run if it runs on two nodes at once (INV-LOCK). So each wait that the rules demand before a
 //! takeover has a scenario that would fail without it.
 //!
-//! An heir is a node that gets a lock by an orderly release, and need not wait. Rivals are two
-//! holders of one lock that meet after both sides of a split had quorum. `token(world)` is the time
-//! after which a silent member counts as dead, and has nothing to do with the fencing token, a
-//! number that grows with each new holder.
+//! The kind of a lock says what its work is: a `Process`, an IP `Address`, a systemd `Unit`, or a
+//! `FencedUnit`, which may move only when all lost nodes have been fenced. An heir is a node that
+//! gets a lock by an orderly release, and so need not wait for lost nodes. Rivals are two holders
+//! of one lock that meet after both sides of a split had quorum.
+//!
+//! `token(world)` is the time after which a silent member counts as dead. It has nothing to do with
+//! the fencing token, a number that grows with each new holder. Numbers such as LK-04 name rules in
+//! `docs/spec`.
 
 use cman_node::{Command, FenceRequest, FenceStep, Session};
 use cman_replicated::{LockRequest, fencing::Standing};
@@ -38,6 +42,8 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 /// The index of the only lock of these scenarios.
 const LOCK: usize = 0;
 const SEED: u64 = 1;
+/// A delay of automatic fencing that is longer than any of these scenarios.
+const LONGER_THAN_THE_RUN: Duration = Duration::from_secs(600);
 
 /// A fault on the host of the holder.
 type Fault = fn(&mut Keepers, &mut World, usize);
@@ -47,27 +53,17 @@ type Fault = fn(&mut Keepers, &mut World, usize);
 const CASES: [(&str, &str, LockKind, f64, Fault); 10] = [
     ("lock-cut", "LK-04: the holder is cut off", Process, 4.6, cut),
     ("lock-address-cut", "LK-04: an address waits only for its removal", Address, 2.3, cut),
-    ("lock-address-daemon", "LK-04: the daemon is killed", Address, 0.2, |_, world, host| {
-        world.kill_daemon(host);
-    }),
+    ("lock-address-daemon", "LK-04: the daemon is killed", Address, 0.2, kill_daemon),
     ("lock-others-restart", "LK-04: nobody knows the holder", Process, 6.0, cut_and_restart_others),
     ("lock-keeper-killed", "LK-07: processes outlive their keeper", Process, 2.5, kill_keeper),
     ("lock-address-keeper", "LK-07: the kernel removes an address", Address, 3.3, kill_keeper),
     ("lock-unit-keeper", "LK-07: only a new keeper ends a unit", Unit, 15.0, kill_keeper),
     ("lock-unit-cut", "LK-05: a unit waits for fencing", FencedUnit, 45.0, cut),
-    (
-        "lock-unit-restart",
-        "LK-07: a new daemon finds a unit",
-        FencedUnit,
-        35.0,
-        |keepers, world, host| restart(keepers, world, host),
-    ),
-    ("lock-unit-leaves", "LK-09: a node leaves with a unit", FencedUnit, 45.0, |_, world, host| {
-        leave(world, host);
-    }),
+    ("lock-unit-restart", "LK-07: a new daemon finds a unit", FencedUnit, 35.0, restart_daemon),
+    ("lock-unit-leaves", "LK-09: a node leaves with a unit", FencedUnit, 45.0, leave_cluster),
 ];
 
-/// Sequences of several faults.
+/// The name, description and function of each scenario with several faults.
 const SEQUENCES: [(&str, &str, PlainPlay); 5] = [
     ("lock-rivals", "LK-11: nodes that were declared off start behind a cut", rivals),
     ("lock-ending-rival", "LK-11: the holder with the higher token has lost", ending_rival),
@@ -88,47 +84,118 @@ const WITH_LONG_STOP: [(&str, &str, PlainPlay); 3] = [
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
-    let case = |(name, text, kind, seconds, fault): (&str, &'static str, _, _, Fault)| {
-        Scenario::new(name, text, cluster(3), move |world, prng| {
-            take_over(world, (kind, prng.next_u64()), Duration::from_secs_f64(seconds), fault)
-        })
-    };
+    let mut all = Vec::new();
+    for (name, text, kind, seconds, fault) in CASES {
+        all.push(Scenario::new(name, text, cluster(3), move |world, prng| {
+            take_over(world, kind, prng.next_u64(), Duration::from_secs_f64(seconds), fault)
+        }));
+    }
+    for (name, text, play) in SEQUENCES {
+        all.push(Scenario::new(name, text, cluster(3), move |world, _| play(world)));
+    }
+    for (name, text, play) in WITH_LONG_STOP {
+        let slow_cluster = with_stop_time(cluster(3), LOCK, LONG_STOP);
+        all.push(Scenario::new(name, text, slow_cluster, move |world, _| play(world)));
+    }
 
     let pair = Cluster { two_node: true, wait_for_all: true, ..cluster(2) };
-    let two_nodes =
-        Scenario::new("lock-two-nodes", "LK-05: both have quorum", pair, |world, prng| {
-            let mut keepers = first_holder(world, Process, prng.next_u64())?;
-            split(world, &[0]);
-            keepers.until(world, PATIENCE, "one is fenced", |keepers| {
-                !keepers.machines.fenced.is_empty()
-            })?;
-            keepers.until(world, PATIENCE, "the other one holds", |keepers| {
-                keepers.holder(LOCK).is_some()
-            })
-        });
+    all.push(Scenario::new("lock-two-nodes", "LK-05: both have quorum", pair, |world, prng| {
+        split_pair(world, prng.next_u64())
+    }));
+    all
+}
 
-    let sequence = |(name, text, play): (&str, &'static str, PlainPlay)| {
-        Scenario::new(name, text, cluster(3), move |world, _| play(world))
-    };
-    let slow = |(name, text, play): (&str, &'static str, PlainPlay)| {
-        Scenario::new(name, text, with_stop_time(cluster(3), LOCK, LONG_STOP), move |world, _| {
-            play(world)
-        })
-    };
-    let sequences = SEQUENCES.into_iter().map(sequence).chain(WITH_LONG_STOP.into_iter().map(slow));
-    CASES.into_iter().map(case).chain(sequences).chain([two_nodes]).collect()
+fn cut(_: &mut Keepers, world: &mut World, host: usize) {
+    split(world, &[host]);
+}
+
+fn cut_and_restart_others(keepers: &mut Keepers, world: &mut World, host: usize) {
+    split(world, &[host]);
+    for other in others(world, &[host]) {
+        restart(keepers, world, other);
+    }
+}
+
+fn kill_keeper(keepers: &mut Keepers, world: &mut World, host: usize) {
+    restart_keeper_after(keepers, world, host, Duration::from_secs(10));
+}
+
+fn kill_daemon(_: &mut Keepers, world: &mut World, host: usize) {
+    world.kill_daemon(host);
+}
+
+fn restart_daemon(keepers: &mut Keepers, world: &mut World, host: usize) {
+    restart(keepers, world, host);
+}
+
+fn leave_cluster(_: &mut Keepers, world: &mut World, host: usize) {
+    leave(world, host);
+}
+
+/// Kills the keeper of a host. A new keeper starts after `downtime`.
+fn restart_keeper_after(keepers: &mut Keepers, world: &mut World, host: usize, downtime: Duration) {
+    keepers.kill(world, host, LOCK, downtime);
+}
+
+fn disable_fencing(keepers: &mut Keepers) {
+    keepers.machines.settings.fenceable = Default::default();
+}
+
+/// Forms the cluster, and runs it until its only lock has had a holder for a while. Fencing begins
+/// only 8 s after a loss, so that a takeover that fails to wait for it is noticed.
+pub(super) fn first_holder(
+    world: &mut World,
+    kind: LockKind,
+    seed: u64,
+) -> Result<Keepers, Violation> {
+    settle(world)?;
+    let mut keepers = Keepers::new(world, &[kind], seed);
+    keepers.machines.settings.after_loss = Duration::from_secs(8);
+    keepers.until(world, PATIENCE, "a first holder", |keepers| keepers.holder(LOCK).is_some())?;
+    keepers.run(world, token(world) * 2)?;
+    Ok(keepers)
+}
+
+/// Applies `fault` to the holder of a lock. The work must start again within `within`.
+fn take_over(
+    world: &mut World,
+    kind: LockKind,
+    seed: u64,
+    within: Duration,
+    fault: Fault,
+) -> Check {
+    let mut keepers = first_holder(world, kind, seed)?;
+    let holder = keepers.holder(LOCK).unwrap_or(0);
+    let began = world.now;
+    fault(&mut keepers, world, holder);
+    keepers.until(world, PATIENCE, "a second holder", |keepers| keepers.starts[LOCK] == 2)?;
+
+    let taken_ns = world.now - began;
+    expect(world, taken_ns <= nanos(within), format!("it took {} ms", taken_ns / 1_000_000))
+}
+
+/// In two-node mode, both nodes have quorum after a split. So one has to be fenced, and the other
+/// must end up with the lock.
+fn split_pair(world: &mut World, seed: u64) -> Check {
+    let mut keepers = first_holder(world, Process, seed)?;
+    split(world, &[0]);
+    keepers
+        .until(world, PATIENCE, "one is fenced", |keepers| !keepers.machines.fenced.is_empty())?;
+    keepers.until(world, PATIENCE, "the other one holds", |keepers| keepers.holder(LOCK).is_some())
 }
 
 /// Breaks INV-LOCK on purpose. An operator declares hosts 1 and 2 to be off, so host 0 gets quorum
 /// and the lock. Then the two start behind a cut, and one of them gets the lock as well.
 fn two_holders(world: &mut World, kind: LockKind) -> Result<Keepers, Violation> {
     settle(world)?;
+
+    // The checkers have to allow two quorums and two holders.
     for host in &mut world.hosts {
         host.observed = false;
     }
     let mut keepers = Keepers::new(world, &[kind], SEED);
     keepers.expects_rivals = true;
-    keepers.machines.settings.fenceable = Default::default();
+    disable_fencing(&mut keepers);
 
     for host in [1, 2] {
         keepers.machines.power_off(world, host);
@@ -158,12 +225,13 @@ fn rivals(world: &mut World) -> Check {
     world.heal();
     keepers.run(world, token(world) * 10)?;
 
-    // One copy runs, on the later holder. There was no third start, and all three nodes have
-    // reported the conflict.
-    let found =
-        (keepers.copies(LOCK), keepers.holder(LOCK), keepers.starts[LOCK], world.lock_conflicts);
+    let copies = keepers.copies(LOCK);
+    let holder = keepers.holder(LOCK);
+    let starts = keepers.starts[LOCK];
+    let reports = world.lock_conflicts;
+    let found = (copies, holder, starts, reports);
     let what = format!("only the later holder continues, and all nodes report it: {found:?}");
-    expect(world, found == (1, later_holder, 2, 3), what)
+    expect(world, copies == 1 && holder == later_holder && starts == 2 && reports == 3, what)
 }
 
 /// The rival with the higher fencing token has lost its lock, but is still listed as a holder,
@@ -178,18 +246,21 @@ fn ending_rival(world: &mut World) -> Check {
     split(world, &[later_holder]);
     keepers.freeze(world, later_holder, LOCK, PATIENCE);
     keepers.run(world, world.cluster().lease() + token(world) / 10)?;
-    keepers.kill(world, later_holder, LOCK, PATIENCE);
+    restart_keeper_after(&mut keepers, world, later_holder, PATIENCE);
 
     world.heal();
     keepers.run(world, token(world) * 10)?;
-    let found = (keepers.holds(world, 0, LOCK), keepers.starts[LOCK]);
-    expect(world, found == (true, 2), format!("the first holder continues: {found:?}"))
+
+    let is_still_holder = keepers.holds(world, 0, LOCK);
+    let starts = keepers.starts[LOCK];
+    let found = (is_still_holder, starts);
+    expect(world, is_still_holder && starts == 2, format!("the first holder continues: {found:?}"))
 }
 
 /// Nothing fences the holder, so the next one has to wait for the whole stop time (LK-12).
 fn slow_take_over(world: &mut World, fault: Fault) -> Check {
     let mut keepers = first_holder(world, Unit, SEED)?;
-    keepers.machines.settings.fenceable = Default::default();
+    disable_fencing(&mut keepers);
 
     let holder = keepers.holder(LOCK).unwrap_or(0);
     fault(&mut keepers, world, holder);
@@ -207,7 +278,7 @@ fn needless_wait(world: &mut World) -> Check {
     leave(world, 2);
     world.run_for(token(world))?;
     let mut keepers = Keepers::new(world, &[Unit], SEED);
-    keepers.machines.settings.fenceable = Default::default();
+    disable_fencing(&mut keepers);
     keepers
         .until(world, soon, "a start after a node has left", |keepers| keepers.starts[LOCK] == 1)?;
 
@@ -230,22 +301,24 @@ fn needless_wait(world: &mut World) -> Check {
     keepers.until(world, soon, "an heir starts after a loss", |keepers| keepers.starts[LOCK] == 3)
 }
 
-/// One node has seen the holder leave cleanly, but has missed its return. The only node that saw
-/// the return restarts. These two must not conclude that the holder is still away and needs no
-/// fencing (FR-13).
+/// A node that has left cleanly needs no fencing. Here `stale` sees the holder leave, but misses
+/// its return. `forgetful` sees the return, but restarts. When the holder is lost, these two must
+/// not believe that it has merely left (FR-13).
 fn outdated_departure(world: &mut World) -> Check {
     settle(world)?;
     let mut keepers = Keepers::new(world, &[FencedUnit], SEED);
-    keepers.machines.settings.after_loss = Duration::from_secs(600);
+    keepers.machines.settings.after_loss = LONGER_THAN_THE_RUN;
     let holder = 0;
     let stale = 1;
     let forgetful = 2;
 
-    // The holder leaves, and returns while `stale` is cut off. Only its keeper runs.
+    // Only the holder will have a running keeper, so it is the one that gets the lock.
     for host in [stale, forgetful] {
-        keepers.kill(world, host, LOCK, PATIENCE);
+        restart_keeper_after(&mut keepers, world, host, PATIENCE);
     }
-    keepers.kill(world, holder, LOCK, token(world) * 3);
+    restart_keeper_after(&mut keepers, world, holder, token(world) * 3);
+
+    // The holder leaves, and returns while `stale` is cut off.
     leave(world, holder);
     keepers.run(world, token(world) * 2)?;
     split(world, &[stale]);
@@ -266,8 +339,7 @@ fn outdated_departure(world: &mut World) -> Check {
     world.heal();
     split(world, &[holder]);
     restart(&keepers, world, forgetful);
-    keepers.kill(world, stale, LOCK, Duration::ZERO);
-
+    restart_keeper_after(&mut keepers, world, stale, Duration::ZERO);
     keepers.run(world, PATIENCE / 2)?;
 
     let is_lost =
@@ -281,9 +353,11 @@ fn outdated_departure(world: &mut World) -> Check {
 fn heir_of_another_kind(world: &mut World) -> Check {
     settle(world)?;
     let mut keepers = Keepers::new(world, &[Address], SEED);
-    keepers.machines.settings.after_loss = Duration::from_secs(600);
+    keepers.machines.settings.after_loss = LONGER_THAN_THE_RUN;
+
+    // Host 0 gets the address, while the keeper of host 1 restarts with its other kind of request.
     keepers.change_kind(1, LOCK, FencedUnit);
-    keepers.kill(world, 1, LOCK, token(world) * 3);
+    restart_keeper_after(&mut keepers, world, 1, token(world) * 3);
     keepers.machines.power_off(world, 2);
     keepers.run(world, token(world) * 5)?;
 
@@ -297,84 +371,39 @@ fn heir_of_another_kind(world: &mut World) -> Check {
     expect(world, keepers.holder(LOCK) != Some(1), "the unit waits for fencing")
 }
 
-/// The coordinator falls mute during a release. It still hears the others, and orders a request of
-/// its own that they never see. So each side finds another heir, and the two must not run at the
-/// same time (LK-06).
+/// The coordinator, which orders all requests, becomes unable to send just before a release. It
+/// still hears the release, and has ordered a request of its own that the others never see. So each
+/// side finds a different heir, and the two must not run at the same time (LK-06).
 fn two_heirs(world: &mut World) -> Check {
     let ms = Duration::from_millis;
     settle(world)?;
     let mut keepers = Keepers::new(world, &[Process], SEED);
     let hub = coordinator(world);
     let rest = others(world, &[hub]);
-    // The last messages of a view are ordered by sender. The request of the other heir has to come
-    // before the release, so that node is the one with the lower index.
+
+    // Without the coordinator, the others order their last messages by sender. The request of their
+    // heir has to come before the release, so the heir is the host with the lower index.
     let other_heir = rest[0];
     let holder = rest[1];
     for host in [hub, other_heir] {
-        keepers.kill(world, host, LOCK, PATIENCE);
+        restart_keeper_after(&mut keepers, world, host, PATIENCE);
     }
     keepers
         .until(world, PATIENCE, "a first holder", |keepers| keepers.holder(LOCK) == Some(holder))?;
 
+    // The release follows when the work has stopped, which takes `STOP_TIME`.
     let is_revoked = world.command(holder, Command::HandOverLocks).is_ok();
     expect(world, is_revoked, "the holder is asked to release")?;
     keepers.run(world, STOP_TIME - ms(700))?;
 
     // Shortly before the release, the keepers of both heirs restart and request the lock.
     world.cut(&paths_from(world, hub));
-    keepers.kill(world, hub, LOCK, ms(100));
-    keepers.kill(world, other_heir, LOCK, ms(400));
+    restart_keeper_after(&mut keepers, world, hub, ms(100));
+    restart_keeper_after(&mut keepers, world, other_heir, ms(400));
     keepers.until(world, token(world), "the coordinator inherits", |keepers| {
         keepers.holder(LOCK) == Some(hub)
     })?;
     keepers.until(world, PATIENCE, "the majority continues", |keepers| {
         keepers.holder(LOCK) == Some(other_heir)
     })
-}
-
-fn cut(_: &mut Keepers, world: &mut World, host: usize) {
-    split(world, &[host]);
-}
-
-fn cut_and_restart_others(keepers: &mut Keepers, world: &mut World, host: usize) {
-    split(world, &[host]);
-    for other in others(world, &[host]) {
-        restart(keepers, world, other);
-    }
-}
-
-fn kill_keeper(keepers: &mut Keepers, world: &mut World, host: usize) {
-    keepers.kill(world, host, LOCK, Duration::from_secs(10));
-}
-
-/// Forms the cluster, and runs it until its only lock has had a holder for a while. Fencing begins
-/// only 8 s after a loss, so that a takeover that fails to wait for it is noticed.
-pub(super) fn first_holder(
-    world: &mut World,
-    kind: LockKind,
-    seed: u64,
-) -> Result<Keepers, Violation> {
-    settle(world)?;
-    let mut keepers = Keepers::new(world, &[kind], seed);
-    keepers.machines.settings.after_loss = Duration::from_secs(8);
-    keepers.until(world, PATIENCE, "a first holder", |keepers| keepers.holder(LOCK).is_some())?;
-    keepers.run(world, token(world) * 2)?;
-    Ok(keepers)
-}
-
-/// Applies `fault` to the holder of a lock. The work must start again within `within`.
-fn take_over(
-    world: &mut World,
-    (kind, seed): (LockKind, u64),
-    within: Duration,
-    fault: Fault,
-) -> Check {
-    let mut keepers = first_holder(world, kind, seed)?;
-    let holder = keepers.holder(LOCK).unwrap_or(0);
-    let began = world.now;
-    fault(&mut keepers, world, holder);
-    keepers.until(world, PATIENCE, "a second holder", |keepers| keepers.starts[LOCK] == 2)?;
-
-    let taken = world.now - began;
-    expect(world, taken <= nanos(within), format!("it took {} ms", taken / 1_000_000))
 }

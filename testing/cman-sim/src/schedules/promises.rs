@@ -148,7 +148,7 @@ fn forgotten(world: &mut World, prng: &mut Prng) -> Applicable {
     if prng.below(2) == 0 && !wait_for(world, within * 5, |world| together(world, &first))? {
         return Ok(false);
     }
-    // The first side has lost the voter, and would not admit it again at once.
+    // The first side has lost the voter, and delays its rejoin. This waits until the delay is over.
     world.run_for(Duration::from_secs(2))?;
 
     // The voter restarts on the first side.

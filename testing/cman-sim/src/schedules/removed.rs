@@ -199,7 +199,7 @@ fn given_up_elsewhere(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(true);
     }
 
-    // These restart beside the nodes that were cut off.
+    // The nodes that have just given up their votes restart beside the nodes of `away`.
     world.cut(&between(&removed_later, &final_members));
     world.mend(&between(&removed_later, &away));
     start_hosts(world, &removed_later);

@@ -62,12 +62,12 @@ fn device_takeover(world: &mut World, prng: &mut Prng) -> Applicable {
     }
     heal(world)?;
 
-    // Picks survivors that have quorum only with the device. The coordinator is among them, because
-    // quorum may pause if it dies together with its deputies.
     let votes = |hosts: &[usize]| -> u32 {
         hosts.iter().map(|&host| cluster.votes_of(world.hosts[host].node)).sum()
     };
 
+    // Picks survivors that have quorum only with the device. The coordinator is among them, because
+    // quorum may pause if it dies together with its deputies.
     let mut survivors = shuffled(world, prng);
     survivors.sort_by_key(|&host| host != coordinator(world));
     while survivors.len() > 1 && votes(&survivors) >= cluster.needed(0) {
