@@ -83,6 +83,7 @@ pub const FIRST_MINUTE_VIEWS_MAX: usize = 4;
 /// The limit for the first minute if a node keeps crashing and restarting. It is higher, because
 /// the first three restarts do not delay the node's admission, and the next ones hardly do.
 /// Each of the first five starts costs two views, and the last crash one more.
+/// Users are told of the delay in `docs/manual/alarms.md`, "rejoin-delayed".
 const RESTARTS_VIEWS_MAX: usize = 11;
 
 /// View changes in each further minute, at most.

@@ -673,7 +673,8 @@ pub fn stay_quiet(world: &mut World, span: Duration) -> Check {
 /// Each holder of a lock gets a *fencing token*, a growing number that is derived from the epoch of
 /// the view. While a node is absent, the epoch must keep up with the wall clock, so a cluster with
 /// locks may install a view with the same members again (LK-14). This removes such a view from
-/// `world.installed`, so that it does not count as a view change.
+/// `world.installed`, so that it does not count as a view change. Users are told in
+/// `docs/manual/concepts.md`, "A new view with the same members".
 fn excuse_view_for_fencing_tokens(world: &mut World) {
     for (index, host) in world.hosts.iter().enumerate() {
         let Some(running) = &host.running else { continue };

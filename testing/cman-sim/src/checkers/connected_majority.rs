@@ -73,7 +73,8 @@ pub fn check(
     let period = Period { hosts, losses, just_lost, since };
 
     // The invariant covers only one faulty host. If several coordinators fail one after another,
-    // there is no time to renew the leases, so even a real majority can briefly lose quorum.
+    // there is no time to renew the leases, so even a real majority can briefly lose quorum
+    // (`docs/manual/concepts.md`, "Two nodes fail in quick succession").
     let faulty_hosts = (0..hosts.len()).filter(|&other| period.was_faulty(other)).count();
     if faulty_hosts > 1 || period.healthy_node(index).is_none() {
         return Ok(());

@@ -31,7 +31,8 @@ impl Epochs {
 
     /// Records that a node starts although the last write of its previous run has not reached the
     /// disk. Nodes do not wait for that write, so this node cannot know of epochs above the
-    /// ceiling that it finds. The real daemon has the same limit.
+    /// ceiling that it finds. The real daemon has the same limit
+    /// (`docs/manual/concepts.md`, "A new view with the same members").
     pub fn forget_above(&mut self, host: usize, stored_ceiling: Epoch) {
         if let Some(highest) = self.highest.get_mut(&host) {
             *highest = stored_ceiling.min(*highest);

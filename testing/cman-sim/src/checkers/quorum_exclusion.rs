@@ -19,7 +19,7 @@
 //!   passes to nodes that join.
 //!
 //! These cases are real limits of the product, and not of the simulation: no protocol can exclude a
-//! cluster of which it has never heard.
+//! cluster of which it has never heard (`docs/manual/configuration.md`, "Rare cases").
 
 use cman_types::{MemberId, View};
 use std::{collections::BTreeMap, rc::Rc};
