@@ -1,5 +1,5 @@
-//! The lines in which the daemon stores events, outages and overlaps: the CRC-32 of some bytes, and
-//! the bytes in Base64.
+//! The format of the lines in which the daemon stores its logs, such as the events and the outages
+//! of services. A line has the CRC-32 of some bytes, and then those bytes in Base64.
 
 use data_encoding::BASE64;
 

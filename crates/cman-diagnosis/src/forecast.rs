@@ -28,7 +28,8 @@ pub(super) fn forecast(
     let within = |left: Duration| Outlook::EndsWithin(left.saturating_add(ANNOUNCEMENT_TIME));
     let of_alarm = |&Problem { code, node, .. }: &Problem| {
         let outlook = match code {
-            // This alarm about the own node says that it is cut off, so it ends with quorum.
+            // If this alarm names the local node, it says that the node is cut off. So it ends
+            // when the node has quorum again.
             ProblemCode::FencingOpen if node == Some(status.me.node) => quorum,
             ProblemCode::FencingOpen => fencings.get(&node?)?.outlook,
             ProblemCode::VoteDelayed => within(waits.vote_delay(node?)),

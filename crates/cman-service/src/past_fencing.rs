@@ -1,4 +1,4 @@
-//! Publishes that a node has already been fenced because of a service (KP-44).
+//! Publishes that a node has asked to be fenced because it could not stop a service (KP-44).
 //!
 //! A service that cannot be stopped gets its node fenced. If the cause lies in the service itself,
 //! a failover would get the next node fenced too. So the nodes tell each other about such a

@@ -28,8 +28,8 @@ use cman_types::{
 };
 use core::{cmp::Reverse, fmt};
 
-/// A node on which the service has failed adds this to its rank, so that every other candidate
-/// comes first (KP-17).
+/// A node on which the service has failed adds this to its rank for as long as nothing shows that
+/// the fault is repaired. Every other candidate then comes first (KP-17).
 pub(crate) const UNPROVEN_RANK: u32 = 1 << 19;
 /// A node on which the service has failed to come up adds this as well, until the service has
 /// worked on some node again. The nodes that have not tried yet then come first (KP-17).

@@ -27,10 +27,10 @@ use follower::{Follower, Moment, Run};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// How many outages are kept of each service at most and at least, and of all services together.
+/// This number of records is divided evenly among the services, within the two limits below.
+const TOTAL_MAX: usize = 2000;
 const PER_SERVICE_MAX: usize = 100;
 const PER_SERVICE_MIN: usize = 2;
-const TOTAL_MAX: usize = 2000;
 /// A service may be added again under its name, so the records of the latest removed ones stay.
 const REMOVED_SERVICES_MAX: usize = 5;
 /// An announcement has room for so many bytes of records.

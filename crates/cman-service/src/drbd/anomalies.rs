@@ -1,5 +1,5 @@
-//! Warns about states of DRBD that need an operator although the data is intact, such as frozen
-//! writes (DR-09).
+//! Warns about states of DRBD that need an operator, but do not show in the reported state of a
+//! copy, such as frozen writes (DR-09).
 //!
 //! The keeper, the program that runs the services of a node, reads the state of each resource once
 //! a second. When DRBD loses its peer, it freezes all writes and calls its *fence-peer handler*,

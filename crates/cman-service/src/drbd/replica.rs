@@ -352,7 +352,8 @@ impl Replica {
     }
 
     fn evidence(&self) -> Option<Evidence> {
-        let (state, pair) = (self.resource()?, self.pair.as_ref()?);
+        let state = self.resource()?;
+        let pair = self.pair.as_ref()?;
         if state.disk == DiskState::UpToDate {
             if matches!(self.own_lock, OwnLock::Held { is_confirmed: true, .. }) {
                 return Some(Evidence::Confirmed);
@@ -653,7 +654,7 @@ impl Replica {
             },
             link: state.link,
             synced_percent: state.synced_percent,
-            interrupted_at: self.in_sync_at.filter(|_| !state.has_met_peer()),
+            interrupted_at: if state.has_met_peer() { None } else { self.in_sync_at },
         };
         let has_mark = self.has_credible_mark() && !state.has_met_peer();
         Some(Report { copy, confirms: self.confirms, has_mark })

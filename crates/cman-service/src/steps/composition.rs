@@ -21,7 +21,8 @@ impl Composition {
     ) -> Result<Self, C::Error> {
         let catalog = &mut WithoutStepMounts { inner: catalog, list };
 
-        // The former units that are still running are added only once, with the target below.
+        // `former.running` is left out here, or each step would claim those units. They are added
+        // once, with the target below.
         let former_units = Former { units: former.units.clone(), ..Former::default() };
         let read = |index| Self::read(catalog, boot, &list.unit(index), &former_units);
         let parts: Vec<_> = (0..list.steps.len()).map(read).collect::<Result<_, _>>()?;
@@ -64,8 +65,9 @@ impl Composition {
             unit.step = Some(index);
             if unit.name == part.main && is_generated {
                 unit.title = Some(list.title(index));
-                // cman tracks the work of a generated unit in a file of its own, and so needs no
-                // help from systemd to tell whether that work has stopped (KP-31).
+                // `has_lasting_work` is for units whose work only systemd can stop. The keeper
+                // tracks the work of a generated unit in a file, and stops it itself if necessary,
+                // even after an interrupted start (KP-31).
                 unit.has_lasting_work = false;
             }
         }

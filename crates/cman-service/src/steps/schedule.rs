@@ -76,7 +76,7 @@ pub struct Progress {
     pub stop_problem: Option<String>,
 }
 
-/// One step.
+/// What the schedule knows about one step.
 #[derive(Debug, Default)]
 struct Entry {
     index: usize,
@@ -171,8 +171,8 @@ impl Schedule {
     }
 
     /// Notes the states that systemd reports. `is_held` tells whether the keeper has started the
-    /// service here and has not completed its stop. `progress` reads the files of the step with an
-    /// index.
+    /// service here and has not completed its stop. Given the index of a step, `progress` reads
+    /// what is stored about it.
     pub fn observe(
         &mut self,
         now: Instant,

@@ -1,6 +1,6 @@
 //! A deadline on the wall clock that a jump of that clock cannot bring forward.
 //!
-//! The end of a maintenance is configured as a time of day. If the clock is set forward, the
+//! The end of a maintenance is configured as a date and time. If the clock is set forward, the
 //! maintenance must not end early. So the remaining time is also measured with the monotonic clock.
 
 use cman_types::Instant;

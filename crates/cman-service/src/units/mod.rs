@@ -1,4 +1,4 @@
-//! Which units belong to a service, and what their states mean.
+//! Which systemd units belong to a service and move with it, and what their states mean.
 //!
 //! | module | content |
 //! |---|---|

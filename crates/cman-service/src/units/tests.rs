@@ -20,9 +20,9 @@ impl Catalog for Files {
     fn definition(&mut self, name: &str) -> Result<Definition, Infallible> {
         // The units that have `name` in the given list of dependencies.
         let naming = |list: fn(&Dependencies) -> Vec<&String>| {
-            let names_it =
+            let has_dependency =
                 |unit: &&Definition| list(&unit.dependencies).iter().any(|named| *named == name);
-            self.0.iter().filter(names_it).map(|unit| unit.name.clone()).collect()
+            self.0.iter().filter(has_dependency).map(|unit| unit.name.clone()).collect()
         };
         let load_problem = Some(format!("{name} does not exist"));
         let missing = Definition { name: name.into(), load_problem, ..Definition::default() };
