@@ -16,8 +16,8 @@ use cman_config::{EditableFile, service_settings::DISCARDED_COPY};
 ///
 /// `node` is usually off, and may have stored versions of the configuration that the local node has
 /// never seen. When nodes without quorum meet, the higher version wins (CF-06), which could undo
-/// this decision. So the version is not just incremented. It jumps to the current time, which is
-/// higher than any version that the absent node can have.
+/// this decision. So the version is not just incremented. It jumps to the current time, because
+/// the clock is all that the two nodes share.
 pub fn discard_copy(
     file: &EditableFile,
     service: &str,

@@ -53,22 +53,20 @@ pub enum EditError {
         /// What is wrong with it, and what was expected.
         problem: &'static str,
     },
-    /// A change of a `corosync.conf` has no effect in this file.
+    /// A change that a tool made to the exported `corosync.conf` would have no effect, because
+    /// other settings in this `cluster.conf` override it.
     #[error(
         "{0} has other settings that contradict the change of corosync.conf; change it instead"
     )]
-    /// A change that a tool made to the exported `corosync.conf` would have no effect, because
-    /// other settings in this `cluster.conf` override it.
     Contradiction(String),
-    /// A file lacks a part of a service that did not exist when the file was written.
+    /// A file that is to replace the configuration lacks a step of a service, such as a mount. That
+    /// kind of step did not exist when the file was written, so its removal is probably not
+    /// intended.
     #[error(
         "{file} was written for an earlier release, and would remove `<{element}>` from the \
          service {service}; copy the service from `cman config show`, or write \
          feature_level=\"{level}\" in `<cluster>` if you mean to remove that"
     )]
-    /// A file that is to replace the configuration lacks a step of a service, such as a mount. That
-    /// kind of step did not exist when the file was written, so its removal is probably not
-    /// intended.
     LaterStep {
         /// The file.
         file: String,

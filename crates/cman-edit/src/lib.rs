@@ -15,10 +15,10 @@
 //! | `witness` | adds and removes the witness |
 //! | `maintenance` | begins and ends a maintenance |
 //! | `replacement` | prepares a whole file to replace the present one |
-//! | `discarded_copy` | records that a DRBD copy of a service was given up |
 //! | `generated` | fills the values that cman generates into such a file |
 //! | `older_files` | keeps the settings that did not exist when such a file was written |
 //! | `services` | adds, changes and removes services, and drains nodes |
+//! | `discarded_copy` | records that a DRBD copy of a service was given up |
 //! | `spread` | chooses the preferred nodes of services that name none |
 //! | `step_names` | lets agents keep their instance names when the steps change |
 //! | `votes` | keeps the expected votes in line with the nodes |

@@ -1,5 +1,5 @@
-//! Derives the settings for automatic fencing from the configuration. The *fence service* of the
-//! daemon uses them to decide when to fence a lost node.
+//! Derives the settings for automatic fencing from the configuration. The *fence service*, a
+//! program that runs beside the daemon, uses them to decide when to fence a lost node.
 //!
 //! In a *pair* (`Config::survivor_acts`), either of two nodes may continue alone once it has fenced
 //! its partner. After a network split both try to do so. So time is divided into *rounds*, and each

@@ -59,8 +59,9 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
     let Arrival::Proposed { holders, node_addresses } = arrival else { return Ok(()) };
 
     old.check_next_witness(new).map_err(Refusal::OtherDecidingVote)?;
-    // A quorum device cannot vote while a maintenance lengthens or restores the timeouts, so a lone
-    // survivor could never end that maintenance (CF-16).
+    // A quorum device keeps no record of the timeouts, so it cannot help while the members switch
+    // to or from the longer ones of a maintenance. A lone survivor could never end that maintenance
+    // (CF-16).
     if new.has_quorumd && crate::timing(new).is_extended() {
         return Err(Refusal::LongTokenWithDevice);
     }

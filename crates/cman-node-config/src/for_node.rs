@@ -1,8 +1,9 @@
 //! Translates a parsed `cluster.conf` into the settings of the protocol code in `cman-node`.
 //!
 //! [`ClusterConfig`] is the part that is the same on all members. [`NodeConfig`] adds everything
-//! else that one node needs. In both, `id` identifies this version of the configuration, and `key`
-//! is the id of the encryption key, if there is one.
+//! else that one node needs. The functions that build them take an `id`, which identifies this
+//! version of the configuration, and a `key`, which is the id of the encryption key if there is
+//! one.
 
 use cman_config::{Config, Parsed, ServiceConfig};
 use cman_node::{ClusterConfig, NodeConfig, Safeguards, Timing, VoteRules};

@@ -27,7 +27,7 @@ pub struct Failure {
     pub classic_advice: Option<String>,
     /// The exit status.
     pub status: u8,
-    /// Whether the tool found no daemon, whichever run directory it used.
+    /// Whether the tool found no daemon in the run directory that it used.
     pub lacks_daemon: bool,
     /// Whether the tool found no daemon, and used the default run directory. Only then may a caller
     /// shorten the message to say that cman is not running, because otherwise it must name the

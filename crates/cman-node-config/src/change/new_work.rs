@@ -88,8 +88,8 @@ fn may_pass_work(from: &ServiceConfig, to: &ServiceConfig, new: &Config) -> bool
 
 /// Refuses the change if an absent node may still be running the work of `service`.
 ///
-/// Only work that needs fencing to end is a danger. A node that is cut off stops all other work by
-/// itself, and every lock waits long enough for that (LK-04, LK-13).
+/// Only work that may outlast the node's loss of contact is a danger. A node that is cut off stops
+/// all other work by itself, and every lock waits long enough for that (LK-04, LK-13).
 fn check_absent(
     service: &ServiceConfig,
     old: &Config,
