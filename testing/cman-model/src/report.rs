@@ -51,9 +51,7 @@ where
     M: Model<State: Describe, Action: Clone + PartialEq + fmt::Debug> + Send + Sync + 'static,
 {
     let begun = Instant::now();
-
     let threads = thread::available_parallelism().map_or(1, usize::from);
-
     let builder = model.checker().threads(threads).finish_when(HasDiscoveries::AnyFailures);
     let builder = match most {
         Some(most) => builder.target_state_count(most),

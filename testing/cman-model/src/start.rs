@@ -2,7 +2,7 @@
 //! messages are in transit, and the view is about to change.
 //!
 //! The node with index 0 is the coordinator. A *token* is the time after which a silent member
-//! counts as dead. The content of a message is a single byte, which is 1 or 2.
+//! counts as dead. `world.send(sender, content)` sends a message of one byte, which is 1 or 2.
 
 use cman_wire::Frame;
 use core::{fmt, time::Duration};

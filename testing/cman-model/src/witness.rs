@@ -137,7 +137,7 @@ impl Describe for Cluster {
 fn question((epoch, members): Asked, log: &Log) -> Option<Question> {
     let members: NodeSet = members.iter().copied().filter_map(NodeId::new).collect();
     let ring = ViewName { epoch: Epoch(epoch), coordinator: members.iter().next()? };
-    let hold = POLL * if log.maintenance_epochs.contains(&epoch) { 30 } else { 3 };
+    let hold = if log.maintenance_epochs.contains(&epoch) { POLL * 30 } else { POLL * 3 };
     let config = ConfigId::default();
     let wait = POLL * 4;
     Some(Question {
@@ -160,7 +160,7 @@ fn voter(node: NodeId, is_sole: bool) -> Voter {
 }
 
 impl Cluster {
-    /// Whether a daemon keeps the vote although the last record names another node.
+    /// Whether a daemon has a sole vote although the last record does not name its node alone.
     fn has_false_sole_vote(&self) -> bool {
         let named = self.history.values().last().and_then(|(record, _)| record.sole_member());
         self.nodes.iter().zip(1..).any(|(node, id)| node.is_sole && named != NodeId::new(id))

@@ -1,8 +1,8 @@
 //! Deliberate mistakes in the rules for DRBD. With each one, the model must find a run that loses a
 //! write. That shows both that the rule is needed and that the model can see the loss.
 //!
-//! A *keeper* runs the service on a node, and a *reading* is one query of DRBD's state by it. It
-//! proves that its copy is current by holding its *copy lock*, whose *token* the partner has
+//! A *keeper* runs the service on a node, and a *reading* is one query of DRBD's state by it. A
+//! node proves that its copy is current by holding its *copy lock*, whose *token* the partner has
 //! *confirmed*, or by DRBD's *mark* that the peer is outdated. DRBD asks its fence-peer *handler*
 //! before it goes on alone.
 

@@ -22,7 +22,7 @@ impl Hash for Cluster {
         let order = self.canonical_order(&known_epochs);
         let canonical_bits = |set: &NodeSet| canonical_bits(&order, set);
 
-        let canonical_majorities = |canonical_majorities: &[Majority]| {
+        let canonical_majorities = |majorities: &[Majority]| {
             let nodes = |count: &Majority| {
                 count
                     .nodes
@@ -30,25 +30,18 @@ impl Hash for Cluster {
                     .map(|(&votes, nodes)| (votes, canonical_bits(nodes)))
                     .collect::<Vec<_>>()
             };
-            canonical_majorities
-                .iter()
-                .map(|count| (count.needed, nodes(count)))
-                .collect::<Vec<_>>()
+            majorities.iter().map(|count| (count.needed, nodes(count))).collect::<Vec<_>>()
         };
 
         // The nodes.
         for &index in &order {
             self.local_state(index, &known_epochs).hash(state);
             let Node { vote_state, left_out, .. } = &self.nodes[index];
-            (
-                canonical_bits(&vote_state.removed),
-                canonical_bits(left_out),
-                canonical_majorities(&vote_state.majorities),
-            )
-                .hash(state);
-            let votes = order.iter().map(|&other| vote_state.overrides.votes.get(&node_id(other)));
-            for votes in votes {
-                votes.hash(state);
+            canonical_bits(&vote_state.removed).hash(state);
+            canonical_bits(left_out).hash(state);
+            canonical_majorities(&vote_state.majorities).hash(state);
+            for &other in &order {
+                vote_state.overrides.votes.get(&node_id(other)).hash(state);
             }
         }
 
