@@ -108,7 +108,7 @@ fn deaf_during_rejoin_delay(world: &mut World) -> Check {
 
     // It stops receiving shortly before that minute is over.
     let before_the_end = Duration::from_millis(500);
-    world.run_for(Duration::from_secs(60) - before_the_end)?;
+    world.run_for(MINUTE - before_the_end)?;
     world.run_for(before_the_end / 2)?;
     expect_no_view_for_deaf_node(world, host)
 }
@@ -231,14 +231,14 @@ fn completed_over_its_coordinator(world: &mut World) -> Check {
     let mut rest = others(world, &[coordinator, gone]);
     let within = token(world) * 3;
 
-    // Just before a crash is detected, the coordinator misses a message.
+    // A crash is detected after T. Just before that, the coordinator misses a message.
     world.crash(gone);
     world.run_for(token(world) * 9 / 10)?;
     world.network.data.close(coordinator);
     send(world, rest[0], 100)?;
     wait_stage(world, within, &[coordinator], ProposalStage::Recover)?;
 
-    // It stalls after sending its plan, and the others complete the view without it.
+    // It stalls after sending its plan, for long enough that the others complete the view.
     let ballot = world.hosts[coordinator].proposing.map(|(ballot, _)| ballot);
     world.stall(coordinator, token(world) * 7 / 4);
     let successor = wait_stage(world, within, &rest, ProposalStage::Flush)?;
@@ -293,7 +293,8 @@ fn replayed_answers(world: &mut World) -> Check {
         }
 
         for _ in 0..10 {
-            world.replay(40);
+            let old_datagrams = 40;
+            world.replay(old_datagrams);
             world.run_for(Duration::from_millis(150))?;
         }
     }

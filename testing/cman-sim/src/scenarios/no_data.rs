@@ -14,9 +14,9 @@ use core::time::Duration;
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        all_claim, all_hosts, coordinator, deputy, expect, few_views, heal, kept_quorum,
-        lose_frames, member, nothing_changed, others, settle, stop_losing_frames, together, token,
-        until, wait_together,
+        NOT_SAFE, SAFE, all_claim, all_hosts, coordinator, deputy, expect, few_views, heal,
+        kept_quorum, lose_frames, member, nothing_changed, others, settle, stop_losing_frames,
+        together, token, until, wait_together,
     },
     message_helpers::{send_after_pauses, wait_stage},
 };
@@ -114,9 +114,8 @@ pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(Scenario::plain).collect()
 }
 
-/// The flag of `send_message` for a message that is delivered only when all members have it.
-const SAFE: bool = true;
-const ORDINARY: bool = false;
+/// The size of a message, in bytes, where that size does not matter.
+const SMALL: usize = 100;
 
 /// How long it may take to evict a member that receives no messages. The member may lag for 2 T
 /// (R-56o), the coordinator probes for three heartbeats, and then the view changes.
@@ -170,8 +169,9 @@ fn blocked_at_coordinator(world: &mut World) -> Check {
     let left = others(world, &[coordinator]);
 
     world.network.data.close(coordinator);
-    _ = world.send_message(left[0], 100, ORDINARY);
-    world.run_for(token(world) * 19 / 10)?;
+    _ = world.send_message(left[0], SMALL, NOT_SAFE);
+    let almost_two_tokens = token(world) * 19 / 10;
+    world.run_for(almost_two_tokens)?;
     nothing_changed(world)?;
 
     wait_together(world, token(world) / 2, &left)?;
@@ -193,7 +193,8 @@ fn coordinator_misses_what_half_reports(world: &mut World) -> Check {
     world.run_for(token(world) * 5)?;
     world.lost_quorum.clear();
 
-    // A size limit on the paths to `left[1]` keeps the message from that member, too.
+    // The coordinator gets no messages. Nor does the member `left[1]` get this one, because it is
+    // larger than the limit on the paths to that member.
     for &host in &left {
         lose_frames(world, "Data", Some((host, coordinator)));
     }
@@ -204,7 +205,7 @@ fn coordinator_misses_what_half_reports(world: &mut World) -> Check {
         }
     };
     set_size_limit(world, Some(900));
-    _ = world.send_message(left[0], 1200, ORDINARY);
+    _ = world.send_message(left[0], 1200, NOT_SAFE);
 
     let coordinator_keeps_view = |world: &World| {
         world.hosts[coordinator].running.as_ref().is_some_and(|running| running.node.is_working())
@@ -231,7 +232,7 @@ fn withhold_ack(world: &mut World) -> Result<usize, Violation> {
     let coordinator = coordinator(world);
     let left = others(world, &[coordinator]);
     lose_frames(world, "Ack", Some((left[1], coordinator)));
-    _ = world.send_message(coordinator, 100, ORDINARY);
+    _ = world.send_message(coordinator, SMALL, NOT_SAFE);
     world.run_for(token(world) / 10)?;
     Ok(coordinator)
 }
@@ -248,7 +249,8 @@ fn blocked_between_snapshots(world: &mut World) -> Check {
 /// its own port. Its sender must not be evicted.
 fn late_snapshot(world: &mut World) -> Check {
     withhold_snapshot(world)?;
-    world.run_for(token(world) * 105 / 100)?;
+    let just_past_deadline = token(world) * 105 / 100;
+    world.run_for(just_past_deadline)?;
     stop_losing_frames(world);
     world.installed.clear();
     world.run_for(token(world) * 5)?;
@@ -277,6 +279,8 @@ fn withhold_snapshot(world: &mut World) -> Result<usize, Violation> {
 fn blocked_for_two_tokens(world: &mut World) -> Check {
     let coordinator = withhold_ack(world)?;
     world.network.data.close(coordinator);
+
+    // The coordinator begins to probe when a member has lagged for 2 T.
     world.run_for(token(world) * 21 / 10)?;
 
     world.network.data.open(coordinator);
@@ -317,7 +321,7 @@ fn firewall_switched_on_later(world: &mut World) -> Check {
     world.run_for(Duration::from_secs(60))?;
     nothing_changed(world)?;
 
-    _ = world.send_message(left[0], 100, ORDINARY);
+    _ = world.send_message(left[0], SMALL, NOT_SAFE);
     wait_together(world, eviction_time(world), &left)?;
     world.run_for(token(world) * 30)?;
     few_views(world, 1)?;
@@ -347,13 +351,14 @@ fn blocked_at_two_members(world: &mut World) -> Check {
 
     let connected = [vec![coordinator], healthy_members, vec![restarting]].concat();
     wait_together(world, eviction_time(world), &connected)?;
+    // One view each for the crash, the restart and the eviction.
     few_views(world, 3)?;
     heal(world)
 }
 
-/// The data port of a node fails while it joins. The snapshots are ordered after safe messages,
-/// which wait for that node, so the snapshots of all members seem to be late. Only the blocked node
-/// may be evicted (G-24).
+/// The data port of a node fails while it joins. A *safe* message is delivered only when all
+/// members have it, so it waits for that node. The snapshots are ordered after such messages, so
+/// the snapshots of all members seem to be late. Only the blocked node may be evicted (G-24).
 fn blocked_while_joining(world: &mut World) -> Check {
     settle(world)?;
     let victim = member(world);

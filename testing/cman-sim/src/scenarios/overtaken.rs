@@ -41,6 +41,7 @@ pub(super) fn all() -> Vec<Scenario> {
 /// is, another run of its daemon. Here a relayed hello of an earlier incarnation arrives
 /// when the node has restarted and become the coordinator. That hello must change nothing.
 fn hello_of_former_incarnation(world: &mut World) -> Check {
+    // The light nodes have one vote each, and the heavy node has three.
     let light = [0, 1];
     let heavy = 2;
     let within = token(world) * 6;
@@ -69,7 +70,7 @@ fn hello_of_former_incarnation(world: &mut World) -> Check {
     world.start(heavy);
     wait_together(world, within, &[heavy])?;
     world.mend(&paths);
-    wait_together(world, within, &[0, 1, heavy])?;
+    wait_together(world, within, &[light[0], light[1], heavy])?;
     let has_roles = (coordinator(world), deputy(world)) == (heavy, old_coordinator);
     expect(world, has_roles, "the restarted node coordinates, and the first one is its deputy")?;
 

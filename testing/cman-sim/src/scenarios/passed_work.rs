@@ -25,6 +25,8 @@ use std::rc::Rc;
 const SETTLE_TIME: Duration = Duration::from_secs(20);
 /// The host that holds the lock.
 const HOLDER: usize = 1;
+/// The host that proposes configurations, and competes for locks.
+const OTHER: usize = 0;
 /// The `<services>` of the first configuration.
 const INITIAL_SERVICES: &str = "<service name='old' unit='db'/>";
 
@@ -115,12 +117,12 @@ fn expect_refused(world: &mut World, services: &str, old_version: u64) -> Check 
 /// Proposes the next version of the configuration with these services, and expects the version
 /// `in_force` afterwards.
 fn propose_services(world: &mut World, services: &str, in_force: u64) -> Check {
-    let next = version(world, 0).and_then(|version| cluster(version + 1, services));
+    let next = version(world, OTHER).and_then(|version| cluster(version + 1, services));
     let Some(next) = next else { return expect(world, false, "the file is usable") };
-    propose(world, 0, &Rc::new(next))?;
+    propose(world, OTHER, &Rc::new(next))?;
     world.run_for(SETTLE_TIME)?;
     let what = format!("version {in_force} is in force after the proposal of {services:?}");
-    expect(world, version(world, 0) == Some(in_force), what)
+    expect(world, version(world, OTHER) == Some(in_force), what)
 }
 
 /// The holder is cut off, and its service is removed. A new service with the same unit and without
@@ -161,7 +163,7 @@ fn redefined(world: &mut World) -> Check {
 /// The configured service does not get its lock until that one is released.
 fn removed(world: &mut World) -> Check {
     start_with_lock_of(world, "older")?;
-    request_lock(world, 0, "old");
+    request_lock(world, OTHER, "old");
     expect_grant_to_be(world, Grant::Withheld)?;
     release_lock(world)?;
     expect_grant_to_be(world, Grant::Given)

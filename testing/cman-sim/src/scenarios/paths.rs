@@ -12,8 +12,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, few_views, heal, member, nothing_changed, others,
-        settle, split, token, until, wait_together,
+        PERCENT, all_claim, all_hosts, coordinator, deputy, expect, few_views, heal, member,
+        nothing_changed, others, settle, split, token, until, wait_together,
     },
 };
 use crate::{
@@ -92,7 +92,6 @@ fn tolerated_cuts() -> Vec<Scenario> {
         }),
     ];
     let mut all = Vec::new();
-
     for (name, text, cut) in cuts {
         all.push(Scenario::new(name, text, Cluster::plain(5), move |world, _| {
             settle(world)?;
@@ -117,12 +116,12 @@ fn permanent_fault_scenarios() -> Vec<Scenario> {
     use PermanentFault::{Chain, Deaf, FlappingNode, FlappingPath, Loss30, Mute};
 
     let cases: [(&str, &'static str, PermanentFault, Victim); 8] = [
-        // A member with a one-way path is evicted and not admitted again, whether it cannot
-        // receive or cannot send.
+        // No relay helps a member that receives from nobody, or that reaches
+        // nobody. It is evicted, and not admitted again.
         ("deaf-node", "a member receives nothing, permanently", Deaf, member),
         ("mute-node", "a member sends in vain, permanently", Mute, member),
-        // A coordinator with a one-way path is replaced, whether it cannot receive
-        // or cannot send.
+        // A coordinator is replaced if it receives from nobody, or reaches nobody
+        //
         ("deaf-coordinator", "the coordinator receives nothing, permanently", Deaf, coordinator),
         ("mute-coordinator", "the coordinator sends in vain, permanently", Mute, coordinator),
         // A node that is lost again and again has to wait before it rejoins (R-81h, R-124).
@@ -158,7 +157,8 @@ fn permanent_fault_scenarios() -> Vec<Scenario> {
 fn star(world: &mut World) -> Check {
     settle(world)?;
     let centre = member(world);
-    let every_path = world.paths_between(&(0..world.hosts.len()).collect::<Vec<_>>());
+    let each_host_on_its_own_side = all_hosts(world);
+    let every_path = world.paths_between(&each_host_on_its_own_side);
     let outer_paths: Paths =
         every_path.into_iter().filter(|&(a, b)| a != centre && b != centre).collect();
     world.cut(&outer_paths);
@@ -184,7 +184,6 @@ fn chain_around_coordinator(world: &mut World) -> Check {
 
     // Cut the paths between all nodes that are not neighbours.
     let mut paths = Paths::new();
-
     for (position, &host) in chain.iter().enumerate() {
         for &other in chain.iter().skip(position + 2) {
             paths.extend(both_directions(host, other));
@@ -197,8 +196,7 @@ fn chain_around_coordinator(world: &mut World) -> Check {
     heal(world)
 }
 
-/// Datagrams that are late or arrive twice must change nothing. The rates in
-/// `Quality` are per million datagrams.
+/// Datagrams that are late or arrive twice must change nothing.
 fn unreliable_networks() -> Vec<Scenario> {
     vec![
         Scenario::new(
@@ -206,7 +204,7 @@ fn unreliable_networks() -> Vec<Scenario> {
             "2 % of all datagrams are late by up to 0.6 T: nothing happens",
             Cluster::plain(5),
             |world, _| {
-                let late = 20_000;
+                let late = 2 * PERCENT;
                 let late_max = token(world) * 6 / 10;
                 expect_no_change_with(world, Quality { late, late_max, ..Quality::QUIET })
             },
@@ -216,7 +214,7 @@ fn unreliable_networks() -> Vec<Scenario> {
             "a fifth of all datagrams arrives twice: nothing happens",
             Cluster::plain(5),
             |world, _| {
-                expect_no_change_with(world, Quality { duplicate: 200_000, ..Quality::QUIET })
+                expect_no_change_with(world, Quality { duplicate: 20 * PERCENT, ..Quality::QUIET })
             },
         ),
     ]

@@ -15,8 +15,8 @@ use core::time::Duration;
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        all_claim, coordinator, expect, few_views, kill, leave, others, paths_to_and_from, settle,
-        status, together, token, until, wait_together,
+        PERCENT, all_claim, coordinator, expect, few_views, kill, leave, others, paths_to_and_from,
+        settle, status, together, token, until, wait_together,
     },
 };
 use crate::{
@@ -24,6 +24,13 @@ use crate::{
     violation::{Check, Violation},
     world::World,
 };
+
+/// After [`begin_to_wait`], this host is the only one that runs.
+const WAITING: usize = 0;
+/// This host has crashed, but is still in the view of the waiting host.
+const SILENT: usize = 1;
+/// This host has crashed earlier, and has been evicted.
+const EVICTED: usize = 2;
 
 const PAUSE: &str = "a bare majority is left, and one of them stalls: they stay together";
 const OUTAGE: &str = "the whole network fails, and its ports return one by one: no node is lost";
@@ -106,9 +113,8 @@ fn draw_time(world: &mut World, below: Duration) -> Duration {
 /// A random length of a silence, from T to 13 T. Three in four are drawn from the range up to 3 T,
 /// because that is when nodes decide whether to give up their view.
 fn draw_silence(world: &mut World) -> Duration {
-    const SHORT_PER_MILLION: u64 = 750_000;
-    let tokens = if world.prng.chance(SHORT_PER_MILLION) { 2 } else { 12 };
-    token(world) + draw_time(world, token(world) * tokens)
+    let extra_tokens_max = if world.prng.chance(75 * PERCENT) { 2 } else { 12 };
+    token(world) + draw_time(world, token(world) * extra_tokens_max)
 }
 
 /// Runs until the silence is over. Waiting must not prolong any lease, so all nodes must have lost
@@ -195,38 +201,39 @@ fn never_returns(world: &mut World) -> Check {
     wait_together(world, token(world) * 3, &rest)
 }
 
-/// Leaves host 0 of three waiting: host 2 has crashed and been evicted, and host 1 has just
-/// crashed.
+/// Brings three nodes into the situation that `WAITING`, `SILENT` and `EVICTED` describe.
 fn begin_to_wait(world: &mut World) -> Check {
     bare_majority(world)?;
-    world.crash(1);
+    world.crash(SILENT);
     world.installed.clear();
     world.run_for(token(world) * 3)?;
     expect(world, world.installed.is_empty(), "the view stays")
 }
 
+/// A node stops waiting as soon as it can have quorum without the silent member, or knows that
+/// this member has ended.
 fn wait_ends_early(world: &mut World) -> Check {
     // Either of the other nodes starts.
-    for returning in [1, 2] {
+    for returning in [SILENT, EVICTED] {
         begin_to_wait(world)?;
         world.start(returning);
-        wait_for_quorum_of(world, &[0, returning])?;
+        wait_for_quorum_of(world, &[WAITING, returning])?;
     }
 
     // An administrator kills the silent node.
     begin_to_wait(world)?;
-    kill(world, 0, 1)?;
-    wait_together(world, token(world) / 2, &[0])?;
+    kill(world, WAITING, SILENT)?;
+    wait_together(world, token(world) / 2, &[WAITING])?;
 
     // An administrator declares the others off, by lowering the expected votes.
     begin_to_wait(world)?;
     let change = VoteChange::Expected { votes: 1 };
-    command(world, 0, Command::ChangeVotes { ticket: 1, change })?;
-    until(world, token(world) / 2, "the last node has quorum", |world| all_claim(world, &[0]))
+    command(world, WAITING, Command::ChangeVotes { ticket: 1, change })?;
+    until(world, token(world) / 2, "the last node has quorum", |world| all_claim(world, &[WAITING]))
 }
 
 fn leaves_while_waiting(world: &mut World) -> Check {
     begin_to_wait(world)?;
-    leave(world, 0)?;
+    leave(world, WAITING)?;
     until(world, token(world) / 10, "the node has ended", |world| world.living().is_empty())
 }

@@ -299,6 +299,7 @@ fn mute_after_the_plan(world: &mut World) -> Check {
     const ANSWER_KINDS: u64 = 2;
     const ROUTES: u64 = 3;
     const RESEND_MS: u64 = 60;
+    // These are all hosts but the coordinator and the crashed deputy.
     let members = world.hosts.len() as u64 - 2;
     let most = ANSWER_KINDS * ROUTES * (1000 / RESEND_MS) * members;
     expect(world, sent <= most, format!("it sends {sent} datagrams a second, {most} at most"))?;
@@ -308,19 +309,19 @@ fn mute_after_the_plan(world: &mut World) -> Check {
 /// The proposer is deaf for 4 T. It repeats its plan only to the members whose confirmations it
 /// lacks, so those wait longer than the others. The next view must not leave them out.
 fn deaf_after_some_confirmations(world: &mut World) -> Check {
-    deafen_proposer(world, 400)
+    deafen_proposer(world, token(world) * 4)
 }
 
 /// The proposer is deaf for 1.25 T, and goes on alone. It returns while the others are completing
 /// its view. None of them may follow it.
 fn returns_alone(world: &mut World) -> Check {
-    deafen_proposer(world, 125)
+    deafen_proposer(world, token(world) * 125 / 100)
 }
 
-/// A member leaves, and the proposer stops receiving when the first confirmation arrives, for
-/// `percent` % of T. The other members must keep quorum.
-fn deafen_proposer(world: &mut World, percent: u32) -> Check {
-    let deafen = TriggeredFault::Deafen(token(world) * percent / 100);
+/// A member leaves, and the proposer stops receiving when the first confirmation arrives. The
+/// other members must keep quorum.
+fn deafen_proposer(world: &mut World, deaf_for: Duration) -> Check {
+    let deafen = TriggeredFault::Deafen(deaf_for);
 
     for _ in 0..4 {
         heal(world)?;
@@ -338,8 +339,8 @@ fn deafen_proposer(world: &mut World, percent: u32) -> Check {
     heal(world)
 }
 
-/// The coordinator is mute for so long that its `Install` reaches two members just before the
-/// deputy gives the ballot up. All three must keep quorum.
+/// The coordinator can send nothing for so long that its `Install` reaches two members just before
+/// the deputy gives the ballot up. All three must keep quorum.
 fn installs_late(world: &mut World) -> Check {
     settle(world)?;
     let coordinator = coordinator(world);
@@ -348,7 +349,8 @@ fn installs_late(world: &mut World) -> Check {
     let early = others(world, &[coordinator, deputy, leaving]);
     let token = token(world);
 
-    world.arm(TriggerPoint::FirstRecovered, TriggeredFault::Mute(token * 13 / 10), ONCE);
+    let mute_for = token * 13 / 10;
+    world.arm(TriggerPoint::FirstRecovered, TriggeredFault::Mute(mute_for), ONCE);
     leave(world, leaving)?;
     world.run_for(token)?;
 
@@ -402,6 +404,8 @@ fn cut_off_with_some_answers(world: &mut World) -> Check {
         .collect();
     let token = token(world);
 
+    // A departure starts a ballot, in which three answers are lost. The coordinator is cut off
+    // before those can be repeated.
     world.cut_for(token / 100, lost_answers);
     leave(world, leaving)?;
     world.run_for(token / 200)?;
@@ -521,6 +525,7 @@ fn changes_at_once(world: &mut World) -> Check {
     settle(world)?;
     world.configurations_change = true;
 
+    // The proposals differ in their token timeout.
     for host in 0..3 {
         let token = Duration::from_millis(900 + 100 * host as u64);
         let changed = Cluster { config_version: 2, token, ..(*world.cluster()).clone() };

@@ -16,9 +16,9 @@ use core::{ops::Range, time::Duration};
 use super::{
     Scenario,
     helpers::{
-        all_claim, all_hosts, coordinator, deputy, expect, heal, kill, lose_frames, member, others,
-        paths_to, paths_to_and_from, settle, split, stop_losing_frames, token, until,
-        wait_together,
+        PERCENT, all_claim, all_hosts, coordinator, deputy, expect, heal, kill, lose_frames,
+        member, others, paths_to, paths_to_and_from, settle, split, stop_losing_frames, token,
+        until, wait_together,
     },
 };
 use crate::{
@@ -232,8 +232,8 @@ fn cut_off_at_proposal(world: &mut World, prng: &mut Prng) -> Check {
 
         let apart = paths_to_and_from(world, victim);
         world.cut(&apart);
-        let down = token(world) * (2 + u32::try_from(prng.below(3)).unwrap_or(0));
-        world.run_for(down)?;
+        let two_to_four = 2 + u32::try_from(prng.below(3)).unwrap_or(0);
+        world.run_for(token(world) * two_to_four)?;
     }
 
     heal(world)
@@ -246,7 +246,7 @@ fn slow_heartbeats(world: &mut World, prng: &mut Prng) -> Check {
 
     for _ in 0..16 {
         heal(world)?;
-        let late = 500_000; // Per million datagrams.
+        let late = 50 * PERCENT;
         let late_max = token(world) * 6 / 10;
         world.apply(Action::Quality(Quality { late, late_max, ..Quality::QUIET }));
         world.run_for(draw_percent_of_token(world, prng, 100..300))?;
@@ -277,6 +277,7 @@ fn confirm_and_partition(world: &mut World, prng: &mut Prng) -> Check {
         let end = world.now + nanos(token(world) * 2);
         world.run_while(end, |world| world.hosts[coordinator].is_alive())?;
 
+        // Two different hosts of the five are split off.
         let one = world.draw_host();
         let another = (one + 1 + usize::try_from(prng.below(3)).unwrap_or(0)) % 5;
         let paths = split(world, &[one, another]);
@@ -313,6 +314,8 @@ fn two_hubs(world: &mut World, prng: &mut Prng) -> Check {
         world.cut(&paths);
         world.run_for(draw_percent_of_token(world, prng, 40..240))?;
 
+        // Each of the seven hosts is on the coordinator's side of the split with a chance of a
+        // half.
         let side: Vec<usize> =
             (0..7).filter(|&host| host == coordinator || prng.below(2) == 0).collect();
         let split_paths = split(world, &side);

@@ -231,8 +231,8 @@ fn two_quorums_meet(world: &mut World) -> Check {
     heal(world)
 }
 
-/// The node that has the vote loses the server too, and its program notices that late. The node
-/// must stop acting before the other one starts.
+/// The node that has the vote loses the server too, and its program notices that only after 1.6
+/// poll periods. The node must stop acting before the other one starts.
 fn pulled_cable(world: &mut World) -> Check {
     settle(world)?;
     let within = token(world) * 8;
@@ -326,7 +326,8 @@ fn sleeper(world: &mut World) -> Check {
 /// waiting node must keep quorum.
 fn short_stall(world: &mut World) -> Check {
     for (asleep, awake) in [(0, 1), (1, 0)] {
-        settle_and_disconnect(world, &[asleep], token(world) * 3)?;
+        let noticed_after = token(world) * 3;
+        settle_and_disconnect(world, &[asleep], noticed_after)?;
         world.stall(asleep, token(world) * 3 / 2);
         let goes_on = |world: &World| world.installed.iter().any(|&(_, host)| host == awake);
         until(world, token(world) * 3, "the wait for the device ends", goes_on)?;

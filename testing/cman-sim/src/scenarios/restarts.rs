@@ -24,6 +24,9 @@ use crate::{cluster::Cluster, host::StopReason, violation::Check, world::World};
 /// After this time, a restart no longer counts towards the delay of the next one.
 const RESTARTS_FORGOTTEN: Duration = Duration::from_secs(130);
 
+/// In the scenarios about configurations, this host joins when the three others have formed a view.
+const LATECOMER: usize = 3;
+
 const HOUR_MS: u64 = 3_600_000;
 
 /// The flag of `add_host` for a host outside the cluster, which the checkers ignore.
@@ -288,12 +291,13 @@ fn restarts_in_isolation(world: &mut World) -> Check {
     heal(world)
 }
 
-/// A second machine starts with the node id of host 1, and with a configuration that `edit` has
+/// A second machine starts with the node id of a member, and with a configuration that `edit` has
 /// changed. It must be refused and end, without disturbing the cluster.
 fn duplicate_node_id(world: &mut World, edit: Edit) -> Check {
     let mut cluster = (*world.cluster()).clone();
     edit(&mut cluster);
-    let twin = world.add_host(cluster, world.hosts[1].node, UNOBSERVED);
+    let original = 1;
+    let twin = world.add_host(cluster, world.hosts[original].node, UNOBSERVED);
 
     for host in 0..4 {
         world.start(host);
@@ -306,9 +310,9 @@ fn duplicate_node_id(world: &mut World, edit: Edit) -> Check {
     world.installed.clear();
     world.lost_quorum.clear();
 
-    // The twin is kept away from host 1, so that only the coordinator can refuse it.
-    if coordinator(world) != 1 {
-        world.cut(&[(1, twin), (twin, 1)]);
+    // The twin is kept away from the original, so that only the coordinator can refuse it.
+    if coordinator(world) != original {
+        world.cut(&[(original, twin), (twin, original)]);
     }
 
     world.start(twin);
@@ -319,8 +323,8 @@ fn duplicate_node_id(world: &mut World, edit: Edit) -> Check {
     expect(world, stopped, "the second one has stopped because of its id")
 }
 
-/// Three other clusters with the same node ids, but another name or key, start on the same port.
-/// They must not disturb this one.
+/// Three other clusters with the same node ids, but another name, key, or both, start on the same
+/// port. They must not disturb this one.
 fn wrong_cluster(world: &mut World) -> Check {
     let mine = (*world.cluster()).clone();
     let other_clusters = [
@@ -356,7 +360,7 @@ fn wrong_cluster(world: &mut World) -> Check {
 /// A node joins with an older or newer version of the configuration. All nodes must end up with the
 /// newer one, without losing quorum (CF-06).
 fn other_version(world: &mut World, version: u64) -> Check {
-    for host in 0..3 {
+    for host in 0..LATECOMER {
         world.start(host);
     }
 
@@ -364,8 +368,8 @@ fn other_version(world: &mut World, version: u64) -> Check {
     world.lost_quorum.clear();
 
     let other = Cluster { config_version: version, ..(*world.cluster()).clone() };
-    world.hosts[3].cluster = std::rc::Rc::new(other);
-    world.start(3);
+    world.hosts[LATECOMER].cluster = std::rc::Rc::new(other);
+    world.start(LATECOMER);
     wait_whole(world, token(world) * 5)?;
 
     let mut daemons = world.hosts.iter().filter_map(|host| host.running.as_ref());
@@ -378,7 +382,7 @@ fn other_version(world: &mut World, version: u64) -> Check {
 /// A node joins with a configuration that has the cluster's version number, but other content. The
 /// nodes must notice the difference (CF-08), and end up with one configuration.
 fn other_config(world: &mut World, edit: Edit) -> Check {
-    for host in 0..3 {
+    for host in 0..LATECOMER {
         world.start(host);
     }
 
@@ -387,9 +391,9 @@ fn other_config(world: &mut World, edit: Edit) -> Check {
 
     let mut other = (*world.cluster()).clone();
     edit(&mut other);
-    world.hosts[3].cluster = std::rc::Rc::new(other);
-    world.hosts[3].observed = false;
-    world.start(3);
+    world.hosts[LATECOMER].cluster = std::rc::Rc::new(other);
+    world.hosts[LATECOMER].observed = false;
+    world.start(LATECOMER);
     wait_whole(world, token(world) * 5)?;
 
     let ids = world.hosts.iter().filter_map(|host| host.running.as_ref());
@@ -398,8 +402,8 @@ fn other_config(world: &mut World, edit: Edit) -> Check {
     expect(world, world.lost_quorum.is_empty(), "no node lost quorum")
 }
 
-/// A node that only its own configuration lists tries to join. It must be refused, without
-/// disturbing the cluster.
+/// A node that only its own configuration lists tries to join. It must not disturb the
+/// cluster.
 fn not_configured(world: &mut World) -> Check {
     let mut wider = (*world.cluster()).clone();
     wider.votes.extend(NodeId::new(9).map(|node| (node, 1)));

@@ -44,7 +44,6 @@ fn slow_reader(world: &mut World) -> Check {
     programs.flood(&[coordinator(world)], 64 * 1024);
 
     let mut was_named = false;
-
     for _ in 0..12 {
         programs.run_for(world, Duration::from_millis(500))?;
         was_named |= programs.hosts[slow].readers.bottleneck().is_some();
@@ -86,7 +85,8 @@ fn changing_views(world: &mut World) -> Check {
     heal(world)?;
     world.run_for(token(world))?;
 
-    // A sender may still send 32 KiB to a paused port, which these messages use up.
+    // A sender may still send 32 KiB to a paused port. These messages use that up, because each
+    // also counts with some overhead.
     for _ in 0..32 {
         let is_accepted = world.send_to_port(sender, PROGRAM, None, PORT, 960);
         expect(world, is_accepted, "an occasional sender does not wait for the slow program")?;

@@ -31,7 +31,6 @@ pub(super) fn all() -> Vec<Scenario> {
     let victims: [(&str, Pick); 3] =
         [("member", member), ("coordinator", coordinator), ("deputy", deputy)];
     let mut all = Vec::new();
-
     for (name, pick) in victims {
         all.push(Scenario::new(
             format!("stall-0.5T-{name}"),
@@ -129,6 +128,7 @@ fn dead_member_beside_stalling_one(world: &mut World) -> Check {
     let token = token(world);
     world.crash_together(&others(world, &[coordinator, stalling]));
 
+    // For 2.8 T in all, the member is stalled during the first half of each period of 0.7 T.
     for _ in 0..4 {
         world.stall(stalling, token * 35 / 100);
         world.run_for(token * 7 / 10)?;

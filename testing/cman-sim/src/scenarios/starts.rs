@@ -10,8 +10,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, few_views, heal, kill, leave_remove, member, others,
-        settle, split, together, token, until, wait_together,
+        PERCENT, all_claim, coordinator, expect, few_views, heal, kill, leave_remove, member,
+        others, settle, split, together, token, until, wait_together,
     },
 };
 use crate::{
@@ -33,7 +33,6 @@ const LEAVE_WITHIN: Duration = Duration::from_millis(200);
 
 pub(super) fn all() -> Vec<Scenario> {
     let mut all = Vec::new();
-
     for (nodes, seconds) in [(3, 2), (16, 4), (32, 8)] {
         all.push(Scenario::new(
             format!("cold-start-{nodes}"),
@@ -121,7 +120,7 @@ fn cold_start(world: &mut World, within: Duration) -> Check {
 /// hellos arrive after the node has joined. They must not cause further views.
 fn old_hello(world: &mut World) -> Check {
     world.options.quality =
-        Quality { late: 300_000, late_max: token(world) * 6 / 10, ..Quality::QUIET };
+        Quality { late: 30 * PERCENT, late_max: token(world) * 6 / 10, ..Quality::QUIET };
     world.network.quality = world.options.quality;
 
     for host in 0..3 {
@@ -130,16 +129,17 @@ fn old_hello(world: &mut World) -> Check {
 
     wait_together(world, token(world) * 8, &[0, 1, 2])?;
 
+    let joining = 3;
     for _ in 0..8 {
         world.installed.clear();
-        world.start(3);
+        world.start(joining);
         let within = token(world) * 8;
-        wait_together(world, within, &[0, 1, 2, 3])?;
+        wait_together(world, within, &[0, 1, 2, joining])?;
         world.run_for(within / 2)?;
         few_views(world, 2)?;
 
         world.run_for(REJOIN_DELAY_FORGOTTEN)?;
-        world.crash(3);
+        world.crash(joining);
         wait_together(world, within, &[0, 1, 2])?;
         world.run_for(REJOIN_DELAY_FORGOTTEN)?;
     }
@@ -273,10 +273,12 @@ fn disk_stalled(world: &mut World) -> Check {
     settle(world)?;
     world.set_disk_mode(0, DiskMode::Hangs);
 
+    // Each round uses up two epochs.
     for _ in 0..20 {
         world.crash(2);
         wait_together(world, token(world) * 2, &[0, 1])?;
         world.start(2);
+        // Repeated restarts delay the admission by up to a minute.
         let within = Duration::from_secs(70);
         until(world, within, "admitted again", |world| together(world, &[0, 1, 2]))?;
     }

@@ -5,8 +5,8 @@
 //! It is built from the *epoch*, which is the number of the view. A node that was cut off does not
 //! know the latest epoch, so nodes tie their epochs to the wall clock, with a margin of 60 s.
 //!
-//! In each scenario host 0 gets the lock while host 1 is cut off. Then host 1 gets quorum alone,
-//! and its token must be greater.
+//! In each scenario the old holder gets the lock while the new holder is cut off. Then the new
+//! holder gets quorum alone, and its token must be greater.
 
 use super::{
     PlainPlay, Scenario,
@@ -26,6 +26,13 @@ use cman_types::{
     lock::{LockName, LockTerms},
 };
 use core::time::Duration;
+
+/// The host that gets the lock first.
+const OLD_HOLDER: usize = 0;
+/// The host that is cut off meanwhile, and gets the lock afterwards.
+const NEW_HOLDER: usize = 1;
+/// The remaining host, in a cluster of three.
+const THIRD: usize = 2;
 
 /// Long enough for any view change or grant.
 const SETTLE_TIME: Duration = Duration::from_secs(30);
@@ -63,8 +70,8 @@ pub(super) fn all() -> Vec<Scenario> {
 
 fn request_lock(world: &mut World, host: usize) {
     if let Ok(name) = LockName::new("job") {
-        let request_lock = LockRequest::Acquire { id: 1, terms: LockTerms::new(name) };
-        world.client_request(host, Session(1), request_lock);
+        let request = LockRequest::Acquire { id: 1, terms: LockTerms::new(name) };
+        world.client_request(host, Session(1), request);
     }
 }
 
@@ -81,8 +88,8 @@ fn acquire(world: &mut World, host: usize, enable_grant: fn(&mut World)) -> Resu
 /// Waits until the lock is granted on `host`, and returns its fencing token.
 fn granted_token(world: &mut World, host: usize) -> Result<u64, Violation> {
     let token = |world: &World| {
-        world.lock_events.iter().find_map(|(at, _, event)| match &event.outcome {
-            LockOutcome::Granted(acquire) if *at == host => Some(acquire.token),
+        world.lock_events.iter().find_map(|(on, _, event)| match &event.outcome {
+            LockOutcome::Granted(grant) if *on == host => Some(grant.token),
             _ => None,
         })
     };
@@ -90,87 +97,89 @@ fn granted_token(world: &mut World, host: usize) -> Result<u64, Violation> {
     Ok(token(world).unwrap_or_default())
 }
 
-/// Cuts host 1 off, and lets host 0 take the lock with the help of `enable_old`. Then crashes all
-/// other hosts, and lets host 1 take the lock with the help of `enable_new`. Its token must be
-/// greater.
+/// Cuts the new holder off, and lets the old holder take the lock with the help of `enable_old`.
+/// Then crashes all hosts but the new holder, which takes the lock with the help of `enable_new`.
+/// Its token must be greater.
 fn pass_lock_to_cut_off_host(
     world: &mut World,
     enable_old: fn(&mut World),
     enable_new: fn(&mut World),
 ) -> Check {
-    split(world, &[1]);
+    split(world, &[NEW_HOLDER]);
     world.run_for(SETTLE_TIME)?;
-    let before = acquire(world, 0, enable_old)?;
+    let before = acquire(world, OLD_HOLDER, enable_old)?;
 
-    world.crash_together(&others(world, &[1]));
-    let after = acquire(world, 1, enable_new)?;
+    world.crash_together(&others(world, &[NEW_HOLDER]));
+    let after = acquire(world, NEW_HOLDER, enable_new)?;
     expect(world, after > before, format!("tokens grow: {after:#x} follows {before:#x}"))
 }
 
-/// Host 1 gets quorum because the operator declares the other nodes off.
+/// The new holder gets quorum because the operator declares the other nodes off.
 fn quorum_by_declaration(world: &mut World) -> Check {
     settle(world)?;
-    split(world, &[1]);
+    split(world, &[NEW_HOLDER]);
     world.run_for(SETTLE_TIME)?;
 
-    // A restart raises the majority's epoch to the wall clock, far above the epoch of host 1.
-    world.crash(2);
-    world.start(2);
+    // A restart raises the majority's epoch to the wall clock, far above the epoch of the new
+    // holder.
+    world.crash(THIRD);
+    world.start(THIRD);
     pass_lock_to_cut_off_host(world, |_| {}, declare_others_off)
 }
 
-/// Lowers the expected votes on host 1, so that it has quorum alone. If that is refused, the
-/// scenario fails because no grant follows.
+/// Lowers the expected votes on the new holder, so that it has quorum alone. If that is refused,
+/// the scenario fails because no grant follows.
 fn declare_others_off(world: &mut World) {
     let change = VoteChange::Expected { votes: 1 };
-    _ = world.command(1, Command::ChangeVotes { ticket: 1, change });
+    _ = world.command(NEW_HOLDER, Command::ChangeVotes { ticket: 1, change });
 }
 
-/// Each restart adds up to 4 to the epoch, so many quick `restarts` put the majority's epoch ahead
-/// of the clock. The majority grants the lock and dies, and host 1 takes over before the clock has
-/// caught up.
+/// Each restart adds up to 4 to the epoch, so many quick `restarts` put the majority's epoch
+/// ahead of the clock. The majority grants the lock and dies, and the new holder takes over before
+/// the clock has caught up.
 fn ahead_of_the_clock(world: &mut World, restarts: u32) -> Check {
     settle(world)?;
-    split(world, &[1]);
+    split(world, &[NEW_HOLDER]);
     world.run_for(SETTLE_TIME * 2)?;
 
-    // Host 2 restarts in isolation, so that the others do not delay its rejoin.
-    leave(world, 2)?;
-    split(world, &[2]);
+    // The third host restarts in isolation, so that the others do not delay its rejoin.
+    leave(world, THIRD)?;
+    split(world, &[THIRD]);
 
     for _ in 0..restarts {
-        world.start(2);
+        world.start(THIRD);
         world.run_for(Duration::from_millis(10))?;
-        world.crash(2);
+        world.crash(THIRD);
     }
 
-    // It brings its high epoch into a view with host 0.
+    // It brings its high epoch into a view with the old holder.
     world.heal();
-    split(world, &[1]);
-    world.start(2);
-    wait_together(world, SETTLE_TIME, &[0, 2])?;
-    request_lock(world, 0);
-    let before = granted_token(world, 0)?;
+    split(world, &[NEW_HOLDER]);
+    world.start(THIRD);
+    wait_together(world, SETTLE_TIME, &[OLD_HOLDER, THIRD])?;
+    request_lock(world, OLD_HOLDER);
+    let before = granted_token(world, OLD_HOLDER)?;
 
-    world.crash_together(&[0, 2]);
+    world.crash_together(&[OLD_HOLDER, THIRD]);
     world.run_for(Duration::from_secs(3))?;
     declare_others_off(world);
-    request_lock(world, 1);
-    let after = granted_token(world, 1)?;
+    request_lock(world, NEW_HOLDER);
+    let after = granted_token(world, NEW_HOLDER)?;
     expect(world, after > before, format!("tokens grow: {after:#x} follows {before:#x}"))
 }
 
-/// Host 1 loses the witness, which is the voter on shared storage that decides between two nodes.
-/// After the death of host 0, the operator takes the witness's vote for host 1.
+/// The new holder loses the witness, which is the voter on shared storage that decides between two
+/// nodes. After the death of the old holder, the operator takes the witness's vote for the new
+/// holder.
 fn quorum_by_taking_witness(world: &mut World) -> Check {
     witness::add(world);
     settle(world)?;
     world.run_for(SETTLE_TIME)?;
-    witness::set_way(world, 1, super::witness::away());
-    let reconnect = |world: &mut World| witness::set_way(world, 1, Way::default());
+    witness::set_way(world, NEW_HOLDER, super::witness::away());
+    let reconnect = |world: &mut World| witness::set_way(world, NEW_HOLDER, Way::default());
     let take_vote = |world: &mut World| {
         if let Some(witness) = &mut world.witness {
-            witness.take(1);
+            witness.take(NEW_HOLDER);
         }
     };
     pass_lock_to_cut_off_host(world, reconnect, take_vote)
@@ -181,14 +190,14 @@ fn quorum_by_fencing(world: &mut World) -> Check {
     settle(world)?;
     pass_lock_to_cut_off_host(
         world,
-        |world| report_fencing(world, 0),
-        |world| report_fencing(world, 1),
+        |world| report_fencing(world, OLD_HOLDER),
+        |world| report_fencing(world, NEW_HOLDER),
     )
 }
 
 /// Reports on host `by` that the other host of the pair has been fenced.
 fn report_fencing(world: &mut World, by: usize) {
     let step = FenceStep::Done { at: 1, agent: "fence_scsi".into(), period: None };
-    let request_lock = FenceRequest { node: world.hosts[1 - by].node, step };
-    world.client_request(by, Session(2), request_lock);
+    let request = FenceRequest { node: world.hosts[1 - by].node, step };
+    world.client_request(by, Session(2), request);
 }

@@ -33,6 +33,9 @@ use crate::{
 /// The host whose node has three of seven votes.
 const HEAVY: usize = 4;
 
+/// With so many votes, one node outvotes two others and a quorum device that has two votes.
+const MAJORITY_BESIDE_DEVICE: u32 = 6;
+
 pub(super) fn all() -> Vec<Scenario> {
     let mut weighted = Cluster::plain(5);
     weighted.votes[HEAVY].1 = 3;
@@ -91,8 +94,9 @@ pub(super) fn all() -> Vec<Scenario> {
 }
 
 /// Two nodes give up their votes, so that the heavy node alone has three of the five that are left.
-/// When the two return, the heavy node's disk hangs, and keeps the old count. The heavy node then
-/// restarts in isolation, where it is a majority by that count. The others must not act beside it.
+/// When the two return, the heavy node's disk hangs, so the disk still says that five votes are
+/// expected. The heavy node then restarts in isolation, where it is a majority by that count. The
+/// others must not act beside it.
 fn not_stored(world: &mut World) -> Check {
     settle(world)?;
     let gone = [0, 1];
@@ -129,7 +133,8 @@ pub(super) fn crash_and_withhold_plan(
 ) -> Check {
     let before = world.hosts[proposer].proposing;
     let end = world.now + nanos(token(world) * 2);
-    world.arm(TriggerPoint::Recovers, TriggeredFault::Crash { back_after: None }, 1);
+    let times = 1;
+    world.arm(TriggerPoint::Recovers, TriggeredFault::Crash { back_after: None }, times);
     world.run_while(end, |world| world.hosts[proposer].proposing == before)?;
 
     let paths: Vec<_> = lacking.iter().map(|&host| (proposer, host)).collect();
@@ -192,7 +197,7 @@ fn with_device(world: &mut World) -> Check {
     settle(world)?;
     let coordinator = coordinator(world);
     let rest = others(world, &[coordinator]);
-    give_votes(world, coordinator, 6)?;
+    give_votes(world, coordinator, MAJORITY_BESIDE_DEVICE)?;
 
     // The proposal has left already, and the answers still arrive, but the plan does not get out.
     world.cut(&paths_from(world, coordinator));
@@ -219,7 +224,7 @@ fn not_stored_with_device(world: &mut World) -> Check {
         world.trouble_disk(token * 8, host, DiskMode::Fails);
     }
 
-    give_votes(world, coordinator, 6)?;
+    give_votes(world, coordinator, MAJORITY_BESIDE_DEVICE)?;
     world.run_for(token * 2)?;
 
     split(world, &[coordinator]);
@@ -259,9 +264,10 @@ fn store_votes_alone(
     Ok(paths)
 }
 
-/// Two coordinators in turn store a change of votes that nobody else learns of. The first one
-/// returns, and its change is completed. The second change is newer, but must not give the others a
-/// quorum when the first node is cut off again.
+/// Two coordinators in turn store a change of votes that nobody else learns of: the first gives
+/// itself ten votes, and the second two. The first one returns, and its change is completed. The
+/// second change is newer, but must not give the others a quorum when the first node is cut off
+/// again.
 fn two_changes(world: &mut World) -> Check {
     settle(world)?;
     let first_coordinator = coordinator(world);

@@ -15,7 +15,7 @@ use core::time::Duration;
 
 use super::{
     Scenario,
-    helpers::{coordinator, expect, heal, others, settle, token, wait_together},
+    helpers::{SAFE, coordinator, expect, heal, others, settle, token, wait_together},
     message_helpers::{
         delivered_in_order, deliveries_of, none_delivered, nothing_installed, paths, send, stats,
         wait_delivered, wait_for_moment, wait_stage,
@@ -35,6 +35,9 @@ use crate::{
 
 /// The sequence number with which a message is delivered if it has no order record.
 const UNORDERED: u64 = 0;
+
+/// The size of each message, in bytes.
+const SMALL: usize = 100;
 
 /// An undisturbed message is delivered everywhere within this time.
 const SOON: Duration = Duration::from_millis(50);
@@ -102,6 +105,11 @@ fn coordinator_and_others(world: &World) -> (usize, Vec<usize>) {
     (coordinator, others(world, &[coordinator]))
 }
 
+/// Within this time after the coordinator's crash, another member has begun a view change.
+fn crash_detection_time(world: &World) -> Duration {
+    token(world) * 13 / 10
+}
+
 /// Converts `hosts` to an array, so that a scenario can give each host a name.
 fn into_array<const N: usize>(hosts: &[usize]) -> Result<[usize; N], Violation> {
     let wrong = || Violation::new("scenario", &[], format!("not {N} but {hosts:?}"));
@@ -125,7 +133,7 @@ fn resend_next_view(world: &mut World) -> Check {
 
     // The message reaches the majority, but nothing comes back.
     world.cut(&paths(&majority, &minority));
-    let key = send(world, sender, 100)?;
+    let key = send(world, sender, SMALL)?;
     wait_delivered(world, SOON, &majority, key)?;
     none_delivered(world, &minority, key, "the sender's side does not receive the order records")?;
 
@@ -158,12 +166,11 @@ fn two_orders(world: &mut World) -> Check {
 
     // The names of the three senders give the order of their node ids.
     world.cut(&paths(&with_records, &without_records));
-    let one = send(world, high, 100)?;
+    let one = send(world, high, SMALL)?;
     wait_delivered(world, SOON, &with_records, one)?;
-    let two = send(world, low, 100)?;
+    let two = send(world, low, SMALL)?;
     wait_delivered(world, SOON, &with_records, two)?;
-    let is_safe = true;
-    let safe = world.send_message(middle, 100, is_safe);
+    let safe = world.send_message(middle, SMALL, SAFE);
     world.run_for(SOON)?;
 
     world.cut(&paths(&without_records, &with_records));
@@ -206,12 +213,12 @@ fn beyond_the_hole(world: &mut World) -> Check {
     // The survivors miss the first message, and their requests for it do not get through.
     world.cut(&paths(&[sender], &survivors));
     world.cut(&paths(&survivors, &crashing));
-    let missing = send(world, sender, 100)?;
+    let missing = send(world, sender, SMALL)?;
     wait_delivered(world, SOON, &crashing, missing)?;
 
     world.mend(&paths(&[sender], &survivors));
-    let next = send(world, sender, 100)?;
-    let effect = send(world, reader, 100)?;
+    let next = send(world, sender, SMALL)?;
+    let effect = send(world, reader, SMALL)?;
     wait_delivered(world, SOON, &crashing, next)?;
     wait_delivered(world, SOON, &crashing, effect)?;
     let requests_sent =
@@ -220,7 +227,7 @@ fn beyond_the_hole(world: &mut World) -> Check {
 
     let holes_before = world.coverage.count(CoveragePoint::Holes);
     world.crash_together(&crashing);
-    let own = send(world, b, 100)?;
+    let own = send(world, b, SMALL)?;
     wait_together(world, token(world) * 4, &survivors)?;
     wait_delivered(world, SOON, &survivors, own)?;
 
@@ -250,7 +257,7 @@ fn early_recovered(world: &mut World) -> Check {
         world.network.data.close(host);
     }
 
-    let key = send(world, sender, 100)?;
+    let key = send(world, sender, SMALL)?;
     wait_delivered(world, SOON, &have, key)?;
 
     world.crash(sender);
@@ -276,7 +283,7 @@ fn early_free(world: &mut World) -> Check {
     let (coordinator, rest) = coordinator_and_others(world);
     let [sender, a, b, late] = into_array(&rest)?;
     world.network.data.close(late);
-    let key = send(world, sender, 100)?;
+    let key = send(world, sender, SMALL)?;
     wait_delivered(world, SOON, &[coordinator, sender, a, b], key)?;
 
     // After this time, the others no longer wait for the late member (R-55o).
@@ -302,7 +309,7 @@ fn late_order_record(world: &mut World) -> Check {
     let survivors = [a, b, sender, slow];
 
     let sent = stats(world, sender).sent_units;
-    let key = send(world, sender, 100)?;
+    let key = send(world, sender, SMALL)?;
     wait_for_moment(world, SOON, "it is sent", |world| stats(world, sender).sent_units > sent)?;
 
     // The order record is delayed by 1.35 T, which is longer than it takes to detect a crash.
@@ -313,7 +320,7 @@ fn late_order_record(world: &mut World) -> Check {
     let sent_at = world.now;
     world.crash(coordinator);
     world.network.quality = usual;
-    wait_stage(world, token(world) * 13 / 10, &survivors, ProposalStage::Flush)?;
+    wait_stage(world, crash_detection_time(world), &survivors, ProposalStage::Flush)?;
 
     // One member's answers are lost, which keeps the view change open until the record arrives.
     let lost = paths(&[slow], &[a, b, sender]);
@@ -346,12 +353,12 @@ fn hole_is_filled_in_next_plan(world: &mut World) -> Check {
     world.cut(&paths(&[sender, holder], &lack));
     world.cut(&paths(&[proposer, slow], &[coordinator]));
     world.network.data.close(slow);
-    let key = send(world, sender, 100)?;
+    let key = send(world, sender, SMALL)?;
     wait_delivered(world, SOON, &[coordinator], key)?;
 
     // A second message is ordered behind it.
     let sent = stats(world, quick).sent_units;
-    let behind = send(world, quick, 100)?;
+    let behind = send(world, quick, SMALL)?;
     wait_for_moment(world, SOON, "it is sent", |world| stats(world, quick).sent_units > sent)?;
     world.cut(&[(quick, coordinator)]);
     wait_delivered(world, SOON, &[coordinator, holder], behind)?;
@@ -359,10 +366,11 @@ fn hole_is_filled_in_next_plan(world: &mut World) -> Check {
 
     // The proposer cannot reach `holder`, so its plan has a hole. It crashes after sending the
     // plan. `quick` has everything that this plan requires, but `slow` does not.
-    world.arm(TriggerPoint::Recovers, TriggeredFault::Crash { back_after: None }, 1);
+    let times = 1;
+    world.arm(TriggerPoint::Recovers, TriggeredFault::Crash { back_after: None }, times);
     let holes_before = world.coverage.count(CoveragePoint::Holes);
     let dead = |world: &World| !world.hosts[proposer].is_alive();
-    wait_for_moment(world, token(world) * 13 / 10, "a plan is sent", dead)?;
+    wait_for_moment(world, crash_detection_time(world), "a plan is sent", dead)?;
     let counted = world.coverage.count(CoveragePoint::Holes) - holes_before;
     expect(world, counted == 1, format!("{counted} holes planned for, not one"))?;
 

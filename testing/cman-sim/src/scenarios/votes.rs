@@ -141,11 +141,12 @@ fn expected_lowered(world: &mut World) -> Check {
     expect(world, shown == [Some(2); 5], format!("two are expected by all: {shown:?}"))
 }
 
-/// The majority changes the votes of host 2 shortly before or after a partition ends. All nodes
-/// must end up with the new votes.
+/// The majority changes the votes of one of its nodes shortly before or after a partition ends. All
+/// nodes must end up with the new votes.
 fn votes_while_healing(world: &mut World, prng: &mut Prng) -> Check {
     settle(world)?;
 
+    let changed = 2;
     for round in 0..16u32 {
         let paths = split(world, &[0, 1]);
         let within = token(world) * 4;
@@ -154,22 +155,24 @@ fn votes_while_healing(world: &mut World, prng: &mut Prng) -> Check {
         world.run_for(token(world))?;
 
         let votes = 1 + round % 3;
+        // The request is made on any host of the majority.
         let by = 2 + usize::try_from(prng.below(3)).unwrap_or(0);
         let percent = u32::try_from(prng.below(60)).unwrap_or(0);
         let gap = token(world) * percent / 100;
         if prng.below(2) == 0 {
-            set_votes(world, by, 2, votes)?;
+            set_votes(world, by, changed, votes)?;
             world.run_for(gap)?;
             world.mend(&paths);
         } else {
             world.mend(&paths);
             world.run_for(gap)?;
-            set_votes(world, by, 2, votes)?;
+            set_votes(world, by, changed, votes)?;
         }
 
         let bound = token(world) * 40;
         wait_whole(world, bound)?;
-        let agreed = |world: &World| (0..5).all(|host| votes_of(world, host, 2) == Some(votes));
+        let agreed =
+            |world: &World| (0..5).all(|host| votes_of(world, host, changed) == Some(votes));
         until(world, within, "all count in the new way", agreed)?;
     }
 
@@ -188,7 +191,8 @@ fn votes_and_death(world: &mut World, prng: &mut Prng) -> Check {
         let points =
             [TriggerPoint::FirstRecovered, TriggerPoint::Recovers, TriggerPoint::InstallsHalf];
         let back_after = Some(token(world) * (1 + u32::try_from(prng.below(5)).unwrap_or(0)));
-        world.arm(points[round % points.len()], TriggeredFault::Crash { back_after }, 1);
+        let times = 1;
+        world.arm(points[round % points.len()], TriggeredFault::Crash { back_after }, times);
         let by = member(world);
         let coordinator = coordinator(world);
         let votes = 1 + u32::try_from(prng.below(4)).unwrap_or(0);
@@ -279,10 +283,12 @@ fn heavy_node_alone(world: &mut World) -> Check {
 fn changes_keep_quorum(world: &mut World) -> Check {
     settle(world)?;
     let by = member(world);
+    let changed = 0;
 
     for votes in [2, 1, 3] {
-        set_votes(world, by, 0, votes)?;
-        let agreed = |world: &World| (0..3).all(|host| votes_of(world, host, 0) == Some(votes));
+        set_votes(world, by, changed, votes)?;
+        let agreed =
+            |world: &World| (0..3).all(|host| votes_of(world, host, changed) == Some(votes));
         let within = token(world) / 2;
         until(world, within, "all count in the new way", agreed)?;
         world.run_for(token(world) * 2)?;
@@ -303,17 +309,18 @@ fn changes_keep_quorum(world: &mut World) -> Check {
     expect(world, lost == 0, format!("{lost} losses of quorum at a death, none expected"))
 }
 
-/// Host 0 gets five of nine votes. The others must remember that when they restart without it, and
-/// so have no quorum.
+/// One node gets five of nine votes. The others must remember that when they restart without it,
+/// and so have no quorum.
 fn more_votes_remembered(world: &mut World) -> Check {
     settle(world)?;
-    let rest = others(world, &[0]);
-    set_votes(world, 0, 0, 5)?;
+    let heavy = 0;
+    let rest = others(world, &[heavy]);
+    set_votes(world, heavy, heavy, 5)?;
     world.run_for(token(world))?;
-    let paths = split(world, &[0]);
+    let paths = split(world, &[heavy]);
     let within = token(world) * 3;
-    wait_together(world, within, &[0])?;
-    until(world, within, "it acts alone", |world| all_claim(world, &[0]))?;
+    wait_together(world, within, &[heavy])?;
+    until(world, within, "it acts alone", |world| all_claim(world, &[heavy]))?;
 
     world.crash_together(&rest);
 

@@ -14,8 +14,8 @@
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, heal, kept_quorum, leave, nothing_changed, others, propose,
-        settle, split, together, until,
+        PERCENT, all_claim, coordinator, expect, heal, kept_quorum, leave, nothing_changed, others,
+        propose, settle, split, together, until,
     },
     missed_switches::version,
 };
@@ -84,12 +84,11 @@ fn pair() -> Cluster {
 
 pub(super) fn all() -> Vec<Scenario> {
     let good = Way::default();
-    // The rates `lost` and `failing` are per million requests.
     let stores = [
         ("fast", good),
         ("slow", Way { there: ms(150), back: ms(150), ..good }),
-        ("losing", Way { lost: 50_000, ..good }),
-        ("failing", Way { failing: 1_000_000, there: ms(150), back: ms(150), ..good }),
+        ("losing", Way { lost: 5 * PERCENT, ..good }),
+        ("failing", Way { failing: 100 * PERCENT, there: ms(150), back: ms(150), ..good }),
     ];
     let text = "one of two nodes fails in each way: one continues in time, and keeps its quorum";
     let failures = stores.map(|(name, connection)| {
@@ -151,6 +150,7 @@ fn unfinished_proposal(world: &mut World) -> Check {
         disk.and_then(|disk| disk.slots[0].state()).is_some_and(|state| state.accepted.is_some())
     };
 
+    // A host that sees another disk cannot write to the witness.
     let other_disk = Way { is_unmounted: true, ..Way::default() };
     set_way(world, 1, other_disk);
     split(world, &[0]);
@@ -230,7 +230,8 @@ fn sole_survivor(world: &mut World) -> Check {
     witness::restart(world, 0);
     world.run_for(LONG)?;
 
-    // Its partner returns. That must not reach the store, or it would get the vote (W-18).
+    // Its partner returns, also without the store. With the store, the partner would write a record
+    // for both, which would end the sole vote (W-18).
     set_way(world, 1, away());
     world.start(1);
     until(world, LONG, "the partner joins", |world| acts_alone(world, &[0, 1]))?;
@@ -466,15 +467,16 @@ fn halves(world: &mut World) -> Check {
 /// their clocks drift apart as fast as they may (W-04).
 fn drifting_half(world: &mut World) -> Check {
     let fast = coordinator(world);
-    let slow = others(world, &[fast]);
+    let rest = others(world, &[fast]);
+    let slow = rest[0];
     world.set_rate(fast, PERFECT + ERROR_MAX);
-    world.set_rate(slow[0], PERFECT - ERROR_MAX);
+    world.set_rate(slow, PERFECT - ERROR_MAX);
 
-    for &host in &slow[1..] {
+    for &host in &rest[1..] {
         world.crash(host);
     }
 
-    let mut half = [fast, slow[0]];
+    let mut half = [fast, slow];
     half.sort_unstable();
     one_continues(world, TAKEOVER_MAX, &[&half])
 }

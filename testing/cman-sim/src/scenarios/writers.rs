@@ -43,6 +43,9 @@ const LONG: Duration = Duration::from_secs(30);
 /// Long enough to deliver a message and to write it to the disks.
 const MOMENT: Duration = Duration::from_millis(500);
 const GUARD: GuardPromise = GuardPromise { within_ms: 8000, settings: None };
+/// The numbers of the locks of two different units.
+const UNIT: usize = 0;
+const OTHER_UNIT: usize = 1;
 /// The client that sends all requests.
 const SESSION: Session = Session(2_000_000);
 
@@ -160,7 +163,7 @@ fn restart(world: &mut World, hosts: &[usize]) -> Check {
 /// Starts a unit on host 2, and cuts that host off while the unit keeps running.
 fn lose_holder(world: &mut World) -> Check {
     form_with_guards(world)?;
-    request_lock(world, 2, 0, LockKind::FencedUnit);
+    request_lock(world, 2, UNIT, LockKind::FencedUnit);
     expect_start(world, 2)?;
     split(world, &[2]);
     wait_for_quorum(world, &[0, 1])
@@ -174,7 +177,7 @@ fn left_over(world: &mut World) -> Check {
     report(world, 0, 2, fenced_by("fence_scsi"))?;
 
     world.crash(2);
-    world.hosts[2].unit_files.extend(name(0));
+    world.hosts[2].unit_files.extend(name(UNIT));
     world.heal();
     world.start(2);
     wait_for_quorum(world, &[0, 1, 2])?;
@@ -201,7 +204,7 @@ fn interrupted(world: &mut World) -> Check {
     machines.restore(world)?;
     machines.run(world, MOMENT)?;
 
-    request_lock(world, 2, 0, LockKind::FencedUnit);
+    request_lock(world, 2, UNIT, LockKind::FencedUnit);
     machines.run(world, LONG)?;
     expect(world, !is_granted(world, 2), "a node without its storage gets no fenced unit")?;
     report(world, 2, 2, FenceStep::Unfenced)?;
@@ -219,16 +222,16 @@ fn no_storage(world: &mut World) -> Check {
     wait_for_quorum(world, &[0, 1, 2])?;
 
     // Its waiting request must not hold up another node.
-    request_lock(world, 2, 0, LockKind::FencedUnit);
+    request_lock(world, 2, UNIT, LockKind::FencedUnit);
     expect_no_start(world, 2, LONG)?;
-    request_lock(world, 0, 0, LockKind::FencedUnit);
+    request_lock(world, 0, UNIT, LockKind::FencedUnit);
     until(world, MOMENT, "the next one need not overtake it", |world| is_granted(world, 0))?;
 
     // After a restart of its daemon, it waits until it has checked its devices.
     world.crash(2);
     world.start(2);
     wait_for_quorum(world, &[0, 1, 2])?;
-    request_lock(world, 2, 1, LockKind::FencedUnit);
+    request_lock(world, 2, OTHER_UNIT, LockKind::FencedUnit);
     expect_no_start(world, 2, LONG)?;
     report(world, 2, 2, FenceStep::Checked { service: Some("".into()) })?;
     expect_start(world, 2)
@@ -258,7 +261,7 @@ fn device_returns(world: &mut World) -> Check {
     }
 
     for host in [0, 1] {
-        request_lock(world, host, 0, LockKind::FencedUnit);
+        request_lock(world, host, UNIT, LockKind::FencedUnit);
     }
 
     expect_start(world, 1)?;
@@ -272,7 +275,7 @@ fn device_returns(world: &mut World) -> Check {
 /// Checks that a unit on host 0 waits for the machine that used to be host 2, until an
 /// administrator confirms that this former machine is off.
 fn waits_for_former_machine(world: &mut World) -> Check {
-    request_lock(world, 0, 1, LockKind::FencedUnit);
+    request_lock(world, 0, OTHER_UNIT, LockKind::FencedUnit);
     expect_no_start(world, 0, LONG)?;
     let is_named =
         status(world, 0).is_some_and(|status| status.former_machines == [world.hosts[2].node]);
@@ -319,8 +322,8 @@ fn forgotten(world: &mut World) -> Check {
 
     // The start-up phase ends without any absent node being fenced.
     report(world, 0, 0, FenceStep::Settle { unknown: NodeSet::new() })?;
-    request_lock(world, 0, 0, LockKind::Unit);
-    request_lock(world, 1, 1, LockKind::Unit);
+    request_lock(world, 0, UNIT, LockKind::Unit);
+    request_lock(world, 1, OTHER_UNIT, LockKind::Unit);
     expect_no_start(world, 0, LONG)?;
     expect_start(world, 1)?;
 
@@ -337,7 +340,7 @@ fn slow_disks(world: &mut World) -> Check {
         world.set_disk_mode(host, DiskMode::Hangs);
     }
 
-    request_lock(world, 2, 0, LockKind::FencedUnit);
+    request_lock(world, 2, UNIT, LockKind::FencedUnit);
     expect_no_start(world, 2, LONG)?;
     let are_named = status(world, 2).is_some_and(|status| status.awaited_disks.len() == 2);
     expect(world, are_named, "the status names the disks")?;
@@ -385,46 +388,50 @@ fn majority(world: &mut World) -> Check {
     wait_for_quorum(world, &[0, 1])?;
     restart(world, &[0, 1])?;
     expect_record(world, 0, 2, |record| record.standing == Standing::Left)?;
-    request_lock(world, 0, 0, LockKind::FencedUnit);
+    request_lock(world, 0, UNIT, LockKind::FencedUnit);
     expect_start(world, 0)
 }
 
-/// Host 2 leaves, and host 0 stores that and crashes. Host 2 returns and starts a unit, which only
-/// host 1 sees, whose disk is in the mode `disk`. When hosts 0 and 1 restart, they must not trust
-/// the outdated record of host 0.
+/// The host `writer` leaves, and `stale` stores that and crashes. The writer returns and starts a
+/// unit. Only `observer` sees that, while its disk is in the mode `disk`. When the stale host and
+/// the observer restart, they must not trust the outdated record that the writer has left.
 fn return_unseen(world: &mut World, disk: DiskMode) -> Check {
+    let stale = 0;
+    let observer = 1;
+    let writer = 2;
+
     form_with_guards(world)?;
-    leave(world, 2)?;
-    wait_for_quorum(world, &[0, 1])?;
-    world.crash(0);
+    leave(world, writer)?;
+    wait_for_quorum(world, &[stale, observer])?;
+    world.crash(stale);
 
-    world.set_disk_mode(1, disk);
-    world.start(2);
-    wait_for_quorum(world, &[1, 2])?;
-    report(world, 1, 0, fenced_by("administrator"))?;
-    request_lock(world, 2, 0, LockKind::FencedUnit);
-    expect_start(world, 2)?;
+    world.set_disk_mode(observer, disk);
+    world.start(writer);
+    wait_for_quorum(world, &[observer, writer])?;
+    report(world, observer, stale, fenced_by("administrator"))?;
+    request_lock(world, writer, UNIT, LockKind::FencedUnit);
+    expect_start(world, writer)?;
 
-    split(world, &[2]);
-    world.crash(1);
-    world.set_disk_mode(1, DiskMode::Works(USUAL_LATENCY));
+    split(world, &[writer]);
+    world.crash(observer);
+    world.set_disk_mode(observer, DiskMode::Works(USUAL_LATENCY));
 
-    // After the first restart, host 0 must have corrected its record too.
+    // After the first restart, the stale host must have corrected its record too.
     for _ in 0..2 {
-        restart(world, &[0, 1])?;
-        request_lock(world, 0, 0, LockKind::FencedUnit);
-        expect_no_start(world, 0, LONG)?;
+        restart(world, &[stale, observer])?;
+        request_lock(world, stale, UNIT, LockKind::FencedUnit);
+        expect_no_start(world, stale, LONG)?;
     }
     Ok(())
 }
 
-/// Host 1 has stored the return, and its newer record must prevail (FR-17).
+/// The observer has stored the return, and its newer record must prevail (FR-17).
 fn returned(world: &mut World) -> Check {
     return_unseen(world, DiskMode::Works(USUAL_LATENCY))
 }
 
-/// Host 1 could not store the return, so the two do not have enough complete disks to trust any
-/// record (FR-19).
+/// The observer could not store the return, so the two do not have enough complete disks to trust
+/// any record (FR-19).
 fn lost_memory(world: &mut World) -> Check {
     return_unseen(world, DiskMode::Fails)
 }
@@ -432,24 +439,27 @@ fn lost_memory(world: &mut World) -> Check {
 /// Both nodes of a pair lose power, and only the standby boots again. It must remember that its
 /// partner has a guard, so that it can fence the partner by waiting (FR-19).
 fn with_witness(world: &mut World) -> Check {
+    let standby = 0;
+    let holder = 1;
+
     witness::add(world);
     form_with_guards(world)?;
-    request_lock(world, 1, 0, LockKind::FencedUnit);
-    expect_start(world, 1)?;
+    request_lock(world, holder, UNIT, LockKind::FencedUnit);
+    expect_start(world, holder)?;
 
-    world.crash(1);
-    restart(world, &[0])?;
-    request_lock(world, 0, 0, LockKind::FencedUnit);
-    expect_no_start(world, 0, LONG)?;
-    expect_record(world, 0, 1, |record| record.guard_ms == Some(GUARD.within_ms))?;
-    report(world, 0, 1, fenced_by("fence_cman"))?;
-    expect_start(world, 0)?;
+    world.crash(holder);
+    restart(world, &[standby])?;
+    request_lock(world, standby, UNIT, LockKind::FencedUnit);
+    expect_no_start(world, standby, LONG)?;
+    expect_record(world, standby, holder, |record| record.guard_ms == Some(GUARD.within_ms))?;
+    report(world, standby, holder, fenced_by("fence_cman"))?;
+    expect_start(world, standby)?;
 
     // After another restart it remembers that fencing, and need not wait again.
     world.lock_events.clear();
-    restart(world, &[0])?;
-    request_lock(world, 0, 0, LockKind::FencedUnit);
-    expect_start(world, 0)
+    restart(world, &[standby])?;
+    request_lock(world, standby, UNIT, LockKind::FencedUnit);
+    expect_start(world, standby)
 }
 
 /// The survivor of a pair gets a state directory from before its partner had a guard. It then needs
@@ -469,7 +479,7 @@ fn restored(world: &mut World) -> Check {
     report(world, 0, 1, fenced_by("administrator"))?;
 
     for _ in 0..3 {
-        request_lock(world, 0, 0, LockKind::FencedUnit);
+        request_lock(world, 0, UNIT, LockKind::FencedUnit);
         expect_start(world, 0)?;
         world.lock_events.clear();
         restart(world, &[0])?;
@@ -477,37 +487,41 @@ fn restored(world: &mut World) -> Check {
     Ok(())
 }
 
-/// Host 0 has stored that host 1 has left, and then its disk hangs. Host 1 returns, gets the
-/// witness's vote, and starts a unit. When host 0 later restarts alone, the witness's log shows
-/// that a node was added in between, so it must not trust its record (FR-19, W-20).
+/// The host `stale` has stored that `writer` has left, and then its disk hangs. The writer returns,
+/// gets the witness's vote, and starts a unit. When the stale host later restarts alone, the
+/// witness's log shows that a node was added in between, so it must not trust its record (FR-19,
+/// W-20).
 fn broken_streak(world: &mut World) -> Check {
+    let stale = 0;
+    let writer = 1;
+
     witness::add(world);
     form_with_guards(world)?;
-    leave(world, 1)?;
-    wait_for_quorum(world, &[0])?;
+    leave(world, writer)?;
+    wait_for_quorum(world, &[stale])?;
     world.run_for(LONG)?;
 
-    world.set_disk_mode(0, DiskMode::Hangs);
-    world.start(1);
-    wait_for_quorum(world, &[0, 1])?;
+    world.set_disk_mode(stale, DiskMode::Hangs);
+    world.start(writer);
+    wait_for_quorum(world, &[stale, writer])?;
     world.run_for(LONG)?;
-    world.crash(0);
-    wait_for_quorum(world, &[1])?;
-    report(world, 1, 0, fenced_by("administrator"))?;
-    request_lock(world, 1, 0, LockKind::FencedUnit);
-    expect_start(world, 1)?;
+    world.crash(stale);
+    wait_for_quorum(world, &[writer])?;
+    report(world, writer, stale, fenced_by("administrator"))?;
+    request_lock(world, writer, UNIT, LockKind::FencedUnit);
+    expect_start(world, writer)?;
 
-    world.start(0);
-    wait_for_quorum(world, &[0, 1])?;
+    world.start(stale);
+    wait_for_quorum(world, &[stale, writer])?;
     world.run_for(LONG)?;
-    // Only the daemon of host 1 ends, so its unit runs on.
-    world.crash_together(&[0, 1]);
-    world.set_disk_mode(0, DiskMode::Works(USUAL_LATENCY));
+    // Only the daemon of the writer ends, so its unit runs on.
+    world.crash_together(&[stale, writer]);
+    world.set_disk_mode(stale, DiskMode::Works(USUAL_LATENCY));
 
     for _ in 0..2 {
-        restart(world, &[0])?;
-        request_lock(world, 0, 0, LockKind::FencedUnit);
-        expect_no_start(world, 0, LONG)?;
+        restart(world, &[stale])?;
+        request_lock(world, stale, UNIT, LockKind::FencedUnit);
+        expect_no_start(world, stale, LONG)?;
     }
     Ok(())
 }
@@ -546,56 +560,64 @@ fn device_restart(world: &mut World) -> Check {
     })
 }
 
-/// Host 0 sees host 2 leave, and is then cut off. Host 2 returns and starts a unit, which only host
-/// 1 sees, and cannot store. When the restarted host 1 joins host 0, they must wait for host 2,
-/// although host 0 has been running all along (FR-19).
+/// The member `stale` sees `writer` leave, and is then cut off. The writer returns and starts a
+/// unit. Only `forgetful` sees that, but cannot store it, and restarts. When it joins the stale
+/// member, they must wait for the writer, although that member has been running all along (FR-19).
 fn stale_member(world: &mut World) -> Check {
+    let stale = 0;
+    let forgetful = 1;
+    let writer = 2;
+
     form_with_guards(world)?;
-    world.set_disk_mode(1, DiskMode::Fails);
-    leave(world, 2)?;
-    wait_for_quorum(world, &[0, 1])?;
+    world.set_disk_mode(forgetful, DiskMode::Fails);
+    leave(world, writer)?;
+    wait_for_quorum(world, &[stale, forgetful])?;
 
-    split(world, &[0]);
-    world.start(2);
-    wait_for_quorum(world, &[1, 2])?;
-    report(world, 1, 0, fenced_by("fence_cman"))?;
-    request_lock(world, 2, 0, LockKind::FencedUnit);
-    expect_start(world, 2)?;
+    split(world, &[stale]);
+    world.start(writer);
+    wait_for_quorum(world, &[forgetful, writer])?;
+    report(world, forgetful, stale, fenced_by("fence_cman"))?;
+    request_lock(world, writer, UNIT, LockKind::FencedUnit);
+    expect_start(world, writer)?;
 
-    world.crash(1);
+    world.crash(forgetful);
     world.heal();
-    split(world, &[2]);
-    world.start(1);
-    wait_for_quorum(world, &[0, 1])?;
-    request_lock(world, 0, 0, LockKind::FencedUnit);
-    expect_no_start(world, 0, LONG)
+    split(world, &[writer]);
+    world.start(forgetful);
+    wait_for_quorum(world, &[stale, forgetful])?;
+    request_lock(world, stale, UNIT, LockKind::FencedUnit);
+    expect_no_start(world, stale, LONG)
 }
 
-/// The holder is replaced by a new machine, which meets only host 1 and then leaves cleanly. Host 1
-/// never knew of the unit. When it rejoins host 0, they must still wait for the old machine
-/// (FR-16).
+/// The holder is replaced by a new machine, which meets only `unaware` and then leaves cleanly.
+/// That host never knew of the unit. When it rejoins `aware`, they must still wait for the old
+/// machine (FR-16).
 fn replaced_unseen(world: &mut World) -> Check {
+    let aware = 0;
+    let unaware = 1;
+    let holder = 2;
+
     form_with_guards(world)?;
-    leave(world, 1)?;
-    wait_for_quorum(world, &[0, 2])?;
-    request_lock(world, 2, 0, LockKind::FencedUnit);
-    expect_start(world, 2)?;
+    leave(world, unaware)?;
+    wait_for_quorum(world, &[aware, holder])?;
+    request_lock(world, holder, UNIT, LockKind::FencedUnit);
+    expect_start(world, holder)?;
 
-    world.crash(2);
-    split(world, &[0]);
-    world.hosts[2].disk.lose();
-    world.hosts[2].machine += 1;
+    world.crash(holder);
+    split(world, &[aware]);
+    world.hosts[holder].disk.lose();
+    world.hosts[holder].machine += 1;
 
-    for host in [1, 2] {
+    for host in [unaware, holder] {
         world.start(host);
     }
 
-    wait_together(world, LONG, &[1, 2])?;
+    wait_together(world, LONG, &[unaware, holder])?;
     world.run_for(MOMENT)?;
-    leave(world, 2)?;
+    leave(world, holder)?;
     world.run_for(LONG)?;
 
     world.heal();
-    wait_for_quorum(world, &[0, 1])?;
+    wait_for_quorum(world, &[aware, unaware])?;
     waits_for_former_machine(world)
 }
