@@ -314,8 +314,7 @@ fn two_hubs(world: &mut World, prng: &mut Prng) -> Check {
         world.cut(&paths);
         world.run_for(draw_percent_of_token(world, prng, 40..240))?;
 
-        // Each of the seven hosts is on the coordinator's side of the split with a chance of a
-        // half.
+        // Each other host is put on either side of the split at random.
         let side: Vec<usize> =
             (0..7).filter(|&host| host == coordinator || prng.below(2) == 0).collect();
         let split_paths = split(world, &side);
