@@ -1,4 +1,8 @@
 //! Runs the health check and the readiness check of a service.
+//!
+//! A check consists of a TCP port that must accept connections, a shell command that must succeed,
+//! or both. With two special exit statuses, the command can name the cause of a failure: 198 means
+//! that this node is at fault, and 199 that the service is only busy (KP-43).
 
 mod port;
 
@@ -17,8 +21,9 @@ use cman_service::{
 use cman_types::{secret::secrets_within, text::one_line};
 use std::{io, net::IpAddr, process::Command, time::Duration};
 
-/// The command comes in the environment, because every user can read the arguments of a process.
-/// The shell gives up the keeper's protection from the OOM killer before it has any child.
+/// The shell script that runs the command of a check. It takes the command from the environment,
+/// because every user can read the arguments of a process. Before it starts any child, it gives up
+/// the protection from the OOM killer that it has inherited from the keeper.
 const SCRIPT: &str =
     r#"echo 0 2>/dev/null >/proc/self/oom_score_adj; eval "unset CMAN_CHECK; $CMAN_CHECK""#;
 
@@ -71,8 +76,11 @@ impl Check {
         self
     }
 
-    /// Tries the port and then the command. Returns when the check has ended, its time is over, or
+    /// Tries the port and then the command. Blocks until the check has ended, has timed out, or
     /// `cancel` is woken, so the main thread must not call this.
+    ///
+    /// Returns [`Shortage`] if the check has failed while this node is short of processes or file
+    /// descriptors, because such a failure says nothing about the service.
     pub(crate) fn run(&self, cancel: &Waker) -> Result<Outcome, Shortage> {
         let outcome = self.try_port_and_command(cancel);
         if outcome.result.is_err() {
@@ -82,18 +90,18 @@ impl Check {
     }
 
     fn try_port_and_command(&self, cancel: &Waker) -> Outcome {
-        let of_port = self
+        let port_result = self
             .port
             .map(|port| port::check(&self.addresses, port, clock::now() + self.timeout, cancel));
         let Some(command) = &self.command else {
-            return Outcome { result: of_port.unwrap_or(Ok(())), output: String::new() };
+            return Outcome { result: port_result.unwrap_or(Ok(())), output: String::new() };
         };
 
-        // A port that is closed or overrun does not show why, but the command may know. A command
-        // that learns nothing, because its login is refused, must not overrule the port. So it is
-        // told the result.
+        // If the port is closed or overloaded, the command may be able to find out why, so it runs
+        // in any case. It is told the result of the port: a command whose login is refused cannot
+        // judge the service by itself.
         let mut variables = self.variables.clone();
-        if let Some(result) = &of_port {
+        if let Some(result) = &port_result {
             let verdict = match result {
                 Ok(()) => "passed",
                 Err(failure) if failure.kind == FailureKind::TimedOut => "timed-out",
@@ -103,10 +111,11 @@ impl Check {
         }
         let outcome = run_command(command, &variables, self.timeout, cancel);
 
+        // A failure of the port is the result, unless the command has named a cause.
         let names_cause = outcome.result.as_ref().is_err_and(|failure| {
             matches!(failure.kind, FailureKind::NodeFault | FailureKind::Busy)
         });
-        match of_port {
+        match port_result {
             Some(Err(failure)) if !names_cause => Outcome { result: Err(failure), ..outcome },
             _ => outcome,
         }
@@ -121,10 +130,11 @@ fn url_host(ip: IpAddr) -> String {
     }
 }
 
-/// The runs of one check, one after the other.
+/// Starts and cancels the successive runs of one check. Each run has a number, so that the late
+/// result of a cancelled run can be ignored.
 #[derive(Debug, Default)]
 pub(crate) struct Runs {
-    /// The number of the present run, and what cancels it.
+    /// The number of the run in progress, and the waker that cancels it.
     current: Option<(u64, Waker)>,
     /// The output of the last run if it failed, so that the same text is not logged again.
     output: String,
@@ -134,9 +144,10 @@ impl Runs {
     /// Starts a run in a new thread, which sends [`Message::Checked`] with this number.
     pub(crate) fn start(&mut self, check: Check, number: u64, outbox: &Outbox) -> io::Result<()> {
         let cancel = Waker::new()?;
-        let (its_cancel, outbox) = (cancel.clone(), outbox.clone());
+        let thread_cancel = cancel.clone();
+        let outbox = outbox.clone();
         let report =
-            move || outbox.send(Message::Checked { number, outcome: check.run(&its_cancel) });
+            move || outbox.send(Message::Checked { number, outcome: check.run(&thread_cancel) });
         std::thread::Builder::new().spawn(report)?;
         self.current = Some((number, cancel));
         Ok(())
@@ -148,22 +159,22 @@ impl Runs {
         }
     }
 
-    /// Returns whether this is the number of the current run, which has now ended.
+    /// Records that the run with this number has ended. Returns false if it is not the current run.
     pub(crate) fn finish(&mut self, number: u64) -> bool {
         self.current.take_if(|(own, _)| *own == number).is_some()
     }
 
     /// Returns the output of a run if it has failed with a different text than the previous one.
-    pub(crate) fn news_in<'a>(&mut self, outcome: &'a Outcome) -> Option<&'a str> {
+    pub(crate) fn new_failure_output<'a>(&mut self, outcome: &'a Outcome) -> Option<&'a str> {
         let output = if outcome.result.is_ok() { "" } else { &outcome.output };
-        let is_news = output != self.output && !output.is_empty();
+        let is_new = output != self.output && !output.is_empty();
         output.clone_into(&mut self.output);
-        is_news.then_some(output)
+        if is_new { Some(output) } else { None }
     }
 }
 
-/// Runs a command line in the shell. Nothing of its process group remains, because that could keep
-/// a file system busy.
+/// Runs a command line in the shell. Afterwards its whole process group is killed, because a
+/// remaining process could keep a file system busy.
 pub(crate) fn run_command(
     command: &str,
     variables: &[(&str, String)],
@@ -180,6 +191,7 @@ pub(crate) fn run_command(
         starts_daemons: false,
     };
     let (status, output) = child::run(&mut shell, options);
+
     let result = match status {
         Ok(status) => check_result::of_status(status),
         Err(error @ child::Error::Timeout(_)) => {
@@ -187,6 +199,7 @@ pub(crate) fn run_command(
         }
         Err(error) => Err(CheckFailure::new(FailureKind::Unexplained, error.to_string())),
     };
+
     let output = child::hide(&output, secrets_within(command));
     Outcome { result, output: one_line(&Vec::from_iter(output.split_whitespace()).join(" ")) }
 }
@@ -209,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_status_is_the_result() {
+    fn the_exit_status_of_the_command_decides_the_result() {
         let never = Waker::new().unwrap();
         assert_eq!(result("test $CMAN_SERVICE = web", &never), Ok(()));
         assert_eq!(result("exit 7", &never), Err("status 7".to_owned()));
@@ -217,7 +230,7 @@ mod tests {
         assert_eq!(result("kill -9 $$", &never), Err("signal 9".to_owned()));
     }
 
-    /// KP-43
+    /// Any other failure is unexplained, or a timeout (KP-43).
     #[test]
     fn only_two_statuses_name_a_cause() {
         use FailureKind::{Busy, NodeFault, TimedOut, Unexplained};
@@ -242,12 +255,13 @@ mod tests {
             fencing: false,
             stop_time: Duration::ZERO,
         };
+
         let check = Check::new(Some(command.to_owned()), port, Duration::from_secs(2), &work, 1);
         let outcome = check.try_port_and_command(&Waker::new().unwrap());
         outcome.result.map_err(|failure| failure.kind)
     }
 
-    /// KP-43
+    /// The listener is bound to 127.0.0.1 only, so its port is closed on 127.0.0.2 (KP-43).
     #[test]
     fn the_command_learns_the_result_of_the_port_and_may_explain_it() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -255,14 +269,18 @@ mod tests {
         let with_open_port = |command| run_with_port("127.0.0.1", port, command);
         let with_closed_port = |command| run_with_port("127.0.0.2", port, command);
 
+        // This command acts like one whose login is refused: it reports the service as busy, unless
+        // the port has failed too.
         let refused_login = "test $CMAN_PORT_CHECK = failed || exit 199; exit 1";
         assert_eq!(with_open_port(refused_login), Err(FailureKind::Busy));
         assert_eq!(with_closed_port(refused_login), Err(FailureKind::Unexplained));
+
+        // The command can name the cause of a closed port, but cannot turn it into a success.
         assert_eq!(with_closed_port("exit 199"), Err(FailureKind::Busy));
         assert_eq!(with_closed_port("true"), Err(FailureKind::Unexplained));
     }
 
-    /// KP-43
+    /// The port and the command each have the full timeout (KP-43).
     #[test]
     fn a_port_that_is_overrun_leaves_the_command_time_to_say_busy() {
         // The kernel ignores further requests while the queue of a listener is full.
@@ -287,9 +305,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let pipe = directory.path().join("pipe");
         assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-        // `timeout` leaves the process group.
+        // `timeout` leaves the process group of the check. Its child keeps the pipe open, so the
+        // reader sees the end of the file only when that child has been killed.
         let command = format!("timeout 600 sleep 600 > {} & wait", pipe.display());
         let reader = std::thread::spawn(|| std::fs::File::open(pipe)?.read(&mut [0]));
+
         let never = Waker::new().unwrap();
         assert_eq!(result(&command, &never), Err("no result within 1 s".to_owned()));
         assert_eq!(reader.join().unwrap().unwrap(), 0);

@@ -1,4 +1,5 @@
-//! Runs a program in a process group of its own, with a time limit.
+//! Runs a program in a process group of its own, with a time limit, and captures one of its output
+//! streams. Checks, OCF agents and tools such as `mount` are all run through this module.
 
 mod survivors;
 
@@ -21,7 +22,7 @@ use std::{
     time::Duration,
 };
 
-/// One read empties a pipe of the usual size.
+/// The usual capacity of a pipe, so that a single read empties it.
 const PIPE_BYTES: usize = 1 << 16;
 
 /// Which output of a program is kept.
@@ -69,7 +70,7 @@ pub(crate) fn run(command: &mut Command, options: RunOptions<'_>) -> (Result<i32
     (status, text)
 }
 
-/// Replaces these secrets, and those that can be recognized.
+/// Masks these secrets in a text, and also anything in it that looks like a password.
 pub(crate) fn hide<'a>(text: &'a str, secrets: impl Iterator<Item = &'a str>) -> String {
     let mut secrets: Vec<_> = secrets.chain(secrets_within(text)).collect();
     // Replace the longest first, because one secret may contain another.
@@ -77,19 +78,22 @@ pub(crate) fn hide<'a>(text: &'a str, secrets: impl Iterator<Item = &'a str>) ->
     secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN))
 }
 
+/// Runs the program, appends what it prints to `output`, and returns its exit status.
 fn execute(
     command: &mut Command,
     options: RunOptions<'_>,
     output: &mut Vec<u8>,
 ) -> Result<i32, Error> {
     let deadline = clock::now() + options.timeout;
+    // An earlier run of the same command may be stuck in the kernel. Do not add another one.
     let identity = survivors::identity(command);
     if !survivors::wait_for(&identity, deadline, options.cancel) {
         let is_late = clock::now() >= deadline;
         return Err(if is_late { Error::Timeout(options.timeout) } else { Error::Cancelled });
     }
 
-    // `command` keeps the pipe open, so that it is readable only when it has bytes.
+    // `command` keeps the writing end open, so the reader never sees the end of the file, and is
+    // readable only when there is output.
     let (reader, writer) = io::pipe().map_err(Error::Spawn)?;
     match options.stream {
         Stream::Output => command.stdout(writer).stderr(Stdio::null()),
@@ -100,21 +104,24 @@ fn execute(
     // The child must not inherit the keeper's protection from the OOM killer.
     let _has_ended = fs::write(format!("/proc/{}/oom_score_adj", child.id()), "0");
     let pid = Pid::from_child(&child);
-    let end = wait(pid, deadline, options, &reader, output);
-    if end.is_err() {
+
+    let waited = wait(pid, deadline, options, &reader, output);
+    if waited.is_err() {
         survivors::kill(&identity, pid);
     }
-    if end.is_err() || !options.starts_daemons {
+    if waited.is_err() || !options.starts_daemons {
         // The child is not reaped yet, so no other group can have this number.
         let _is_empty = kill_process_group(pid, Signal::KILL);
     }
-    if let Err(error) = end {
+    if let Err(error) = waited {
         // Reap it in the background: a process that waits for a dead disk survives even SIGKILL.
         let _zombie = std::thread::Builder::new().spawn(move || child.wait());
         return Err(error);
     }
+
     let status = child.wait()?;
     if options.starts_daemons {
+        // Close the writing end that `command` holds, so that only a daemon can still have it.
         command.stdout(Stdio::null()).stderr(Stdio::null());
         discard_rest(reader)?;
     }
@@ -124,12 +131,14 @@ fn execute(
 /// Keeps draining the pipe, so that a daemon which has inherited it does not get SIGPIPE. The
 /// reader has to be a separate process, because the daemon outlives this one.
 fn discard_rest(reader: PipeReader) -> io::Result<()> {
+    // `HUP` means that no process has the writing end any more.
     let mut fds = [PollFd::new(&reader, PollFlags::empty())];
     if poll(&mut fds, Some(&Timespec::default())).is_ok()
         && fds[0].revents().contains(PollFlags::HUP)
     {
         return Ok(());
     }
+
     let mut cat = Command::new("cat");
     cat.current_dir("/").stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
     let mut cat = cat.spawn()?;
@@ -139,7 +148,7 @@ fn discard_rest(reader: PipeReader) -> io::Result<()> {
 /// Collects the output of the process until it has ended.
 fn wait(
     pid: Pid,
-    end: Instant,
+    deadline: Instant,
     options: RunOptions<'_>,
     mut reader: &PipeReader,
     output: &mut Vec<u8>,
@@ -149,21 +158,23 @@ fn wait(
     loop {
         let fds = [process.as_fd(), options.cancel.as_fd(), reader.as_fd()];
         let mut fds = fds.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN));
-        let left = end.since(clock::now()).try_into().map_err(io::Error::other)?;
+        let left = deadline.since(clock::now()).try_into().map_err(io::Error::other)?;
         match poll(&mut fds, Some(&left)) {
             Err(Errno::INTR) => continue,
             result => result.map_err(io::Error::from)?,
         };
         let [has_ended, is_cancelled, has_output] = fds.map(|fd| !fd.revents().is_empty());
+
         if has_output {
             let count = reader.read(&mut bytes)?;
             output.extend(&bytes[..count.min(options.output_bytes_max - output.len())]);
         }
+
         if has_ended {
             return Ok(());
         } else if is_cancelled {
             return Err(Error::Cancelled);
-        } else if clock::now() >= end {
+        } else if clock::now() >= deadline {
             return Err(Error::Timeout(options.timeout));
         }
     }

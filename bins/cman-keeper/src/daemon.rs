@@ -1,4 +1,5 @@
-//! The calls that wait for the daemon. It may hang, so the main thread makes none of them.
+//! The keeper's calls to the local cluster daemon that wait for a reply. The daemon may hang, so
+//! they run in background threads, which send their results to the main thread.
 
 use crate::{
     PROGRAM,
@@ -28,12 +29,13 @@ pub(crate) fn configuration(daemon: &mut Connection) -> crate::Result<Parsed> {
     Ok(cman_config::parse("the configuration in force", &daemon.configuration()?)?)
 }
 
-/// Reports the configuration in force.
+/// Reads the configuration in force, and sends it to the main thread.
 fn report_configuration(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
-    // Two threads call this, and the keeper follows the configuration that arrives last. They take
-    // turns, so that an older reading cannot overtake a newer one (KP-11).
-    static TURN: Mutex<()> = Mutex::new(());
-    let _turn = TURN.lock();
+    // Two threads call this, and the keeper follows the configuration that arrives last. The mutex
+    // keeps an older reading from overtaking a newer one (KP-11).
+    static READING: Mutex<()> = Mutex::new(());
+    let _guard = READING.lock();
+
     let mut daemon = connect(run_dir)?;
     let status = daemon.status()?;
     let reading =
@@ -47,17 +49,22 @@ fn report_configuration(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
 pub(crate) fn follow(run_dir: &Path, outbox: &Outbox) -> ! {
     let mut failures = 0_u32;
     loop {
-        let error = follow_one(run_dir, outbox).err();
-        let error = error.filter(|error| !error.downcast_ref().is_some_and(Error::is_not_running));
-        failures = if error.is_some() { failures.saturating_add(1) } else { 0 };
-        if let Some(error) = error.filter(|_| failures == SILENT_FAILURES_MAX) {
-            log(&format!("waiting for the daemon: {error}"));
+        match follow_connection(run_dir, outbox) {
+            // A daemon that is simply not running is normal, and is not counted as a failure.
+            Err(error) if !error.downcast_ref().is_some_and(Error::is_not_running) => {
+                failures = failures.saturating_add(1);
+                if failures == SILENT_FAILURES_MAX {
+                    log(&format!("waiting for the daemon: {error}"));
+                }
+            }
+            _ => failures = 0,
         }
         thread::sleep(CONNECT_PAUSE);
     }
 }
 
-fn follow_one(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
+/// Reports the events of one connection to the daemon, until that connection ends.
+fn follow_connection(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
     // The subscription comes first, so that no change is missed.
     let events = connect(run_dir)?.subscribe()?;
     report_configuration(run_dir, outbox)?;
@@ -74,8 +81,8 @@ fn follow_one(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
     Ok(())
 }
 
-/// Waits for a daemon, and reports a session for locks. The configuration comes first, because a
-/// new daemon may have another one.
+/// Waits for a daemon, opens a session for lock requests, and hands it to the main thread. The
+/// configuration is sent first, because a restarted daemon may have a different one.
 pub(crate) fn open_session(run_dir: &Path, outbox: &Outbox) {
     let open = || -> crate::Result<()> {
         let session = LockSession::open(run_dir, Socket::Admin, PROGRAM)?;
@@ -83,9 +90,11 @@ pub(crate) fn open_session(run_dir: &Path, outbox: &Outbox) {
         outbox.send(Message::Connected(Box::new(session)));
         Ok(())
     };
+
     let mut is_removed = false;
     // The error is not logged, because `follow` reports an unreachable daemon.
     while open().is_err() {
+        // The daemon leaves this file when it exits because its node was removed from the cluster.
         if !is_removed && run_dir.join(REMOVED_FILE).exists() {
             is_removed = true;
             outbox.send(Message::Removed);
@@ -100,6 +109,7 @@ pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
     let config = configuration(&mut daemon)?.config;
     let own = daemon.status()?.node;
     let locks = daemon.service_locks()?;
+
     let service = config.services.iter().find(|service| lock.service() == Some(&service.name));
     if let Some(service) = service
         && should_fail_back(&config, service, &Reports::of(&service.name, &locks), own)
@@ -110,8 +120,11 @@ pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
     Ok(())
 }
 
-/// After an overlap, the only intact data may be in the memory of the running service (OU-07).
-/// Any failback could move that service, because its unit may require that of another one.
+/// Whether the cluster reports an *overlap*: some service has run on two nodes at once.
+///
+/// The only intact data may then be in the memory of the running instance, so it must not be moved
+/// (OU-07). That rules out the failback of every service, because moving one service can also move
+/// another one that requires its unit.
 fn has_overlap(daemon: &mut Connection) -> Result<bool, Error> {
     let problems = daemon.diagnosis()?.map(|diagnosis| diagnosis.problems).unwrap_or_default();
     Ok(problems.iter().any(|problem| problem.code == ProblemCode::ServiceOverlap))

@@ -1,7 +1,7 @@
 //! Tests one disk of a service: reads from its device, and examines its file system (KP-26).
 //!
-//! Each probe has a thread of its own, because it does not return while the disk hangs. The state
-//! machine starts no further probe of that disk meanwhile, and measures the time itself.
+//! Each such *probe* has a thread of its own, because it does not return while the disk hangs. The
+//! service's state machine applies the timeout, and starts no further probe of the disk meanwhile.
 
 use crate::{
     freeze,
@@ -27,16 +27,21 @@ const EXT_MAGIC_OFFSET: usize = 1024 + 0x38;
 const EXT_MAGIC: u16 = 0xef53;
 const EXT_STATE_OFFSET: usize = 1024 + 0x3a;
 const EXT_STATE_HAS_ERRORS: u16 = 2;
-/// A file system is full with less free space than this, and less than a twentieth of its size.
-/// Programs give up before the last block: PostgreSQL, for example, needs 16 MiB at a time.
+
+/// A file system counts as full when its free space is below this, and also below a twentieth of
+/// its size. Programs fail before the last block is used: PostgreSQL, for example, needs 16 MiB at
+/// a time.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 
-/// Starts a probe for the slot with this number. The result arrives as [`Message::DiskProbed`].
+/// Starts a probe for the service with the number `slot`. The result arrives as
+/// [`Message::DiskProbed`]. The file system is examined only if the service has the disk in use on
+/// this node.
 pub(crate) fn start(slot: u64, disk: Disk, is_in_use: bool, outbox: &Outbox) -> io::Result<()> {
     let outbox = outbox.clone();
     let report = move || {
         let result = match probe(&disk, is_in_use) {
             Ok(state) => Ok(Ok(state)),
+            // The disk is not to blame if the node is short of threads or file descriptors.
             Err(error) => shortage::rule_out().map(|()| Err(error.to_string())),
         };
         outbox.send(Message::DiskProbed { slot, directory: disk.directory, result });
@@ -46,6 +51,7 @@ pub(crate) fn start(slot: u64, disk: Disk, is_in_use: bool, outbox: &Outbox) -> 
 
 fn probe(disk: &Disk, is_in_use: bool) -> io::Result<DiskState> {
     let mount = if is_in_use { mount_on(&disk.directory)? } else { None };
+
     // The device comes first. Unlike a call to the file system, its read can be abandoned when the
     // keeper exits, so a disk that hangs does not delay a restart or a shutdown.
     let Some(device) = device_to_read(disk, mount.as_ref())? else {
@@ -58,6 +64,7 @@ fn probe(disk: &Disk, is_in_use: bool) -> io::Result<DiskState> {
         }
         result => result?,
     };
+
     Ok(DiskState {
         was_read: true,
         file_system: mount.as_ref().map_or(Ok(FileSystemState::NotMounted), file_system_state)?,
@@ -65,7 +72,8 @@ fn probe(disk: &Disk, is_in_use: bool) -> io::Result<DiskState> {
     })
 }
 
-/// An unconnected nbd or loop device is empty, and an inactive device may also report its medium.
+/// Whether a read error only means that the device has not been activated. An unconnected nbd or
+/// loop device is empty, and other inactive devices report a missing or wrong medium.
 fn means_inactive(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::UnexpectedEof
         || matches!(Errno::from_io_error(error), Some(Errno::NOMEDIUM | Errno::MEDIUMTYPE))
@@ -82,20 +90,25 @@ fn mount_on(directory: &str) -> io::Result<Option<Entry>> {
     Ok(take(Path::new(directory)).or_else(|| take(&real_path(Path::new(directory)))))
 }
 
-/// The path of the block device behind a disk. `None` if there is none to test: an earlier step may
-/// have yet to create it, and a missing device is an obstacle anyway.
+/// The path of the block device behind a disk, or `None` if there is no device to test.
+///
+/// A missing device is not an error while the disk is not mounted: an earlier step of the service
+/// may have yet to create it, and otherwise it is reported elsewhere. An unmounted DRBD device is
+/// skipped, because a standby must not open it.
 fn device_to_read<'a>(disk: &'a Disk, mount: Option<&'a Entry>) -> io::Result<Option<&'a str>> {
     let number_of = |path: &str| {
         let number = device_number(Path::new(path)).ok()?;
         Some(format!("{}:{}", major(number), minor(number)))
     };
+
     let configured = disk.device.as_deref();
     let Some(mount) = mount else {
         return Ok(configured.filter(|path| number_of(path).is_some() && !is_on_drbd(path)));
     };
 
-    // A disk that returns after an outage may get a new device, and the configured path then leads
-    // there. But the file system still depends on the old one. btrfs has a virtual device number.
+    // A disk that returns after an outage may get a new device, to which the configured path then
+    // leads, while the file system still depends on the old device. So a path is used only if it
+    // leads to the mounted device. A virtual device number, as btrfs has, cannot be compared.
     let is_virtual = mount.number.starts_with("0:");
     let is_mounted = |path: &&str| match number_of(path) {
         // The configured device may be a broken one that `btrfs replace` has taken out.
@@ -104,6 +117,7 @@ fn device_to_read<'a>(disk: &'a Disk, mount: Option<&'a Entry>) -> io::Result<Op
         None => false,
     };
     let found = configured.into_iter().chain([mount.mount.device.as_str()]).find(is_mounted);
+
     let has_vanished = if is_virtual {
         mount.mount.device.starts_with("/dev/")
     } else {
@@ -115,7 +129,7 @@ fn device_to_read<'a>(disk: &'a Disk, mount: Option<&'a Entry>) -> io::Result<Op
     Ok(found)
 }
 
-/// Nothing is written here, so an idle disk stays idle.
+/// Examines a mounted file system without writing to it, so that an idle disk stays idle.
 fn file_system_state(mount: &Entry) -> io::Result<FileSystemState> {
     // The kernel answers this from its cache, but XFS and ext4 refuse it once they have shut down.
     let answer = getxattr(mount.directory(), "user.cman-probe", &mut [0_u8; 0]);
@@ -142,7 +156,8 @@ fn is_full(usage: &StatVfs) -> bool {
     lacks_inodes || bytes(usage.f_bavail) < FREE_BYTES_MIN.min(bytes(usage.f_blocks) / 20)
 }
 
-/// XFS and btrfs have no such mark. They shut down or become read-only when they find damage.
+/// Whether the block has an ext superblock that records errors. XFS and btrfs have no such flag:
+/// they shut down or become read-only when they find damage.
 fn is_ext_with_errors(first_block: &[u8]) -> bool {
     let field = |offset| Some(u16::from_le_bytes(*first_block.get(offset..)?.first_chunk()?));
     field(EXT_MAGIC_OFFSET) == Some(EXT_MAGIC)
@@ -153,12 +168,12 @@ fn is_ext_with_errors(first_block: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    /// KP-26
+    /// The bytes are the magic number and the state, in which 1 means clean and 2 errors (KP-26).
     #[test]
     fn only_an_ext_superblock_with_the_error_flag_needs_a_repair() {
         let block = |magic_and_state: [u8; 4]| {
             let mut block = vec![0; READ_BYTES];
-            block[1080..1084].copy_from_slice(&magic_and_state);
+            block[EXT_MAGIC_OFFSET..EXT_MAGIC_OFFSET + 4].copy_from_slice(&magic_and_state);
             block
         };
         assert!(is_ext_with_errors(&block([0x53, 0xef, 3, 0])));
@@ -166,13 +181,17 @@ mod tests {
         assert!(!is_ext_with_errors(&block([0, 0, 3, 0])));
     }
 
-    /// KP-26
+    /// Such a path gives an empty result instead of a failure of the disk (KP-26).
     #[test]
     fn a_path_that_is_not_a_block_device_is_not_opened() {
         for device in ["/dev/null", "/", "/dev/missing"] {
-            let (device, directory) = (Some(device.to_owned()), "/missing".to_owned());
-            let disk = Disk { device, directory, may_be_inactive: false };
-            assert_eq!(probe(&disk, true).unwrap(), DiskState::default());
+            let disk = Disk {
+                device: Some(device.to_owned()),
+                directory: "/missing".to_owned(),
+                may_be_inactive: false,
+            };
+            let is_in_use = true;
+            assert_eq!(probe(&disk, is_in_use).unwrap(), DiskState::default());
         }
     }
 }

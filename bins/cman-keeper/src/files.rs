@@ -1,4 +1,4 @@
-//! Writes and removes the keeper's files, with errors that say where the trouble is.
+//! Writes and removes the keeper's files, with errors that name the path.
 //!
 //! The system's own message, such as "No space left on device", would leave an administrator to
 //! guess which file system is meant.
@@ -32,11 +32,13 @@ pub(crate) fn remove_file(path: &Path) -> io::Result<()> {
     regular_file::if_exists(fs::remove_file(path)).map(drop).map_err(at(path))
 }
 
-/// Says so if there is no room for the record and the permits that each start of a unit needs.
+/// Returns a message if the file system of the run directory is full. No service could start then,
+/// because the keeper has to write files there before each start.
 pub(crate) fn lack_of_room() -> Option<String> {
     let directory = Path::new(PERMITS_DIR).parent()?;
     let room = rustix::fs::statvfs(directory).ok()?;
     // A file system without a limit reports a size of zero.
-    let is_full = room.f_blocks > 0 && room.f_bfree == 0 || room.f_files > 0 && room.f_ffree == 0;
-    is_full.then(|| format!("{} is full", directory.display()))
+    let lacks_blocks = room.f_blocks > 0 && room.f_bfree == 0;
+    let lacks_inodes = room.f_files > 0 && room.f_ffree == 0;
+    (lacks_blocks || lacks_inodes).then(|| format!("{} is full", directory.display()))
 }

@@ -1,9 +1,10 @@
-//! Notices a frozen file system, and thaws one (KP-45).
+//! Detects a file system that has been frozen, as by `fsfreeze`, and thaws it (KP-45).
 //!
-//! The test blocks in the kernel for as long as the freeze lasts, and no signal ends it. A keeper
-//! with such a thread could not die, and would not be restarted. So the test runs in a process of
-//! its own, of which at most one waits for a directory. The others are used again, because starting
-//! one for each probe would cost more than everything else that an idle keeper does.
+//! The test for a freeze blocks in the kernel for as long as the freeze lasts, and no signal
+//! interrupts it. A keeper with such a thread could not exit, and so would not be restarted. The
+//! test therefore runs in a child process, the *tester*. At most one tester is blocked on each
+//! directory. Testers that did not block are reused, because starting one for each test would cost
+//! more than everything else that an idle keeper does.
 
 use crate::log;
 use cman_io::{freeze, lock::Lock};
@@ -25,7 +26,8 @@ use std::{
 
 /// A file system that is not frozen lets the test pass within microseconds.
 const FROZEN_AFTER: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
-/// The control groups that may take a tester over. In a container, only the second one accepts it.
+/// The control groups to which a blocked tester can be moved, out of the keeper's unit. In a
+/// container, only the second one accepts it.
 const OTHER_GROUPS: [&str; 2] =
     ["/sys/fs/cgroup/cgroup.procs", "/sys/fs/cgroup/init.scope/cgroup.procs"];
 
@@ -54,7 +56,10 @@ impl Tester {
         matches!(self.0.try_wait(), Ok(None))
     }
 
-    /// The time counts from the first byte, because a busy machine is slow to run a process.
+    /// Lets the tester test a directory, and returns whether it gets stuck.
+    ///
+    /// The tester writes one byte before the test and one after it. The timeout counts from the
+    /// first byte, because a busy machine may be slow to run the process at all.
     fn is_blocked_by(&mut self, directory: &str) -> bool {
         let (Some(input), Some(output)) = (&mut self.0.stdin, &mut self.0.stdout) else {
             return false;
@@ -63,6 +68,7 @@ impl Tester {
         if input.write_all(request.as_bytes()).and_then(|()| output.read_exact(&mut [0])).is_err() {
             return false;
         }
+
         let has_answer = |output: &ChildStdout| {
             retry_on_intr(|| poll(&mut [PollFd::new(output, PollFlags::IN)], Some(&FROZEN_AFTER)))
         };
@@ -74,28 +80,33 @@ impl Tester {
     }
 }
 
-/// While the tester is waiting, it also keeps the mount busy, so that nobody can unmount it.
+/// Whether the file system on a directory is frozen. If it is, a tester stays blocked on it, and
+/// keeps the mount busy until the thaw.
 pub(crate) fn is_frozen(directory: &str) -> io::Result<bool> {
     WAITING.lock().retain(|_, tester| tester.is_alive());
     if WAITING.lock().contains_key(directory) {
         return Ok(true);
     }
+
     let mut tester = Tester::idle_or_new()?;
     if !tester.is_blocked_by(directory) {
         IDLE.lock().push(tester);
         return Ok(false);
     }
-    // Without further input, it ends at the thaw.
+
+    // Close the tester's input, so that it exits after the thaw.
     tester.0.stdin = None;
-    // systemd does not restart a unit before the last of its processes has ended.
+
+    // Move the tester out of the keeper's unit, because systemd does not restart a unit before all
+    // its processes have ended.
     let pid = tester.0.id().to_string();
     let _may_stay = OTHER_GROUPS.iter().any(|group| fs::write(group, &pid).is_ok());
     WAITING.lock().insert(directory.to_owned(), tester);
     Ok(true)
 }
 
-/// Reads directories, each followed by a zero byte, until the input ends. Writes one byte before
-/// the test of each, and one after it.
+/// The main loop of a tester. Reads directories, each followed by a zero byte, until the input
+/// ends. Writes one byte before the test of each directory, and one after it.
 pub(crate) fn serve_tests() -> io::Result<()> {
     for directory in io::stdin().lock().split(0) {
         let directory = OsString::from_vec(directory?);
@@ -112,7 +123,10 @@ pub(crate) fn thaw(service: &str, directory: &str) {
     if !THAWING.lock().insert(directory.to_owned()) {
         return;
     }
-    let (service, name) = (service.to_owned(), directory.to_owned());
+
+    let service = service.to_owned();
+    let name = directory.to_owned();
+
     let thread = thread::Builder::new().spawn(move || {
         match freeze::thaw(Path::new(&name)) {
             Ok(true) => log(&format!("{service}: thawed {name}, because the stop cannot wait")),

@@ -1,5 +1,9 @@
-//! Watches the guard of this machine, and withdraws its promise if the watchdog fails to reset the
-//! machine (KP-42). [`GuardWatch`] decides when.
+//! Watches this machine's *guard*, and tells the cluster if its watchdog does not work (KP-42).
+//!
+//! The guard is the program that feeds the watchdog. It has made a *promise* to the other nodes: if
+//! this node loses quorum, its services end in time, by a reset if necessary. So the others can
+//! count the node as fenced just by waiting. If a reset is due and does not happen, the promise is
+//! false, and the keeper *withdraws* it in the guard's place. [`GuardWatch`] decides when.
 
 use crate::{
     Cli, Result, daemon,
@@ -21,10 +25,10 @@ use std::{
 
 pub(crate) struct LocalGuard {
     pub(crate) watch: GuardWatch,
-    /// The directory with the guard's lock file and its deadline.
+    /// The directory with the guard's lock file, and the file that says when a reset is due.
     directory: PathBuf,
     run_dir: PathBuf,
-    /// The last withdrawal, which waits for the daemon and for a disk.
+    /// The thread of the latest withdrawal, which waits for the daemon and for a disk.
     withdrawal: Option<JoinHandle<()>>,
 }
 
@@ -38,7 +42,7 @@ impl LocalGuard {
         }
     }
 
-    /// Looks at the guard's files, and begins a withdrawal in the background if one is due.
+    /// Reads the guard's files, and begins a withdrawal in the background if one is due.
     pub(crate) fn check(&mut self, outbox: &Outbox) {
         let now = clock::now();
         let has_died = has_died(&self.directory);
@@ -71,6 +75,8 @@ fn distrust_watchdog(directory: &Path, run_dir: &Path, outbox: &Outbox) -> Resul
     if withdrawal.is_ok() {
         outbox.send(Message::PromiseWithdrawn);
     }
+
+    // Store the failure for the next boot, even if the other nodes could not be told.
     let state_dir = reset_test::state_dir();
     reset_test::store_missed_reset(&state_dir)
         .map_err(|error| format!("that cannot be stored in {}: {error}", state_dir.display()))?;
@@ -87,7 +93,8 @@ fn distrust_watchdog(directory: &Path, run_dir: &Path, outbox: &Outbox) -> Resul
     Ok(())
 }
 
-/// Returns when the other members have stored the withdrawal (FR-18).
+/// Withdraws the promise, by reporting a guard with a time of zero. Returns when the other members
+/// have stored the withdrawal (FR-18).
 fn withdraw_promise(run_dir: &Path) -> Result<()> {
     let mut daemon = daemon::connect(run_dir)?;
     let own = daemon.status()?.node;

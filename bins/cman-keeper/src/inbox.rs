@@ -1,4 +1,7 @@
-//! How other threads report to the main thread.
+//! The queue through which background threads report to the keeper's main thread.
+//!
+//! The main thread keeps each service in a *slot*. Messages identify a service by the number of its
+//! slot, which is never reused, so a late message cannot reach a newer service with the same name.
 
 use crate::{
     check::Outcome,
@@ -20,10 +23,16 @@ use std::{
     sync::{Arc, mpsc::Sender},
 };
 
+/// The state of a disk, or a description of its failure.
+type DiskResult = Result<DiskState, String>;
+
+/// A report to the main thread. [`Shortage`] in place of a result means that the node lacked the
+/// processes or file descriptors to get one.
 #[derive(Debug)]
 pub(crate) enum Message {
+    /// The daemon has accepted a new session for lock requests.
     Connected(Box<LockSession>),
-    /// Two threads send this, so an older version may arrive after a newer one.
+    /// The configuration has been read from the daemon.
     Configured(KeeperConfig),
     /// Nodes have joined this node's part of the cluster.
     Merged,
@@ -31,51 +40,25 @@ pub(crate) enum Message {
     Removed,
     /// The other members no longer rely on this machine's watchdog.
     PromiseWithdrawn,
-    /// A report about the units of a slot, made after `orders` of its orders were carried out.
-    Units {
-        slot: u64,
-        orders: u64,
-        input: Input,
-    },
-    /// What the other nodes report about each service, and about its copy if it uses DRBD.
-    Peers {
-        peers: BTreeMap<LockName, Peers>,
-        partners: BTreeMap<String, PartnerView>,
-    },
-    /// The table shows other notices than before.
+    /// A report about the systemd units of a slot. `orders` is how many of the slot's orders, such
+    /// as starts and stops, had been carried out by then. It reveals an outdated report.
+    Units { slot: u64, orders: u64, input: Input },
+    /// What the other nodes report about each service, and about their copies of its DRBD resource.
+    Peers { peers: BTreeMap<LockName, Peers>, partners: BTreeMap<String, PartnerView> },
+    /// The notices that nodes publish in the daemon's table of locks have changed.
     Notices(Notices),
     /// A result for the DRBD resource of this slot.
-    Drbd {
-        slot: u64,
-        input: DrbdInput,
-    },
-    /// A process asks what DRBD may do.
-    DrbdCall {
-        call: Call,
-        caller: Caller,
-    },
-    /// What an operator requests for a service.
-    Requested {
-        service: String,
-        input: Input,
-        reply: Sender<Vec<Line>>,
-    },
+    Drbd { slot: u64, input: DrbdInput },
+    /// DRBD's fence-peer handler, or a starting DRBD step, is waiting for the keeper's permission.
+    DrbdCall { call: Call, caller: Caller },
+    /// An operator has requested something for a service, such as a restart.
+    Requested { service: String, input: Input, reply: Sender<Vec<Line>> },
     /// The check with this number has ended.
-    Checked {
-        number: u64,
-        outcome: Result<Outcome, Shortage>,
-    },
-    /// The probe of a disk of this slot has ended.
-    DiskProbed {
-        slot: u64,
-        directory: String,
-        result: Result<Result<DiskState, String>, Shortage>,
-    },
-    /// The reading of a log that has this number has ended.
-    LogRead {
-        number: u64,
-        log: String,
-    },
+    Checked { number: u64, outcome: Result<Outcome, Shortage> },
+    /// The test of a disk of this slot has ended.
+    DiskProbed { slot: u64, directory: String, result: Result<DiskResult, Shortage> },
+    /// The journal of a failed unit has been read. `number` identifies the request.
+    LogRead { number: u64, log: String },
     /// A signal has asked the keeper to exit.
     Signalled,
 }

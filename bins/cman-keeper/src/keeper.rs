@@ -1,4 +1,12 @@
-//! The main thread: passes events to the services, and carries out their actions.
+//! The keeper's main thread: passes events to the services, and carries out their actions.
+//!
+//! A service runs on the node that holds its cluster-wide lock, and a lock is valid only until the
+//! node's *lease* expires. Each service has a state machine, [`Service`], which lives in a [`Slot`]
+//! together with its I/O state. The [`Reconciler`] decides which services exist, according to the
+//! configuration.
+//!
+//! This thread has to stop a service in time when its lock is lost, so it never waits for another
+//! process. Background threads do that, and report with a [`Message`].
 
 use crate::{
     Cli, Result, daemon, drbd,
@@ -34,16 +42,26 @@ use std::{collections::BTreeSet, fs, thread, time::Duration};
 
 /// How often the lease is read, and the timers of the services are checked.
 const TICK: Duration = Duration::from_millis(100);
-/// How often a keeper without services looks at the guard, on which other programs may rely.
+/// How often a keeper without services checks the guard, which feeds the watchdog. Other programs
+/// may rely on the guard too.
 const IDLE_TICK: Duration = Duration::from_secs(2);
 /// How often the network interfaces are read, to notice problems such as a lost carrier (KP-07).
 const NETWORK_POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How often the records and the permits are checked, in case something has removed them (KP-41).
+/// How often the files of running services are checked, in case something has removed them (KP-41).
 const REPAIR_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Which services a list for the units thread contains.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ServiceList {
+    /// The configuration has not been read yet, so only what a former keeper has left is known.
+    OnlyLeftovers,
+    Complete,
+}
 
 /// The state of the main thread.
 struct Keeper {
     resources: Resources,
+    /// The thread that polls the daemon's table of locks.
     table: Table,
     /// Kills this process if the main thread freezes, since it would keep its locks for ever
     /// (KP-13).
@@ -51,6 +69,7 @@ struct Keeper {
     reconciler: Reconciler,
     guard: LocalGuard,
     slots: Vec<Slot>,
+    /// The latest notices from the table of locks, kept for services that are added later.
     notices: Notices,
     /// Lock events that have not been passed to their service yet.
     lock_events: Vec<LockEvent>,
@@ -68,22 +87,27 @@ pub(crate) fn run(cli: &Cli) -> Result<()> {
     fs::create_dir_all(&cli.run_dir).map_err(failed)?;
     // Only one keeper may run: a second one would stop the services of the first as leftovers.
     let _instance_lock = LockFile::acquire(&cli.run_dir.join("services.lock"))?;
+
     let stores = Stores::new(&cli.run_dir)?;
     let mut keeper = Keeper::start(cli, stores.clone())?;
+
     // Units outlive a keeper that crashes, but its locks do not, so they must be stopped (KP-09).
     for (mut work, unit_set) in keeper.resources.records.left_over().map_err(failed)? {
-        // The units thread knows the other steps. This one may need the main thread to stop.
+        // The units thread reads the leftover steps by itself. The main thread needs to know only
+        // the DRBD step, whose stop may depend on its answer to DRBD's handler.
         work.steps.extend(stores.drbd_step(&work.name));
         let service = Service::left_over(work, unit_set.control_groups.clone(), clock::now());
         keeper.add(service, Some(unit_set))?;
     }
-    keeper.watch(false);
+    keeper.send_service_list(ServiceList::OnlyLeftovers);
+
     // After a signal, each slot is dropped once its service has stopped. The loop ends when no slot
     // is left, apart from those whose stop has failed.
     while !keeper.reconciler.is_ending() || !keeper.slots.iter().all(|slot| slot.service.is_stuck())
     {
         keeper.step()?;
     }
+
     keeper.timer.clear();
     drbd::take_down(&keeper.last_drbd_resources);
     match keeper.slots.first() {
@@ -99,8 +123,11 @@ impl Keeper {
 
         let mut signals = while_blocked(|| Signals::new([SIGHUP, SIGINT, SIGTERM]))?;
         let signal_outbox = outbox.clone();
-        let report = move || signals.forever().for_each(|_| signal_outbox.send(Message::Signalled));
-        thread::Builder::new().spawn(report)?;
+        thread::Builder::new().spawn(move || {
+            for _ in signals.forever() {
+                signal_outbox.send(Message::Signalled);
+            }
+        })?;
 
         let run_dir = cli.run_dir.clone();
         let daemon_outbox = outbox.clone();
@@ -151,34 +178,54 @@ impl Keeper {
         self.wait();
         // Clear the waker before reading the queue, so that a later message wakes the next round.
         self.resources.outbox.waker.clear();
-        self.guard.check(&self.resources.outbox);
-        let is_reset_impending = self.guard.watch.is_reset_impending(clock::now());
-        self.broadcast(|_| Some(Input::ResetImpending(is_reset_impending)));
-        let services = self.slots.iter().map(|slot| &slot.service);
-        if self.reconciler.note_coming_reset(&self.guard.watch, services) {
-            self.follow_configuration()?;
-        }
+        self.check_guard()?;
         self.receive_lock_events()?;
         while let Some(message) = self.resources.outbox.take() {
             self.receive(message)?;
         }
         self.pass_on_lock_events();
         self.report_replacement();
+
         self.act()?;
-        if self.slots.iter().any(|slot| slot.service.has_ended()) {
-            for ended in self.slots.extract_if(.., |slot| slot.service.has_ended()) {
-                // A failed start says nothing about a service that is added, or has other steps.
-                if !self.reconciler.is_ending() {
-                    self.resources.failed_starts.set(&ended.service.work().name, false);
-                }
-            }
-            // If the work of a service has changed, its new definition can only begin now (KP-11).
-            self.follow_configuration()?;
-        }
+        self.drop_ended_services()?;
+
         self.poll_network()?;
         self.repair_files();
         self.sweep();
-        // Tell the table thread how far the configuration has been applied, and what to poll for.
+        self.update_table_thread();
+        Ok(())
+    }
+
+    /// Tells the services and the reconciler whether the watchdog is about to reset this machine.
+    fn check_guard(&mut self) -> Result<()> {
+        self.guard.check(&self.resources.outbox);
+        let is_reset_impending = self.guard.watch.is_reset_impending(clock::now());
+        self.broadcast(|_| Some(Input::ResetImpending(is_reset_impending)));
+
+        let services = self.slots.iter().map(|slot| &slot.service);
+        if self.reconciler.note_coming_reset(&self.guard.watch, services) {
+            self.follow_configuration()?;
+        }
+        Ok(())
+    }
+
+    fn drop_ended_services(&mut self) -> Result<()> {
+        if !self.slots.iter().any(|slot| slot.service.has_ended()) {
+            return Ok(());
+        }
+        for ended in self.slots.extract_if(.., |slot| slot.service.has_ended()) {
+            // Unless the keeper is exiting, the service was removed or redefined. Its failed start
+            // must not count against a later service with the same name.
+            if !self.reconciler.is_ending() {
+                self.resources.failed_starts.set(&ended.service.work().name, false);
+            }
+        }
+        // The new definition of a service can begin only now that the old one has ended (KP-11).
+        self.follow_configuration()
+    }
+
+    /// Tells the table thread how far the configuration has been applied, and what to poll for.
+    fn update_table_thread(&self) {
         self.table.set_version(self.reconciler.version());
         let needs_table = |slot: &Slot| slot.service.needs_peers() || slot.drbd.is_some();
         if self.slots.iter().any(needs_table) {
@@ -188,10 +235,10 @@ impl Keeper {
         } else if self.reconciler.next_sweep().is_some() {
             self.table.set_interest(Interest::RareQuestions);
         }
-        Ok(())
     }
 
-    /// Sleeps until a message or a lock event arrives, a timer is due, or the lease ends.
+    /// Sleeps until a message or a lock event arrives, a timer is due, or the lease ends. Also
+    /// rearms the kill timer, which is needed only while there are services.
     fn wait(&mut self) {
         let now = clock::now();
         let session = self.resources.session.as_ref();
@@ -207,6 +254,7 @@ impl Keeper {
             let times = self.slots.iter().filter_map(|slot| slot.service.wake_at());
             times.chain(lease_end).fold(now + TICK, Instant::min)
         };
+
         let timeout = Timespec::try_from(end.since(now)).ok();
         let mut fds = vec![PollFd::new(&self.resources.outbox.waker, PollFlags::IN)];
         if let Some(session) = session {
@@ -224,10 +272,12 @@ impl Keeper {
                     // The locks are gone with the connection, so act on that before reconnecting.
                     self.resources.session = None;
                     self.lock_events.clear();
-                    self.slots.iter_mut().for_each(|slot| slot.disconnect(clock::now()));
+                    for slot in &mut self.slots {
+                        slot.disconnect(clock::now());
+                    }
                     self.act()?;
                     self.reconciler.disconnect();
-                    self.report_end();
+                    self.report_exit();
                     self.open_session()?;
                 }
             }
@@ -243,15 +293,20 @@ impl Keeper {
             _ => (event.id.0, None),
         };
         for event in self.reconciler.due_events(&mut self.lock_events, describe) {
-            self.slots.iter_mut().for_each(|slot| slot.on_lock_event(clock::now(), &event));
+            for slot in &mut self.slots {
+                slot.on_lock_event(clock::now(), &event);
+            }
         }
     }
 
-    /// Tells the services that are still running although this node was counted as fenced (KP-47).
+    /// A paused virtual machine can resume after the cluster has counted it as fenced, and has
+    /// started its services elsewhere. The daemon then writes a notice. This tells each affected
+    /// service that it has been replaced (KP-47).
     fn report_replacement(&mut self) {
         let Some(notice) = replacement::read_notice(&self.resources.run_dir) else { return };
-        // The notice stays until the next boot, so avoid reading the records each time. A slot
-        // does not know the token of units that a former keeper has left, but their record does.
+        // The notice stays until the next boot, so the fencing tokens in the slots serve as a cheap
+        // first test. The records on disk decide, because only they have the tokens of services
+        // that a former keeper has left.
         let is_suspect = |slot: &Slot| slot.service.is_responsible() && notice.covers(slot.token);
         if !self.slots.iter().any(is_suspect) {
             return;
@@ -262,7 +317,7 @@ impl Keeper {
         let is_reset_expected = self.guard.watch.has_working_watchdog(clock::now());
         self.broadcast(|work| {
             let is_replaced = replaced.iter().any(|run| run.service == work.name);
-            is_replaced.then_some(Input::Replaced { is_reset_expected })
+            if is_replaced { Some(Input::Replaced { is_reset_expected }) } else { None }
         });
     }
 
@@ -282,7 +337,7 @@ impl Keeper {
                 self.resources.session = Some(*session);
                 self.reconciler.connect();
                 self.broadcast(|_| Some(Input::Connected));
-                self.report_end();
+                self.report_exit();
             }
             Message::Configured(config) => {
                 self.reconciler.configure(config);
@@ -341,7 +396,9 @@ impl Keeper {
                 let _too_late = reply.send(Vec::new());
             }
             Message::Checked { number, outcome } => {
-                self.slots.iter_mut().for_each(|slot| slot.on_checked(number, &outcome));
+                for slot in &mut self.slots {
+                    slot.on_checked(number, &outcome);
+                }
             }
             Message::LogRead { number, log } => {
                 for slot in &mut self.slots {
@@ -362,7 +419,7 @@ impl Keeper {
                 let resources = self.slots.iter().filter_map(|slot| slot.service.work().drbd());
                 self.last_drbd_resources.extend(resources.map(str::to_owned));
                 self.broadcast(|_| Some(Input::KeeperEnds));
-                self.report_end();
+                self.report_exit();
             }
         }
         Ok(())
@@ -372,22 +429,24 @@ impl Keeper {
     fn follow_configuration(&mut self) -> Result<()> {
         let present = self.slots.iter_mut().map(|slot| &mut slot.service);
         let Some(new) = self.reconciler.follow(clock::now(), present) else { return Ok(()) };
-        new.into_iter().try_for_each(|service| self.add(service, None))?;
+        for service in new {
+            self.add(service, None)?;
+        }
         self.slots.sort_by_cached_key(|slot| self.reconciler.position(slot.service.work()));
-        self.watch(true);
+        self.send_service_list(ServiceList::Complete);
         Ok(())
     }
 
-    /// Tells the units thread which services exist. The list is not complete while it has only the
-    /// leftovers of a former keeper.
-    fn watch(&self, is_complete: bool) {
+    /// Tells the units thread which services exist.
+    fn send_service_list(&self, list: ServiceList) {
+        let is_complete = list == ServiceList::Complete;
         let services = self.slots.iter().filter_map(Slot::watch).collect();
         let configured_units = self.reconciler.configured_units();
         self.resources.units.send(Command::Watch { services, configured_units, is_complete });
     }
 
     /// If the keeper is exiting, tells the units thread so, and whether the daemon is still there.
-    fn report_end(&self) {
+    fn report_exit(&self) {
         if self.reconciler.is_ending() {
             self.resources
                 .units
@@ -395,6 +454,8 @@ impl Keeper {
         }
     }
 
+    /// Creates the slot of a service. `left_over` has its units if a former keeper has left it
+    /// running.
     fn add(&mut self, mut service: Service, left_over: Option<UnitSet>) -> Result<()> {
         if !self.has_had_service {
             self.has_had_service = true;
@@ -404,17 +465,20 @@ impl Keeper {
                 log(&error.to_string());
             }
         }
+
         if service.work().drbd().is_some() && !self.is_listening_to_drbd {
             drbd::listen(&self.resources.run_dir, self.resources.outbox.clone())
                 .map_err(|error| format!("cannot open the socket for DRBD's handler: {error}"))?;
             self.is_listening_to_drbd = true;
         }
+
         let addresses = &service.work().addresses;
         let network = &mut self.resources.network;
         for address in addresses {
             let failed = |error| format!("cannot remove {}: {error}", address.ip);
             network.remove_left_over(address.ip).map_err(failed)?;
         }
+
         service.handle(clock::now(), Input::Network(network.problem_of(service.work())));
         service.handle(clock::now(), self.notices.input_for(&service.work().name));
         if self.resources.stored_fencings.contains(&service.work().name) {
@@ -423,6 +487,7 @@ impl Keeper {
         if self.resources.failed_starts.contains(&service.work().name) {
             service.handle(clock::now(), Input::FailedStartWasStored);
         }
+
         self.slots.push(Slot::new(self.resources.next_number(), service, left_over)?);
         // Let the new service act without waiting for the next tick.
         self.resources.outbox.waker.wake();
@@ -437,13 +502,15 @@ impl Keeper {
             return Ok(());
         }
         self.poll_network_at = now + NETWORK_POLL_INTERVAL;
+
         let network = &mut self.resources.network;
         match network.refresh() {
             Ok(()) => {}
-            // The last reading stays in force (KP-46).
+            // The node is short of resources, so keep the last reading (KP-46).
             Err(_) if shortage::rule_out().is_err() => return Ok(()),
             Err(error) => return Err(format!("cannot list the addresses: {error}").into()),
         }
+
         for Slot { service, .. } in &mut self.slots {
             if network.take_change(&service.work().addresses) {
                 service.handle(now, Input::InterfaceChanged);
@@ -457,7 +524,9 @@ impl Keeper {
         let now = clock::now();
         if now >= self.repair_at {
             self.repair_at = now + REPAIR_INTERVAL;
-            self.slots.iter().for_each(|slot| slot.repair_files(&self.resources));
+            for slot in &self.slots {
+                slot.repair_files(&self.resources);
+            }
         }
     }
 
@@ -465,6 +534,7 @@ impl Keeper {
     fn act(&mut self) -> Result<()> {
         let wall_seconds = clock::wall().as_secs();
         self.broadcast(|_| Some(Input::WallClock(wall_seconds)));
+
         let mut actions = Vec::new();
         let mut lease = None;
         for (index, slot) in self.slots.iter_mut().enumerate() {
@@ -473,6 +543,7 @@ impl Keeper {
                 actions.push((index, action));
             }
         }
+
         // The next holder of an address waits for only 0.1 s, so its removal must not queue behind
         // the actions of other services (KP-04).
         actions.sort_by_key(|(_, action)| *action != Action::RemoveAddress);
@@ -483,6 +554,7 @@ impl Keeper {
         Ok(())
     }
 
+    /// Sends the next queued repetition of an address announcement, such as a gratuitous ARP.
     fn repeat_announcement(&mut self) {
         let Some(address) = self.resources.network.repetitions.take_due(clock::now()) else {
             return;
@@ -494,7 +566,9 @@ impl Keeper {
         }
     }
 
-    /// Tells the daemon which services may still have units running under an earlier lock (KP-09).
+    /// The daemon keeps the locks of a keeper that has died, because its units may still be
+    /// running. This tells the daemon for which services that is still possible, so that it can
+    /// release the other locks (KP-09).
     fn sweep(&mut self) {
         let remaining =
             self.reconciler.sweep(clock::now(), self.slots.iter().map(|slot| &slot.service));

@@ -38,7 +38,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`keeper`] | the main thread: events in, actions out. It waits for no other process |
-//! | [`slot`] | one service with its request, its record and its check |
+//! | [`slot`] | carries out the actions of one service |
 //! | [`network`] | addresses |
 //! | [`units`] | the thread that starts, stops, blocks and observes units |
 //! | [`systemd`] | its connection to systemd |
@@ -47,6 +47,7 @@
 //! | [`users`] | the processes that keep a file system busy |
 //! | [`table`] | the thread that reads the requests of other nodes, and answers commands |
 //! | [`check`] | health checks |
+//! | [`unit_log`] | reads the journal of a failed unit |
 //! | [`guard`] | a guard that has died, and a watchdog that fails to reset the machine |
 //! | [`disk_probe`] | tests whether a disk can be read, and its file system works |
 //! | [`freeze`] | notices a frozen file system, and thaws one |
@@ -56,7 +57,7 @@
 //! | [`files`] | writes files, with errors that name them |
 //! | [`records`] | the files that outlive a keeper |
 //! | [`stored_marks`] | the files that outlive a reset of the machine |
-//! | [`daemon`] | what needs a reply of the daemon: the configuration, moves, leaving |
+//! | [`daemon`] | what needs a reply of the daemon: the configuration, a lock session, failback |
 //! | [`inbox`] | how other threads report to the main thread |
 //!
 //! Numbers such as KP-04 refer to the rules in `docs/spec/keeper.md` and `docs/spec/steps.md`.

@@ -1,4 +1,7 @@
-//! The kernel's mount table.
+//! Reads the kernel's mount table, and finds out which mounts show the same file system.
+//!
+//! Before another node may mount a disk, its file system must be gone from this machine, including
+//! any bind mounts. So the keeper compares the table with the one from before a service's start.
 
 pub(crate) mod btrfs;
 pub(crate) mod remote;
@@ -25,25 +28,28 @@ const TABLE: &str = "/proc/self/mountinfo";
 /// The types of file system that container engines mount, and remove by themselves.
 const CONTAINER_FILE_SYSTEMS: [&str; 3] = ["overlay", "nsfs", "squashfs"];
 
+/// A copy of this process's mount table, which is read again when the kernel reports a change.
 #[derive(Debug)]
 pub(crate) struct Mounts {
     /// The table is open twice, because the kernel reports a change only once to each open file.
-    /// This one wakes the thread, and the other tells [`Self::refresh`] to read the table.
+    /// `for_waking` wakes the thread from its `poll`, and `for_reading` tells [`Self::refresh`]
+    /// that it has to read the table.
     for_waking: File,
     for_reading: File,
     table: Vec<Entry>,
 }
 
+/// One mount in the table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
     pub(crate) mount: Mount,
-    /// The number of its file system, as `MAJOR:MINOR`.
+    /// The device number of its file system, as `MAJOR:MINOR`.
     pub(crate) number: String,
-    /// The number of the mount itself, and that of the mount on which it is.
+    /// The id of the mount itself. `parent` is the id of the mount that contains its directory.
     pub(crate) id: u64,
     pub(crate) parent: u64,
-    /// Whether it shows the whole file system, unlike most bind mounts and subvolumes.
-    is_whole: bool,
+    /// Whether it shows the root of the file system, unlike most bind mounts and subvolumes.
+    shows_root: bool,
     /// The directories of which an overlay consists.
     pub(crate) layers: Vec<PathBuf>,
     /// Whether it was mounted or remounted with the option `ro`.
@@ -53,8 +59,8 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    /// Whether both show the same file system. The number alone is not enough, as it is soon
-    /// reused.
+    /// Whether both mounts show the same file system. The device number alone does not prove that,
+    /// because the kernel soon reuses it.
     pub(crate) fn has_file_system_of(&self, other: &Self) -> bool {
         self.number == other.number
             && (self.mount.device == other.mount.device
@@ -64,7 +70,7 @@ impl Entry {
     /// The UUID of its file system, if that is a btrfs and its source still names one of its
     /// devices.
     pub(crate) fn btrfs_uuid(&self) -> Option<String> {
-        self.is_btrfs().then(|| btrfs::uuid_by_path(&self.mount.device))?
+        if self.is_btrfs() { btrfs::uuid_by_path(&self.mount.device) } else { None }
     }
 
     pub(crate) fn is_btrfs(&self) -> bool {
@@ -80,7 +86,8 @@ impl Entry {
     }
 }
 
-/// Whether a mount holds a disk, also a lazily unmounted one, or one in another namespace.
+/// Whether a block device is in exclusive use. This also detects a file system that was unmounted
+/// lazily, or is mounted in another namespace.
 pub(crate) fn is_device_busy(device: &str) -> bool {
     let flags = OFlags::EXCL | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let Ok(device) = Pinned::open(Path::new(device)) else { return false };
@@ -116,7 +123,7 @@ impl Mounts {
         &self.table
     }
 
-    /// The mounts that a service could have made for itself since the table was `before`.
+    /// The mounts that are not in the earlier table `before`, and that could belong to a service.
     pub(crate) fn added(&self, before: &[Entry]) -> impl Iterator<Item = &Entry> {
         // The name of the device is not compared, because the kernel may show another one by now.
         let is_old = |entry: &Entry| {
@@ -132,11 +139,11 @@ impl Mounts {
     /// The added mounts whose file system was not mounted anywhere before.
     pub(crate) fn new_file_systems(&self, before: &[Entry]) -> impl Iterator<Item = &Entry> {
         self.added(before).filter(|entry| {
-            entry.is_whole && !before.iter().any(|old| old.has_file_system_of(entry))
+            entry.shows_root && !before.iter().any(|old| old.has_file_system_of(entry))
         })
     }
 
-    /// The directories that show the file system of a former mount.
+    /// The directories on which the file system of the mount `former` is mounted now.
     pub(crate) fn places(&self, former: &Entry) -> impl Iterator<Item = &str> {
         let same = self.table.iter().filter(|entry| entry.has_file_system_of(former));
         same.map(|entry| entry.mount.directory.as_str())
@@ -171,7 +178,7 @@ impl From<MountLine> for Entry {
             number: line.number,
             id: line.id,
             parent: line.parent,
-            is_whole: line.root == "/",
+            shows_root: line.root == "/",
             layers: layers(options),
             is_read_only: has_option(&line.mount_options, "ro"),
             // Since Linux 6.15, ext4 has an option of its own for the state after an error.
@@ -180,19 +187,21 @@ impl From<MountLine> for Entry {
     }
 }
 
+/// The directories that the options of an overlay mount name.
 fn layers(options: &str) -> Vec<PathBuf> {
     let options = options.split(',').filter_map(|option| option.split_once('='));
     let lists = options.filter(|(name, _)| ["lowerdir", "lowerdir+", "upperdir"].contains(name));
     lists.flat_map(|(_, list)| list.split(':')).map(PathBuf::from).collect()
 }
 
-/// The numbers of the file systems that leave the table together with these mounts.
+/// The device numbers of the file systems that would disappear from `table` if `mounts` were
+/// unmounted.
 pub(crate) fn leaving_with(mounts: &[Entry], table: &[Entry]) -> Vec<String> {
     let stays =
         |number| table.iter().any(|entry| entry.number == number && !mounts.contains(entry));
     mounts
         .iter()
-        .filter(|entry| entry.is_whole && !stays(entry.number.as_str()))
+        .filter(|entry| entry.shows_root && !stays(entry.number.as_str()))
         .map(|entry| entry.number.clone())
         .collect()
 }
@@ -201,16 +210,30 @@ pub(crate) fn leaving_with(mounts: &[Entry], table: &[Entry]) -> Vec<String> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn directories_are_read_as_systemd_names_them() {
+    /// A disk on a directory with a space, an automount point, and a bind mount of that disk.
+    fn disk_with_bind_mount() -> Mounts {
         let table = parse(
             b"7 1 8:1 / /srv/my\\040data rw shared:4 - ext4 /dev/a rw\n\
               8 1 0:9 / /srv/b rw - autofs systemd-1 rw\n\
               9 1 8:1 /sub /mnt rw - ext4 /dev/a rw\n",
         );
-        let mounts = Mounts { table, ..Mounts::open().unwrap() };
-        assert_eq!(Vec::from_iter(mounts.places(&mounts.table[0])), ["/srv/my data", "/mnt"]);
-        assert_eq!(Vec::from_iter(mounts.new_file_systems(&[])), [&mounts.table[0]]);
-        assert_eq!(mounts.new_file_systems(&mounts.table[1..]).count(), 0);
+        Mounts { table, ..Mounts::open().unwrap() }
+    }
+
+    #[test]
+    fn all_directories_of_a_file_system_are_listed_without_escapes() {
+        let mounts = disk_with_bind_mount();
+        let disk = &mounts.table[0];
+        assert_eq!(Vec::from_iter(mounts.places(disk)), ["/srv/my data", "/mnt"]);
+    }
+
+    #[test]
+    fn a_file_system_is_new_only_if_no_part_of_it_was_mounted_before() {
+        let mounts = disk_with_bind_mount();
+        let disk = &mounts.table[0];
+        assert_eq!(Vec::from_iter(mounts.new_file_systems(&[])), [disk]);
+
+        let only_bind_mount = &mounts.table[1..];
+        assert_eq!(mounts.new_file_systems(only_bind_mount).count(), 0);
     }
 }

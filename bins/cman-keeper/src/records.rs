@@ -1,5 +1,9 @@
-//! The *records*: files that say which units may be running on this machine, so that the next
-//! keeper can stop them after a crash (KP-09). They do not survive a reboot.
+//! The *records*: files that say which units of a service may be running on this machine, so that
+//! the next keeper can stop them after a crash (KP-09). They do not survive a reboot.
+//!
+//! Two kinds of empty files go with a record. A *permit* allows systemd to start one unit, which is
+//! otherwise blocked on every node. A *guard marker* tells `cman-guard` that a service with fencing
+//! is running, so that the machine must be reset if it cannot be stopped.
 
 use crate::files::{self, remove_file};
 use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, PERMITS_DIR, SERVICES_DIR};
@@ -22,7 +26,8 @@ const UNIT: &str = "CMAN_UNIT";
 const MEMBER: &str = "# member ";
 const GROUP: &str = "# control group ";
 
-/// What a later keeper has to stop. The records of release 0.3.0 have neither list.
+/// The units and control groups that a later keeper has to stop. The records of release 0.3.0 have
+/// neither list.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct UnitSet {
     pub(crate) units: Vec<String>,
@@ -43,9 +48,13 @@ impl UnitSet {
     /// Creates the permits of these units, and removes those of the units that are only in
     /// `before`.
     pub(crate) fn permit(&self, before: &Self) -> io::Result<()> {
-        let mut gone = before.units.iter().filter(|unit| !self.units.contains(unit));
-        gone.try_for_each(|unit| remove_file(&Path::new(PERMITS_DIR).join(unit)))?;
-        self.units.iter().try_for_each(|unit| files::write(&Path::new(PERMITS_DIR).join(unit), ""))
+        for unit in before.units.iter().filter(|unit| !self.units.contains(unit)) {
+            remove_file(&Path::new(PERMITS_DIR).join(unit))?;
+        }
+        for unit in &self.units {
+            files::write(&Path::new(PERMITS_DIR).join(unit), "")?;
+        }
+        Ok(())
     }
 }
 
@@ -90,12 +99,12 @@ impl Records {
         }
     }
 
-    fn mark(&self, name: &str) -> PathBuf {
+    fn guard_marker(&self, name: &str) -> PathBuf {
         self.guard_dir.join(format!("{GUARDED_SERVICE_PREFIX}{name}"))
     }
 
-    /// Writes the record and, with fencing, the mark that tells `cman-guard` about the service. The
-    /// record comes first, because the next keeper finds a mark only through its record.
+    /// Writes the record and, for a service with fencing, the guard marker. The record comes first,
+    /// because the next keeper finds a marker only through its record.
     pub(crate) fn write(&self, work: &Work, token: u64, unit_set: &UnitSet) -> io::Result<()> {
         let lines = variables(work, token).into_iter();
         let mut text: String =
@@ -111,7 +120,7 @@ impl Records {
         files::write(&draft, &text)?;
         fs::rename(draft, &record).map_err(files::at(&record))?;
         if work.fencing {
-            files::write(&self.mark(&work.name), "")?;
+            files::write(&self.guard_marker(&work.name), "")?;
         }
         Ok(())
     }
@@ -119,21 +128,24 @@ impl Records {
     /// Whether the files that [`write`](Self::write) creates are there.
     pub(crate) fn exist(&self, work: &Work) -> bool {
         self.directory.join(&work.name).exists()
-            && (!work.fencing || self.mark(&work.name).exists())
+            && (!work.fencing || self.guard_marker(&work.name).exists())
     }
 
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
-        // A full run directory must not keep the lock from being released.
-        let _only_for_an_alarm = replacement::note_end_of_run(&self.run_dir, name, clock::now());
-        [self.mark(name), self.directory.join(name)].iter().try_for_each(|path| remove_file(path))
+        // The time of the stop is noted only for an alarm about services that ran on two nodes. A
+        // failure, as in a full run directory, must not keep the lock from being released.
+        let _best_effort = replacement::note_end_of_run(&self.run_dir, name, clock::now());
+        remove_file(&self.guard_marker(name))?;
+        remove_file(&self.directory.join(name))
     }
 
-    /// What former keepers have left. A record without a unit was not written completely, so
-    /// nothing was started.
+    /// Reads the records that former keepers have left. A record without a unit was not written
+    /// completely, so nothing was started.
     pub(crate) fn left_over(&self) -> io::Result<Vec<(Work, UnitSet)>> {
         let Some(entries) = regular_file::if_exists(fs::read_dir(&self.directory))? else {
             return Ok(Vec::new());
         };
+
         let read = |entry: io::Result<fs::DirEntry>| {
             let entry = entry?;
             let text = String::from_utf8_lossy(&fs::read(entry.path())?).into_owned();
@@ -144,6 +156,7 @@ impl Records {
                     .map(str::to_owned)
                     .collect()
             };
+
             let ips = value(ADDRESSES).or(value(ADDRESS)).unwrap_or_default().split(' ');
             let work = Work {
                 name: entry.file_name().to_string_lossy().into_owned(),
@@ -179,6 +192,7 @@ mod tests {
             "CMAN_SERVICE='db'\nCMAN_LOCK_TOKEN='7'\nCMAN_FENCING='on'\nCMAN_UNIT='a.target'\n";
         fs::create_dir(&records.directory).unwrap();
         fs::write(records.directory.join("db"), text).unwrap();
+
         let (work, unit_set) = records.left_over().unwrap().remove(0);
         assert_eq!((work.unit.as_deref(), work.fencing), (Some("a.target"), true));
         assert_eq!(unit_set, UnitSet::default());
@@ -193,6 +207,7 @@ mod tests {
         let (work, unit_set) = records.left_over().unwrap().remove(0);
 
         let draft = records.directory.with_extension("new");
+        // A directory in the place of the draft makes the write fail.
         fs::create_dir(&draft).unwrap();
         let error = records.write(&work, 7, &unit_set).unwrap_err().to_string();
         assert!(error.starts_with(draft.to_str().unwrap()), "{error}");
@@ -204,6 +219,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let records = Records::new(directory.path(), &directory.path().join("guard"));
         assert_eq!(records.left_over().unwrap(), []);
+
         for fencing in [true, false] {
             let unit = Some("a\\x2db.mount".to_owned());
             let work = Work {
@@ -218,11 +234,14 @@ mod tests {
             };
             let unit_set =
                 UnitSet { units: vec!["a".into(), "b".into()], control_groups: vec!["/a".into()] };
+
             records.write(&work, 7, &unit_set).unwrap();
             assert_eq!(directory.path().join("guard/service-db").exists(), fencing);
+            // The format must stay that of release 0.4.0, whose sample has fencing on.
             let written = fs::read_to_string(records.directory.join("db")).unwrap();
             assert_eq!(written.replace("'off'", "'on'"), RELEASE_0_4_0);
             assert_eq!(records.left_over().unwrap(), [(work, unit_set)]);
+
             records.remove("db").unwrap();
             assert_eq!(records.left_over().unwrap(), []);
         }

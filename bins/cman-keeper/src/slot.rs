@@ -1,4 +1,11 @@
-//! One service with its request, its record and its checks: carries out what [`Service`] decides.
+//! A *slot* holds the state machine of one service, [`Service`], and carries out its actions.
+//!
+//! The service may run only while this node holds its cluster-wide lock. Before its units start,
+//! the slot writes a *record* of them, from which the next keeper can stop them after a crash, and
+//! then the *permits*, without which systemd refuses to start them.
+//!
+//! Lock requests also serve to publish information, such as warnings: every node can read all
+//! requests in the daemon's table of locks, and they disappear with their author.
 
 use crate::{
     Result,
@@ -62,20 +69,24 @@ pub(crate) struct Slot {
     pub(crate) number: u64,
     pub(crate) service: Service,
     pub(crate) lock: LockName,
+    /// The request for the service's own lock.
     request: Option<RequestId>,
-    /// Why the daemon has last refused the request, which is repeated every second.
+    /// Why the daemon last refused the request. A refused request is repeated every second, and the
+    /// reason is logged only when it changes.
     refusal: String,
     /// Present if the service uses DRBD.
     pub(crate) drbd: Option<CopyIo>,
     /// The requests that publish the warnings about the service.
     warning_requests: Vec<RequestId>,
-    /// The same for the pause after a failure, and for the log of the failed unit.
+    /// The requests that publish the pause after a failure.
     pause_requests: Vec<RequestId>,
+    /// The requests that publish the log of a failed unit.
     log_requests: Vec<RequestId>,
+    /// The requests that publish an interruption of the service.
     interruption_requests: Vec<RequestId>,
-    /// The same for a fencing that this node remembers.
+    /// The requests that publish that a failed stop of the service has led to a fencing.
     fencing_requests: Vec<RequestId>,
-    /// The number of the reading of that log, while its result is still wanted.
+    /// The number of the pending read of a failed unit's log, while its result is still wanted.
     log_reading: Option<u64>,
     grant: Option<Grant>,
     /// The fencing token of the last grant, or 0 if there has been none.
@@ -84,8 +95,9 @@ pub(crate) struct Slot {
     left_over: Option<Vec<String>>,
     /// The units that systemd may start.
     permitted: Option<UnitSet>,
-    /// How many orders have been sent to the units thread. That thread counts them too, which
-    /// reveals a report that was made before the latest order.
+    /// How many orders, such as starts and stops, have been sent to the thread that talks to
+    /// systemd. That thread counts them too, which reveals a report that was made before the latest
+    /// order.
     orders: u64,
     check: Runs,
     ready_check: Runs,
@@ -133,6 +145,7 @@ impl Slot {
         log(&format!("{}: {text}", self.service.work().name));
     }
 
+    /// Forgets all requests and the grant, which have ended with the connection to the daemon.
     pub(crate) fn disconnect(&mut self, now: Instant) {
         self.request = None;
         self.warning_requests.clear();
@@ -156,6 +169,7 @@ impl Slot {
         if self.request != Some(event.id) {
             return;
         }
+
         let input = match &event.change {
             &LockChange::Granted(grant) => {
                 self.grant = Some(grant);
@@ -203,10 +217,12 @@ impl Slot {
         } else {
             return;
         };
+
         let Ok(outcome) = outcome else { return self.report_no_result(probe) };
-        if let Some(output) = runs.news_in(outcome) {
+        if let Some(output) = runs.new_failure_output(outcome) {
             self.log(&format!("the {name} wrote: {output}"));
         }
+
         let result = outcome.result.clone();
         let input = match probe {
             ProbeKind::Readiness => Input::ReadyChecked(result),
@@ -259,8 +275,13 @@ impl Slot {
         last: &mut Option<(u64, Option<Instant>)>,
     ) {
         let Some(Grant { tenure, .. }) = self.grant else { return };
-        last.take_if(|(cached_tenure, _)| *cached_tenure != tenure);
-        if let (_, Some(at)) = *last.get_or_insert_with(|| (tenure, self.held_at(resources))) {
+        let held_at = match *last {
+            Some((cached_tenure, held_at)) if cached_tenure == tenure => held_at,
+            _ => self.held_at(resources),
+        };
+        *last = Some((tenure, held_at));
+
+        if let Some(at) = held_at {
             self.service.handle(at, Input::Holds);
         } else {
             self.grant = None;
@@ -291,7 +312,9 @@ impl Slot {
                 }
             },
             Action::WithdrawPermits => {
-                UnitSet::default().permit(&self.permitted.take().unwrap_or_default())?;
+                let before = self.permitted.take().unwrap_or_default();
+                let no_units = UnitSet::default();
+                no_units.permit(&before)?;
             }
             Action::StopUnits(units) => self.order(Order::Stop(units), resources),
             Action::Terminate(groups) => {
@@ -305,7 +328,9 @@ impl Slot {
                 }
             }
             Action::Thaw(directories) => {
-                directories.iter().for_each(|directory| freeze::thaw(&work.name, directory));
+                for directory in &directories {
+                    freeze::thaw(&work.name, directory);
+                }
             }
             Action::StoreFailedStart(has_failed) => {
                 resources.failed_starts.set(&work.name, has_failed)
@@ -320,7 +345,7 @@ impl Slot {
             }
             Action::RunCheck(ServiceCheck { command, port, timeout, .. }) => {
                 let check = self
-                    .check_of(command, port, timeout)
+                    .new_check(command, port, timeout)
                     .with_mounts(self.service.directories())
                     .with_units(&UnitSet::of(&self.service).units);
                 if self.check.start(check, resources.next_number(), &resources.outbox).is_err() {
@@ -335,7 +360,7 @@ impl Slot {
             }
             Action::CancelCheck => self.check.cancel(),
             Action::RunReadyCheck(ReadyCheck { command, timeout, .. }) => {
-                let check = self.check_of(Some(command), None, timeout);
+                let check = self.new_check(Some(command), None, timeout);
                 let number = resources.next_number();
                 if self.ready_check.start(check, number, &resources.outbox).is_err() {
                     self.report_no_result(ProbeKind::Readiness);
@@ -366,7 +391,8 @@ impl Slot {
         }
     }
 
-    /// Clients are waiting for the first announcement of an address, but the others can queue.
+    /// Announces the addresses to the neighbours. The first announcement of an address is sent at
+    /// once, because clients are waiting for it. Repetitions are queued.
     fn announce(&self, resources: &mut Resources) {
         for address in &self.service.work().addresses {
             if resources.network.is_announced(address) {
@@ -460,6 +486,7 @@ impl Slot {
         if self.grant.is_none() || self.permitted.as_ref() == Some(&unit_set) {
             return Ok(self.grant.is_some());
         }
+
         resources.records.write(self.service.work(), self.token, &unit_set)?;
         // The lock is checked after the record is written. If the daemon is restarted after this
         // check, the new one is certain to find the record (KP-09).
@@ -474,12 +501,14 @@ impl Slot {
     /// (KP-41). As at the start, the lock is checked between the two.
     pub(crate) fn repair_files(&self, resources: &Resources) {
         let work = self.service.work();
-        let Some(unit_set) = self.permitted.as_ref().filter(|_| self.grant.is_some()) else {
+        let Some(unit_set) = &self.permitted else { return };
+        if self.grant.is_none() {
             return;
-        };
+        }
         if resources.records.exist(work) && unit_set.has_permits() {
             return;
         }
+
         self.log("restoring its record and its permits, which were deleted");
         let mut result = resources.records.write(work, self.token, unit_set);
         if result.is_ok() && self.held_at(resources).is_some() {
@@ -512,13 +541,14 @@ impl Slot {
         }
     }
 
-    fn check_of(&self, command: Option<String>, port: Option<u16>, timeout: Duration) -> Check {
+    fn new_check(&self, command: Option<String>, port: Option<u16>, timeout: Duration) -> Check {
         let token = self.grant.map_or(0, |grant| grant.token);
         Check::new(command, port, timeout, self.service.work(), token)
     }
 }
 
-/// Makes the new requests before it releases the old ones, so that readers never see a gap.
+/// Replaces the requests that publish some information. The new ones are made before the old ones
+/// are released, so that readers never see a gap.
 pub(crate) fn replace_requests(
     session: &mut LockSession,
     requests: &mut Vec<RequestId>,

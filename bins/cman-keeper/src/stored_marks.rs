@@ -1,4 +1,4 @@
-//! What this machine has to remember about its services across a reboot.
+//! Flags about services that this machine has to remember across a reboot, here called *marks*.
 //!
 //! Each kind of mark is a subdirectory of the state directory, with an empty file for each service
 //! that has the mark.
@@ -16,12 +16,14 @@ use std::{
     thread,
 };
 
-/// The machine has asked to be fenced for the service (KP-44). The other nodes remember that too,
-/// but there may be none.
+/// The service has failed to stop, and this machine has asked to be fenced for that. A service may
+/// cause only one such fencing until it has recovered (KP-44). Other nodes remember the fencing
+/// too, but none of them may be running.
 pub(crate) const FAILED_STOPS: &str = "failed-stops";
 /// The last start of the service has failed here (KP-17).
 pub(crate) const FAILED_STARTS: &str = "failed-starts";
 
+/// The services that have one kind of mark.
 #[derive(Debug)]
 pub(crate) struct StoredMarks {
     directory: PathBuf,
@@ -29,7 +31,8 @@ pub(crate) struct StoredMarks {
 }
 
 impl StoredMarks {
-    /// A directory that cannot be read counts as empty, which at worst costs one more attempt.
+    /// Reads the marks of one kind. An unreadable directory counts as empty, which at worst causes
+    /// one more failed start or fencing.
     pub(crate) fn read(kind: &str) -> Self {
         let directory = reset_test::state_dir().join(kind);
         let entries = fs::read_dir(&directory).into_iter().flatten().flatten();
@@ -51,23 +54,29 @@ impl StoredMarks {
         if !has_changed {
             return;
         }
-        let (directory, name) = (self.directory.clone(), service.to_owned());
-        let complain = |name: &str, error| {
+
+        let directory = self.directory.clone();
+        let name = service.to_owned();
+        let log_failure = |name: &str, error| {
             log(&format!("{name}: cannot store what has gone wrong with it: {error}"));
         };
         let job = move || {
             let file = directory.join(&name);
             let result = if is_marked { create(&file) } else { remove_file(&file) };
-            result.unwrap_or_else(|error| complain(&name, error));
+            result.unwrap_or_else(|error| log_failure(&name, error));
         };
         if let Err(error) = thread::Builder::new().spawn(job) {
-            complain(service, error);
+            log_failure(service, error);
         }
     }
 }
 
-/// The machine may be about to be reset, so the file and its directories have to be on the disk.
+/// Creates a mark durably, because the machine may be about to be reset.
 fn create(file: &Path) -> io::Result<()> {
     files::write(file, "")?;
-    file.ancestors().take(3).try_for_each(|path| File::open(path)?.sync_all())
+    // Sync the file, the directory of its kind, and the state directory.
+    for path in file.ancestors().take(3) {
+        File::open(path)?.sync_all()?;
+    }
+    Ok(())
 }

@@ -1,8 +1,10 @@
-//! The thread that polls the daemon's table of locks, because no event reports changes to it.
+//! The thread that polls the daemon's table of lock requests, because no event reports changes to
+//! it.
 //!
-//! The table shows whether other nodes are candidates for a service. It also serves as a mailbox: a
-//! `cman` command asks all keepers a *question* by requesting a lock with a special name, and each
-//! keeper answers with requests of its own, one for each line (KP-16).
+//! The table has the requests of all nodes, so it shows which other nodes could take a service
+//! over. It also serves as a mailbox. A `cman` command asks the keepers of all nodes a *question*,
+//! such as whether a unit exists, by requesting a lock with a special name. Each keeper answers
+//! with requests of its own, one for each line of its answer (KP-16).
 
 mod examinations;
 
@@ -41,8 +43,9 @@ use std::{
 
 /// The polling interval while an answer is being prepared.
 const SHORT_INTERVAL: Duration = Duration::from_millis(20);
-/// How long this node must have had quorum before it answers. A move may follow the answer, and any
-/// earlier the node would pass up the lock that is handed to it (LK-04).
+/// How long this node must have had quorum without interruption (its *tenure*) before it answers.
+/// The command may move a service here right after the answer, and a node that has only just gained
+/// quorum would decline the lock (LK-04).
 const TENURE_MIN: Duration = STOP_TIME.saturating_add(Duration::from_millis(500));
 /// How many questions are answered at a time. Answers are lock requests, and have to leave room for
 /// the requests of services.
@@ -56,8 +59,9 @@ pub(crate) enum Interest {
     /// This keeper has never had a service. It polls slowly, since the only question to expect is
     /// whether it could run a first one.
     RareQuestions,
+    /// Only the questions of `cman` commands matter.
     Questions,
-    /// A decision of some service also depends on the requests of other nodes.
+    /// Some service also needs to know what the other nodes report about it.
     QuestionsAndPeers,
 }
 
@@ -103,9 +107,11 @@ impl Table {
         Ok(Self { interest, version, thread })
     }
 
+    /// Publishes the version of the configuration on which the main thread has acted.
     pub(crate) fn set_version(&self, version: Option<u64>) {
         *self.version.lock() = version;
-        // Questions are possible at every feature level, so that a refused command raises none.
+        // Begin to poll as soon as the configuration is known, whatever its feature level. A
+        // command can then ask first, and need not raise the level for a change that is refused.
         let is_idle = *self.interest.lock() == Interest::Nothing;
         if is_idle && version.is_some() {
             self.set_interest(Interest::RareQuestions);
@@ -135,24 +141,27 @@ impl Reader {
         }
     }
 
-    /// Polls the table until an error occurs.
+    /// Polls the table, reports to the main thread and answers questions, until an error occurs.
     fn follow(&self) -> Result<()> {
         let mut daemon = daemon::connect(&self.run_dir)?;
         let own_node = daemon.status()?.node;
         let mut answers = BTreeMap::new();
         let lease = LeaseReader::open(&self.run_dir)?;
         let mut last_notices = None;
+
         loop {
             if self.interest() == Interest::QuestionsAndPeers {
                 let locks = daemon.service_locks()?;
                 let partners = PartnerView::all(&locks, own_node);
                 self.outbox.send(Message::Peers { peers: peers(&locks, own_node), partners });
             }
+
             let requests = daemon.locks_below(inquiry::PREFIX)?;
             let notices = Notices::of(&requests, own_node);
             if last_notices.as_ref() != Some(&notices) {
                 self.outbox.send(Message::Notices(last_notices.insert(notices).clone()));
             }
+
             // Withdraw the answers whose question has gone, and begin to answer new questions.
             let open = questions(&requests);
             answers.retain(|name, _| open.contains_key(name));
@@ -161,6 +170,7 @@ impl Reader {
                     answers.insert(name.clone(), self.begin(&name, question, own_node)?);
                 }
             }
+
             // A node without quorum has no tenure to wait for, and says so in its answer.
             let tenure = lease.quorate_since().map(|since| clock::now().since(since));
             if tenure.is_none_or(|tenure| tenure >= TENURE_MIN) {
@@ -172,6 +182,7 @@ impl Reader {
                     }
                 }
             }
+
             let is_busy = answers.values().any(|answer| answer.awaited.is_some());
             thread::park_timeout(match self.interest() {
                 _ if is_busy => SHORT_INTERVAL,
@@ -184,7 +195,9 @@ impl Reader {
     /// Acknowledges a question, and passes it to the thread that can answer it.
     fn begin(&self, name: &LockName, question: Question, own_node: NodeId) -> Result<Answer> {
         let mut session = LockSession::open(&self.run_dir, Socket::Admin, PROGRAM)?;
+        // This first line tells the command that an answer is coming.
         session.request(Line::Begun.to_terms(name))?;
+
         let (reply, lines) = channel();
         let mut version = None;
         match question {
@@ -236,6 +249,7 @@ impl Answer {
     fn complete(&mut self, name: &LockName, is_quorate: bool) -> Result<()> {
         // Reading events also flushes the lines that did not fit into the socket earlier.
         while self.session.next_event(Some(Duration::ZERO))?.is_some() {}
+
         let Some((lines, end)) = &self.awaited else { return Ok(()) };
         let lines = match lines.try_recv() {
             Ok(lines) => lines,
@@ -245,6 +259,7 @@ impl Answer {
                 vec![Line::Obstacle(problem.to_owned())]
             }
         };
+
         self.awaited = None;
         let no_quorum = (!is_quorate).then(|| Line::Obstacle("the node has no quorum".to_owned()));
         for line in lines.into_iter().chain(no_quorum).chain([Line::Done]) {

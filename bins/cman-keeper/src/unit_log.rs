@@ -1,4 +1,5 @@
-//! Reads what a failed unit has logged. systemd itself reports only a word such as `exit-code`.
+//! Reads the last lines that a failed unit has written to the journal, so that an operator can see
+//! why it has failed. systemd itself reports only a word such as `exit-code`.
 
 use crate::{
     child::{self, RunOptions, Stream},
@@ -27,10 +28,11 @@ pub(crate) fn start(number: u64, unit: String, outbox: &Outbox) -> io::Result<()
 /// The result is empty on a machine without a journal.
 fn read(unit: &str, cancel: &Waker) -> String {
     let mut command = Command::new("journalctl");
-    // Older lines would not explain the failure. With `--unit`, systemd's own remarks about the
-    // failure would crowd out those of the program.
+    // Lines older than ten minutes would not explain the failure. The match on `_SYSTEMD_UNIT` is
+    // used instead of `--unit`, with which systemd's own messages would crowd out the program's.
     command.args(["--quiet", "--boot", "--since=-10min", "--output=cat", "--reverse"]);
     command.arg(format!("--lines={LOG_LINES_MAX}")).arg(format!("_SYSTEMD_UNIT={unit}"));
+
     let options = RunOptions {
         timeout: TIMEOUT,
         cancel,

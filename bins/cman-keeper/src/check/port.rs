@@ -1,4 +1,4 @@
-//! The part of a health check that opens TCP connections.
+//! The part of a health check that tests whether a TCP port accepts connections.
 
 use cman_config::ServiceAddress;
 use cman_io::{clock, waker::Waker};
@@ -39,11 +39,15 @@ pub(super) fn check(
             CheckFailure::new(kind, text)
         })
     };
+
     if addresses.is_empty() {
         return try_address(Ipv4Addr::LOCALHOST.into(), None)
             .or_else(|problem| try_address(Ipv6Addr::LOCALHOST.into(), None).or(Err(problem)));
     }
-    addresses.iter().try_for_each(|address| try_address(address.ip, address.interface.as_deref()))
+    for address in addresses {
+        try_address(address.ip, address.interface.as_deref())?;
+    }
+    Ok(())
 }
 
 /// Begins a connection, and aborts it as soon as the kernel has answered.
@@ -59,18 +63,22 @@ fn connect(
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let socket = net::socket_with(family, SocketType::STREAM, flags, None)?;
-    // The last step of the handshake is delayed, and closing the socket sends a reset in its place.
+    // These options delay the final ACK of the handshake, and make closing the socket send a reset
+    // in its place.
     sockopt::set_tcp_quickack(&socket, false)?;
     sockopt::set_socket_linger(&socket, Some(Duration::ZERO))?;
+
     if let (SocketAddr::V6(address), Some(interface)) = (&mut address, interface)
         && address.ip().is_unicast_link_local()
     {
         address.set_scope_id(netdevice::name_to_index(&socket, interface)?);
     }
+
     match net::connect(&socket, &address) {
         Err(Errno::INPROGRESS) => {}
         result => return Ok(result?),
     }
+
     loop {
         let mut fds = [PollFd::new(&socket, PollFlags::OUT), PollFd::new(cancel, PollFlags::IN)];
         let time_left = deadline.since(clock::now()).try_into().map_err(io::Error::other)?;
@@ -78,6 +86,7 @@ fn connect(
             Err(Errno::INTR) => continue,
             Err(error) => Err(error.into()),
             Ok(0) => Err(io::ErrorKind::TimedOut.into()),
+            // The socket has no event, so the check was cancelled.
             Ok(_) if fds[0].revents().is_empty() => Err(io::ErrorKind::Interrupted.into()),
             Ok(_) => Ok(sockopt::socket_error(&socket)??),
         };
@@ -107,7 +116,7 @@ mod tests {
         assert_eq!(result(&["127.0.0.1", "127.0.0.2"]), Err(refused));
     }
 
-    /// KP-07
+    /// A server would log each connection that ends without a login (KP-07).
     #[test]
     fn the_server_does_not_see_the_connections() {
         const RUNS: usize = 20;
@@ -116,6 +125,7 @@ mod tests {
         for _ in 0..RUNS {
             assert_eq!(result(&[], port, Duration::from_secs(30), &Waker::new().unwrap()), Ok(()));
         }
+
         // On a very busy machine, the delayed step of a handshake can come before the reset.
         listener.set_nonblocking(true).unwrap();
         assert!(listener.incoming().take_while(Result::is_ok).count() < RUNS / 2);

@@ -1,4 +1,9 @@
-//! The requests and the waiting handlers that belong to the DRBD resource of one service.
+//! Does the I/O for this node's *copy* of the DRBD resource of one service.
+//!
+//! The decisions are made in [`cman_service::drbd`]. This module reads the state of the resource,
+//! answers DRBD's fence-peer handler, and makes two kinds of lock requests: for the *copy locks*,
+//! by which a node proves that its copy has missed no write, and for *reports*, which only publish
+//! the state of the copy to the other nodes.
 
 use super::{Caller, Resource};
 use crate::{
@@ -14,10 +19,12 @@ use std::{collections::BTreeMap, io, thread};
 /// Carries out the [`DrbdAction`]s of one service.
 #[derive(Debug)]
 pub(crate) struct CopyIo {
+    /// The number that identifies the service in messages to the main thread.
     slot: u64,
     resource: String,
     lock_requests: BTreeMap<CopyLock, RequestId>,
     report_requests: Vec<RequestId>,
+    /// The fence-peer handlers that are waiting for an answer, by the number of their call.
     callers: BTreeMap<u64, Caller>,
 }
 
@@ -32,12 +39,13 @@ impl CopyIo {
         }
     }
 
+    /// Forgets all requests, which have ended with the connection to the daemon.
     pub(crate) fn disconnect(&mut self) {
         self.lock_requests.clear();
         self.report_requests.clear();
     }
 
-    /// The input for an event, if that concerns one of the copy locks.
+    /// Translates a lock event for the state machine. `None` if it is not about a copy lock.
     pub(crate) fn input_for(&self, event: &LockEvent) -> Option<DrbdInput> {
         let (&lock, _) = self.lock_requests.iter().find(|(_, id)| **id == event.id)?;
         Some(match event.change {
@@ -51,7 +59,8 @@ impl CopyIo {
         self.callers.insert(call, caller);
     }
 
-    /// Errors of the session are ignored here, because reading its next event reports them again.
+    /// Carries out an action. Errors of the lock session are ignored here, because the main loop
+    /// gets them again when it reads the next event.
     pub(crate) fn perform(&mut self, action: DrbdAction, resources: &mut Resources) {
         match (action, &mut resources.session) {
             (DrbdAction::Read(chore), _) => {
@@ -76,12 +85,18 @@ impl CopyIo {
             (DrbdAction::Publish(terms), Some(session)) => {
                 replace_requests(session, &mut self.report_requests, terms);
             }
+            // No lock can be requested or released while the daemon is disconnected.
             (_, None) => {}
         }
     }
 
+    /// Starts a thread that does the maintenance task `chore`, if there is one, and then reports
+    /// the state of the resource.
     fn read(&self, chore: Option<Chore>, outbox: Outbox) -> io::Result<()> {
-        let (slot, name, cancel) = (self.slot, self.resource.clone(), Waker::new()?);
+        let slot = self.slot;
+        let name = self.resource.clone();
+        let cancel = Waker::new()?;
+
         let report = move || {
             let resource = Resource { name: &name, cancel: &cancel };
             match chore {
@@ -93,7 +108,8 @@ impl CopyIo {
                     Ok(()) => log(&format!("disconnected {name}, because it has no disk here")),
                     Err(problem) => log(&problem),
                 },
-                // A failure would repeat every few seconds, and has an alarm.
+                // A failure is not logged: it would repeat every few seconds, and a disconnected
+                // copy raises an alarm anyway.
                 Some(Chore::Connect) if resource.connect().is_ok() => {
                     log(&format!("{name} was disconnected; it is looking for its peer again"));
                 }

@@ -1,7 +1,8 @@
-//! `cman-services fence-peer`, which DRBD runs before it works without its peer (DR-07).
+//! The command `cman-services fence-peer`, and the keeper's end of the socket that it uses (DR-07).
 //!
-//! The command decides nothing. It asks the running keeper on a socket, with one line of JSON, and
-//! waits for one byte. DRBD holds all writes back meanwhile.
+//! DRBD runs this command as its *fence-peer handler* before it works without its peer, and
+//! suspends all writes until the command exits. The command decides nothing. It sends one line of
+//! JSON to the running keeper, and waits for one byte that says yes or no.
 
 use super::Resource;
 use crate::{
@@ -29,15 +30,19 @@ use std::{
 /// The exit status by which a handler tells DRBD that the peer will not be promoted. The statuses
 /// 3, 5 and 7 would let writes continue too, so no failure may end with one of those.
 const PEER_IS_OUTDATED: u8 = 4;
-/// If this is set, the handler only shows that it can be started, and would find the keeper. The
-/// kernel never sets it, and would take the status that follows for a refusal.
+
+/// The keeper sets this variable to test the handler. The handler then only checks that it would
+/// find the keeper, and exits with [`TRIAL_PASSED`]. The kernel never sets the variable, and would
+/// treat that status as a refusal.
 pub(super) const TRIAL_VARIABLE: &str = "CMAN_HANDLER_TRIAL";
 pub(super) const TRIAL_PASSED: u8 = 9;
+
 const YES: u8 = b'y';
 const NO: u8 = b'n';
 const CALL_BYTES_MAX: u64 = 1024;
 /// A caller sends its line right after it has connected.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often the handler tries to read whether the resource is primary.
 const READ_ATTEMPTS: u32 = 50;
 /// The pause after a failure to read the role, to reach the keeper, or to accept a caller.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -69,32 +74,36 @@ impl Caller {
     }
 }
 
-/// The command. It prints nothing, because the kernel starts it without usable streams.
+/// Runs the handler. It prints nothing, because the kernel starts it without usable streams.
 pub(crate) fn fence_peer(run_dir: &Path, resource: &str) -> ExitCode {
     if env::var_os(TRIAL_VARIABLE).is_some() {
         return answer_trial(run_dir);
     }
-    // A primary that was mistaken for a secondary could be refused, and would then stay frozen.
+
+    // The role is read with retries. If a primary were mistaken for a secondary, it could be
+    // refused, and its writes would then stay suspended.
     let read_role = |_| {
         let cancel = &Waker::new().ok()?;
         let role = Resource { name: resource, cancel }.is_primary();
         role.inspect_err(|_| thread::sleep(RETRY_PAUSE)).ok()
     };
     let is_primary = (0..READ_ATTEMPTS).find_map(read_role).unwrap_or(false);
+
     let call = Call::PeerLost { resource: resource.to_owned(), is_primary };
     loop {
         match ask_keeper(run_dir, &call) {
             Ok(true) => return ExitCode::from(PEER_IS_OUTDATED),
-            // DRBD calls a primary's handler only once. If the keeper has died, the next one needs
-            // the writes to continue, or it could not unmount the file system.
+            // DRBD calls a primary's handler only once. So if the keeper has died, wait for the
+            // next keeper, which cannot unmount the file system while writes are suspended.
             Err(_) if is_primary => thread::sleep(RETRY_PAUSE),
             Ok(false) | Err(_) => return ExitCode::FAILURE,
         }
     }
 }
 
-/// The keeper's own socket does not exist before a service uses DRBD, and that of the daemon is
-/// missing while the daemon restarts.
+/// Passes the keeper's test if cman is running in `run_dir`. Either of two sockets proves that: the
+/// keeper's socket does not exist before a service uses DRBD, and the daemon's socket is missing
+/// while the daemon restarts.
 fn answer_trial(run_dir: &Path) -> ExitCode {
     if [DRBD_SOCKET, ADMIN_SOCKET].iter().any(|socket| run_dir.join(socket).exists()) {
         return ExitCode::from(TRIAL_PASSED);
@@ -118,6 +127,7 @@ pub(crate) fn listen(run_dir: &Path, outbox: Outbox) -> io::Result<()> {
     remove_file(&path)?;
     let listener = UnixListener::bind(&path).map_err(files::at(&path))?;
     fs::set_permissions(&path, Permissions::from_mode(0o600))?;
+
     let serve = move || {
         for stream in listener.incoming() {
             match stream.and_then(read_call) {
@@ -150,7 +160,7 @@ mod tests {
         }
     }
 
-    /// DR-07
+    /// A missing keeper, a refusal and a closed connection never count as a yes (DR-07).
     #[test]
     fn only_an_explicit_yes_of_the_keeper_allows_anything() {
         let directory = tempfile::tempdir().unwrap();
@@ -159,6 +169,7 @@ mod tests {
 
         let outbox = Outbox::new().unwrap();
         listen(directory.path(), outbox.clone()).unwrap();
+        // With `None`, the keeper closes the connection without an answer.
         for answer in [Some(true), Some(false), None] {
             thread::scope(|scope| {
                 let asking = scope.spawn(ask);
@@ -168,6 +179,7 @@ mod tests {
                     panic!("the call has not arrived");
                 };
                 assert_eq!(call.resource(), "r0");
+
                 match answer {
                     Some(is_allowed) => caller.answer(is_allowed),
                     None => drop(caller),

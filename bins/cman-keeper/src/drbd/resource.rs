@@ -1,4 +1,8 @@
 //! Reads and changes one DRBD resource, with the programs of `drbd-utils`.
+//!
+//! A resource has two sets of settings, and both are checked for safety: the *configured* ones in
+//! DRBD's files, and the *running* ones in the kernel. All functions block, so the main thread must
+//! not call them while it has services.
 
 use super::handler::{TRIAL_PASSED, TRIAL_VARIABLE};
 use crate::{
@@ -21,12 +25,12 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(130);
 const OUTPUT_BYTES_MAX: usize = 4 << 20;
 /// This link exists if `drbd.service` is enabled.
 const BOOT_LINK: &str = "/etc/systemd/system/multi-user.target.wants/drbd.service";
-/// Names the program through which the kernel calls all handlers.
+/// This file names the *helper*: the program through which the kernel calls all of DRBD's handlers.
 const HELPER_PARAMETER: &str = "/sys/module/drbd/parameters/usermode_helper";
-/// The search path that the kernel gives to that program.
+/// The `PATH` that the kernel gives to the helper.
 const HELPER_PATH: &str = "/sbin:/usr/sbin:/bin:/usr/bin";
 
-/// An error is a clause for the operator.
+/// An error is a phrase that becomes part of a message for the operator.
 type Result<T> = std::result::Result<T, String>;
 
 #[derive(Clone, Copy, Debug)]
@@ -46,13 +50,15 @@ impl Resource<'_> {
         Ok(self.state()?.is_some_and(|state| state.is_primary))
     }
 
-    /// What the next boot will do with the resource, and what is unsafe about that (DR-02).
+    /// Reads the resource from DRBD's files, and lists the settings that are unsafe (DR-02).
     pub(crate) fn configured(self) -> Result<ConfiguredResource> {
         check_version(&self.query("drbdadm", &["--version"])?)?;
         // Without `--dry-run`, this fails while the machine lacks the address of any resource.
         let xml = self.query("drbdadm", &["--dry-run", "dump-xml", "all"])?;
         let mut configured = ConfiguredResource::parse(&xml, self.name)?;
-        // That unit waits for the peer at boot, and unmounts the device behind cman's back.
+
+        // `drbd.service` waits for the peer at boot, and unmounts the device without cman's
+        // knowledge.
         if Path::new(BOOT_LINK).is_symlink() {
             let problem = "run `systemctl disable drbd.service`, because cman starts the resource";
             configured.problems.push(problem.to_owned());
@@ -63,16 +69,18 @@ impl Resource<'_> {
         Ok(configured)
     }
 
-    /// Calls the fence-peer handler in the way of the kernel. DRBD calls it only once after the
-    /// loss of its peer, so a handler that fails then would leave all writes frozen.
+    /// Tests the fence-peer handler by calling it as the kernel would. DRBD calls the handler only
+    /// once after the loss of its peer, so a failure at that time would leave all writes suspended.
     fn try_handler(self) -> Result<()> {
         let helper = fs::read_to_string(HELPER_PARAMETER).unwrap_or_else(|_| "drbdadm".to_owned());
-        let (helper, arguments) = (helper.trim(), ["fence-peer", self.name]);
+        let helper = helper.trim();
+        let arguments = ["fence-peer", self.name];
         let mut command = Command::new(helper);
         command.args(arguments).env_clear().env("PATH", HELPER_PATH).env(TRIAL_VARIABLE, "1");
+
         match self.run_command(&mut command, Stream::Errors, QUERY_TIMEOUT) {
             Ok((status, _)) if status == i32::from(TRIAL_PASSED) => Ok(()),
-            Ok((status, errors)) => Err(complaint(helper, &arguments, status, &errors)),
+            Ok((status, errors)) => Err(failure_message(helper, &arguments, status, &errors)),
             Err(error) => Err(format!("`{helper}`: {error}")),
         }
         .map_err(|why| format!("repair the fence-peer handler, which fails its test ({why})"))
@@ -89,35 +97,39 @@ impl Resource<'_> {
 
     /// Checks the settings, and brings the resource up if it is down (DR-02). Returns warnings.
     pub(crate) fn prepare(self) -> Result<Vec<String>> {
-        fail_at_first(&self.configured()?.problems)?;
+        require_no_problems(&self.configured()?.problems)?;
+
         if self.state()?.is_none()
             && let Err(problem) = self.change(&["up"])
         {
-            // On a direct cable, the address may be missing for as long as the peer is off. That
-            // must not keep a current copy from being used.
+            // `up` needs the replication address. On a direct cable, that address may be missing
+            // for as long as the peer is off, which must not keep a current copy from being used.
             if self.attach_only().is_err() {
-                // A resource that stayed half up would never be tried again, although its disk may
-                // only be late after a boot.
+                // The disk may only be late after a boot. Take the resource down, because one that
+                // stayed half up would never be tried again.
                 let _stays_half_up = self.change(&["down"]);
                 return Err(problem);
             }
             log(&format!("{problem}; attached the disk, and will keep trying to connect"));
         }
+
         let running = self.running_settings()?;
-        fail_at_first(&unsafe_running_settings(&running, self.name))?;
+        require_no_problems(&unsafe_running_settings(&running, self.name))?;
         Ok(risky_running_settings(&running))
     }
 
+    /// Brings the resource up with its disk, but without a connection to the peer.
     fn attach_only(self) -> Result<()> {
-        ["down", "new-resource", "new-minor", "attach"]
-            .into_iter()
-            .try_for_each(|command| self.change(&[command]))
+        for command in ["down", "new-resource", "new-minor", "attach"] {
+            self.change(&[command])?;
+        }
+        Ok(())
     }
 
-    /// The files are checked again, because the connection takes its settings from them. They could
-    /// tell DRBD to throw one copy away after a split brain.
+    /// Connects to the peer. DRBD's files are checked again first, because the connection takes its
+    /// settings from them, and they could tell DRBD to discard one copy after a split brain.
     pub(crate) fn connect(self) -> Result<()> {
-        fail_at_first(&self.configured()?.problems)?;
+        require_no_problems(&self.configured()?.problems)?;
         self.change(&["connect"])
     }
 
@@ -126,8 +138,8 @@ impl Resource<'_> {
         self.perform("drbdadm", &[arguments, &[self.name]].concat())
     }
 
-    /// `drbdadm` refuses to work while any file of DRBD has a mistake. That must not get the node
-    /// fenced, so the kernel is then asked directly.
+    /// Demotes the resource. `drbdadm` refuses to work while any of DRBD's files has a mistake, and
+    /// a failed stop gets the node fenced. So the fallback is `drbdsetup`, which reads no files.
     pub(crate) fn make_secondary(self, minor: Option<u64>) -> Result<()> {
         let Err(problem) = self.change(&["secondary"]) else { return Ok(()) };
         let Some(minor) = minor else { return Err(problem) };
@@ -137,7 +149,7 @@ impl Resource<'_> {
     fn perform(self, program: &str, arguments: &[&str]) -> Result<()> {
         match self.run(program, arguments, Stream::Errors, CHANGE_TIMEOUT)? {
             (0, _) => Ok(()),
-            (status, errors) => Err(complaint(program, arguments, status, &errors)),
+            (status, errors) => Err(failure_message(program, arguments, status, &errors)),
         }
     }
 
@@ -146,9 +158,10 @@ impl Resource<'_> {
         if status == 0 {
             return Ok(output);
         }
-        // Only one of the two streams is kept, so the reason takes a second run.
+        // A run captures only one output stream, so a second run is needed to get the error
+        // message.
         let (_, errors) = self.run(program, arguments, Stream::Errors, QUERY_TIMEOUT)?;
-        Err(complaint(program, arguments, status, &errors))
+        Err(failure_message(program, arguments, status, &errors))
     }
 
     fn run(
@@ -186,11 +199,11 @@ impl Resource<'_> {
     }
 }
 
-fn fail_at_first(problems: &[String]) -> Result<()> {
+fn require_no_problems(problems: &[String]) -> Result<()> {
     problems.first().map_or(Ok(()), |problem| Err(format!("DRBD is not safe to use: {problem}")))
 }
 
-fn complaint(program: &str, arguments: &[&str], status: i32, errors: &str) -> String {
+fn failure_message(program: &str, arguments: &[&str], status: i32, errors: &str) -> String {
     let errors = child::hide(errors, [].into_iter());
     // The last line only repeats the command that `drbdadm` has run.
     let lines = errors.lines().filter(|line| !line.starts_with("Command '"));
@@ -200,8 +213,9 @@ fn complaint(program: &str, arguments: &[&str], status: i32, errors: &str) -> St
     format!("`{program} {}` has failed: {reason}", arguments.join(" "))
 }
 
-/// Takes the resources down that are secondary on this node, when the keeper exits. The peer then
-/// goes on at once, whereas it would hold its writes back if this node simply vanished (DR-02).
+/// When the keeper exits, takes down those of the resources that are secondary on this node. The
+/// peer then continues at once, whereas it would suspend its writes if this node simply vanished
+/// (DR-02).
 pub(crate) fn take_down(names: &BTreeSet<String>) {
     let Ok(cancel) = &Waker::new() else { return };
     for name in names {

@@ -1,7 +1,8 @@
-//! Which devices form one btrfs.
+//! Finds out from sysfs which mounted btrfs a block device belongs to.
 //!
-//! The mount table does not tell: it shows a virtual device number, and the name of any one of the
-//! devices. That name changes when a device is added, replaced or found under another path.
+//! A btrfs can span several devices, and the mount table does not list them. It shows only a
+//! virtual device number and the name of one device, and that name changes when a device is added,
+//! replaced or found under another path.
 
 use rustix::fs::{major, minor};
 use std::{

@@ -15,35 +15,41 @@ const HANGS_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 struct Probe {
-    /// When the request began that has not been answered yet.
+    /// When the pending request to the server began, if there is one.
     waiting_since: Option<Instant>,
     last_error: Option<Errno>,
 }
 
-/// By directory. Each has at most one thread, which may wait for as long as the server is away.
+/// The probe of each directory. It has at most one thread, which may block for as long as the
+/// server is unreachable.
 static PROBES: LazyLock<Lock<BTreeMap<String, Probe>>> = LazyLock::new(Lock::default);
 
-/// Returns at once with the result of the earlier requests, and starts a new one if none is open.
+/// Describes the problem of a network mount, according to earlier requests to its server. Does not
+/// block, and starts a new request if none is pending.
 pub(crate) fn problem(entry: &Entry) -> Option<String> {
     if !FILE_SYSTEMS.contains(&entry.mount.file_system.as_str()) {
         return None;
     }
-    let (directory, source) = (&entry.mount.directory, &entry.mount.device);
+    let directory = &entry.mount.directory;
+    let source = &entry.mount.device;
+
     let mut probes = PROBES.lock();
     let probe = probes.entry(directory.clone()).or_default();
-    if probe.waiting_since.is_none() && start(directory.clone()) {
+    if probe.waiting_since.is_none() && start_request(directory.clone()) {
         probe.waiting_since = Some(clock::now());
     }
+
     if probe.waiting_since.is_some_and(|since| clock::now() >= since + HANGS_AFTER) {
         return Some(format!("{directory} hangs, because {source} does not answer"));
     }
     probe.last_error.map(|error| format!("{directory} has lost {source}: {error}"))
 }
 
-/// Unlike `stat`, this call is never answered from the cache.
-fn start(directory: String) -> bool {
+/// Calls `statvfs` in a new thread, and returns whether that thread has started. Unlike `stat`, the
+/// call is never answered from the cache.
+fn start_request(directory: String) -> bool {
     let ask = move || {
-        // A server may well refuse root, which is an answer too.
+        // Many servers deny access to root. Such a refusal still shows that the server answers.
         let is_fault = |error: &Errno| !matches!(*error, Errno::ACCESS | Errno::PERM);
         let last_error = statvfs(directory.as_str()).err().filter(is_fault);
         PROBES.lock().insert(directory, Probe { waiting_since: None, last_error });

@@ -1,4 +1,9 @@
-//! The addresses of services: their interface, their lifetime, their route, and their announcement.
+//! Adds the IP addresses of services to network interfaces, announces them, and removes them again.
+//!
+//! An address is added with a lifetime of a few seconds and renewed regularly, so that the kernel
+//! removes it if the keeper dies. Unless the configuration names an interface, the address goes to
+//! the one in whose subnet it lies. As in netlink, an interface is called a *link*, and `index` is
+//! its number.
 
 mod announcement;
 mod netlink;
@@ -15,25 +20,28 @@ use std::{
     net::IpAddr,
 };
 
+/// The state of the machine's interfaces, and of the addresses that this keeper has added to them.
 #[derive(Debug)]
 pub(crate) struct Network {
     netlink: Netlink,
     changes: LinkChanges,
+    /// The socket for announcements, which is opened when it is first needed.
     sender: Option<EthernetSender>,
     /// The addresses of this machine at the last refresh.
     addresses: Vec<Assigned>,
+    /// The interfaces that were looked up since the last refresh. `None` if one does not exist.
     links: BTreeMap<LinkKey, Option<Link>>,
-    /// The addresses that this keeper has added.
+    /// The addresses that this keeper has added, each with its interface.
     placed: BTreeMap<ServiceAddress, Link>,
-    /// Those of them that have to be announced again.
+    /// The added addresses that have to be announced again.
     changed: BTreeSet<ServiceAddress>,
-    /// The hardware address with which each of them was last announced.
+    /// The hardware address with which each added address was last announced.
     announced: BTreeMap<ServiceAddress, [u8; 6]>,
     pub(crate) repetitions: Repetitions,
     /// The added addresses whose last renewal has failed, and why.
     failed_renewals: BTreeMap<ServiceAddress, String>,
-    /// Those of them that are the source of outgoing connections. An interface has at most one for
-    /// each family, and the first one keeps that role until it leaves.
+    /// The added addresses that are the source of outgoing connections. An interface has at most
+    /// one for each family, and the first one keeps that role until it is removed.
     sources: BTreeSet<ServiceAddress>,
 }
 
@@ -58,10 +66,14 @@ impl Network {
     pub(crate) fn refresh(&mut self) -> io::Result<()> {
         self.addresses = self.netlink.addresses()?;
         self.links.clear();
-        let links = self.changes.take();
+
+        let changed_links = self.changes.take();
         for (address, link) in &self.placed {
             let is_there = self.addresses.iter().any(|assigned| assigned.address == address.ip);
-            if !is_there || links.as_ref().is_none_or(|links| links.contains(&link.index)) {
+            // If notices were lost, any interface may have changed.
+            let may_have_changed =
+                changed_links.as_ref().is_none_or(|indices| indices.contains(&link.index));
+            if !is_there || may_have_changed {
                 self.changed.insert(address.clone());
             }
         }
@@ -71,12 +83,16 @@ impl Network {
     /// Whether the interface of one of these addresses has changed since the last call. Neighbours
     /// may then have an old hardware address or port, and need a new announcement (KP-03).
     pub(crate) fn take_change(&mut self, addresses: &[ServiceAddress]) -> bool {
-        // `any` would stop at the first match, and leave the other addresses marked.
-        addresses.iter().filter(|address| self.changed.remove(address)).count() > 0
+        let mut has_changed = false;
+        for address in addresses {
+            has_changed |= self.changed.remove(address);
+        }
+        has_changed
     }
 
-    /// Why an address of this service cannot be used here. An interface that one of its steps may
-    /// create is not missed before the address has been added (KP-20).
+    /// Why an address of this service cannot be used here. If the service itself may create the
+    /// interface when it starts, a missing interface is no problem until the address has been added
+    /// (KP-20).
     pub(crate) fn problem_of(&mut self, work: &Work) -> Option<String> {
         work.addresses.iter().find_map(|address| {
             let is_awaited = work.may_create_interface_of(address)
@@ -98,6 +114,8 @@ impl Network {
         })
     }
 
+    /// The interface to which an address belongs: the configured one, or else the one in its
+    /// subnet.
     fn link_for(&mut self, address: &ServiceAddress) -> Result<Link, String> {
         let ServiceAddress { ip, interface, .. } = address;
         let no_subnet = || {
@@ -107,6 +125,7 @@ impl Network {
             Some(name) => LinkKey::Name(name.clone()),
             None => LinkKey::Index(by_subnet(&self.addresses, *ip).ok_or_else(no_subnet)?),
         };
+
         let missing = |name| format!("the interface {name} does not exist");
         let link = self.link(key).map_err(|error| format!("cannot read the interface: {error}"))?;
         let link = link.ok_or_else(|| interface.as_ref().map_or_else(no_subnet, missing))?;
@@ -116,12 +135,13 @@ impl Network {
         Ok(link)
     }
 
-    /// The interface to which the address was added. The address stays there if the subnet
-    /// disappears, because a network manager may remove the node's address with the carrier
-    /// (KP-02).
+    /// The interface to which the address was added earlier. The address stays there even if the
+    /// interface is no longer in its subnet, because a network manager may remove the node's own
+    /// address while the carrier is lost (KP-02).
     fn former_link(&mut self, address: &ServiceAddress) -> Option<Link> {
         let index = self.placed.get(address)?.index;
-        self.link(LinkKey::Index(index)).ok()?.filter(|_| !self.is_permanent(address.ip, index))
+        let link = self.link(LinkKey::Index(index)).ok()??;
+        if self.is_permanent(address.ip, index) { None } else { Some(link) }
     }
 
     fn link(&mut self, key: LinkKey) -> io::Result<Option<Link>> {
@@ -134,6 +154,8 @@ impl Network {
         })
     }
 
+    /// Whether the node has this address itself, without a keeper. A link-local address counts only
+    /// on the same interface.
     fn is_permanent(&self, ip: IpAddr, index: u32) -> bool {
         let mut own = self
             .addresses
@@ -144,7 +166,7 @@ impl Network {
 
     /// Whether the address comes before the node's own ones on its interface. It then has to be
     /// added again, because the kernel uses the first IPv4 address as the default source (KP-19).
-    fn is_ahead(&self, ip: IpAddr, index: u32) -> bool {
+    fn precedes_own_addresses(&self, ip: IpAddr, index: u32) -> bool {
         let all = || {
             self.addresses
                 .iter()
@@ -162,8 +184,10 @@ impl Network {
             .addresses
             .iter()
             .filter(|assigned| assigned.index == index && assigned.prefix <= prefix);
-        (!is_link_local(address.ip) && !own.any(|assigned| assigned.covers(address.ip)))
-            .then_some(prefix)
+        if is_link_local(address.ip) || own.any(|assigned| assigned.covers(address.ip)) {
+            return None;
+        }
+        Some(prefix)
     }
 
     /// Adds the address or renews it, which also restores one that another program has removed.
@@ -193,18 +217,23 @@ impl Network {
         let ip = address.ip;
         let index = link.index;
         let failed = |error| format!("cannot add {ip} to {}: {error}", link.name);
+
+        // Remove the address first if it is on the wrong interface, or in the wrong position.
         if let Some(old_index) = self.placed.get(address).map(|old| old.index)
-            && (old_index != index || self.is_ahead(ip, index))
+            && (old_index != index || self.precedes_own_addresses(ip, index))
         {
             self.remove_from(old_index, address).map_err(failed)?;
             self.changed.insert(address.clone());
         }
+
         self.netlink.put(index, ip).map_err(failed)?;
         self.placed.insert(address.clone(), link);
+
         if let Some(prefix) = self.foreign_prefix(address, index) {
             reply_route::put(&mut self.netlink, index, ip, prefix)
                 .map_err(|error| format!("cannot add the route of {ip}/{prefix}: {error}"))?;
         }
+
         if is_source && !is_link_local(ip) && !self.has_other_source(address, index) {
             self.sources.insert(address.clone());
             source_routes::put(&mut self.netlink, index, ip)
@@ -244,11 +273,12 @@ impl Network {
     pub(crate) fn remove_left_over(&mut self, ip: IpAddr) -> io::Result<()> {
         self.refresh()?;
         reply_route::remove(&mut self.netlink, ip);
-        let mut found = self
-            .addresses
-            .iter()
-            .filter(|assigned| assigned.address == ip && assigned.is_of_keeper);
-        found.try_for_each(|assigned| self.netlink.remove(assigned.index, ip))
+        for assigned in &self.addresses {
+            if assigned.address == ip && assigned.is_of_keeper {
+                self.netlink.remove(assigned.index, ip)?;
+            }
+        }
+        Ok(())
     }
 
     /// Whether an announcement would only repeat what the neighbours have been told before.
@@ -257,12 +287,15 @@ impl Network {
         self.announced.get(address).is_some_and(|mac| Some(*mac) == present)
     }
 
+    /// Tells the neighbours that the address is on this node. Does nothing unless it is on an
+    /// Ethernet interface with a carrier.
     pub(crate) fn announce(&mut self, address: &ServiceAddress) -> io::Result<()> {
         let Some(&Link { index, ref name, mac: Some(mac), has_carrier: true }) =
             self.placed.get(address)
         else {
             return Ok(());
         };
+
         let sender = self.sender.take().map_or_else(EthernetSender::open, Ok)?;
         let frame =
             announcement::frame(mac, address.ip, address.ip.is_ipv6() && forwards_ipv6(name));
@@ -271,13 +304,15 @@ impl Network {
     }
 }
 
-/// The kernel sets the Router flag in its own advertisements by the same setting.
+/// Whether an interface acts as an IPv6 router. The kernel uses the same setting for the Router
+/// flag of its own advertisements.
 fn forwards_ipv6(interface: &str) -> bool {
     let setting = fs::read_to_string(format!("/proc/sys/net/ipv6/conf/{interface}/forwarding"));
     setting.is_ok_and(|setting| setting.trim() != "0")
 }
 
-/// Such an address is unique only on its link, and each interface has the route for it.
+/// Whether this is a link-local IPv6 address. Such an address is unique only on its link, and every
+/// interface already has a route for it.
 pub(crate) const fn is_link_local(ip: IpAddr) -> bool {
     matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }
@@ -298,16 +333,25 @@ mod tests {
     /// An address without a configured interface goes to the most specific subnet (KP-02).
     #[test]
     fn the_smallest_subnet_of_the_family_decides() {
-        let subnets = [("10.0.0.1", 8), ("10.1.2.1", 24), ("fd00::1", 64), ("10.1.2.9", 32)];
-        let assigned = |(index, (address, prefix)): (u32, (&str, u8))| Assigned {
+        let own = |index, address: &str, prefix| Assigned {
             index,
             address: address.parse().unwrap(),
             prefix,
-            is_of_keeper: prefix == 32,
+            is_of_keeper: false,
         };
-        let addresses: Vec<_> = (1..).zip(subnets).map(assigned).collect();
-        let found = ["10.1.2.9", "10.1.3.9", "fd00::9", "fd01::9", "11.0.0.1"]
-            .map(|address| by_subnet(&addresses, address.parse().unwrap()));
-        assert_eq!(found, [Some(2), Some(1), Some(3), None, None]);
+        let addresses = [
+            own(1, "10.0.0.1", 8),
+            own(2, "10.1.2.1", 24),
+            own(3, "2001:db8::1", 64),
+            // An address that a keeper has added does not define a subnet.
+            Assigned { is_of_keeper: true, ..own(4, "10.1.2.9", 32) },
+        ];
+        let interface_for = |address: &str| by_subnet(&addresses, address.parse().unwrap());
+
+        assert_eq!(interface_for("10.1.2.9"), Some(2));
+        assert_eq!(interface_for("10.1.3.9"), Some(1));
+        assert_eq!(interface_for("2001:db8::9"), Some(3));
+        assert_eq!(interface_for("2001:db8:1::9"), None);
+        assert_eq!(interface_for("11.0.0.1"), None);
     }
 }

@@ -1,4 +1,5 @@
-//! Requests to the kernel about links and addresses.
+//! Reads network interfaces, and adds and removes their addresses, through rtnetlink(7). An
+//! interface is called a *link* there, and `index` is its number.
 
 use cman_io::netlink::NetlinkClient;
 use netlink_packet_core::{
@@ -18,6 +19,7 @@ use std::{collections::BTreeSet, io, net::IpAddr, os::fd::OwnedFd};
 /// The seconds after which the kernel removes an address that is not renewed. This takes the
 /// address away even if the keeper has died (KP-02).
 pub(super) const LIFETIME: u32 = 2;
+
 const LINK_HEADER_BYTES: usize = 16;
 const RTMGRP_LINK: u32 = 1;
 const MESSAGE_HEADER_BYTES: usize = 16;
@@ -30,7 +32,7 @@ pub(crate) struct Assigned {
     pub(crate) index: u32,
     pub(crate) address: IpAddr,
     pub(crate) prefix: u8,
-    /// Whether it has the prefix and the short lifetime that only a keeper gives.
+    /// Whether a keeper has added it, judging by its host prefix (/32 or /128) and short lifetime.
     pub(crate) is_of_keeper: bool,
 }
 
@@ -61,14 +63,15 @@ pub(crate) struct Link {
     pub(crate) mac: Option<[u8; 6]>,
 }
 
-/// How an interface is named.
+/// How an interface is identified in a lookup.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum LinkKey {
     Index(u32),
     Name(String),
 }
 
-/// Receives a notice of each change of an interface, also of one that is undone at once.
+/// A socket that is notified of every change of an interface. Unlike polling, it also sees a change
+/// that is undone at once.
 #[derive(Debug)]
 pub(crate) struct LinkChanges(OwnedFd);
 
@@ -83,13 +86,14 @@ impl LinkChanges {
     /// The indices of the interfaces that have changed; `None` if notices were lost.
     pub(crate) fn take(&self) -> Option<BTreeSet<u32>> {
         let mut indices = BTreeSet::new();
-        let mut start = [0; MESSAGE_HEADER_BYTES + LINK_HEADER_BYTES];
+        let mut headers = [0; MESSAGE_HEADER_BYTES + LINK_HEADER_BYTES];
         loop {
-            match net::recv(&self.0, &mut start, RecvFlags::DONTWAIT) {
+            match net::recv(&self.0, &mut headers, RecvFlags::DONTWAIT) {
                 Ok(_) => {
-                    indices.insert(LinkHeader::parse(&start[MESSAGE_HEADER_BYTES..]).ok()?.index)
+                    indices.insert(LinkHeader::parse(&headers[MESSAGE_HEADER_BYTES..]).ok()?.index)
                 }
-                Err(error) => return (error == Errno::AGAIN).then_some(indices),
+                Err(Errno::AGAIN) => return Some(indices),
+                Err(_) => return None,
             };
         }
     }
@@ -106,7 +110,7 @@ impl Netlink {
     pub(crate) fn addresses(&mut self) -> io::Result<Vec<Assigned>> {
         let mut found = Vec::new();
         let request = RouteNetlinkMessage::GetAddress(AddressMessage::default());
-        self.request(request, NLM_F_DUMP, |payload| found.extend(assigned(payload)))?;
+        self.request(request, NLM_F_DUMP, |payload| found.extend(parse_address(payload)))?;
         Ok(found)
     }
 
@@ -119,12 +123,12 @@ impl Netlink {
             LinkKey::Name(name) => request.attributes.push(LinkAttribute::IfName(name.clone())),
         }
         let request = RouteNetlinkMessage::GetLink(request);
-        ignore_absent(self.request(request, NLM_F_ACK, |payload| found = link(payload)))?;
+        ignore_absent(self.request(request, NLM_F_ACK, |payload| found = parse_link(payload)))?;
         Ok(found)
     }
 
-    /// Adds an address, or renews its lifetime. Outgoing connections do not choose it: it has no
-    /// subnet, and for IPv6 it is not preferred.
+    /// Adds an address, or renews its lifetime. The kernel does not choose it as the source of
+    /// outgoing connections, because it has no subnet and, for IPv6, a preferred lifetime of zero.
     pub(crate) fn put(&mut self, index: u32, address: IpAddr) -> io::Result<()> {
         let mut request = address_message(index, address);
         let mut lifetime = CacheInfo::default();
@@ -136,6 +140,7 @@ impl Netlink {
             request.attributes.push(AddressAttribute::Flags(flags));
         }
         request.attributes.push(AddressAttribute::CacheInfo(lifetime));
+
         let flags = NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE;
         self.request(RouteNetlinkMessage::NewAddress(request), flags, |_| {})
     }
@@ -157,6 +162,7 @@ impl Netlink {
     }
 }
 
+/// Treats a missing interface or address as success.
 fn ignore_absent(result: io::Result<()>) -> io::Result<()> {
     match result.as_ref().err().and_then(Errno::from_io_error) {
         Some(Errno::NODEV | Errno::NXIO | Errno::ADDRNOTAVAIL) => Ok(()),
@@ -181,19 +187,22 @@ fn address_message(index: u32, address: IpAddr) -> AddressMessage {
     message
 }
 
-fn assigned(payload: &[u8]) -> Option<Assigned> {
+fn parse_address(payload: &[u8]) -> Option<Assigned> {
     let message = AddressMessage::parse(payload).ok()?;
     let mut local = None;
     let mut peer = None;
-    let mut is_short = false;
+    let mut has_short_lifetime = false;
     for attribute in message.attributes {
         match attribute {
             AddressAttribute::Local(address) => local = Some(address),
             AddressAttribute::Address(address) => peer = Some(address),
-            AddressAttribute::CacheInfo(lifetime) => is_short = lifetime.ifa_valid <= LIFETIME,
+            AddressAttribute::CacheInfo(lifetime) => {
+                has_short_lifetime = lifetime.ifa_valid <= LIFETIME
+            }
             _ => {}
         }
     }
+
     let address = local.or(peer)?;
     let index = message.header.index;
     let prefix = message.header.prefix_len;
@@ -201,15 +210,17 @@ fn assigned(payload: &[u8]) -> Option<Assigned> {
         index,
         address,
         prefix,
-        is_of_keeper: is_short && prefix == full_prefix(address),
+        is_of_keeper: has_short_lifetime && prefix == full_prefix(address),
     })
 }
 
-/// Reads only two attributes, because the others change with each release of the kernel.
-fn link(payload: &[u8]) -> Option<Link> {
+/// Parses the description of an interface. Only the two attributes that are needed are decoded,
+/// because the others change with each release of the kernel.
+fn parse_link(payload: &[u8]) -> Option<Link> {
     let header = LinkHeader::parse(payload).ok()?;
     let has_carrier = header.flags.contains(LinkFlags::Up | LinkFlags::LowerUp);
     let mut link = Link { index: header.index, name: String::new(), has_carrier, mac: None };
+
     for attribute in NlasIterator::new(payload.get(LINK_HEADER_BYTES..)?).map_while(Result::ok) {
         let value = attribute.value();
         match attribute.kind() {

@@ -1,7 +1,9 @@
-//! The route for replies from an address in whose subnet the node has no address itself (KP-19).
+//! Routes the replies from a service address whose subnet the node has no route to (KP-19).
 //!
-//! A rule sends only the packets from that address to a routing table, whose one route leads to the
-//! interface. So all other traffic of the node keeps its routes and its source.
+//! If the node has no address of its own in that subnet, the kernel does not know that clients
+//! there are on the same link. So a policy rule sends the packets from the service address into
+//! that subnet to a separate routing table, whose only route leads to the interface. All other
+//! traffic of the node keeps its routes and its source address.
 
 use super::netlink::{Netlink, family, full_prefix};
 use netlink_packet_core::{NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL};
@@ -12,19 +14,21 @@ use netlink_packet_route::{
 };
 use std::{io, net::IpAddr};
 
-/// Just before the main table, so that the rules of the administrator come first.
+/// The priority of the rule: just before the main table, so that the administrator's rules come
+/// first.
 const PRIORITY: u32 = 32765;
 
-/// Adds what is missing of the route and its rule.
+/// Adds the route and the rule for `ip` on the interface `index`, unless they already exist.
 pub(super) fn put(netlink: &mut Netlink, index: u32, ip: IpAddr, prefix: u8) -> io::Result<()> {
     let mut route = route(ip);
     let mut rule = rule(ip);
     route.attributes.push(RouteAttribute::Oif(index));
     rule.header.dst_len = prefix;
     rule.attributes.push(RuleAttribute::Destination(ip));
+
     for request in [NewRoute(route), NewRule(rule)] {
         match netlink.request(request, NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL, |_| {}) {
-            // The periodic readings of the interfaces report one that is down.
+            // An interface that is down is reported elsewhere, by the periodic check.
             Err(error) if error.kind() == io::ErrorKind::NetworkDown => {}
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             result => result?,
@@ -33,18 +37,24 @@ pub(super) fn put(netlink: &mut Netlink, index: u32, ip: IpAddr, prefix: u8) -> 
     Ok(())
 }
 
-/// Removes both if they exist. A failure is harmless: without the address no packet matches.
+/// Removes the rule and the route. A failure is harmless, because no packet matches the rule once
+/// the address is gone.
 pub(super) fn remove(netlink: &mut Netlink, ip: IpAddr) {
     for request in [DelRule(rule(ip)), DelRoute(route(ip))] {
         let _is_absent = netlink.request(request, NLM_F_ACK, |_| {});
     }
 }
 
-/// The number follows from the address, so that the next keeper finds the table. It is a hash
-/// (FNV-1a) above the numbers that people choose.
+/// The number of the routing table for an address. It is a hash of the address, so that the next
+/// keeper can find the table after a crash.
 fn table(ip: IpAddr) -> u32 {
-    let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    ip.to_string().bytes().fold(0x811c_9dc5, step) | 1 << 31
+    const FNV_OFFSET_BASIS: u32 = 0x811c_9dc5;
+    const FNV_PRIME: u32 = 0x0100_0193;
+    /// Keeps the number above those that administrators choose.
+    const HIGH_BIT: u32 = 1 << 31;
+
+    let fnv_1a = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(FNV_PRIME);
+    ip.to_string().bytes().fold(FNV_OFFSET_BASIS, fnv_1a) | HIGH_BIT
 }
 
 fn route(ip: IpAddr) -> RouteMessage {

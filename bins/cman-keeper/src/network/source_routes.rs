@@ -45,6 +45,7 @@ pub(super) fn put(netlink: &mut Netlink, index: u32, ip: IpAddr) -> io::Result<(
             delete(netlink, route);
         }
     }
+
     // An IPv6 copy expires unless it is added again.
     for copy in wanted.iter().filter(|copy| ip.is_ipv6() || !routes.contains(copy)) {
         let mut message = copy.to_message();
@@ -76,7 +77,8 @@ fn delete(netlink: &mut Netlink, route: &Route) {
     let _is_absent = netlink.request(DelRoute(route.to_message()), NLM_F_ACK, |_| {});
 }
 
-/// The routes in the family of `ip`. Those to one destination come in the order of precedence.
+/// The routes of the main table in the family of `ip`. Routes to the same destination are listed in
+/// the order of precedence.
 fn main_table(netlink: &mut Netlink, ip: IpAddr) -> io::Result<Vec<Route>> {
     let mut request = RouteMessage::default();
     request.header.address_family = family(ip);
@@ -86,28 +88,35 @@ fn main_table(netlink: &mut Netlink, ip: IpAddr) -> io::Result<Vec<Route>> {
     Ok(routes)
 }
 
-/// Copies the routes through the interface that lead to a gateway or to the subnet of the address.
-/// Hosts in other subnets of the link might not be able to answer to it.
+/// The copies that `ip` needs: those of the routes through its interface that lead to a gateway or
+/// to its own subnet. Other subnets on the same link are left out, because their hosts might have
+/// no route back to `ip`.
 fn copies(routes: &[Route], index: u32, ip: IpAddr) -> Vec<Route> {
-    // Only the best route to a destination is copied, so that no traffic takes another way.
+    // Only the best route to each destination is copied, so that no traffic changes its path.
     let mut best = BTreeMap::new();
     for route in routes.iter().filter(|route| route.header.protocol != PROTOCOL) {
         best.entry((route.destination, route.header.destination_prefix_length)).or_insert(route);
     }
+
     let copy = |route: &Route| {
         let prefix = route.header.destination_prefix_length;
         let is_suitable = route.header.kind == RouteType::Unicast
             && route.interface == Some(index)
             && (route.has_gateway()
                 || route.destination.is_none_or(|subnet| shares_prefix(subnet, ip, prefix)));
-        // With a metric of its own, the copy is not hit by a command that replaces the original.
-        // IPv6 cannot have two such routes with one metric, and takes 0 for its default of 1024.
+        if !is_suitable {
+            return None;
+        }
+
+        // The copy gets the next lower metric. It then takes precedence, and is not affected by a
+        // command that replaces the original. If there is no lower metric, an IPv4 copy shares that
+        // of the original. IPv6 does not allow that, and reads 0 as its default of 1024.
         let metric = match ip {
             IpAddr::V4(_) => route.metric.saturating_sub(1),
             IpAddr::V6(_) => route.metric.checked_sub(1).filter(|metric| *metric > 0)?,
         };
         let header = RouteHeader { protocol: PROTOCOL, ..route.header.clone() };
-        is_suitable.then(|| Route { header, source: Some(ip), metric, ..route.clone() })
+        Some(Route { header, source: Some(ip), metric, ..route.clone() })
     };
     best.into_values().filter_map(copy).collect()
 }
@@ -123,6 +132,7 @@ impl Route {
         {
             return None;
         }
+
         // The other flags describe a state, and the kernel refuses them in a request.
         header.flags &= RouteFlags::Onlink;
         let mut route = Self {
@@ -171,7 +181,9 @@ impl Route {
         self.path.iter().any(is_gateway)
     }
 
-    /// When an IPv6 address goes, its copies only lose their source. Any address may remove those.
+    /// Whether this route is a copy that belongs to `ip`. When an IPv6 address is removed, the
+    /// kernel keeps its copies and only clears their source. Such orphans count as copies of any
+    /// address, so that they are cleaned up.
     fn is_copy_for(&self, ip: IpAddr) -> bool {
         self.header.protocol == PROTOCOL && self.source.is_none_or(|source| source == ip)
     }

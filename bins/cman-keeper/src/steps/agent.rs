@@ -1,4 +1,8 @@
-//! Calls an OCF agent.
+//! Calls an OCF resource agent: a script that starts, stops and monitors one resource, as under
+//! Pacemaker. The agent gets the action as its argument and its parameters in the environment, and
+//! answers with its exit status.
+//!
+//! A service is a list of *steps* that start in order, and an agent is one kind of step.
 
 use super::Result;
 use crate::{
@@ -53,12 +57,13 @@ impl Action {
 /// An action that has not succeeded.
 #[derive(Debug)]
 pub(super) struct Failure {
+    /// The OCF status. `None` if the agent did not exit by itself, as after a timeout.
     pub(super) status: Option<i32>,
     pub(super) has_timed_out: bool,
     pub(super) text: String,
 }
 
-/// The agent of one step.
+/// Runs the actions of one step's agent.
 #[derive(Debug)]
 pub(super) struct Caller<'a> {
     agent: &'a Agent,
@@ -89,7 +94,8 @@ impl<'a> Caller<'a> {
         }
     }
 
-    /// Checks the parameters against the metadata, and takes the time limits from them.
+    /// Checks the parameters against the agent's metadata, and adopts the timeouts that it
+    /// recommends.
     pub(super) fn read_metadata(&mut self) -> Result<Metadata> {
         let text = self.call(Action::Metadata).map_err(|failure| failure.text)?;
         let metadata = ocf::check_metadata(self.agent, &text)?;
@@ -113,7 +119,7 @@ impl<'a> Caller<'a> {
         }
     }
 
-    /// Whether the resource is running, by a monitor or a probe.
+    /// Finds out whether the resource is running. `action` is a monitor or a probe.
     pub(super) fn find(&self, action: Action) -> std::result::Result<Finding, Failure> {
         match self.call(action) {
             Ok(_) => Ok(Finding::Running),
@@ -122,7 +128,7 @@ impl<'a> Caller<'a> {
         }
     }
 
-    /// The exit status of a probe, unless it has succeeded or has none.
+    /// Runs a probe, and returns its status if it has exited with a failure.
     pub(super) fn failed_probe_status(&self) -> Option<i32> {
         self.call(Action::Probe).err()?.status
     }
@@ -130,8 +136,11 @@ impl<'a> Caller<'a> {
     /// Runs an action of the agent, and returns its output.
     pub(super) fn call(&self, action: Action) -> std::result::Result<String, Failure> {
         if self.agent.value("trace_ra").is_some() {
-            create_private(Path::new(self.agent.value("trace_dir").unwrap_or(TRACE_DIRECTORY)));
+            create_trace_directory(Path::new(
+                self.agent.value("trace_dir").unwrap_or(TRACE_DIRECTORY),
+            ));
         }
+
         let options = RunOptions {
             timeout: self.timeouts.of(action.name()).min(self.deadline.since(clock::now())),
             cancel: self.cancel,
@@ -140,6 +149,8 @@ impl<'a> Caller<'a> {
             starts_daemons: action == Action::Start,
         };
         let (status, mut output) = child::run(&mut self.command(action, options.timeout), options);
+
+        // Only the metadata is parsed. Other output goes into messages, so its secrets are masked.
         if action != Action::Metadata {
             output = child::hide(&Mask::of([self.agent]).apply(&output), iter::empty());
         }
@@ -149,6 +160,7 @@ impl<'a> Caller<'a> {
                 log(&format!("{}: agent {}: {}", self.service, self.agent.name, one_line(line)));
             }
         }
+
         let action = action.name();
         let path = self.agent.path();
         let has_timed_out = matches!(status, Err(child::Error::Timeout(_)));
@@ -170,12 +182,14 @@ impl<'a> Caller<'a> {
         Err(Failure { status, has_timed_out, text })
     }
 
-    /// The environment is the same whether a unit or the keeper calls the agent.
+    /// Builds the call of the agent. No variable is inherited, so that the agent behaves the same
+    /// whether a systemd unit or the keeper calls it.
     fn command(&self, action: Action, timeout: Duration) -> Command {
         let mut command = Command::new(self.agent.path());
         // Agents recognize a probe by the interval 0.
         let interval_ms = if action == Action::Monitor { "10000" } else { "0" };
         command.arg(action.name()).env_clear().env("PATH", PATH);
+
         for (name, value) in &self.agent.parameters {
             if let Some(variable) = name.strip_prefix(ENVIRONMENT_PREFIX) {
                 command.env(variable, value);
@@ -185,9 +199,12 @@ impl<'a> Caller<'a> {
             }
         }
         // Agents that do not use the shell library read the depth from this variable.
-        if let Some(depth) = self.agent.value(CHECK_LEVEL).filter(|_| action == Action::Monitor) {
+        if action == Action::Monitor
+            && let Some(depth) = self.agent.value(CHECK_LEVEL)
+        {
             command.env(CHECK_LEVEL, depth);
         }
+
         command.envs([
             ("CMAN_SERVICE", self.service),
             ("OCF_ROOT", Agent::OCF_ROOT),
@@ -205,9 +222,10 @@ impl<'a> Caller<'a> {
     }
 }
 
-/// Creates the directory for traces, which contain the secrets. The agent would create it readable
-/// for everybody. One that exists is the administrator's choice, and is left as it is.
-fn create_private(directory: &Path) {
+/// Creates the directory for the agent's debug traces so that only root can read it. The traces
+/// contain secrets, and the agent would make the directory readable for everybody. An existing
+/// directory is left as the administrator has set it up.
+fn create_trace_directory(directory: &Path) {
     let _agent_reports_it = directory.parent().map(Pinned::create_directory);
     if let Ok(directory) = Pinned::in_parent(directory) {
         let _may_exist = fs::DirBuilder::new().mode(0o700).create(directory.path());

@@ -1,4 +1,9 @@
-//! Block devices, and the programs of util-linux that work on them.
+//! Identifies the block device that a service mounts, and runs the programs of util-linux.
+//!
+//! Before another node may mount a device, every mount of it on this machine must be gone. So the
+//! main task here is to recognize a device's mounts, in [`Device::is_source_of`]. For most file
+//! systems the mount table shows the device's number. For btrfs and FUSE it shows a *virtual*
+//! number, `0:N`, and other evidence is needed.
 
 pub(super) mod layers;
 
@@ -26,11 +31,11 @@ const OUTPUT_BYTES_MAX: usize = 1 << 16;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Device {
-    /// Its path without symbolic links.
+    /// The path of the device file, without symbolic links.
     pub(super) path: String,
     /// `MAJOR:MINOR`
     pub(super) number: String,
-    /// Present once a step has mounted it.
+    /// Present once the service has mounted it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     mounted: Option<Mounted>,
 }
@@ -51,9 +56,8 @@ struct Mounted {
 impl Device {
     /// `None` if the path does not exist.
     pub(super) fn find(path: &str) -> Result<Option<Self>> {
-        let (metadata, file) = match Pinned::open(Path::new(path))
-            .and_then(|file| Ok((file.path().metadata()?, file)))
-        {
+        let opened = Pinned::open(Path::new(path));
+        let (metadata, file) = match opened.and_then(|file| Ok((file.path().metadata()?, file))) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             found => found.map_err(|error| format!("cannot read {path}: {error}"))?,
         };
@@ -77,6 +81,7 @@ impl Device {
         Self { mounted: Some(mounted), ..self.clone() }
     }
 
+    /// Whether a path leads to this device.
     pub(super) fn is_at(&self, path: &str) -> bool {
         Self::find(path).ok().flatten().is_some_and(|other| other.number == self.number)
     }
@@ -86,27 +91,35 @@ impl Device {
         if entry.number == self.number {
             return true;
         }
-        // The kernel soon reuses a virtual device number, so that alone never proves anything.
-        let mounted = self.mounted.as_ref().filter(|mounted| {
-            (&mounted.number, &mounted.file_system) == (&entry.number, &entry.mount.file_system)
+
+        // What was recorded at the mount, if the entry has the same number and type. That match
+        // alone proves nothing, because the kernel soon reuses a virtual device number.
+        let recorded = self.mounted.as_ref().filter(|mounted| {
+            mounted.number == entry.number && mounted.file_system == entry.mount.file_system
         });
+        let source = &entry.mount.device;
+
+        // A btrfs can span several devices, so it is identified by its UUID.
         if entry.is_btrfs()
-            && let Some(own) = self.btrfs_uuid()
+            && let Some(own_uuid) = self.btrfs_uuid()
         {
             return match entry.btrfs_uuid() {
-                Some(uuid) => uuid == own,
-                // The table shows a name that no longer exists.
-                None if mounted.is_some() => btrfs::is_mounted(&own),
-                None => entry.mount.device == self.path,
+                Some(uuid) => uuid == own_uuid,
+                // The entry's UUID is unknown if the table names a device that no longer exists.
+                None if recorded.is_some() => btrfs::is_mounted(&own_uuid),
+                None => *source == self.path,
             };
         }
-        let source = &entry.mount.device;
-        mounted.is_some_and(|mounted| mounted.source == *source)
-            || entry.number.starts_with("0:")
-                && (*source == self.path || source.starts_with("/dev/") && self.is_at(source))
+
+        if recorded.is_some_and(|recorded| recorded.source == *source) {
+            return true;
+        }
+        let is_virtual = entry.number.starts_with("0:");
+        is_virtual && (*source == self.path || (source.starts_with("/dev/") && self.is_at(source)))
     }
 
-    /// The recorded UUID comes first, because `btrfs replace` may have taken this device out.
+    /// The UUID of the btrfs on this device. The one recorded at the mount is preferred, because
+    /// `btrfs replace` may have taken this device out of the file system since.
     fn btrfs_uuid(&self) -> Option<String> {
         let recorded = self.recorded_btrfs_uuid().map(str::to_owned);
         recorded.or_else(|| btrfs::uuid_by_number(&self.number))
@@ -124,13 +137,15 @@ impl Device {
     /// The values of `MAJOR:MINOR` by which its files can be recognized even without a mount.
     pub(super) fn file_numbers(&self) -> Vec<String> {
         let mut numbers = vec![self.number.clone()];
-        if let Some(mounted) = self.mounted.as_ref().filter(|_| self.has_live_btrfs()) {
+        if let Some(mounted) = &self.mounted
+            && self.has_live_btrfs()
+        {
             numbers.extend([mounted.number.clone(), mounted.file_number.clone()]);
         }
         numbers
     }
 
-    /// Its mounts in the namespace of a process.
+    /// The mounts of this device in the namespace of a process, given by its directory in `/proc`.
     pub(super) fn mounts_of(&self, process: &Path) -> impl Iterator<Item = Entry> {
         let table = mounts::table_of(process).unwrap_or_default();
         table.into_iter().filter(|entry| self.is_source_of(entry))
@@ -144,7 +159,8 @@ impl Device {
         mounts::is_device_busy(&self.path)
     }
 
-    /// The layers below it that may be active on only one node, the lowest one first.
+    /// The storage layers of this device that may be active on only one node, such as an md array.
+    /// The lowest one comes first.
     pub(super) fn exclusive_layers(&self) -> Vec<Layer> {
         layers::exclusive_layers(Path::new("/sys"), &self.number)
     }
@@ -169,18 +185,19 @@ fn number_text(number: u64) -> String {
     format!("{}:{}", major(number), minor(number))
 }
 
-/// Runs a program for its effect. The error has the first line of its complaint.
+/// Runs a program that changes something. If it fails, the error is the first line of its stderr.
 pub(super) fn perform(program: &str, arguments: &[&str], cancel: &Waker) -> Result<()> {
     let (status, errors) = run(program, arguments, Stream::Errors, cancel)?;
     if status == 0 {
         return Ok(());
     }
     let errors = child::hide(&errors, [].into_iter());
-    let complaint = errors.lines().next().map(|line| one_line(line.trim_end_matches('.')));
-    Err(complaint.unwrap_or_else(|| format!("{program} returned {status}")))
+    let first_line = errors.lines().next().map(|line| one_line(line.trim_end_matches('.')));
+    Err(first_line.unwrap_or_else(|| format!("{program} returned {status}")))
 }
 
-/// Runs a program that prints nothing if it finds nothing.
+/// Runs a program and returns its output. The exit status is ignored, because programs such as
+/// `findmnt` fail when they find nothing.
 pub(super) fn query(program: &str, arguments: &[&str], cancel: &Waker) -> Result<String> {
     run(program, arguments, Stream::Output, cancel).map(|(_, output)| output)
 }

@@ -1,5 +1,6 @@
-//! Notices when a device of a service is in use on a node that does not hold its lock. Mounting it
-//! on another node could then corrupt it, so the service must not start anywhere (KP-37).
+//! Notices when a block device of a service is in use on a node that is not running the service,
+//! for example because somebody has mounted it by hand. Mounting it on another node too could
+//! corrupt it, so the service must then not start anywhere (KP-37).
 
 use super::device::{Device, is_on_drbd};
 use crate::users::{self, Files};
@@ -14,8 +15,8 @@ use std::{
     time::Duration,
 };
 
-/// No event reports such a use, so it is polled. The interval is half the time for which other
-/// nodes wait for a report before they request a new service (KP-10).
+/// No event reports the use of a device, so it is polled. Before other nodes try to start a new
+/// service, they wait twice this long for this node's objection (KP-10).
 const INTERVAL: Duration = Duration::from_millis(500);
 /// systemd writes this file in a container.
 const CONTAINER_MARK: &str = "/run/systemd/container";
@@ -24,22 +25,29 @@ const CONTAINER_MARK: &str = "/run/systemd/container";
 /// because a disk may hang, and a slow agent must not delay it.
 #[derive(Debug)]
 pub(super) struct DeviceWatcher {
+    /// Each result describes a use of a device, or is `None` if all devices are free.
     results: Receiver<Option<String>>,
+    /// Nothing is ever sent. The thread ends when it sees this channel close.
     _alive: Sender<()>,
 }
 
 impl DeviceWatcher {
-    /// `waker` is woken by the first result, and by each different one.
+    /// Watches the devices that these steps mount. `waker` is woken for the first result, and
+    /// whenever the result changes.
     pub(super) fn start(list: &StepList, waker: Waker) -> io::Result<Self> {
         let devices: Vec<_> = list.mounts().map(|mount| mount.device.clone()).collect();
         let (sender, results) = channel();
         let (alive, ended) = channel();
+
         thread::Builder::new().spawn(move || {
             let mut last = None;
             loop {
                 let found = devices.iter().find_map(|name| use_of(name));
-                if last.replace(found.clone()) != last && sender.send(found).is_ok() {
-                    waker.wake();
+                if last.as_ref() != Some(&found) {
+                    last = Some(found.clone());
+                    if sender.send(found).is_ok() {
+                        waker.wake();
+                    }
                 }
                 if ended.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Timeout) {
                     return;
@@ -55,26 +63,31 @@ impl DeviceWatcher {
     }
 }
 
-/// How this node uses a device, as a clause.
+/// Describes for an operator how this node is using a device. `None` if the device is free.
 pub(super) fn use_of(name: &str) -> Option<String> {
     let device = Device::find(name).ok()??;
-    // This comes first, because the search for a user reads the files of all processes.
+    // The cheap test comes first, because the search for a user reads the files of all processes. A
+    // DRBD device is skipped, because the test opens it, which a standby must not do.
     if is_on_drbd(name) || !device.is_busy() {
         return None;
     }
+
     let how = match visible_use(&device) {
         Some(how) => how,
-        // The holder may have the same kernel, so a busy device alone says nothing about this node.
+        // Nodes in containers may share a kernel, so the device may be busy only because another
+        // node is running the service.
         None if Path::new(CONTAINER_MARK).exists() => return None,
         None => "is in use by the kernel; see `lsblk`".to_owned(),
     };
     Some(one_line(&format!("{name} {how}")))
 }
 
+/// Names the mount or the process that uses a busy device, if this node can see one.
 fn visible_use(device: &Device) -> Option<String> {
     if let Some(entry) = device.mounts_of(Path::new("/proc/self")).next() {
         return Some(format!("is mounted on {}; unmount it", entry.mount.directory));
     }
+
     let files = Files::new(device.file_numbers(), Vec::new());
     let is_device = |link| fs::read_link(link).is_ok_and(|path| path == Path::new(&device.path));
     let found = users::processes(|process| {

@@ -1,6 +1,8 @@
-//! The step that makes a DRBD resource primary (DR-03), and its trial (DR-02).
+//! The step of a service that makes its DRBD resource primary, and secondary again (DR-03). Whether
+//! this node's copy of the data is current enough has been decided before the step starts.
 //!
-//! Whether this node's copy is good enough has been decided before the step starts.
+//! This file also has the step's *trial*: a test without side effects, by which a command can
+//! refuse a configuration that would not work (DR-02).
 
 use super::{Result, device::Device};
 use crate::drbd::{Call, Resource, ask_keeper};
@@ -16,20 +18,23 @@ use std::{path::Path, thread, time::Duration};
 /// With its default settings, DRBD may need a little over 10 s to notice that the former primary
 /// is dead. It refuses the promotion until then.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(30);
-/// udev opens the device for a moment after an unmount.
+/// A demotion is retried for this long, because udev opens the device briefly after an unmount.
 const DEMOTION_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Serves as both probe and monitor.
+/// Reports the step as running if the resource is primary.
 pub(super) fn find(resource: Resource<'_>) -> Result<Finding> {
     Ok(if resource.is_primary()? { Finding::Running } else { Finding::Stopped })
 }
 
+/// Makes the resource primary. Retries while DRBD still believes that its peer is connected.
 pub(super) fn promote(resource: Resource<'_>, run_dir: &Path) -> Result<()> {
     let end = clock::now() + PROMOTION_TIMEOUT;
     loop {
         let state = resource.state()?.ok_or("the resource is down")?;
-        // `--force` overrules the handler too, so it needs the word of the operator (DR-08).
+        // An outdated disk can be promoted only with `--force`, which also overrules the fence-peer
+        // handler. So the keeper is asked whether an operator has accepted the loss of data
+        // (DR-08).
         let is_forced = state.disk == DiskState::Outdated
             && ask_keeper(run_dir, &Call::MayForce { resource: resource.name.to_owned() })
                 .unwrap_or(false);
@@ -42,8 +47,9 @@ pub(super) fn promote(resource: Resource<'_>, run_dir: &Path) -> Result<()> {
     }
 }
 
-/// DRBD also promotes a node whose disk has just failed, and then uses the peer's data, which the
-/// keeper has not judged (DR-03).
+/// Verifies after a promotion that the local disk is still up to date. DRBD also promotes a node
+/// whose disk has just failed, and then uses the peer's data, which the keeper has not checked
+/// (DR-03).
 fn check_own_disk(resource: Resource<'_>) -> Result<()> {
     match resource.state()? {
         Some(state) if state.disk == DiskState::UpToDate => Ok(()),
@@ -51,8 +57,9 @@ fn check_own_disk(resource: Resource<'_>) -> Result<()> {
     }
 }
 
-/// The role alone does not verify a stop: a promotion that is waiting for the handler still shows
-/// as secondary. The command to become secondary succeeds only when that promotion has ended.
+/// Makes the resource secondary, even if it already appears to be. A promotion that is waiting for
+/// the fence-peer handler still shows as secondary, and the command succeeds only when that
+/// promotion has ended.
 pub(super) fn demote(resource: Resource<'_>) -> Result<()> {
     let end = clock::now() + DEMOTION_TIMEOUT;
     loop {
@@ -65,8 +72,8 @@ pub(super) fn demote(resource: Resource<'_>) -> Result<()> {
     }
 }
 
-/// Everything that keeps this node from using the resource safely. `is_running`: whether the
-/// service already has it on this node.
+/// Lists everything that keeps this node from using the resource safely. `is_running` says whether
+/// the service is already using it on this node.
 pub(super) fn try_out(
     resource: Resource<'_>,
     trial: &Trial,
@@ -83,6 +90,7 @@ pub(super) fn try_out(
     }
 
     let Some(state) = resource.state()? else {
+        // A resource that is new to cman has to be up, so that its two copies can be compared.
         if trial.has_new_copy {
             problems.push(format!("the resource is down; run `drbdadm up {name}`"));
         }
@@ -102,11 +110,15 @@ pub(super) fn try_out(
     Ok(problems)
 }
 
-/// A service that mounts only other disks would fail over to unrelated data, while both copies look
-/// current. The mounts cannot be judged if an agent or a unit may stack a device on the resource.
+/// Reports a problem if the service mounts disks after the DRBD step, but none of them is on DRBD.
+/// It would then fail over to unrelated data, while both copies look current.
+///
+/// A mount after an agent or a unit is accepted, because that step may stack a device on the
+/// resource.
 fn unreplicated_mounts(steps: &[Step], minors: &[u32]) -> Result<Option<String>> {
     let later_steps = steps.iter().skip_while(|step| !matches!(step, Step::Drbd(_))).skip(1);
-    let (mut last_device, mut may_be_stacked) = (None, false);
+    let mut last_device = None;
+    let mut may_be_stacked = false;
     for step in later_steps {
         let Step::Mount(mount) = step else {
             may_be_stacked = true;
@@ -118,12 +130,14 @@ fn unreplicated_mounts(steps: &[Step], minors: &[u32]) -> Result<Option<String>>
         }
         last_device = Some(&mount.device);
     }
+
     Ok(last_device.zip(minors.first()).map(|(device, minor)| {
         format!("{device} is not the device of this resource; mount /dev/drbd{minor} instead")
     }))
 }
 
-/// Only a connection shows which of two copies that cman has not been watching is the current one.
+/// Checks that a resource which is new to cman has current data. cman knows nothing of its past, so
+/// only a connection between the two copies can show which one is current.
 fn missing_data(state: &ResourceState, name: &str) -> Option<String> {
     if !state.has_met_peer() {
         Some(format!("the two copies are not connected; see `drbdadm status {name}`"))
@@ -139,14 +153,21 @@ mod tests {
     use super::*;
     use cman_config::Mount;
 
-    /// DR-02
+    /// Only mounts after the DRBD step are judged, and a unit before one could create its device
+    /// (DR-02).
     #[test]
     fn a_mount_of_another_disk_is_refused_unless_an_earlier_step_may_create_its_device() {
-        let (device, directory) = ("/dev/disk/by-label/absent".to_owned(), "/srv/db".to_owned());
-        let mount = Step::Mount(Mount { device, directory, file_system: None, options: None });
-        let (drbd, unit) = (Step::Drbd("r0".to_owned()), Step::Unit("a.service".to_owned()));
+        let mount = Step::Mount(Mount {
+            device: "/dev/disk/by-label/absent".to_owned(),
+            directory: "/srv/db".to_owned(),
+            file_system: None,
+            options: None,
+        });
+        let drbd = Step::Drbd("r0".to_owned());
+        let unit = Step::Unit("a.service".to_owned());
+        let drbd_minors = [3];
         let problem =
-            |steps: [&Step; 3]| unreplicated_mounts(&steps.map(Step::clone), &[3]).unwrap();
+            |steps: [&Step; 3]| unreplicated_mounts(&steps.map(Step::clone), &drbd_minors).unwrap();
 
         assert!(problem([&drbd, &mount, &unit]).unwrap().ends_with("mount /dev/drbd3 instead"));
         assert_eq!(problem([&drbd, &unit, &mount]), None);

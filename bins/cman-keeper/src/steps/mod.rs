@@ -1,13 +1,14 @@
 //! The *steps* of a service: a DRBD resource, mounts, OCF agents and units that start in order and
 //! stop in reverse.
 //!
-//! Each step that is not a unit gets a generated one, which runs `cman-services step`. Before it
-//! starts, it gets a *trace*: a file that only a verified stop removes. A *probe* examines a step
-//! that should not be running, and a *monitor* one that should. `docs/spec/steps.md` has the rules.
+//! For each step that is not a systemd unit itself, the keeper generates a unit that runs
+//! `cman-services step`. Before a step starts, it gets a *trace*: a file that says that the step
+//! may be running, and that only a verified stop removes. A *probe* examines a step that should not
+//! be running, and a *monitor* examines one that should. `docs/spec/steps.md` has the rules.
 //!
 //! | module | content |
 //! |---|---|
-//! | `supervisor` | the steps of one service within the keeper: runs the tasks of its schedule |
+//! | `supervisor` | runs the probes and monitors of one service from within the keeper |
 //! | `runner` | starts, stops, monitors and probes one step, for its unit or for the keeper |
 //! | `trial` | examines steps that are not in the configuration yet |
 //! | `store` | the files of a service: its units, its steps, and their traces |
@@ -17,7 +18,7 @@
 //! | `mount` | examines and mounts a file system |
 //! | `mount_point` | operations on mount points that no user can redirect |
 //! | `device_watcher` | notices when something else uses a device |
-//! | `unmount` | ends its users, and frees its device |
+//! | `unmount` | ends the processes that use a file system, and unmounts it |
 
 mod agent;
 mod device;

@@ -1,4 +1,8 @@
-//! Checks that the file system of a step is safe to mount, and mounts it (KP-32).
+//! Checks that a service's file system is safe to mount, and mounts it (KP-32).
+//!
+//! A service is a list of *steps* that start in order: mounts, OCF agents, systemd units and a DRBD
+//! resource. A mount step is safe only if nothing else mounts or activates its device, because a
+//! file system that is used by two nodes at once is destroyed.
 
 use super::{
     Result,
@@ -22,13 +26,14 @@ use std::{
     time::Duration,
 };
 
-/// udev links a new device within this time, and other programs have finished looking at it.
+/// How long to wait for a device to appear and be free. After an earlier step has created it, udev
+/// needs time to add its links, and other programs open it briefly to inspect it.
 const DEVICE_TIMEOUT: Duration = Duration::from_secs(5);
 const DEVICE_POLL: Duration = Duration::from_millis(20);
-/// The time for another program to release a device that it has claimed only to look at it.
+/// The time for another program to release a device that it has opened only to inspect it.
 const SECOND_ATTEMPT_PAUSE: Duration = Duration::from_millis(200);
 
-/// The mount of one step.
+/// Examines and mounts `mount`, which is the step at `index` in `list`.
 #[derive(Debug)]
 pub(super) struct Mounter<'a> {
     pub(super) mount: &'a Mount,
@@ -48,8 +53,8 @@ pub(super) fn real_directory(mount: &Mount) -> PathBuf {
     real_path(&mount.directory)
 }
 
-/// A path as the kernel names it. Its last parts may not exist yet, and a link of another user than
-/// root is left as it is.
+/// Resolves the symbolic links in a path, as the mount table does. The last components need not
+/// exist yet. A link that does not belong to root is not followed.
 pub(super) fn real_path(given: &str) -> PathBuf {
     trusted_path::real_path(Path::new(given))
 }
@@ -59,15 +64,18 @@ pub(super) fn is_mounted(mount: &Mount, device: &Device) -> Result<bool> {
     Ok(table()?.iter().any(|entry| entry.directory() == directory && device.is_source_of(entry)))
 }
 
-/// Why the storage of the mount with this index is unsafe, if it is: it is active although no
-/// earlier step has activated it, so it is probably active on the other nodes too (KP-32).
+/// Checks the mount step at `index` for a storage layer that may be active on only one node, such
+/// as an md array. If such a layer is active although no earlier step activates it, it is probably
+/// active on the other nodes too. Returns a message about it (KP-32).
 ///
-/// What a unit or an unknown agent does shows only while the service is not running on this node.
+/// While the service is running on this node, nothing is reported if any earlier step could have
+/// activated the layer, because the effect of a unit or an unknown agent cannot be told apart then.
 pub(crate) fn unsafe_storage(list: &StepList, index: usize, is_running: bool) -> Option<String> {
     let Step::Mount(Mount { device: name, .. }) = &list.steps[index] else { return None };
     if is_running && list.is_prepared(index) {
         return None;
     }
+
     let has_agent = |layer: &Layer| {
         let mut earlier = list.steps[..index].iter();
         earlier.any(|step| matches!(step, Step::Agent(agent) if layer.is_activated_by(agent)))
@@ -83,8 +91,8 @@ pub(crate) fn unsafe_storage(list: &StepList, index: usize, is_running: bool) ->
 }
 
 impl Mounter<'_> {
-    /// Finds out whether the file system is mounted in this table. An error says why it must not
-    /// be.
+    /// Finds out whether `table` shows the file system as mounted. Returns an error if mounting it
+    /// would be unsafe or impossible.
     pub(super) fn examine(&self, table: &[Entry]) -> Result<Finding> {
         let name = &self.mount.device;
         let directory = real_directory(self.mount);
@@ -95,6 +103,7 @@ impl Mounter<'_> {
             return Err(format!("{name} belongs to DRBD; name its resource with `--drbd` first"));
         }
         self.check_owners(device.as_ref(), &directory)?;
+
         let is_own =
             |entry: &&Entry| device.as_ref().is_some_and(|device| device.is_source_of(entry));
         // Later mounts of the device are bind mounts of the first one.
@@ -105,6 +114,7 @@ impl Mounter<'_> {
             }
             None => {}
         }
+
         self.check_fstab()?;
         if let Some(other) = table.iter().find(|entry| entry.directory().starts_with(&directory)) {
             return Err(format!("another file system is mounted on {}", other.mount.directory));
@@ -115,7 +125,8 @@ impl Mounter<'_> {
         }
     }
 
-    /// The configuration refuses system directories by name, but cannot see symbolic links.
+    /// Fails if a symbolic link leads to a system directory. The configuration already refuses such
+    /// directories by name, but cannot see links.
     fn refuse_system_directory(&self, real: &Path) -> Result<()> {
         let real = real.to_string_lossy();
         if real != self.mount.directory && is_system_directory(&real) {
@@ -135,6 +146,7 @@ impl Mounter<'_> {
                 return Err(format!("it would hide {}; change their order", earlier.directory));
             }
         }
+
         let others =
             self.others.iter().flat_map(|list| list.mounts().map(|mount| (&list.service, mount)));
         for (service, other) in others {
@@ -165,10 +177,15 @@ impl Mounter<'_> {
         Ok(())
     }
 
-    /// Fails if the device can be read, and lacks the file system.
+    /// Fails unless the device contains the configured type of file system. A device that does not
+    /// exist yet is not checked, nor is a DRBD device, which a standby must not open.
     pub(super) fn check_content(&self) -> Result<()> {
         let name = &self.mount.device;
-        let Some(device) = Device::find(name)?.filter(|_| !is_on_drbd(name)) else { return Ok(()) };
+        let Some(device) = Device::find(name)? else { return Ok(()) };
+        if is_on_drbd(name) {
+            return Ok(());
+        }
+
         let tags = self.tags(&device.path)?;
         let tag = |name| tags.lines().find_map(|line| line.strip_prefix(name));
         if tag("TYPE=") == Some(btrfs::TYPE)
@@ -176,7 +193,9 @@ impl Mounter<'_> {
         {
             self.check_btrfs_owners(uuid)?;
         }
-        // The driver ext4 also mounts ext3, and ntfs3 mounts ntfs.
+
+        // Trailing digits are ignored, because the driver ext4 also mounts ext3, and ntfs3 mounts
+        // ntfs.
         let family = |name: &str| name.trim_end_matches(char::is_numeric).to_owned();
         match (tag("TYPE="), self.mount.file_system.as_deref()) {
             (None, _) => Err(format!("{name} has no file system, or cannot be read")),
@@ -190,6 +209,7 @@ impl Mounter<'_> {
         }
     }
 
+    /// What `blkid` finds on a device, as lines of `NAME=VALUE`.
     fn tags(&self, path: &str) -> Result<String> {
         query("blkid", &["--probe", "--output", "export", path], self.cancel)
     }
@@ -200,11 +220,8 @@ impl Mounter<'_> {
         let others =
             self.others.iter().flat_map(|list| list.mounts().map(|mount| (&list.service, mount)));
         for (service, other) in earlier.chain(others) {
-            if self
-                .tags(&other.device)?
-                .lines()
-                .any(|line| line.strip_prefix("UUID=") == Some(uuid))
-            {
+            let tags = self.tags(&other.device)?;
+            if tags.lines().any(|line| line.strip_prefix("UUID=") == Some(uuid)) {
                 return Err(format!(
                     "{} has the same btrfs as {}, which the service {service} mounts",
                     self.mount.device, other.device
@@ -214,8 +231,8 @@ impl Mounter<'_> {
         Ok(())
     }
 
-    /// Waits until the device could be mounted. Only a device that is free now can be expected to
-    /// be free after the stop.
+    /// Waits until the device exists and is not in use. The stop will be verified by the device
+    /// being free again, which is possible only if it was free before the mount.
     pub(super) fn free_device(&self) -> Result<Device> {
         let name = &self.mount.device;
         let end = clock::now() + DEVICE_TIMEOUT;
@@ -227,6 +244,7 @@ impl Mounter<'_> {
                 None => break Err(format!("{name} does not exist")),
             }
         };
+        // An error from the examination is preferred, because it is more specific.
         self.examine(&table()?).and(device)
     }
 
@@ -237,7 +255,8 @@ impl Mounter<'_> {
             .map_err(|error| format!("cannot create it: {error}"))?;
         self.refuse_system_directory(target.real_path())?;
 
-        // Without `--rw`, a disk that refuses writes is mounted for reading. The option `ro` wins.
+        // Without `--rw`, `mount` silently falls back to read-only if the disk refuses writes. A
+        // configured option `ro` still takes precedence.
         let mut arguments = vec!["--rw", "--source", &device.path];
         if let Some(file_system) = file_system {
             arguments.extend(["--types", file_system.as_str()]);
@@ -245,11 +264,12 @@ impl Mounter<'_> {
         if let Some(options) = options {
             arguments.extend(["--options", options.as_str()]);
         }
+
         let began = clock::now();
         let mut result = mount_point::run_mount(&arguments, &target, self.cancel);
-        // Another program, such as a rule of udev, may have claimed the device since it was found
-        // free, and `mount` has no exit code for that. A slow failure has another cause, and
-        // repeating it would delay the failover.
+        // Try again after a quick failure. Another program, such as a rule of udev, may have opened
+        // the device since it was found free, and `mount` has no exit code for that. A slow failure
+        // has another cause, and repeating it would delay the failover.
         if result.is_err() && clock::now() < began + DEVICE_TIMEOUT {
             thread::sleep(SECOND_ATTEMPT_PAUSE);
             result = mount_point::run_mount(&arguments, &target, self.cancel).or(result);
@@ -257,8 +277,9 @@ impl Mounter<'_> {
         result.and_then(|()| self.identify(device))
     }
 
-    /// Returns the device with the identity of its mount. If the source of that mount is not
-    /// recognized, it is still the step's own, because the directory had none before.
+    /// Returns the device together with how the mount table shows its mount. If no mount on the
+    /// directory is recognized as the device's, the first one is taken, because nothing was mounted
+    /// there before this step.
     pub(super) fn identify(&self, device: &Device) -> Result<Device> {
         let directory = real_directory(self.mount);
         let table = table()?;

@@ -1,7 +1,9 @@
 //! Operations on mount points that no user can redirect to another directory (KP-32).
 //!
 //! The user of a service often owns a directory above the mount point, and could replace a part of
-//! the path by a link at any moment. So each operation pins the path first.
+//! the path by a symbolic link at any moment. So each operation first *pins* the path: [`Pinned`]
+//! opens it and, if a user could change it, refers to it *indirectly*, through the file
+//! descriptor's link in `/proc`.
 
 use super::{Result, device::perform};
 use cman_io::{
@@ -23,13 +25,16 @@ pub(super) fn run_mount(arguments: &[&str], target: &Pinned, cancel: &Waker) -> 
     if !target.is_indirect() {
         return perform("mount", &[arguments, &["--target", &real]].concat(), cancel);
     }
-    // `mount` must not turn the descriptor into a path again. The dot makes the kernel follow the
-    // link in `/proc`, which `move_mount` does not do for the last name of a path.
+
+    // `--no-canonicalize` keeps `mount` from resolving the descriptor to a path again. The final
+    // dot makes the kernel follow the link in `/proc`, which the system call `move_mount` does not
+    // do for the last component of a path.
     let indirect = format!("{}/.", target.path().display());
     let arguments = [arguments, &["--no-canonicalize", "--target", &indirect]].concat();
-    perform("mount", &arguments, cancel).map_err(|complaint| complaint.replace(&indirect, &real))
+    perform("mount", &arguments, cancel).map_err(|message| message.replace(&indirect, &real))
 }
 
+/// Keeps mounts and unmounts below this mount from propagating to other mounts.
 pub(super) fn make_private(directory: &Path, cancel: &Waker) -> Result<()> {
     let target = Pinned::open(directory).map_err(|error| describe(directory, &error))?;
     run_mount(&["--make-private"], &target, cancel)
@@ -41,16 +46,19 @@ pub(super) fn unmount(directory: &Path, cancel: &Waker) -> Result<()> {
     let target = Pinned::in_parent(directory).map_err(|error| describe(directory, &error))?;
     let path = target.path().to_string_lossy();
     let parent = target.real_path().parent().unwrap_or(directory);
-    if trusted_path::exposure(parent).is_none() {
+    let is_parent_trusted = trusted_path::exposure(parent).is_none();
+    if is_parent_trusted {
         return perform("umount", &[&path], cancel);
     }
-    // `umount` would follow a link in the last name. The call may hang, so it gets a process.
+
+    // A user could replace the last component by a link, which `umount` would follow. So this
+    // program makes the system call itself, in a child process because the call may hang.
     let real = target.real_path().to_string_lossy();
     perform("/proc/self/exe", &["unmount", &path], cancel)
-        .map_err(|complaint| complaint.replace(&*path, &real))
+        .map_err(|message| message.replace(&*path, &real))
 }
 
-/// `cman-services unmount`
+/// The command `cman-services unmount`, which unmounts a directory without following a link.
 pub(crate) fn run_unmount_command(directory: &Path) -> crate::Result<()> {
     mount_namespace::unmount(directory).map_err(|error| describe(directory, &error).into())
 }
@@ -66,7 +74,8 @@ pub(super) fn detach_everywhere(directory: &Path) -> io::Result<()> {
     fs::remove_dir(target.path())?;
     DirBuilder::new().mode(NO_ACCESS).create(target.path())?;
 
-    // The owner of the parent may have put something else in its place, and must not be given that.
+    // Restore the owner and the mode. The owner of the parent could have swapped in another
+    // directory meanwhile, which must not get them. The new one is recognized by its empty mode.
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let new = File::from(open(target.path(), flags, Mode::empty())?);
     if new.metadata()?.mode() & ACCESS_BITS != NO_ACCESS {

@@ -1,4 +1,11 @@
-//! Starts, stops, monitors and probes one step that is not a unit, and keeps its trace (KP-31).
+//! Starts, stops and examines one *step* of a service: a mount, an OCF agent or a DRBD resource.
+//!
+//! systemd starts and stops a step through a generated unit, which runs `cman-services step`. The
+//! keeper uses the same code to *monitor* a step that should be running, to *probe* one that should
+//! not, and to repeat a stop that has failed.
+//!
+//! Before a step starts, it gets a [`Trace`]: a file that says that it may be running. Only a
+//! verified stop removes the trace, and the service cannot move to another node until then (KP-31).
 
 use super::{
     Result,
@@ -39,10 +46,16 @@ pub(crate) fn run_command(command: &StepCommand) -> crate::Result<()> {
     let list =
         list.ok_or_else(|| format!("{} has no step {}", store.0.display(), command.number))?;
     let runner = Runner { store, list, index, cancel: Waker::new()? };
+
     // systemd interrupts a start with this signal. The agent must end before its stop begins.
     let mut signals = while_blocked(|| Signals::new([SIGTERM]))?;
     let cancel = runner.cancel.clone();
-    thread::Builder::new().spawn(move || signals.forever().for_each(|_| cancel.wake()))?;
+    thread::Builder::new().spawn(move || {
+        for _ in signals.forever() {
+            cancel.wake();
+        }
+    })?;
+
     let result = match command.verb {
         Verb::Start => runner.start(),
         Verb::Stop => runner.stop(),
@@ -50,6 +63,7 @@ pub(crate) fn run_command(command: &StepCommand) -> crate::Result<()> {
     result.map_err(|why| format!("{}: {}: {why}", runner.list.service, runner.step()).into())
 }
 
+/// Operates on the step at `index` in `list`. `store` has the files of its service.
 #[derive(Debug)]
 pub(super) struct Runner {
     pub(super) store: Store,
@@ -82,8 +96,9 @@ impl Runner {
         if operation == Operation::Stop {
             return self.try_operation(operation);
         }
-        // An agent whose shell cannot fork may report that its resource is not running. A single
-        // such answer ends a service, so a shortage is ruled out before and after it (KP-46).
+        // If the node is short of processes, an agent's shell may fail to fork, and report that its
+        // resource is not running. One such answer would stop the service, so a shortage is ruled
+        // out before the call, and again after any result but "running" (KP-46).
         let finding = shortage::rule_out().and_then(|()| match self.try_operation(operation) {
             Finding::Running => Ok(Finding::Running),
             other => shortage::rule_out().map(|()| other),
@@ -108,10 +123,14 @@ impl Runner {
     fn probe_agent(&self, agent: &Agent) -> Result<Finding> {
         let mut caller = Caller::new(agent, &self.list, self.index, &self.cancel);
         let mismatch = caller.read_metadata()?.mismatch;
-        if let Some(mismatch) = mismatch.filter(|_| !self.store.has_timeouts(self.index)) {
+        // Warn only at the first probe, before which no timeouts are stored.
+        if let Some(mismatch) = mismatch
+            && !self.store.has_timeouts(self.index)
+        {
             log(&format!("{}: warning: {}: {mismatch}", self.list.service, self.step()));
         }
         self.store.set_timeouts(self.index, &caller.timeouts)?;
+
         match caller.find(Action::Probe) {
             Err(failure) if failure.status.is_none_or(ocf::needs_stop_after_probe) => {
                 Ok(Finding::Unclean(failure.text))
@@ -136,6 +155,7 @@ impl Runner {
         }
     }
 
+    /// Starts the step. The reason for a failure is also stored, for the keeper to report.
     fn start(&self) -> Result<()> {
         self.store.set_start_problem(self.index, None)?;
         let result = match self.step() {
@@ -144,8 +164,12 @@ impl Runner {
             Step::Drbd(name) => self.start_drbd(name),
             Step::Unit(_) => Ok(()),
         };
-        let Err(problem) = result.map_err(|problem| one_line(&problem)) else { return Ok(()) };
-        self.store.set_start_problem(self.index, Some(&problem)).and(Err(problem))
+        if let Err(problem) = result {
+            let problem = one_line(&problem);
+            self.store.set_start_problem(self.index, Some(&problem))?;
+            return Err(problem);
+        }
+        Ok(())
     }
 
     fn start_mount(&self, mount: &Mount) -> Result<()> {
@@ -154,10 +178,14 @@ impl Runner {
         // A failed stop may have left it mounted, or an administrator has mounted it.
         let (device, is_mounted) = match Device::find(&mount.device)? {
             Some(device) if mount::is_mounted(mount, &device)? => {
-                (mounter.examine(&mount::table()?).map(|_| device)?, true)
+                mounter.examine(&mount::table()?)?;
+                (device, true)
             }
             _ => (mounter.free_device()?, false),
         };
+
+        // The trace is written before the mount, and completed afterwards with the mount's
+        // identity.
         let trace = Trace { device: Some(device.clone()), ..Trace::default() };
         self.store.set_trace(self.index, Some(&trace))?;
         let device =
@@ -174,8 +202,10 @@ impl Runner {
         let was_stopped = self.store.trace(self.index).is_none();
         self.store.set_trace(self.index, Some(&Trace::default()))?;
         let Err(failure) = self.caller(agent).call(Action::Start) else { return Ok(()) };
-        // A start that was interrupted or has timed out has no status, and counts as started.
-        let status = failure.status.filter(|_| was_stopped);
+
+        // Record the failure only if nothing was running before, because it relaxes the test of the
+        // stop. A start that was interrupted or has timed out has no status, and counts as started.
+        let status = if was_stopped { failure.status } else { None };
         let trace = Trace {
             has_start_failed: status.is_some(),
             is_rejected: status.is_some_and(ocf::is_rejection),
@@ -185,6 +215,8 @@ impl Runner {
         Err(failure.text)
     }
 
+    /// Stops the step if it has a trace. Removes the trace on success, or else notes the problem in
+    /// it.
     fn stop(&self) -> Result<()> {
         let Some(trace) = self.store.trace(self.index) else { return Ok(()) };
         if self.store.is_held() {
@@ -196,6 +228,7 @@ impl Runner {
         if let Some((_, step)) = later.find(|(index, _)| self.store.trace(*index).is_some()) {
             return Err(format!("it cannot stop before {step}"));
         }
+
         let result = match self.step() {
             Step::Mount(mount) => self.stop_mount(mount, trace.device.clone()),
             Step::Agent(agent) => self.stop_agent(agent, &trace),
@@ -203,36 +236,43 @@ impl Runner {
             Step::Unit(_) => Ok(()),
         };
         let result = result.map_err(|problem| one_line(&problem));
-        let rest = match &result {
-            // An agent that can neither probe nor stop on this node must not keep the service from
-            // all others. Its next probe makes it an obstacle (KP-35).
+
+        let remaining_trace = match &result {
+            // This stop was only a precaution after a failed probe. An agent that can neither probe
+            // nor stop here must not block the service on all other nodes, so the trace is removed.
+            // The next failed probe then excludes only this node (KP-35).
             Err(problem) if trace.is_precaution => {
                 log(&format!("{}: {}: {problem}", self.list.service, self.step()));
                 None
             }
-            // Writing it again could bring back a trace that an operator has just removed.
+            // The trace already has this problem. Writing it again could bring back a trace that an
+            // operator has just removed.
             Err(problem) if trace.stop_problem.as_ref() == Some(problem) => return result,
             Err(problem) => Some(Trace { stop_problem: Some(problem.clone()), ..trace }),
             Ok(()) => None,
         };
-        self.store.set_trace(self.index, rest.as_ref()).and(result)
+        self.store.set_trace(self.index, remaining_trace.as_ref()).and(result)
     }
 
-    /// KP-33
+    /// Stops an agent's resource, and succeeds only if it is certain not to be running (KP-33).
     fn stop_agent(&self, agent: &Agent, trace: &Trace) -> Result<()> {
         let caller = self.caller(agent);
         let may_have_run = !trace.has_start_failed && !trace.is_rejected;
-        // Some agents take a resource that is broken for one that has stopped. Their next `stop`
-        // would then succeed without doing anything, and the resource would run on two nodes.
-        if let Some(problem) = trace.stop_problem.as_ref().filter(|_| may_have_run)
+        // After a failed stop, some agents mistake their broken resource for a stopped one. Another
+        // `stop` would succeed without doing anything, and the resource would then run on two
+        // nodes. So the stop is repeated only while a probe still finds the resource running.
+        if let Some(problem) = &trace.stop_problem
+            && may_have_run
             && caller.call(Action::Probe).is_err()
         {
             let file = self.store.trace_file(self.index);
             let advice = format!("; if it has certainly ended, remove {}", file.display());
             return Err(format!("{}{advice}", problem.trim_end_matches(&advice)));
         }
+
         let Err(failure) = caller.call(Action::Stop) else { return Ok(()) };
-        // A wrong parameter makes both actions fail, and must not fence one node after the other.
+        // A wrong parameter makes both `start` and `stop` fail on every node. A failed stop gets a
+        // node fenced, so it is forgiven if a probe shows that the resource has never started.
         let has_never_started = |status| ocf::has_never_started(status, trace.is_rejected);
         if !may_have_run && caller.failed_probe_status().is_some_and(has_never_started) {
             return Ok(());
@@ -240,12 +280,14 @@ impl Runner {
         Err(failure.text)
     }
 
-    /// A mount that a probe has found has no device in its trace.
+    /// Unmounts the file system. `traced` is the device in the trace, which is missing if this step
+    /// did not make the mount, and a probe has only found it.
     fn stop_mount(&self, mount: &Mount, traced: Option<Device>) -> Result<()> {
         let was_free = traced.is_some();
         let device = if was_free { traced } else { Device::find(&mount.device)? };
         let service = &self.list.service;
         let cancel = &self.cancel;
-        device.map_or(Ok(()), |device| Unmounter { service, mount, device, was_free, cancel }.run())
+        let Some(device) = device else { return Ok(()) };
+        Unmounter { service, mount, device, was_free, cancel }.run()
     }
 }

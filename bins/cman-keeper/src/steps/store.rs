@@ -1,4 +1,9 @@
-//! The files of a service with steps. They outlive the keeper, but not the machine.
+//! The files of a service that consists of *steps*: mounts, OCF agents and so on, which start in
+//! order.
+//!
+//! Each such service has a directory, its *store*, and generated systemd units that start and stop
+//! the steps. The keeper and the commands of those units share their state through the store. All
+//! these files are in `/run`, so they survive a crash of the keeper, but not a reboot.
 
 use super::device::Device;
 use crate::files::{self, remove_file};
@@ -22,12 +27,14 @@ use std::{
 const UNITS_DIR: &str = "/run/systemd/system";
 const STORES_DIR: &str = "steps";
 
-/// The files in the directory of a service: its steps, the names of its files in [`UNITS_DIR`],
-/// and a mark that systemd has read those.
+/// The file in a store that lists the steps.
 const LIST: &str = "steps.json";
+/// The names of the files that were generated for the service in [`UNITS_DIR`].
 const UNITS: &str = "units.json";
+/// This empty file exists if systemd has read the generated files.
 const LOADED: &str = "loaded";
-/// While this file is there too, no step of the service may stop (KP-47).
+/// While this file exists, no step may stop. Another node has already taken the service over, and
+/// an unmount would write to the disk that it is using (KP-47).
 const HOLD: &str = "hold";
 
 /// The files of one step. Their names are prefixed with its number.
@@ -42,7 +49,7 @@ const TIMEOUTS: &str = "timeouts.json";
 pub(super) struct Trace {
     /// The device that was free before the mount. Its configured path may vanish or change.
     pub(super) device: Option<Device>,
-    /// Whether the agent has refused to start.
+    /// Whether the agent has refused to start with these parameters, or on this node.
     pub(super) is_rejected: bool,
     /// Whether `start` has returned an error, while nothing was running before.
     #[serde(skip_serializing_if = "Not::not")]
@@ -57,7 +64,8 @@ pub(super) struct Trace {
 #[derive(Clone, Debug)]
 pub(crate) struct Stores {
     directory: PathBuf,
-    /// This program. After an upgrade, the kernel no longer reports its path.
+    /// The path of this program, for the generated units. It is read once at the start, because the
+    /// kernel no longer reports it after an upgrade has replaced the file.
     program: PathBuf,
 }
 
@@ -102,10 +110,14 @@ impl Stores {
     pub(crate) fn retain(&self, services: &[&str]) -> io::Result<bool> {
         let mut others = stores_in(&self.directory);
         others.retain(|store| !services.iter().any(|name| store.0.ends_with(name)));
-        others.iter().try_for_each(Store::remove).map(|()| !others.is_empty())
+        for store in &others {
+            store.remove()?;
+        }
+        Ok(!others.is_empty())
     }
 
-    /// Brings the files of a service up to date.
+    /// Brings the store and the generated units of a service up to date. If the steps have changed,
+    /// the store is emptied first.
     pub(super) fn install(&self, list: &StepList, composition: &Composition) -> io::Result<()> {
         let store = self.of(&list.service);
         if store.list().as_ref() != Some(list) {
@@ -114,13 +126,14 @@ impl Stores {
                 .mode(0o700)
                 .create(&store.0)
                 .map_err(files::at(&store.0))?;
-            store.empty()?;
+            store.clear()?;
             for (place, mount) in list.mounts().enumerate() {
                 let link = store.0.join(mount_link(place));
                 symlink(&mount.directory, &link).map_err(files::at(&link))?;
             }
             write(&store.0.join(LIST), list)?;
         }
+
         let program = self.program.to_string_lossy();
         let directory = store.0.to_string_lossy();
         let paths = Paths { program: &program, store: &directory, permits: PERMITS_DIR };
@@ -130,6 +143,7 @@ impl Stores {
             store.remove_units(&names)?;
             write(&store.0.join(UNITS), &names)?;
         }
+
         for (name, text) in texts {
             let path = Path::new(UNITS_DIR).join(name);
             if !fs::read_to_string(&path).is_ok_and(|present| present == text) {
@@ -155,7 +169,7 @@ impl Store {
         read(&self.0.join(LIST))
     }
 
-    /// The run directory in which [`Stores`] has placed it.
+    /// The keeper's run directory. A store is at `RUN_DIR/steps/SERVICE`.
     pub(super) fn run_dir(&self) -> &Path {
         self.0.ancestors().nth(2).unwrap_or(&self.0)
     }
@@ -179,24 +193,30 @@ impl Store {
         read(&self.0.join(UNITS)).unwrap_or_default()
     }
 
+    /// Removes the generated files that are not in `kept`.
     fn remove_units(&self, kept: &BTreeSet<String>) -> io::Result<()> {
         remove_file(&self.0.join(LOADED))?;
         for name in self.units().difference(kept) {
             remove_file(&Path::new(UNITS_DIR).join(name))?;
             if let Some((drop_ins, _)) = name.split_once('/') {
+                // This fails, as it should, if the directory still has other drop-ins.
                 let _has_others = fs::remove_dir(Path::new(UNITS_DIR).join(drop_ins));
             }
         }
         Ok(())
     }
 
-    fn empty(&self) -> io::Result<()> {
+    /// Removes the generated units, and everything in the store.
+    fn clear(&self) -> io::Result<()> {
         self.remove_units(&BTreeSet::new())?;
-        fs::read_dir(&self.0)?.try_for_each(|entry| remove_file(&entry?.path()))
+        for entry in fs::read_dir(&self.0)? {
+            remove_file(&entry?.path())?;
+        }
+        Ok(())
     }
 
     fn remove(&self) -> io::Result<()> {
-        self.empty().and_then(|()| fs::remove_dir(&self.0))
+        self.clear().and_then(|()| fs::remove_dir(&self.0))
     }
 
     fn file(&self, index: usize, kind: &str) -> PathBuf {
@@ -210,7 +230,11 @@ impl Store {
     /// Reads the trace of a step. An unreadable one still counts, since the step may be running.
     pub(super) fn trace(&self, index: usize) -> Option<Trace> {
         let file = self.trace_file(index);
-        read(&file).or_else(|| file.try_exists().unwrap_or(true).then(Trace::default))
+        if let Some(trace) = read(&file) {
+            return Some(trace);
+        }
+        let may_exist = file.try_exists().unwrap_or(true);
+        may_exist.then(Trace::default)
     }
 
     pub(super) fn set_trace(&self, index: usize, trace: Option<&Trace>) -> super::Result<()> {
@@ -225,7 +249,8 @@ impl Store {
         self.set(index, FAILURE, problem)
     }
 
-    /// The time limits that the last probe has read. So a move does not wait for metadata.
+    /// The timeouts that were last read from the metadata of the step's agent. They are stored so
+    /// that a failover does not have to wait for that metadata.
     pub(super) fn timeouts(&self, index: usize) -> Timeouts {
         read(&self.file(index, TIMEOUTS)).unwrap_or_default()
     }
@@ -239,6 +264,7 @@ impl Store {
         self.set(index, TIMEOUTS, Some(timeouts))
     }
 
+    /// Writes a file of a step, or removes it if `value` is `None`.
     fn set(&self, index: usize, kind: &str, value: Option<&impl Serialize>) -> super::Result<()> {
         let file = self.file(index, kind);
         let result = value.map_or_else(|| remove_file(&file), |value| write(&file, value));

@@ -1,5 +1,13 @@
-//! The steps of one service within the keeper: installs their files, and runs the tasks of their
-//! [`Schedule`] in a thread, because an agent may take minutes.
+//! Supervises the *steps* of one service, such as its mounts and OCF agents, from within the
+//! keeper.
+//!
+//! systemd starts and stops the steps through generated units, whose files are installed here. But
+//! systemd cannot tell whether a step is really running. So a [`Schedule`] decides on *tasks*: to
+//! *monitor* a step that should be running, to *probe* one that should not, or to repeat a stop.
+//! Each task runs in a thread, because an agent may take minutes.
+//!
+//! A step that may be running has a file called a [`Trace`], and the keeper stops every step that
+//! has one while this node does not hold the service's lock.
 
 use super::{
     device_watcher::DeviceWatcher,
@@ -21,21 +29,21 @@ use std::{
     thread,
 };
 
-/// Looks after the mounts and agents of one service, on behalf of the units thread.
+/// The state of one service's steps. It belongs to the thread that talks to systemd.
 #[derive(Debug)]
 pub(crate) struct Supervisor {
     pub(crate) list: StepList,
     stores: Stores,
     schedule: Schedule,
     worker: Option<Worker>,
-    /// Wakes the thread of the units when a task has ended.
+    /// Wakes the thread that owns this supervisor when a task has ended.
     waker: Waker,
     /// Whether systemd has read the files, or why it has not. `None` before the first attempt.
     installation: Option<Result<(), String>>,
     directories: Vec<Directory>,
     /// Watches the devices of the mounts while the service is not running on this node.
     device_watcher: Option<DeviceWatcher>,
-    /// Whether the first result of that watch is still missing.
+    /// Whether the first result of the device watcher is still missing.
     awaits_device_check: bool,
     /// How something other than the service is using one of its devices on this node.
     foreign_use: Option<String>,
@@ -102,11 +110,14 @@ impl Supervisor {
         Ok(!self.store().is_loaded())
     }
 
-    /// Records whether systemd has read the files. Returns whether the result has changed.
+    /// Records whether systemd has read the files. Returns whether that differs from the last
+    /// attempt.
     pub(crate) fn set_installation(&mut self, result: Result<(), String>) -> bool {
         let result =
             result.and_then(|()| self.store().set_loaded().map_err(|error| error.to_string()));
-        self.installation.replace(result) != self.installation
+        let has_changed = self.installation.as_ref() != Some(&result);
+        self.installation = Some(result);
+        has_changed
     }
 
     /// Why this node cannot start the steps.
@@ -134,7 +145,8 @@ impl Supervisor {
             || values.any(|value| value.starts_with('/') && real_path(value) == directory)
     }
 
-    /// Prepares for a start. Returns the units that need a restart, because their work has ended.
+    /// Prepares for a start. Returns the generated units that have to be restarted, because systemd
+    /// regards them as active although their steps are no longer running.
     pub(crate) fn start(&mut self) -> Vec<String> {
         self.worker = None;
         self.device_watcher = None;
@@ -146,8 +158,9 @@ impl Supervisor {
         self.follow_schedule();
     }
 
-    /// Completes an observation with what systemd does not know: the traces of the steps, the
-    /// results of their monitors, and any foreign use of their devices.
+    /// Completes an observation of the service's units with what systemd does not know: the traces
+    /// of the steps, the results of their monitors, and any foreign use of their devices. `is_held`
+    /// says whether the service was started on this node and has not stopped yet.
     pub(crate) fn observe(&mut self, observation: &mut Observation, is_held: bool) {
         if is_held {
             self.device_watcher = None;
@@ -159,6 +172,7 @@ impl Supervisor {
             self.device_watcher = started.ok();
         }
         observation.foreign_use.clone_from(&self.foreign_use);
+
         // Until the files are installed, the traces in the store may belong to an older list of
         // steps.
         if self.installation.is_none() {
@@ -173,27 +187,36 @@ impl Supervisor {
     /// Takes the result of a task, and begins the next one. Returns whether the service has to be
     /// observed.
     pub(crate) fn advance(&mut self, mounts: &Mounts) -> bool {
-        let ended = self
-            .worker
-            .as_ref()
-            .and_then(|worker| Some((worker.task, worker.result.try_recv().ok()?)));
-        let mut has_changed = ended.is_some_and(|(task, finding)| self.finish(task, finding));
+        let mut has_changed = false;
+        if let Some(worker) = &self.worker
+            && let Ok(finding) = worker.result.try_recv()
+        {
+            has_changed = self.finish(worker.task, finding);
+        }
+
         if let Some(found) = self.device_watcher.as_ref().and_then(DeviceWatcher::take_update) {
             has_changed |= std::mem::take(&mut self.awaits_device_check);
             if found != self.foreign_use {
                 self.foreign_use = found;
                 has_changed = true;
-                self.directories.iter().for_each(|directory| self.schedule.hasten(directory.index));
+                for directory in &self.directories {
+                    self.schedule.hasten(directory.index);
+                }
             }
         }
+
         // Examine a step early if its directory was mounted or unmounted. This waits until no task
         // is running, because that task may have read the mount table before the change.
-        for directory in self.directories.iter_mut().filter(|_| self.worker.is_none()) {
-            let is_mounted = mounts.has(&directory.path.to_string_lossy());
-            if std::mem::replace(&mut directory.is_mounted, is_mounted) != is_mounted {
-                self.schedule.hasten(directory.index);
+        if self.worker.is_none() {
+            for directory in &mut self.directories {
+                let is_mounted = mounts.has(&directory.path.to_string_lossy());
+                if directory.is_mounted != is_mounted {
+                    directory.is_mounted = is_mounted;
+                    self.schedule.hasten(directory.index);
+                }
             }
         }
+
         self.follow_schedule();
         has_changed
     }
@@ -209,7 +232,8 @@ impl Supervisor {
                 finding = traced.map_or_else(Finding::Problem, |()| Finding::Running);
             }
             (Operation::Probe, Finding::Unclean(problem)) if self.schedule.is_cleanup_due(now) => {
-                // Agents rely on that stop, for example to remove a stale pid file (KP-35).
+                // Agents expect a stop after a failed probe, for example to remove a stale pid
+                // file. The trace causes that stop (KP-35).
                 let step = self.list.title(index);
                 log(&format!(
                     "{}: stopping {step}, because its probe has failed: {problem}",

@@ -1,5 +1,9 @@
-//! Examines mounts and agents that are not in the configuration yet, so that a command can refuse
-//! steps that would not work. Nothing is started (KP-36).
+//! The *trial* of a service's steps: examines mounts, OCF agents and DRBD resources that are not in
+//! the configuration yet, so that a command can refuse steps that would not work. Nothing is
+//! started or stopped (KP-36).
+//!
+//! The trial may be a change to a service that is running on this node. What its present steps have
+//! mounted or started is then not a conflict, because they will stop before the new steps start.
 
 use super::{
     Result,
@@ -18,7 +22,8 @@ use cman_service::{
 use cman_types::Instant;
 use std::time::Duration;
 
-/// Shorter than the time limit for the answer, so that the answer can name an agent that hangs.
+/// The time limit for the agents. It is shorter than the deadline for the answer to the command, so
+/// that the answer can name an agent that hangs.
 const TIME_MAX: Duration = ANSWER_TIME_MAX.saturating_sub(Duration::from_secs(2));
 
 /// Returns the problems of the first step that this node could not run. `running` has the steps
@@ -29,6 +34,7 @@ pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Vec<String> 
         Err(error) => return vec![error.to_string()],
     };
     let examiner = Examiner { trial, running, cancel, deadline: clock::now() + TIME_MAX };
+
     for (index, step) in trial.list.steps.iter().enumerate() {
         let title = trial.list.title(index);
         let finding = match step {
@@ -45,8 +51,10 @@ pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Vec<String> 
             }
             Step::Unit(_) => continue,
         };
+
         match finding.unwrap_or_else(Finding::Problem) {
-            // The keeper will stop an unclean step, and probe it again. A trial changes nothing.
+            // An unclean step, whose probe has failed, is no reason to refuse. Once it is
+            // configured, the keeper will stop it and probe it again.
             Finding::Stopped | Finding::Unclean(_) | Finding::NoResult => {}
             Finding::Running => return vec![format!("{title} is already active; stop it first")],
             Finding::Problem(problem) | Finding::TimedOut(problem) => {
@@ -68,21 +76,23 @@ impl Examiner<'_> {
     fn mount(&self, index: usize, mount: &Mount) -> Result<Finding> {
         let Trial { list, others, .. } = self.trial;
         let mounter = Mounter { mount, list, index, others, cancel: self.cancel };
+
+        // Examine the mount table as it will be after the present steps have been unmounted.
         let mut table = mount::table()?;
-        let mut is_own = false;
-        // The service unmounts these before it starts with the new steps.
+        let mut is_used_by_service = false;
         for present in self.running.iter().flat_map(|list| list.mounts()) {
             let device = Device::find(&present.device)?;
             let directory = mount::real_directory(present);
-            is_own |= device.as_ref().is_some_and(|device| device.is_at(&mount.device));
+            is_used_by_service |= device.as_ref().is_some_and(|device| device.is_at(&mount.device));
             table.retain(|entry| {
                 !entry.directory().starts_with(&directory)
                     && !device.as_ref().is_some_and(|device| device.is_source_of(entry))
             });
         }
+
         let finding = mounter.examine(&table)?;
         if finding == Finding::Stopped
-            && !is_own
+            && !is_used_by_service
             && let Some(problem) = device_watcher::use_of(&mount.device)
         {
             return Err(problem);
@@ -100,17 +110,21 @@ impl Examiner<'_> {
         if let Some(mismatch) = metadata.mismatch {
             return Err(mismatch);
         }
-        let is_complete = Trial::is_complete(agent);
-        if metadata.validates && is_complete && self.is_prepared(index) {
+
+        // Secret parameters are not sent along with a trial, so some values may be missing.
+        let has_all_values = Trial::is_complete(agent);
+        if metadata.validates && has_all_values && self.is_prepared(index) {
             caller.validate()?;
         }
+
+        // A probe would find the resource of a present step running, which is no conflict.
         let mut running = self.running.iter().flat_map(|list| list.agents());
         if running.any(|running| metadata.may_be_same(agent, running)) {
             return Ok(Finding::Stopped);
         }
         match caller.find(Action::Probe) {
-            // The missing secret or the present steps may be the cause.
-            Err(_) if !is_complete || self.running.is_some() => Ok(Finding::Stopped),
+            // The probe may have failed only because of a missing secret, or the present steps.
+            Err(_) if !has_all_values || self.running.is_some() => Ok(Finding::Stopped),
             Err(failure) if failure.status.is_some_and(|status| !ocf::is_rejection(status)) => {
                 Ok(Finding::Unclean(failure.text))
             }

@@ -1,5 +1,5 @@
-//! D-Bus messages on the private socket of systemd. Unlike the system bus, it exists on each
-//! machine, and during the whole shutdown.
+//! A minimal D-Bus client for the private socket of systemd. Unlike the system bus, that socket
+//! exists on every machine, and throughout the shutdown.
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::{Serialize, de::DeserializeOwned};
@@ -14,9 +14,16 @@ use zvariant::{
 };
 
 const SOCKET: &str = "/run/systemd/private";
-/// The limit of the specification.
+/// The limit in the D-Bus specification.
 const MESSAGE_BYTES_MAX: usize = 1 << 27;
 const BYTE_ORDER: u8 = if cfg!(target_endian = "little") { b'l' } else { b'B' };
+
+const PROTOCOL_VERSION: u8 = 1;
+const NO_FLAGS: u8 = 0;
+/// The size of a header without its fields.
+const FIXED_HEADER_BYTES: usize = 16;
+/// The header is padded to a multiple of this size.
+const BODY_ALIGNMENT: usize = 8;
 
 /// The kinds of messages.
 const CALL: u8 = 1;
@@ -61,7 +68,7 @@ impl Message {
 pub(super) struct Bus {
     socket: BufReader<UnixStream>,
     serial: u32,
-    /// The signals that have arrived before a reply.
+    /// The signals that arrived while a call was waiting for its reply.
     signals: VecDeque<Message>,
 }
 
@@ -72,7 +79,8 @@ fn context() -> Context {
 impl Bus {
     pub(super) fn open() -> Result<Self, Error> {
         let mut socket = BufReader::new(UnixStream::connect(SOCKET)?);
-        // Some versions of systemd overlook a message that they read together with BEGIN.
+        // Wait for the reply to the authentication before sending any call, because some versions
+        // of systemd overlook a message that they read together with BEGIN.
         socket.get_mut().write_all(b"\0AUTH EXTERNAL\r\nDATA\r\nBEGIN\r\n")?;
         let mut lines = socket.by_ref().lines();
         let reply = lines.find(|line| !line.as_ref().is_ok_and(|text| text.starts_with("DATA")));
@@ -105,11 +113,14 @@ impl Bus {
             (MEMBER, Field::Value(method.into())),
             (SIGNATURE, Field::Arguments(A::SIGNATURE)),
         ];
-        let header: Header<_> = (BYTE_ORDER, CALL, 0, 1, size, self.serial, fields);
+        let header: Header<_> =
+            (BYTE_ORDER, CALL, NO_FLAGS, PROTOCOL_VERSION, size, self.serial, fields);
+
         let mut bytes = zvariant::to_bytes(context(), &header)?.to_vec();
-        bytes.resize(bytes.len().next_multiple_of(8), 0);
+        bytes.resize(bytes.len().next_multiple_of(BODY_ALIGNMENT), 0);
         bytes.extend_from_slice(&body);
         self.socket.get_mut().write_all(&bytes)?;
+
         loop {
             let message = self.receive()?;
             match message.kind {
@@ -134,19 +145,23 @@ impl Bus {
     }
 
     fn receive(&mut self) -> Result<Message, Error> {
-        let mut bytes = vec![0; 16];
+        // The fixed part of the header gives the sizes of the rest.
+        let mut bytes = vec![0; FIXED_HEADER_BYTES];
         self.socket.read_exact(&mut bytes)?;
         let (order, kind, _, _, body_size, _, fields_size): Header<u32> =
             Data::new(&bytes[..], context()).deserialize()?.0;
-        let body_start = (16 + fields_size as usize).next_multiple_of(8);
+        let body_start =
+            (FIXED_HEADER_BYTES + fields_size as usize).next_multiple_of(BODY_ALIGNMENT);
         let size = body_start + body_size as usize;
         if order != BYTE_ORDER || size > MESSAGE_BYTES_MAX {
             return Err(io::Error::from(io::ErrorKind::InvalidData).into());
         }
+
         bytes.resize(size, 0);
-        self.socket.read_exact(&mut bytes[16..])?;
+        self.socket.read_exact(&mut bytes[FIXED_HEADER_BYTES..])?;
         let body = bytes.split_off(body_start);
         let mut message = Message { kind, path: String::new(), member: String::new(), body };
+
         if kind == SIGNAL {
             let data = Data::new(bytes, context());
             let (.., fields): Header<Vec<(u8, Value<'_>)>> = data.deserialize()?.0;
@@ -165,7 +180,8 @@ impl Bus {
 /// The value of a field of the header.
 enum Field<'a> {
     Value(Value<'a>),
-    /// As a `Value`, the signature of several arguments would get parentheses.
+    /// The signature of a call's arguments. As a `Value`, it would be enclosed in parentheses, and
+    /// so describe one structure instead of several arguments.
     Arguments(&'a Signature),
 }
 
@@ -177,13 +193,14 @@ impl Serialize for Field<'_> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize, Type)]
         #[zvariant(signature = "g")]
-        struct Bare(String);
+        struct BareSignature(String);
 
         match self {
             Self::Value(value) => value.serialize(serializer),
-            Self::Arguments(signature) => {
-                zvariant::as_value::serialize(&Bare(signature.to_string_no_parens()), serializer)
-            }
+            Self::Arguments(signature) => zvariant::as_value::serialize(
+                &BareSignature(signature.to_string_no_parens()),
+                serializer,
+            ),
         }
     }
 }

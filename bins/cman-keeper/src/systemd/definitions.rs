@@ -1,15 +1,20 @@
-//! From the properties of a unit to its [`Definition`].
+//! Interprets the D-Bus properties of systemd units.
+//!
+//! The main result is a unit's [`Definition`]: its dependencies, its commands, and what it needs in
+//! order to start. From these, the keeper works out which units belong to a service. The properties
+//! are documented in org.freedesktop.systemd1(5).
 
 use super::{
     Error,
-    manager::{Manager, UNIT},
+    manager::{ALL_INTERFACES, Manager, UNIT},
     order_files::{self, UnitFiles},
 };
 use cman_service::units::{Catalog, CommandLine, Definition, Dependencies, Mount, UnitState};
 use std::collections::BTreeMap;
 use zvariant::{OwnedValue, Value};
 
-/// systemd puts `_` before the name of a control group that could be a file of one of these.
+/// The controllers of control groups. If a group's name could collide with one of their files, such
+/// as `memory.max`, systemd prefixes it with `_`.
 const CONTROLLERS: [&str; 9] =
     ["blkio", "cgroup", "cpu", "cpuacct", "cpuset", "devices", "io", "memory", "pids"];
 
@@ -28,7 +33,8 @@ impl Catalog for CachedCatalog<'_> {
         if let Some(definition) = known.get(name) {
             return Ok(definition.clone());
         }
-        let definition = manager.get_all(name, "")?.definition(name, &manager.root_group);
+        let definition =
+            manager.get_all(name, ALL_INTERFACES)?.definition(name, &manager.root_group);
         known.insert(name.to_owned(), definition.clone());
         Ok(definition)
     }
@@ -50,13 +56,15 @@ impl Catalog for CachedCatalog<'_> {
     }
 }
 
-/// A property that a type of unit or a version of systemd lacks counts as empty.
+/// The properties of a unit, by name. One that this type of unit or this version of systemd lacks
+/// counts as empty.
 #[derive(Debug, Default)]
 pub(super) struct Properties(pub(super) BTreeMap<String, OwnedValue>);
 
 /// An entry of a property such as `ExecStart`.
 struct Command {
     line: CommandLine,
+    /// Whether systemd ignores its failure, because it has the prefix `-`.
     may_fail: bool,
     /// `None` if it has not run since systemd last read the unit.
     status: Option<i32>,
@@ -80,6 +88,7 @@ impl Properties {
         self.0.get(name).map(|value| &**value)
     }
 
+    /// The elements of all these array properties, in one list.
     fn elements(&self, names: &[&str]) -> Vec<&Value<'_>> {
         names.iter().filter_map(|name| self.value(name)).flat_map(|value| parts(value)).collect()
     }
@@ -100,12 +109,15 @@ impl Properties {
         }
     }
 
+    /// The strings in all these array properties, in one list.
     pub(super) fn names(&self, names: &[&str]) -> Vec<String> {
         self.elements(names).into_iter().filter_map(text).collect()
     }
 
     fn commands(&self, names: &[&str]) -> Vec<Command> {
         let command = |entry| {
+            // The skipped fields are timestamps and the process id. `code` says how the process has
+            // ended, and is 0 if it has not run.
             let [
                 program,
                 arguments,
@@ -117,9 +129,14 @@ impl Properties {
             else {
                 return None;
             };
+            // The first argument is `argv[0]`, which the path of the program replaces.
             let words = [program].into_iter().chain(parts(arguments).iter().skip(1));
             let line = CommandLine(words.filter_map(text).collect());
-            Some(Command { line, may_fail: *may_fail, status: (*code != 0).then_some(*status) })
+            Some(Command {
+                line,
+                may_fail: *may_fail,
+                status: if *code == 0 { None } else { Some(*status) },
+            })
         };
         self.elements(names).into_iter().filter_map(command).collect()
     }
@@ -128,14 +145,17 @@ impl Properties {
         self.commands(names).into_iter().map(|command| command.line).collect()
     }
 
-    /// What the stop commands of a failed unit have done. A reload of systemd erases all statuses,
-    /// and then each command may have failed.
+    /// Finds out whether the stop commands of a failed unit were skipped or have failed. A final
+    /// command that only unmounts is reported separately.
     pub(super) fn stop_results(&self) -> UnitState {
+        // A reload of systemd erases all statuses, including those of the start commands. Any stop
+        // command may then have failed, so each is assumed to have.
         let starts = self.commands(&["ExecStartPre", "ExecStart"]);
-        let is_erased = starts.iter().all(|command| command.status.is_none());
+        let are_statuses_erased = starts.iter().all(|command| command.status.is_none());
         let has_failed = |command: &Command| {
-            !command.may_fail && command.status.map_or(is_erased, |status| status != 0)
+            !command.may_fail && command.status.map_or(are_statuses_erased, |status| status != 0)
         };
+
         let is_skipped =
             self.commands(&["ExecStop"]).first().is_some_and(|command| command.status.is_none());
         let mut state = UnitState { has_skipped_stop: is_skipped, ..UnitState::default() };
@@ -147,10 +167,12 @@ impl Properties {
         state
     }
 
-    /// The settings of a part of this unit that does nothing but run its stop commands. They may
-    /// fail, because the start may have done nothing.
+    /// The settings for a transient *cleanup unit*, which runs the stop commands that systemd has
+    /// skipped after a failed start of this unit. The commands are allowed to fail, because the
+    /// start may have done nothing.
     pub(super) fn for_cleanup(&self) -> Vec<(&'static str, Value<'_>)> {
-        let command = |CommandLine(words)| Some((words.first()?.clone(), words, true));
+        let may_fail = true;
+        let command = |CommandLine(words)| Some((words.first()?.clone(), words, may_fail));
         let commands: Vec<_> = self.lines(&["ExecStop"]).into_iter().filter_map(command).collect();
         let mut settings = vec![
             ("Type", "oneshot".into()),
@@ -158,9 +180,10 @@ impl Properties {
             ("CollectMode", "inactive-or-failed".into()),
             ("PartOf", vec![self.text("Id")].into()),
             ("ExecStop", commands.into()),
-            // An optional directory is shown with another prefix than it is set with.
+            // systemd reports an optional directory with the prefix `!`, but expects `-`.
             ("WorkingDirectory", self.text("WorkingDirectory").replacen("!/", "-/", 1).into()),
         ];
+
         let copied = [
             "After",
             "Environment",
@@ -191,8 +214,8 @@ impl Properties {
         }
     }
 
-    fn definition(&self, asked: &str, root_group: &str) -> Definition {
-        let name = self.value("Id").and_then(text).unwrap_or_else(|| asked.to_owned());
+    fn definition(&self, requested_name: &str, root_group: &str) -> Definition {
+        let name = self.value("Id").and_then(text).unwrap_or_else(|| requested_name.to_owned());
         let mount = Mount {
             device: self.text("What"),
             directory: self.text("Where"),
@@ -239,7 +262,8 @@ impl Properties {
         groups
     }
 
-    /// The unit of an init script has the state `generated`.
+    /// Whether the unit starts at boot. The unit of an init script has the state `generated` even
+    /// then, so it is recognized by the target that wants it.
     fn is_enabled(&self) -> bool {
         self.text("UnitFileState").starts_with("enabled")
             || self.names(&["WantedBy"]).iter().any(|unit| unit == "multi-user.target")
@@ -251,11 +275,15 @@ impl Properties {
             || !self.elements(&["BindPaths", "BindReadOnlyPaths", "ExtensionImages"]).is_empty()
     }
 
+    /// The files without which the unit cannot start: those that it asserts, and its first
+    /// programs.
     fn needed_files(&self) -> Vec<String> {
         let mut files = Vec::new();
         // systemd tests an assertion itself, before it changes the root directory.
         for entry in self.elements(&["Asserts"]) {
-            if let [kind, Value::Bool(false), Value::Bool(false), path, _] = parts(entry)
+            if let [kind, Value::Bool(is_trigger), Value::Bool(is_negated), path, _] = parts(entry)
+                && !is_trigger
+                && !is_negated
                 && text(kind).is_some_and(|name| name == "AssertPathExists")
             {
                 files.extend(text(path));
@@ -274,14 +302,19 @@ impl Properties {
         files
     }
 
+    /// The environment files and the working directory. The start needs them too, but they are
+    /// often created by a command that runs first.
     fn preparable_files(&self) -> Vec<String> {
         let mut files = Vec::new();
         for entry in self.elements(&["EnvironmentFiles"]) {
-            if let [path, Value::Bool(false)] = parts(entry) {
+            if let [path, Value::Bool(is_optional)] = parts(entry)
+                && !is_optional
+            {
                 files.extend(text(path).filter(|path| !path.contains(['*', '?', '['])));
             }
         }
-        // An optional directory has a prefix, so it is not below any directory that is examined.
+        // An optional directory begins with `!`. The caller examines only paths below certain
+        // directories, and so ignores it.
         if !self.has_own_files() {
             files.push(self.text("WorkingDirectory"));
         }
@@ -291,22 +324,28 @@ impl Properties {
     /// The name of the user as whom the unit runs, unless systemd needs no account for that.
     fn needed_user(&self) -> Option<String> {
         let user = self.text("User");
+
         let is_name = user.chars().any(|character| !character.is_ascii_digit());
         (is_name && !self.is_set("DynamicUser") && !self.has_own_files()).then_some(user)
     }
 }
 
-/// The group of a unit below that of systemd. Each dash in the name of a slice is a level.
+/// The control group of a unit, relative to that of systemd. Each dash in the name of a slice adds
+/// a level: `a-b.slice` is in `a.slice`. The root slice, `-.slice`, has no directory.
 fn group_path(slice: &str, unit: &str) -> Option<String> {
     let stem = slice.strip_suffix(".slice")?;
-    let ends = stem.match_indices('-').map(|(end, _)| end).chain([stem.len()]);
-    let slices = ends.filter(|_| stem != "-").map(|end| format!("{}.slice", &stem[..end]));
+    let mut slices = Vec::new();
+    if stem != "-" {
+        let ends = stem.match_indices('-').map(|(end, _)| end).chain([stem.len()]);
+        slices.extend(ends.map(|end| format!("{}.slice", &stem[..end])));
+    }
+
     let level = |name: String| {
         let is_reserved =
             name.rsplit_once('.').is_some_and(|(prefix, _)| CONTROLLERS.contains(&prefix));
         [if is_reserved || name.starts_with('_') { "/_" } else { "/" }, &name].concat()
     };
-    Some(slices.chain([unit.to_owned()]).map(level).collect())
+    Some(slices.into_iter().chain([unit.to_owned()]).map(level).collect())
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The jobs, the states and the signals of systemd.
+//! Calls systemd's manager over D-Bus: starts and stops units, reads their states and jobs, and
+//! receives the signals that report changes. org.freedesktop.systemd1(5) describes the methods.
 
 use super::{
     bus::{Bus, Error, Message},
@@ -15,12 +16,14 @@ const UNITS: &str = "/org/freedesktop/systemd1/unit/";
 const MANAGER: &str = "org.freedesktop.systemd1.Manager";
 const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
 pub(super) const UNIT: &str = "org.freedesktop.systemd1.Unit";
+/// In place of an interface, this selects the properties of all interfaces.
+pub(super) const ALL_INTERFACES: &str = "";
 
-/// Name, description, load state, active state, sub-state, followed unit, path; and the id, the
-/// type and the path of the job.
+/// A row of `ListUnitsByNames`: name, description, load state, active state, sub-state, followed
+/// unit and path, and then the id, the type and the path of the unit's job.
 type ListedUnit =
     (String, String, String, String, String, String, OwnedObjectPath, u32, String, OwnedObjectPath);
-/// Id, unit, type, state, path, and the path of the unit.
+/// A row of `ListJobs`: id, unit, type, state, path, and the path of the unit.
 type ListedJob = (u32, String, String, String, OwnedObjectPath, OwnedObjectPath);
 
 /// What a signal reports.
@@ -73,7 +76,7 @@ impl Manager {
         Ok(properties)
     }
 
-    /// All properties of an interface of a unit, or with an empty name those of all interfaces.
+    /// All properties of one interface of a unit, or of [`ALL_INTERFACES`].
     pub(super) fn get_all(&mut self, unit: &str, interface: &str) -> Result<Properties, Error> {
         let reply =
             ignore_refusal(self.bus.call(&path_of(unit), PROPERTIES, "GetAll", &interface))?;
@@ -84,7 +87,8 @@ impl Manager {
         Ok(self.get(&path_of(unit), UNIT, &["LoadState"])?.text("LoadState") == "loaded")
     }
 
-    /// The units to whose service this one may belong.
+    /// The units that this unit is a part of, triggers, or is triggered by. If one of them belongs
+    /// to a cluster service, this unit may belong to that service too.
     pub(crate) fn relatives(&mut self, unit: &str) -> Result<Vec<String>, Error> {
         let names = ["PartOf", "BindsTo", "StopPropagatedFrom", "Triggers", "TriggeredBy"];
         Ok(self.get_all(unit, UNIT)?.names(&names))
@@ -107,7 +111,7 @@ impl Manager {
     /// Starts a transient unit that is `PartOf=` this one, and runs its stop commands when stopped.
     pub(crate) fn add_cleanup(&mut self, unit: &str) -> Result<(), Error> {
         let name = format!("cman-cleanup-{unit}").replace('@', "-");
-        let properties = self.get_all(unit, "")?;
+        let properties = self.get_all(unit, ALL_INTERFACES)?;
         let further_units = Vec::<(&str, Vec<(&str, Value<'_>)>)>::new();
         let arguments = (name, "ignore-dependencies", properties.for_cleanup(), further_units);
         self.call("StartTransientUnit", &arguments).map(drop)
@@ -124,41 +128,46 @@ impl Manager {
     /// What systemd knows about these units. Their activities and jobs are read in one snapshot.
     pub(crate) fn states(&mut self, units: &[&str]) -> Result<Vec<UnitState>, Error> {
         let listed: Vec<ListedUnit> = self.call("ListUnitsByNames", &units)?.body()?;
-        // The list leaves out only names that no unit can have. One that has become an alias
-        // appears under its real name.
+        // A name that has become an alias is listed under the unit's real name, so rows are matched
+        // by position. That is not possible if systemd has left out an invalid name.
         let is_complete = listed.len() == units.len();
         let state = |(index, unit): (usize, &&str)| {
-            let by_place = listed.get(index).filter(|_| is_complete);
-            let found = by_place.or_else(|| listed.iter().find(|row| row.0 == *unit));
+            let by_position = if is_complete { listed.get(index) } else { None };
+            let found = by_position.or_else(|| listed.iter().find(|row| row.0 == *unit));
             found.map_or_else(|| Ok(UnitState::default()), |found| self.state(found))
         };
         units.iter().enumerate().map(state).collect()
     }
 
+    /// Completes a row of the list with the properties that matter in the unit's present state.
     fn state(&mut self, listed: &ListedUnit) -> Result<UnitState, Error> {
         let (unit, _, _, activity, _, _, path, _, job, _) = listed;
-        let (activity, common, own): (_, &[&str], &[&str]) = match activity.as_str() {
-            "inactive" => {
-                (Activity::Inactive, &["ConditionResult", "ConditionTimestamp"], &["Result"])
-            }
-            "failed" => (
-                Activity::Failed,
-                &[],
-                &["Result", "ExecStartPre", "ExecStart", "ExecStop", "ExecStopPost"],
-            ),
-            "activating" => (Activity::Activating, &[], &["NRestarts"]),
-            "deactivating" => (Activity::Deactivating, &[], &["NRestarts"]),
-            _ => (Activity::Active, &["ActiveEnterTimestampMonotonic"], &["NRestarts"]),
-        };
+
+        // `common_names` are properties of every unit, and `specific_names` those of its type.
+        let (activity, common_names, specific_names): (_, &[&str], &[&str]) =
+            match activity.as_str() {
+                "inactive" => {
+                    (Activity::Inactive, &["ConditionResult", "ConditionTimestamp"], &["Result"])
+                }
+                "failed" => (
+                    Activity::Failed,
+                    &[],
+                    &["Result", "ExecStartPre", "ExecStart", "ExecStop", "ExecStopPost"],
+                ),
+                "activating" => (Activity::Activating, &[], &["NRestarts"]),
+                "deactivating" => (Activity::Deactivating, &[], &["NRestarts"]),
+                _ => (Activity::Active, &["ActiveEnterTimestampMonotonic"], &["NRestarts"]),
+            };
         let job = match job.as_str() {
             "" => None,
             "stop" => Some(Job::Stop),
             _ => Some(Job::Other),
         };
         // Between two automatic starts a unit is inactive for a moment, with a job.
-        let own = if job.is_some() { &["NRestarts"] } else { own };
-        let common = self.get(path, UNIT, common)?;
-        let own = self.get(path, &interface_of(unit), own)?;
+        let specific_names = if job.is_some() { &["NRestarts"] } else { specific_names };
+        let common = self.get(path, UNIT, common_names)?;
+        let specific = self.get(path, &interface_of(unit), specific_names)?;
+
         // A service has the first of these timeouts, and a mount or a socket the second.
         let timeout_names: &[&str] = match activity {
             Activity::Activating => &["TimeoutStartUSec", "TimeoutUSec"],
@@ -166,23 +175,25 @@ impl Manager {
         };
         let timeouts = self.get(path, &interface_of(unit), timeout_names)?;
         let is_finite = |name: &&str| !matches!(timeouts.number(name), 0 | u64::MAX);
+
         let device = if unit.ends_with(".mount") {
             Some(self.get(path, &interface_of(unit), &["What"])?.text("What"))
         } else {
             None
         };
+
         let has_failed_condition =
             common.number("ConditionTimestamp") > 0 && !common.is_set("ConditionResult");
         Ok(UnitState {
             activity,
             job,
             start: common.number("ActiveEnterTimestampMonotonic"),
-            restarts: own.number("NRestarts"),
+            restarts: specific.number("NRestarts"),
             has_start_timeout: timeout_names.iter().any(is_finite),
             device: device.filter(|device| !device.is_empty()),
-            was_skipped: has_failed_condition || own.text("Result") == "exec-condition",
-            result: own.text("Result"),
-            ..own.stop_results()
+            was_skipped: has_failed_condition || specific.text("Result") == "exec-condition",
+            result: specific.text("Result"),
+            ..specific.stop_results()
         })
     }
 
@@ -193,16 +204,21 @@ impl Manager {
         ))
     }
 
-    /// Lets the waiting job of a unit ignore its ordering if it waits only for units that the boot
-    /// needs. Those stop after the keeper has exited, which would be too late (KP-12).
+    /// Lets the waiting job of a unit ignore its ordering, unless it has to wait for the stop of an
+    /// ordinary unit.
+    ///
+    /// Units stop in the reverse of their start order. So the job may be waiting for a unit that
+    /// the machine's boot needs. Such units stop only after the keeper has exited, while the keeper
+    /// in turn waits for this job (KP-12).
     pub(crate) fn expedite(&mut self, unit: &str, jobs: &Jobs, boot: &Boot) -> Result<(), Error> {
         let method = match jobs.0.get(unit).map(|(kind, state)| (kind.as_str(), state.as_str())) {
             Some(("stop", "waiting")) => "StopUnit",
             Some(("restart" | "start", "waiting")) => "StartUnit",
             _ => return Ok(()),
         };
-        let later = self.get(&path_of(unit), UNIT, &["Before"])?.names(&["Before"]);
-        if !later.iter().any(|other| jobs.stops(other) && !boot.needs(other)) {
+
+        let ordered_after = self.get(&path_of(unit), UNIT, &["Before"])?.names(&["Before"]);
+        if !ordered_after.iter().any(|other| jobs.stops(other) && !boot.needs(other)) {
             ignore_refusal(self.call(method, &(unit, "ignore-dependencies")))?;
         }
         Ok(())
@@ -212,10 +228,14 @@ impl Manager {
     pub(crate) fn next_change(&mut self) -> Result<Option<Change>, Error> {
         while let Some(signal) = self.bus.next_signal()? {
             let change = match signal.member.as_str() {
-                "Reloading" => (!signal.body::<bool>()?).then_some(Change::Reloaded),
+                "Reloading" => {
+                    let is_in_progress: bool = signal.body()?;
+                    if is_in_progress { None } else { Some(Change::Reloaded) }
+                }
                 "UnitFilesChanged" => Some(Change::Reloaded),
                 "JobNew" | "JobRemoved" => {
-                    Some(Change::Job(signal.body::<(u32, OwnedObjectPath, String)>()?.2))
+                    let (_id, _path, unit): (u32, OwnedObjectPath, String) = signal.body()?;
+                    Some(Change::Job(unit))
                 }
                 "PropertiesChanged" => unit_at(&signal.path).map(Change::State),
                 _ => None,
@@ -253,6 +273,8 @@ fn interface_of(unit: &str) -> String {
     format!("org.freedesktop.systemd1.{}{rest}", first.to_ascii_uppercase())
 }
 
+/// The D-Bus object path of a unit. Each byte other than a letter is escaped as `_` and two hex
+/// digits.
 fn path_of(unit: &str) -> String {
     let escaped = |byte: u8| {
         if byte.is_ascii_alphabetic() {
@@ -264,6 +286,7 @@ fn path_of(unit: &str) -> String {
     UNITS.to_owned() + &unit.bytes().map(escaped).collect::<String>()
 }
 
+/// The inverse of [`path_of`]. `None` for an object that is not a unit.
 fn unit_at(path: &str) -> Option<String> {
     let mut pieces = path.strip_prefix(UNITS)?.split('_');
     let mut unit = pieces.next()?.to_owned();

@@ -1,4 +1,4 @@
-//! The interface of systemd. Each call may wait, so the main thread makes none.
+//! The keeper's client for systemd. Any call may block, so the keeper's main thread makes none.
 //!
 //! | module | content |
 //! |---|---|

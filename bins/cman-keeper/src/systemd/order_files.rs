@@ -1,4 +1,8 @@
-//! Finds out which files order one unit after another. systemd reports only the sum of all files.
+//! Finds out whether the order of two units comes only from a drop-in that cman has generated.
+//!
+//! cman orders the units of a service as its steps are listed. When the steps are rearranged, an
+//! order that cman itself has added can be dropped, while one from the units' own files cannot.
+//! systemd reports only the merged settings, so the files have to be read.
 
 use cman_config::GENERATED_PREFIX;
 use std::{fs, path::Path};
@@ -34,7 +38,8 @@ fn lists(path: &str, setting: &str, unit: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// KP-30
+    /// The arguments are the contents of `a.service`, of `b.service`, and of cman's drop-in for
+    /// `a.service` (KP-30).
     #[test]
     fn an_order_is_generated_only_if_neither_unit_asks_for_it() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,9 @@
-//! Answers the questions for which the keeper has to run a program, or look at processes.
+//! Answers those questions of the `cman` tool for which the keeper has to run a program or inspect
+//! processes. The tool asks the keepers of all nodes, for example to test a new health check before
+//! it is configured.
+//!
+//! An answer is a list of [`Line`]s. An *obstacle* line reports a problem, and an empty answer
+//! means that this node has no objection.
 
 use crate::{
     Result,
@@ -25,7 +30,7 @@ use std::{
     time::Duration,
 };
 
-/// No program runs for longer, so that the answer is in time.
+/// The time limit for a program, which leaves time to deliver the answer before its deadline.
 const RUN_TIME_MAX: Duration = ANSWER_TIME_MAX.saturating_sub(Duration::from_secs(5));
 
 /// Looks a program up as the shell of a check would, without running it (KP-36).
@@ -33,14 +38,20 @@ pub(super) fn find_program(program: &str) -> Result<Vec<Line>> {
     let script = r#"path=$(command -v -- "$PROGRAM") && { test ! -e "$path" || test -x "$path"; }"#;
     let variables = [("PROGRAM", program.to_owned())];
     let outcome = check::run_command(script, &variables, RUN_TIME_MAX, &Waker::new()?);
-    let problem = format!("{program}: command not found, or not executable");
-    Ok(Vec::from_iter(outcome.result.is_err().then_some(Line::Obstacle(problem))))
+    if outcome.result.is_ok() {
+        return Ok(Vec::new());
+    }
+    Ok(vec![Line::Obstacle(format!("{program}: command not found, or not executable"))])
 }
 
-/// Runs a new health check once, if this node holds the service or is named as a client (KP-36).
+/// Tests a proposed health check once (KP-36).
+///
+/// If the trial names a node as the client, only that node answers, by connecting to the port over
+/// the network. Otherwise the node that is running the service runs the whole check.
 pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> {
     let mut daemon = daemon::connect(run_dir)?;
     let own_node = daemon.status()?.node;
+
     if let Some(client) = trial.client {
         return match trial.port {
             Some(port) if client == own_node.get() => {
@@ -55,9 +66,11 @@ pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> 
     let Some(holder) = holder.filter(|holder| holder.node == own_node) else {
         return Ok(Vec::new());
     };
+
     let service = configured_service(&mut daemon, &trial.service)?;
     let mounts = mounted_directories(run_dir, &service, &mounts::own_table()?);
     let units = records::running_units(run_dir, &service.name).unwrap_or_default();
+
     // The port and the command may each use up the timeout.
     let has_both = trial.port.is_some() && trial.command.is_some();
     let timeout = trial.timeout.min(if has_both { RUN_TIME_MAX / 2 } else { RUN_TIME_MAX });
@@ -65,7 +78,9 @@ pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> 
     let check = Check::new(trial.command, trial.port, timeout, &Work::of(&service), holder.token)
         .with_mounts(mounts)
         .with_units(&units);
+    // There is no outcome if this node is short of processes or file descriptors.
     let Ok(outcome) = check.run(&Waker::new()?) else { return Ok(Vec::new()) };
+
     // A check that was cut short might still have passed within its own time limit.
     let was_cut_short = timeout < trial.timeout && clock::now() >= began + timeout;
     Ok(match outcome.result {
@@ -116,6 +131,7 @@ fn mounted_directories(
     let Some(units) = records::running_units(run_dir, &service.name) else {
         return BTreeSet::new();
     };
+
     let step_directory = |step: &Step| match step {
         Step::Mount(mount) => Some(trusted_path::real_path(Path::new(&mount.directory))),
         _ => None,

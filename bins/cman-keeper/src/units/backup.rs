@@ -1,8 +1,9 @@
-//! Copies of the files of a service with steps, from which they are restored if something removes
-//! them (KP-41).
+//! In-memory copies of the files that the keeper has generated for a service, from which they are
+//! restored if something removes them (KP-41).
 //!
-//! The files cannot simply be generated again. A running service has to be stopped by the files
-//! that started it, and only the start itself knows what its traces contain (KP-31).
+//! The files cannot simply be generated again. The configuration may have changed, and a running
+//! service has to be stopped by the same files that started it. Some files also record what
+//! happened during the start, such as which device was mounted (KP-31).
 
 use crate::files;
 use cman_io::replace_file;
@@ -14,7 +15,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The copies of some files. A file that has not existed yet has none.
+/// The copies of some files, by path. The value is `None` for a file that has not been created yet.
 #[derive(Debug, Default)]
 pub(super) struct Backup(BTreeMap<PathBuf, Option<SavedFile>>);
 
@@ -40,7 +41,7 @@ impl Backup {
         Self(files.into_iter().map(with_copy).collect())
     }
 
-    /// Saves the files that have appeared since.
+    /// Saves the files that did not exist when the backup was made, and do now.
     pub(super) fn complete(&mut self) {
         for (path, saved) in self.0.iter_mut().filter(|(_, saved)| saved.is_none()) {
             *saved = SavedFile::read(path);
@@ -51,7 +52,9 @@ impl Backup {
     pub(super) fn restore(&self) -> io::Result<Vec<&Path>> {
         let mut restored = Vec::new();
         for (path, saved) in &self.0 {
-            if let Some(saved) = saved.as_ref().filter(|_| is_missing(path)) {
+            if let Some(saved) = saved
+                && is_missing(path)
+            {
                 saved.write(path).map_err(files::at(path))?;
                 restored.push(path.as_path());
             }
@@ -77,7 +80,9 @@ impl SavedFile {
 
     pub(super) fn write(&self, path: &Path) -> io::Result<()> {
         if let Some(directory) = path.parent().filter(|directory| !directory.exists()) {
-            directory.parent().map(fs::create_dir_all).transpose()?;
+            if let Some(parent) = directory.parent() {
+                fs::create_dir_all(parent)?;
+            }
             DirBuilder::new().mode(self.directory_mode).create(directory)?;
         }
         match &self.content {

@@ -1,8 +1,11 @@
-//! The list of *blocked* units, which systemd starts only with a *permit* from the keeper. This
-//! keeps a boot, a package or an operator from starting them on a node without the lock (KP-15).
+//! The list of *blocked* units, which systemd starts only if the keeper has created a permit file
+//! for them. This keeps a boot, a package or an operator from starting a service on a node that
+//! does not hold its lock (KP-15).
 //!
-//! `packaging/block-generator` turns the list into drop-ins. Each line has a unit to block, and the
-//! unit that the configuration names. The first line of a service has the real name of the latter.
+//! The configuration names one unit for each service, but its sockets, mounts and parts are blocked
+//! too. Each line of the list has a blocked unit, followed by the configured unit of its service. A
+//! service's first line is that of its main unit: the configured one, with any alias resolved. At
+//! each reload of systemd, `packaging/block-generator` turns the list into drop-ins.
 
 use crate::files;
 use cman_service::units::{Composition, Former};
@@ -37,6 +40,7 @@ impl Blocks {
         blocks
     }
 
+    /// Whether no unit is blocked, and systemd knows that.
     pub(super) const fn is_empty(&self) -> bool {
         self.lines.is_empty() && self.is_loaded
     }
@@ -48,7 +52,7 @@ impl Blocks {
         Former { main: units.clone().next(), units: units.collect(), ..Former::default() }
     }
 
-    /// Lists the units of these services, and no others.
+    /// Rewrites the list for these services, each given by its configured unit and all its units.
     pub(super) fn update<'a>(
         &mut self,
         services: impl Iterator<Item = (&'a str, &'a Composition)>,
@@ -61,10 +65,12 @@ impl Blocks {
                 .filter(|member| member.is_blocked)
                 .map(|member| &member.name)
                 .collect();
+            // The main unit comes first.
             names.sort_by_key(|name| (*name != main, *name));
             lines.extend(names.into_iter().map(|name| (name.clone(), unit.to_owned())));
         }
-        lines.sort_by(|a, b| a.1.cmp(&b.1));
+        lines.sort_by_key(|(_, configured)| configured.clone());
+
         if lines != self.lines || !self.is_written() {
             write(file, &lines).map_err(|error| format!("cannot write {error}"))?;
             self.lines = lines;
@@ -75,10 +81,14 @@ impl Blocks {
 
     /// Whether the file has the present lines.
     fn is_written(&self) -> bool {
-        let Some(file) = self.file.as_ref().filter(|_| !self.lines.is_empty()) else { return true };
+        let Some(file) = &self.file else { return true };
+        if self.lines.is_empty() {
+            return true;
+        }
         match fs::read_to_string(file) {
             Ok(present) => present == text(&self.lines),
-            // Without a file descriptor, it could not be written either (KP-46).
+            // If the node is short of file descriptors, assume that the file is intact. It could
+            // not be rewritten anyway (KP-46).
             Err(_) => crate::shortage::rule_out().is_err(),
         }
     }

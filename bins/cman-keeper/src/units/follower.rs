@@ -1,8 +1,14 @@
-//! The loop of the units thread. It follows systemd's D-Bus signals instead of polling, so a
-//! service in which nothing changes puts no load on systemd.
+//! The loop of the *units thread*, which does all the keeper's work with systemd.
 //!
-//! Each round carries out all commands, and then observes one service. So a stop never waits until
-//! hundreds of other services have been read.
+//! The main thread sends it *orders*, such as to start or stop a service. In return it *observes*
+//! services: it reads the state of their units, and reports it. A service's *composition* is the
+//! set of units that belong to it, and an *obstacle* is a reason why it cannot start on this node.
+//! The thread also installs the *blocks*: drop-ins that keep units from starting without the
+//! service's lock.
+//!
+//! The thread follows systemd's D-Bus signals instead of polling, so a service in which nothing
+//! changes puts no load on systemd. Each round carries out all orders, and then observes only one
+//! service, so that a stop never waits until hundreds of other services have been read.
 
 use super::{
     Command, Order, Subject, Watch,
@@ -59,8 +65,10 @@ pub(super) struct Follower {
     is_complete: bool,
     /// An order stays here until systemd has answered, so a new connection repeats it.
     orders: VecDeque<(u64, Order)>,
-    /// The numbers of the slots that are waiting to be observed.
+    /// The services that are waiting to be observed, by the number of their slot in the main
+    /// thread.
     due: VecDeque<u64>,
+    /// The unanswered questions of `cman` commands, each with the channel for its reply.
     questions: Vec<(Subject, Sender<Vec<Line>>)>,
     /// `Some` while the keeper exits. The value says whether the daemon is still connected.
     ending: Option<bool>,
@@ -116,10 +124,12 @@ impl Follower {
                 let _interrupted = poll(&mut [PollFd::new(&self.waker, PollFlags::IN)], None);
                 continue;
             }
+
             let began = clock::now();
             let Err(error) = Manager::connect().and_then(|manager| self.follow(manager)) else {
                 continue;
             };
+
             // A connection that has lasted for a while does not count as a failed attempt.
             let has_worked = clock::now() > began + REVIEW_INTERVAL;
             failures = if has_worked { 0 } else { failures.saturating_add(1) };
@@ -140,11 +150,10 @@ impl Follower {
     /// Reports an unreachable systemd as an obstacle, so that this node is not a candidate.
     /// Services whose units may be running keep their last known state.
     fn report_systemd_unreachable(&mut self, problem: &str) {
-        for service in self
-            .services
-            .iter()
-            .filter(|service| !service.is_held && service.last.running().is_none())
-        {
+        for service in &self.services {
+            if service.is_held || service.last.running().is_some() {
+                continue;
+            }
             let obstacle = Some(problem.to_owned());
             self.report(service, Input::Observed(Observation { obstacle, ..service.last.clone() }));
         }
@@ -171,6 +180,7 @@ impl Follower {
             if let Some(slot) = self.due.pop_front() {
                 self.observe(slot, &mut manager)?;
             }
+
             if self.is_composed() {
                 self.update_files(&mut manager)?;
             }
@@ -179,9 +189,11 @@ impl Follower {
                 self.answer(&mut manager)?;
                 self.definitions.clear();
             }
+
             self.review(&mut manager)?;
             self.handle_signals(&mut manager)?;
             self.advance_steps();
+
             if self.due.is_empty() {
                 let timeout = Timespec::try_from(self.review_at.since(clock::now())).ok();
                 let waker = PollFd::new(&self.waker, PollFlags::IN);
@@ -206,6 +218,7 @@ impl Follower {
         }
     }
 
+    /// Takes all pending commands from the channel.
     fn receive(&mut self) {
         self.waker.clear();
         while let Ok(command) = self.commands.try_recv() {
@@ -244,6 +257,8 @@ impl Follower {
         self.check_requirements();
     }
 
+    /// Begins to track a service. If a former keeper has left it running, its steps are read from
+    /// that keeper's files instead of the configuration.
     fn track(&self, watch: Watch) -> TrackedService {
         let Self { stores, waker, .. } = self;
         let steps = if watch.left_over.is_some() {
@@ -253,6 +268,7 @@ impl Follower {
             StepList::new(&watch.service, &watch.steps)
                 .map(|list| Supervisor::new(list, stores, waker))
         };
+
         let former = self.blocks.former(&watch.unit);
         let mut service = TrackedService::new(watch, former, steps);
         if service.is_held {
@@ -287,6 +303,7 @@ impl Follower {
                 };
                 self.services[index].orders += 1;
                 self.are_files_due |= matches!(order, Order::Forget);
+
                 if let Some(why) = refusal {
                     self.report(&self.services[index], Input::Failed(why));
                 }
@@ -301,6 +318,7 @@ impl Follower {
         Ok(())
     }
 
+    /// The units that the machine's boot needs, from the cache if possible.
     fn boot(&mut self, manager: &mut Manager) -> Result<Boot, Error> {
         let read = || Boot::read(&mut CachedCatalog(manager, &mut self.definitions));
         let boot = self.boot.take().map_or_else(read, Ok)?;
@@ -339,6 +357,7 @@ impl Follower {
             self.resolve_conflicts(index);
             self.check_requirements();
         }
+
         self.services[index].observe(manager, &mut self.mounts)?;
         self.services[index].save_step_files(&self.stores);
         if self.services[index].is_outdated {
@@ -347,10 +366,11 @@ impl Follower {
             self.invalidate(|service| service.is_outdated);
             return Ok(());
         }
+
         if self.services[index].is_reportable() {
             let mut observation = self.services[index].last.clone();
-            // A mount that appeared during the start is not a leftover if a service owns it
-            // (KP-06).
+            // A mount that appeared during the start is normally attributed to this service. Leave
+            // out those that a service is known to own (KP-06).
             observation
                 .further_mounts
                 .retain(|found| !self.services.iter().any(|service| service.has_directory(found)));
@@ -359,8 +379,9 @@ impl Follower {
         Ok(())
     }
 
-    /// Gives each shared unit one owner, so that stopping one service cannot break another. The
-    /// owner is the service that runs the unit, or else the first one in the configuration (KP-14).
+    /// Gives each unit that this service shares with another one a single owner, so that stopping
+    /// one service cannot break the other. The owner is the service that is running here, or else
+    /// the first one in the configuration (KP-14).
     fn resolve_conflicts(&mut self, index: usize) {
         for other in (0..self.services.len()).filter(|other| *other != index) {
             let mut pair = [index, other];
@@ -395,11 +416,13 @@ impl Follower {
         for index in 0..self.services.len() {
             self.repair_service(index, manager)?;
         }
-        // If a reload has already failed to bring the blocks, further ones would not help either.
+        // Only blocks that have worked are restored. If a reload has already failed to install
+        // them, further reloads would not help.
         let were_in_effect =
             self.is_complete && self.blocks.is_loaded && self.block_problem.is_none();
         if were_in_effect && !self.blocks.is_intact() {
-            // The drop-ins are also missing during any reload. systemd answers only after that.
+            // The drop-ins are also missing during any reload. systemd answers no call until the
+            // reload is over, so make one and check again.
             manager.jobs()?;
             if !self.blocks.is_intact() {
                 log("restoring the blocks of the units, which were deleted");
@@ -430,16 +453,35 @@ impl Follower {
         let services =
             self.services.iter().map(|service| (service.watch.unit.as_str(), &service.composition));
         let listed = self.blocks.update(services);
-        let with_steps =
-            self.services.iter().filter(|service| service.steps.is_some() || service.is_held);
-        match self
-            .stores
-            .retain(&Vec::from_iter(with_steps.map(|service| service.watch.service.as_str())))
+        self.remove_unused_stores();
+        let loaded = self.install_steps(manager)?;
+
+        let problem = listed.and(loaded).and_then(|()| self.blocks.verify()).err();
+        let problem = problem.map(|why| format!("units can start here without their lock: {why}"));
+        if problem != self.block_problem
+            && let Some(problem) = &problem
         {
+            log(problem);
+        }
+        self.block_problem = problem;
+        self.are_files_due = false;
+        Ok(())
+    }
+
+    /// Removes the generated files of services that no longer have steps, and are not running.
+    fn remove_unused_stores(&mut self) {
+        let in_use =
+            self.services.iter().filter(|service| service.steps.is_some() || service.is_held);
+        let names: Vec<_> = in_use.map(|service| service.watch.service.as_str()).collect();
+        match self.stores.retain(&names) {
             Ok(has_removed) => self.blocks.is_loaded &= !has_removed,
             Err(error) => log(&format!("cannot remove generated units: {error}")),
         }
+    }
 
+    /// Writes the generated units of all services, and reloads systemd if they or the blocks have
+    /// changed. The result is that of [`Self::reload`].
+    fn install_steps(&mut self, manager: &mut Manager) -> Result<Result<(), String>, Error> {
         // Steps must be stopped by the files that started them, so the files of a service that may
         // be running stay unchanged (KP-31).
         let write = |service: &TrackedService| match &service.steps {
@@ -454,30 +496,21 @@ impl Follower {
                 None => {}
             }
         }
+
         // A reload is slow, so it happens only if systemd has not read some file yet.
-        let is_loaded = self.blocks.is_loaded && !written.contains(&Some(Ok(true)));
+        let has_unread_files = written.iter().flatten().flatten().any(|&needs_reload| needs_reload);
+        let is_loaded = self.blocks.is_loaded && !has_unread_files;
         let loaded = if is_loaded { Ok(()) } else { self.reload(manager)? };
+
         for (service, written) in self.services.iter_mut().zip(written) {
             let (Some(steps), Some(written)) = (&mut service.steps, written) else { continue };
-            let result = match written {
-                Ok(true) => loaded.clone(),
-                Ok(false) => Ok(()),
-                Err(why) => Err(why),
-            };
+            let result =
+                written.and_then(|needs_reload| if needs_reload { loaded.clone() } else { Ok(()) });
             if steps.set_installation(result) {
                 enqueue(&mut self.due, service);
             }
         }
-        let problem = listed.and(loaded).and_then(|()| self.blocks.verify()).err();
-        let problem = problem.map(|why| format!("units can start here without their lock: {why}"));
-        if problem != self.block_problem
-            && let Some(problem) = &problem
-        {
-            log(problem);
-        }
-        self.block_problem = problem;
-        self.are_files_due = false;
-        Ok(())
+        Ok(loaded)
     }
 
     /// Reloads systemd. The inner error is its refusal, and the outer one a broken connection.
@@ -502,6 +535,8 @@ impl Follower {
         Ok(())
     }
 
+    /// Tells a command which units would belong to a service with this unit, and whether this node
+    /// could start it.
     fn describe(&mut self, unit: &str, manager: &mut Manager) -> Result<Vec<Line>, Error> {
         let (mut lines, obstacle) =
             match self.services.iter().find(|service| service.watch.unit == unit) {
@@ -544,6 +579,7 @@ impl Follower {
                 running = other.steps.as_ref().map(|steps| steps.list.clone());
             }
         }
+
         // Probing an agent or a disk can be slow, and must not hold up the orders of other
         // services.
         thread::Builder::new().spawn(move || {
@@ -562,35 +598,47 @@ impl Follower {
         if now < self.review_at {
             return Ok(());
         }
-        let Some(has_daemon) = self.ending else {
+        if let Some(has_daemon) = self.ending {
+            self.review_at = now + PAUSE;
+            self.expedite_jobs(has_daemon, manager)
+        } else {
             self.review_at = now + REVIEW_INTERVAL;
-            self.repair(manager)?;
-            self.enqueue_if(|service, mounts| service.warnings(mounts) != service.last.warnings);
-            let has_problem = |service: &TrackedService| {
-                service.steps.is_some() && service.last.obstacle.is_some()
-            };
-            self.are_files_due |=
-                self.block_problem.is_some() || self.services.iter().any(has_problem);
-            if self.due.is_empty() {
-                self.invalidate(|service| {
-                    service.last.obstacle.is_some() || service.obstacle().is_some()
-                });
-            }
-            return Ok(());
-        };
-        self.review_at = now + PAUSE;
+            self.review_services(manager)
+        }
+    }
+
+    /// Looks for the changes that no signal reports: deleted files, warnings and obstacles.
+    fn review_services(&mut self, manager: &mut Manager) -> Result<(), Error> {
+        self.repair(manager)?;
+        self.enqueue_if(|service, mounts| service.warnings(mounts) != service.last.warnings);
+
+        // An installation of files that has failed is tried again.
+        let has_problem =
+            |service: &TrackedService| service.steps.is_some() && service.last.obstacle.is_some();
+        self.are_files_due |= self.block_problem.is_some() || self.services.iter().any(has_problem);
+
+        if self.due.is_empty() {
+            self.invalidate(|service| {
+                service.last.obstacle.is_some() || service.obstacle().is_some()
+            });
+        }
+        Ok(())
+    }
+
+    /// systemd holds some jobs back until the keeper has exited, but two kinds cannot wait. At a
+    /// shutdown, the keeper is itself waiting for its units to stop. And if the daemon is being
+    /// restarted, the node would be fenced for staying without it (KP-12).
+    fn expedite_jobs(&mut self, has_daemon: bool, manager: &mut Manager) -> Result<(), Error> {
         let boot = self.boot(manager)?;
         let jobs = manager.jobs()?;
-        // systemd holds some jobs back until the keeper has exited, and these cannot wait: the
-        // keeper itself waits for its units to stop, and a node without a daemon is fenced (KP-12).
         if jobs.is_shutdown() {
-            let mut units = self.services.iter().flat_map(TrackedService::names);
-            units.try_for_each(|unit| manager.expedite(unit, &jobs, &boot))
-        } else if has_daemon {
-            Ok(())
-        } else {
-            manager.expedite(DAEMON_UNIT, &jobs, &boot)
+            for unit in self.services.iter().flat_map(TrackedService::names) {
+                manager.expedite(unit, &jobs, &boot)?;
+            }
+        } else if !has_daemon {
+            manager.expedite(DAEMON_UNIT, &jobs, &boot)?;
         }
+        Ok(())
     }
 
     /// Handles all of systemd's signals. None may stay buffered, because `poll` would not see it.

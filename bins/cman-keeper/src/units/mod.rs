@@ -1,4 +1,6 @@
-//! The thread that starts, stops, blocks and observes the units of all services.
+//! The *units thread*, which starts, stops and observes the systemd units of all services, so that
+//! the keeper's main thread never waits for systemd. It also *blocks* these units: systemd starts
+//! them only with a permit, which the main thread creates while it holds the service's lock.
 //!
 //! | module | content |
 //! |---|---|
@@ -31,16 +33,16 @@ use std::{
 /// A service that the units thread has to watch.
 #[derive(Clone, Debug)]
 pub(crate) struct Watch {
-    /// The number of its slot, which no later service gets.
+    /// The number that identifies the service in the main thread. It is never reused.
     pub(crate) slot: u64,
     pub(crate) service: String,
     pub(crate) unit: String,
     pub(crate) steps: Vec<Step>,
-    /// The units in its record, if a former keeper has left one.
+    /// If a former keeper has died while running this service, the units that it had recorded.
     pub(crate) left_over: Option<Vec<String>>,
 }
 
-/// What to do with the units of one service. An observation follows each order.
+/// What to do with the units of one service. After each order, the thread reports their state.
 #[derive(Clone, Debug)]
 pub(crate) enum Order {
     Start,
@@ -54,18 +56,22 @@ pub(crate) enum Order {
 /// What a `cman` command asks about.
 #[derive(Clone, Debug)]
 pub(crate) enum Subject {
+    /// Which units would belong to a service with this unit, and could they start here?
     Unit(String),
+    /// Could this node run these proposed steps?
     Steps(Trial),
 }
 
 /// A message to the units thread.
 #[derive(Clone, Debug)]
 pub(crate) enum Command {
-    /// Replaces the list of services. Only a complete list changes the blocks.
+    /// Replaces the list of services.
     Watch {
         services: Vec<Watch>,
         /// The service of each unit in the configuration, on whichever nodes it may run.
         configured_units: BTreeMap<String, String>,
+        /// False until the configuration has been read. The blocks are updated only from a complete
+        /// list, because missing services would lose theirs.
         is_complete: bool,
     },
     Order {
@@ -76,14 +82,15 @@ pub(crate) enum Command {
         subject: Subject,
         reply: Sender<Vec<Line>>,
     },
-    /// The keeper is exiting, so the jobs that systemd holds back until then need help (KP-12).
+    /// The keeper is exiting, and waits for its units to stop. systemd may in turn hold their jobs
+    /// back until the keeper has exited, so the thread has to expedite those jobs (KP-12).
     End {
         has_daemon: bool,
     },
 }
 
-/// The handle of the thread. A service gives few orders between two observations, so the queue
-/// needs no limit of its own.
+/// The handle of the thread. Its queue needs no limit, because a service sends only a few orders
+/// before it waits for a report.
 #[derive(Clone, Debug)]
 pub(crate) struct Units {
     commands: Sender<Command>,

@@ -1,7 +1,8 @@
-//! Finds out whether this machine lacks a file or an account that the units of a service need.
+//! Finds out whether this machine lacks a file or an account that the units of a service need, so
+//! that the service is not moved to a node on which it cannot start.
 //!
-//! A wrong answer would keep a healthy node from running the service, so anything doubtful counts
-//! as present. The start itself then shows the truth.
+//! A false alarm would keep a healthy node from running the service, so anything doubtful counts as
+//! present. If it is missing after all, the start fails.
 
 use cman_service::units::Composition;
 use std::{fs, path::Path};
@@ -20,12 +21,14 @@ pub(super) fn missing(composition: &Composition) -> Option<String> {
     Some(format!("the user {user} does not exist, and {unit} needs it"))
 }
 
-/// A link that leads nowhere may lead to a disk that the service has yet to mount.
+/// Whether a file is certainly missing. One behind a dangling link is not, because the link may
+/// lead to a disk that the service has yet to mount.
 fn lacks_file(file: &Path) -> bool {
     !file.exists() && !file.ancestors().any(|path| path.is_symlink() && !path.exists())
 }
 
-/// This reads only local files, because a directory server could keep the keeper waiting.
+/// Whether an account is certainly missing. Only local files are read, because a directory server
+/// such as LDAP could keep the keeper waiting.
 fn lacks_user(name: &str) -> bool {
     let Ok(accounts) = fs::read_to_string("/etc/passwd") else { return false };
     let has_record = |directory| Path::new(directory).join(format!("{name}.user")).exists();
@@ -36,8 +39,8 @@ fn lacks_user(name: &str) -> bool {
 }
 
 /// Whether this content of `nsswitch.conf` names no other source of accounts than local files.
-fn has_only_local_users(switch: &str) -> bool {
-    let Some(sources) = switch.lines().find_map(|line| line.strip_prefix("passwd:")) else {
+fn has_only_local_users(nsswitch_conf: &str) -> bool {
+    let Some(sources) = nsswitch_conf.lines().find_map(|line| line.strip_prefix("passwd:")) else {
         return false;
     };
     sources.split_whitespace().all(|source| ["files", "systemd"].contains(&source))

@@ -1,8 +1,9 @@
-//! Services whose units require a unit of another service (KP-14).
+//! Finds the services whose units require a unit of another service (KP-14).
 //!
-//! On a node without the other service, systemd would skip the blocked unit and count that as a
-//! success, or start a second instance if the unit is not blocked there. So the service may only
-//! run on the node that runs the other one.
+//! Suppose that the unit of `web` requires the unit of `db`, and `db` is running on another node.
+//! If cman has blocked the unit of `db` here, systemd skips it, and starts `web` without it. If it
+//! is not blocked, because `db` is not meant for this node, systemd starts a second instance. So
+//! `web` may run only on the node that runs `db`.
 
 use super::tracked::TrackedService;
 use cman_service::{reports::MissingService, units::Requirement};
@@ -13,12 +14,16 @@ use std::collections::BTreeMap;
 pub(super) struct Dependency<'a> {
     /// The position of the service that has the requirement.
     pub(super) index: usize,
+    /// The name of the service to which the required unit belongs.
     pub(super) owner: &'a str,
     requirement: &'a Requirement,
+    /// Whether that service has been started on this node.
     is_met: bool,
 }
 
-/// `configured` has the service of each unit in the configuration, including other nodes' services.
+/// Lists the dependencies of all `services`, which are those that may run on this node.
+/// `configured` maps each unit in the configuration to its service, including the services of other
+/// nodes.
 pub(super) fn dependencies<'a>(
     services: &'a [TrackedService],
     configured: &'a BTreeMap<String, String>,
@@ -27,10 +32,12 @@ pub(super) fn dependencies<'a>(
     for (index, service) in services.iter().enumerate() {
         for requirement in &service.composition.requirements {
             let local = services.iter().find(|other| other.has(&requirement.unit));
-            // A wanted unit does no harm where it is blocked, because systemd just skips it.
+            // A unit that is only wanted does no harm if it belongs to a local service. It is then
+            // blocked, and systemd just skips it.
             if requirement.is_optional && local.is_some() {
                 continue;
             }
+
             let mut names = [&requirement.unit].into_iter().chain(&requirement.part_of);
             let owner = local.map(|other| &other.watch.service);
             let owner = owner.or_else(|| names.find_map(|name| configured.get(name)));
@@ -55,7 +62,7 @@ impl Dependency<'_> {
         (!self.is_met).then(|| MissingService { need, service: owner }.to_string())
     }
 
-    /// What the operator is told who adds or shows either service.
+    /// The explanation for an operator who adds or shows either of the two services.
     pub(super) fn remark(&self) -> String {
         let Self { owner, requirement: Requirement { unit, required_by, .. }, .. } = self;
         let verb = self.verb();

@@ -1,4 +1,12 @@
-//! The units of one service: carries out its orders, and reads its state.
+//! Starts, stops and observes the systemd units of one service.
+//!
+//! The service's *composition* is the set of units that belong to it. An *observation* is their
+//! state, completed with what the kernel says about their processes and mounts, because another
+//! node may take over only when nothing is left of them. An *obstacle* is a reason why the service
+//! cannot start on this node.
+//!
+//! A service may also have *steps*, such as mounts and OCF agents, for which the keeper generates
+//! units. While a step may be running, it has a file called a *trace*.
 
 use super::{
     Order, Watch,
@@ -34,8 +42,8 @@ pub(super) struct TrackedService {
     pub(super) steps: Option<Supervisor>,
     /// Whether the composition has to be read again before the next observation.
     pub(super) is_outdated: bool,
-    /// Whether units that were started under the lock may still be running. This stays set after a
-    /// loss of the lock, until [`Order::Forget`].
+    /// Whether units that were started under the service's cluster-wide lock may still be running.
+    /// This stays set after a loss of the lock, until [`Order::Forget`].
     pub(super) is_held: bool,
     /// How many orders were carried out.
     pub(super) orders: u64,
@@ -45,7 +53,7 @@ pub(super) struct TrackedService {
     pub(super) unmet_requirement: Option<String>,
     /// The generated files of its steps, as they were last installed.
     pub(super) backup: Backup,
-    /// The traces of the steps that are active, by the index of the step.
+    /// Copies of the traces of the active steps, by the index of the step.
     traces: BTreeMap<usize, SavedFile>,
     is_stopping: bool,
     run: Run,
@@ -96,7 +104,8 @@ impl TrackedService {
         self.is_held && !self.is_stopping && self.watch.left_over.is_none()
     }
 
-    /// Whether this is one of its units, and its state can change without a new job.
+    /// Whether this is one of its units, and is active, has a job or is mounted. Only such a unit
+    /// can change its state without a new job.
     pub(super) fn is_live(&self, unit: &str) -> bool {
         let mut found = self.last.units.iter().filter(|(own, _)| own.name == unit);
         found.any(|(_, state)| {
@@ -131,8 +140,12 @@ impl TrackedService {
             Order::Start => self.start(manager, mounts)?,
             Order::Stop(units) => {
                 self.is_stopping = true;
-                self.steps.iter_mut().for_each(Supervisor::stop);
-                units.iter().try_for_each(|unit| manager.stop(unit))?;
+                if let Some(steps) = &mut self.steps {
+                    steps.stop();
+                }
+                for unit in units {
+                    manager.stop(unit)?;
+                }
             }
             Order::KillUsers => {
                 let directories = self.composition.units.iter().flat_map(|unit| &unit.directory);
@@ -158,8 +171,8 @@ impl TrackedService {
     }
 
     fn start(&mut self, manager: &mut Manager, mounts: &Mounts) -> Result<(), Error> {
-        // The composition may change now: systemd rereads the files of a unit that was not loaded.
         self.is_held = true;
+        // The composition may change now: systemd rereads the files of a unit that was not loaded.
         self.is_outdated = true;
         self.is_stopping = false;
         self.former.running = self.names().map(str::to_owned).collect();
@@ -170,28 +183,40 @@ impl TrackedService {
         if let Some(obstacle) = self.obstacle() {
             return Err(Error::Refused(obstacle));
         }
+
         // Reset the counters, or systemd's start rate limit may refuse this start.
-        self.names().try_for_each(|unit| manager.reset_failed(unit))?;
-        let ended = self.steps.as_mut().map(Supervisor::start).unwrap_or_default();
-        ended.iter().try_for_each(|unit| manager.restart(unit))?;
-        // The target starts the steps. Starting them here too would rerun one that has just failed.
-        let Composition { units, step_units, .. } = &self.composition;
-        let mut started =
-            units.iter().rev().filter(|unit| unit.is_started && !step_units.contains(&unit.name));
-        started.try_for_each(|unit| manager.start(&unit.name))
+        for unit in self.names() {
+            manager.reset_failed(unit)?;
+        }
+        if let Some(steps) = &mut self.steps {
+            for unit in steps.start() {
+                manager.restart(&unit)?;
+            }
+        }
+
+        // The units of steps are pulled in by the service's target. Starting them here too would
+        // rerun a step that has just failed.
+        for unit in self.composition.units.iter().rev() {
+            if unit.is_started && !self.composition.step_units.contains(&unit.name) {
+                manager.start(&unit.name)?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn obstacle(&self) -> Option<String> {
         self.own_obstacle().or_else(|| self.unmet_requirement.clone())
     }
 
-    /// The same, regardless of where other services run.
+    /// Why the service cannot start here, apart from other services that it requires.
     pub(super) fn own_obstacle(&self) -> Option<String> {
         obstacle(&self.composition).or_else(|| self.steps.as_ref()?.obstacle())
     }
 
+    /// Warnings about network file systems whose server does not answer, and about unsafe storage.
     pub(super) fn warnings(&self, mounts: &Mounts) -> Vec<String> {
-        // An open request keeps a file system from being unmounted, so only the holder makes any.
+        // A pending request to the server keeps a file system from being unmounted, so it is tested
+        // only while the service is running here.
         let is_used = |Entry { mount: Mount { directory, .. }, .. }: &&Entry| {
             self.is_started()
                 && (self.composition.used_mounts.contains(directory)
@@ -201,8 +226,9 @@ impl TrackedService {
         remote.chain(self.unsafe_storage()).collect()
     }
 
-    /// The mounts with unsafe storage. A trial refuses those, but a service that has one already
-    /// has to keep running (KP-32).
+    /// Describes the mounts whose storage is probably active on several nodes. Such a mount is
+    /// refused when it is added, but causes only a warning later, because the service has to keep
+    /// running (KP-32).
     fn unsafe_storage(&self) -> Vec<String> {
         let Some(Supervisor { list, .. }) = &self.steps else { return Vec::new() };
         let is_running = self.is_held || self.last.running().is_some();
@@ -211,7 +237,7 @@ impl TrackedService {
             .collect()
     }
 
-    /// Saves the generated files as they are now.
+    /// Makes a backup of the generated files as they are now.
     pub(super) fn save_files(&mut self, stores: &Stores) {
         if let Some(steps) = &self.steps {
             self.backup = Backup::of(stores.generated_files(&steps.list));
@@ -250,10 +276,12 @@ impl TrackedService {
                 false
             }
         };
+
         // Without its trace, the stop of a step would do nothing and still count as verified.
         for (&index, saved) in &self.traces {
             let path = stores.trace_file(list, index);
-            // A real stop also removes the trace, so systemd is asked after it was found missing.
+            // A real stop also removes the trace. So the trace is restored only if the step is
+            // still active after it was found missing, and it is still missing after that.
             if backup::is_missing(&path)
                 && manager.states(&[&list.unit(index)])?.iter().all(is_steady)
                 && backup::is_missing(&path)
@@ -275,8 +303,9 @@ impl TrackedService {
             || self.steps.as_ref().is_some_and(|steps| steps.has_directory(Path::new(directory)))
     }
 
-    /// Whether the last observation may be reported. One in which nothing runs would let the
-    /// service start, so it is held back until all steps have been probed (KP-35).
+    /// Whether the last observation may be reported to the main thread. A report that nothing is
+    /// running would let the service start, so it is held back until every step has been examined
+    /// (KP-35).
     pub(super) fn is_reportable(&self) -> bool {
         self.is_held
             || self.last.running().is_some()
@@ -302,6 +331,7 @@ impl TrackedService {
         mounts.refresh()?;
         self.follow_mounts(mounts);
         self.run.is_starting &= states.iter().any(|state| state.job.is_some());
+
         let complete = |(unit, mut state): (&ServiceUnit, UnitState)| {
             state.has_processes = has_processes(unit);
             state.is_mounted = self.is_mounted(unit, mounts);
@@ -313,9 +343,11 @@ impl TrackedService {
             (unit.clone(), state)
         };
         self.last.units = self.composition.units.iter().zip(states).map(complete).collect();
+
         if let Some(steps) = &mut self.steps {
             steps.observe(&mut self.last, self.is_held);
         }
+
         self.last.obstacle = self.obstacle();
         self.last.warnings = self.warnings(mounts);
         if self.is_held {
@@ -336,6 +368,7 @@ impl TrackedService {
                 mounts.added(before).map(|entry| entry.mount.directory.clone()).collect();
         }
         self.last.further_mounts.retain(|directory| mounts.has(directory));
+
         file_systems.retain(|former| mounts.still_has(former));
         for entry in mounts.new_file_systems(before) {
             let mut directories = self.composition.units.iter().flat_map(|unit| &unit.directory);
@@ -357,6 +390,8 @@ impl TrackedService {
             .is_some_and(|directory| mounts.has(directory) || self.file_system(directory).is_some())
     }
 
+    /// The processes that keep a mount busy. If it is already unmounted here, these are the
+    /// processes of other mount namespaces that still have its file system.
     fn users(&self, directory: &str, mounts: &Mounts) -> Vec<(Pid, String)> {
         if mounts.has(directory) {
             return users::of_directory(directory, mounts.entries());
@@ -370,9 +405,12 @@ impl TrackedService {
         let is_left =
             |state: &UnitState| state.runs_anything() || !state.is_down() || state.has_failed_stop;
         let left = self.last.units.iter().filter(|(_, state)| is_left(state));
-        let file_systems = self.run.file_systems.iter().filter(|_| self.is_stopping);
-        let binds = file_systems.flat_map(|former| mounts.places(former)).map(mount_unit);
-        self.former.running = left.map(|(unit, _)| unit.name.clone()).chain(binds).collect();
+        self.former.running = left.map(|(unit, _)| unit.name.clone()).collect();
+        if self.is_stopping {
+            for file_system in &self.run.file_systems {
+                self.former.running.extend(mounts.places(file_system).map(mount_unit));
+            }
+        }
         self.is_outdated = self.former.running.iter().any(|unit| !self.has(unit));
     }
 

@@ -1,4 +1,7 @@
-//! The processes that keep a file system busy, each with a text for operators.
+//! Finds the *users* of a file system: the processes that keep it from being unmounted.
+//!
+//! Each user is returned as its pid, and a text for operators such as `bash (pid 42)`. A parameter
+//! called `process` is the directory of a process in `/proc`.
 
 mod sockets;
 
@@ -18,7 +21,7 @@ use std::{
 /// because the same path can also belong to a file that the mount hides.
 #[derive(Debug)]
 pub(crate) struct Files {
-    /// Each is `MAJOR:MINOR`.
+    /// The device numbers of the file systems, as `MAJOR:MINOR`.
     file_systems: Vec<String>,
     mount_ids: Vec<u64>,
     /// The sockets that are bound to these files, as the links in `/proc` name them.
@@ -43,17 +46,20 @@ impl Files {
         })
     }
 
-    /// Whether a process has one of them open, bound or mapped.
+    /// Whether a process has one of these files open or mapped, or has a socket bound to one.
     pub(crate) fn are_used_by(&self, process: &Path) -> bool {
         let is_bound = |link: &Path| {
             !self.sockets.is_empty()
                 && fs::read_link(link).is_ok_and(|target| self.sockets.contains(&target))
         };
+
+        // The fourth column of `maps` has the device number of the mapped file, in hexadecimal.
         let is_mapped = |line: &str| {
             let (major, minor) = line.split(' ').nth(3)?.split_once(':')?;
             let [major, minor] = [major, minor].map(|hex| u32::from_str_radix(hex, 16).ok());
             Some(self.has_file_system(major?, minor?))
         };
+
         let maps = || fs::read(process.join("maps")).unwrap_or_default();
         open_files(process).any(|link| self.contains(&link) || is_bound(&link))
             || String::from_utf8_lossy(&maps()).lines().any(|line| is_mapped(line) == Some(true))
@@ -64,23 +70,27 @@ impl Files {
     }
 }
 
-/// The users of a mount unit. Unlike a step, it may show a part of a file system that stays on the
-/// node, and then only paths tell its users from the others.
+/// The users of the mounts on and below a directory. One of these may be a bind mount of a file
+/// system that stays mounted elsewhere. Its users can then be told from others only by their paths,
+/// so those are compared too.
 pub(crate) fn of_directory(directory: &str, table: &[Entry]) -> Vec<(Pid, String)> {
     let mounts = table.iter().filter(|entry| entry.directory().starts_with(directory));
     let files = Files::new(leaving_with(&Vec::from_iter(mounts.cloned()), table), Vec::new());
     processes(|process| has_path_in(process, Path::new(directory)) || files.are_used_by(process))
 }
 
-/// The processes of the mount namespaces that have a file system which this one no longer has.
+/// The processes in other mount namespaces that still have the file system of a mount that has been
+/// removed from this namespace.
 pub(crate) fn elsewhere(former: &Entry) -> Vec<(Pid, String)> {
     let has_mount = |process: &Path| {
         let table = table_of(process).unwrap_or_default();
         table.iter().any(|entry| entry.has_file_system_of(former))
     };
     let own = Path::new("/proc/self");
+
     let found = processes(|process| namespace(process) != namespace(own) && has_mount(process));
-    // Each sandboxed service has the mounts of this namespace.
+    // If the file system is mounted here again, every sandboxed service has inherited it, and must
+    // not count as a user.
     if has_mount(own) { Vec::new() } else { found }
 }
 
@@ -88,7 +98,7 @@ fn namespace(process: &Path) -> Option<PathBuf> {
     fs::read_link(process.join("ns/mnt")).ok()
 }
 
-/// The processes whose directory in `/proc` matches, except for systemd and this process.
+/// The processes for which `is_wanted` is true, except for systemd and this process.
 pub(crate) fn processes(is_wanted: impl Fn(&Path) -> bool) -> Vec<(Pid, String)> {
     let user = |entry: fs::DirEntry| {
         let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
@@ -135,10 +145,16 @@ mod tests {
         fs::create_dir_all(root.join("data2/sub")).unwrap();
         let mut sleep = Command::new("sleep");
         let mut child = sleep.arg("600").current_dir(root.join("data2/sub")).spawn().unwrap();
-        let found =
-            ["data", "data2"].map(|name| of_directory(root.join(name).to_str().unwrap(), &[]));
+
+        let pids_in = |name: &str| {
+            let users = of_directory(root.join(name).to_str().unwrap(), &[]);
+            Vec::from_iter(users.into_iter().map(|(pid, _)| pid))
+        };
+        let in_similar_name = pids_in("data");
+        let in_directory = pids_in("data2");
         child.kill().and_then(|()| child.wait()).unwrap();
-        let pids = found.map(|users| Vec::from_iter(users.into_iter().map(|(pid, _)| pid)));
-        assert_eq!(pids, [vec![], vec![Pid::from_child(&child)]]);
+
+        assert_eq!(in_similar_name, []);
+        assert_eq!(in_directory, [Pid::from_child(&child)]);
     }
 }

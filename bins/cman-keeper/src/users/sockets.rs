@@ -1,5 +1,8 @@
-//! The Unix sockets that are bound to files, by sock_diag(7). `/proc` has only their paths, which
-//! may be relative or outdated.
+//! Lists the Unix sockets that are bound to files, because such a socket keeps its file system from
+//! being unmounted.
+//!
+//! The list comes from sock_diag(7), which reports the device of each file. `/proc` has only the
+//! paths, which may be relative or outdated.
 
 use cman_io::netlink::NetlinkClient;
 use netlink_packet_core::{NLM_F_DUMP, NetlinkSerializable, NlasIterator};
@@ -17,18 +20,18 @@ const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const AF_UNIX: u8 = 1;
 const UDIAG_SHOW_VFS: u32 = 2;
 const UNIX_DIAG_VFS: u16 = 1;
-/// `struct unix_diag_req`
+/// The size of `struct unix_diag_req`.
 const REQUEST_BYTES: usize = 24;
-/// `struct unix_diag_msg`
+/// The size of `struct unix_diag_msg`.
 const REPLY_HEADER_BYTES: usize = 16;
-/// Within the kernel, these are the low bits of the number of a device.
+/// In the kernel's own format of a device number, the minor number takes this many low bits.
 const MINOR_BITS: u32 = 20;
 
 #[derive(Debug)]
 pub(super) struct Bound {
     /// The inode of the socket itself, not of its file.
     pub(super) inode: u32,
-    /// `MAJOR:MINOR`
+    /// The device number of the file system that has the socket's file, as `MAJOR:MINOR`.
     pub(super) file_system: String,
 }
 
@@ -39,11 +42,13 @@ pub(super) fn bound() -> Vec<Bound> {
         .flatten()
         .flatten()
         .map(|entry| entry.path().join("ns/net"));
+    // Keep one link for each namespace.
     let namespaces: BTreeMap<_, _> =
         links.filter_map(|link| Some((fs::read_link(&link).ok()?, link))).collect();
+
     let visit =
         move || namespaces.values().flat_map(|link| enter_and_list(link)).flatten().collect();
-    // The calling thread has to stay in its namespace.
+    // A new thread enters the namespaces, because the calling thread has to stay in its own.
     thread::Builder::new()
         .spawn(visit)
         .ok()
@@ -85,10 +90,14 @@ impl NetlinkSerializable for ListSockets {
 }
 
 fn parse(reply: &[u8]) -> Option<Bound> {
-    let second_word = |bytes: &[u8]| Some(u32::from_ne_bytes(bytes.get(4..8)?.try_into().ok()?));
     let mut attributes = NlasIterator::new(reply.get(REPLY_HEADER_BYTES..)?).map_while(Result::ok);
-    let device =
-        second_word(attributes.find(|attribute| attribute.kind() == UNIX_DIAG_VFS)?.value())?;
+    let file = attributes.find(|attribute| attribute.kind() == UNIX_DIAG_VFS)?;
+
+    // `udiag_dev` of `struct unix_diag_vfs` and `udiag_ino` of the header are both at offset 4.
+    let second_word = |bytes: &[u8]| Some(u32::from_ne_bytes(bytes.get(4..8)?.try_into().ok()?));
+    let device = second_word(file.value())?;
+    let inode = second_word(reply)?;
+
     let file_system = format!("{}:{}", device >> MINOR_BITS, device % (1 << MINOR_BITS));
-    Some(Bound { inode: second_word(reply)?, file_system })
+    Some(Bound { inode, file_system })
 }

@@ -1,8 +1,9 @@
 //! Finds the layers below a block device that must not be active on several nodes at once (KP-32).
 //!
 //! A partition, a multipath map or a linear volume only translates block numbers, so it may stay
-//! active on a standby. The layers here keep state in memory that changes with every write. A
-//! standby would later write with its outdated copy, and so destroy the file system.
+//! active on a standby node. An *exclusive* layer, such as an md array or a thin LVM volume, keeps
+//! metadata in memory that changes with every write. If it stayed active on a standby, that node
+//! would write with outdated metadata after a failover, and destroy the file system.
 
 use cman_config::Agent;
 use std::{fmt, fs, path::Path};
@@ -47,12 +48,13 @@ pub(in crate::steps) enum Layer {
     Md {
         name: String,
     },
-    /// No agent of the distribution is known to activate it.
+    /// A layer for which no OCF agent is known, with its description.
     Other(&'static str),
 }
 
 impl Layer {
-    /// The step that activates the layer on the holder only, as words for an operator.
+    /// Advice for an operator: the step to add to the service, so that the layer is activated only
+    /// on the node that runs it.
     pub(in crate::steps) fn activation(&self) -> String {
         match self {
             Self::Lvm { group, .. } => {
@@ -98,6 +100,9 @@ pub(in crate::steps) fn exclusive_layers(sysfs: &Path, number: &str) -> Vec<Laye
     if let Some(minor) = number.strip_prefix(DRBD_MAJOR).and_then(|minor| minor.parse().ok()) {
         return vec![Layer::Drbd { minor }];
     }
+
+    // The devices directly below are listed in `slaves`. A partition's disk is its parent
+    // directory.
     let device = sysfs.join("dev/block").join(number);
     let mut lower: Vec<_> = fs::read_dir(device.join("slaves"))
         .into_iter()
@@ -109,6 +114,7 @@ pub(in crate::steps) fn exclusive_layers(sysfs: &Path, number: &str) -> Vec<Laye
     if device.join("partition").exists() {
         lower.push(device.join(".."));
     }
+
     let numbers = lower.iter().filter_map(|lower| attribute(lower, "dev"));
     let mut layers: Vec<_> = numbers.flat_map(|number| exclusive_layers(sysfs, &number)).collect();
     layers.extend(classify(&device));
@@ -119,16 +125,18 @@ fn attribute(device: &Path, name: &str) -> Option<String> {
     Some(fs::read_to_string(device.join(name)).ok()?.trim().to_owned())
 }
 
+/// The exclusive layer that the device with this directory in sysfs is itself, if any.
 fn classify(device: &Path) -> Option<Layer> {
     let name = fs::canonicalize(device).ok()?.file_name()?.to_str()?.to_owned();
     if device.join("md").is_dir() {
         // A clustered array coordinates its nodes through the DLM.
         let is_clustered = attribute(device, "md/bitmap/metadata").as_deref() == Some("clustered");
-        return (!is_clustered).then_some(Layer::Md { name });
+        return if is_clustered { None } else { Some(Layer::Md { name }) };
     }
     if name.starts_with("bcache") {
         return Some(Layer::Other("a bcache device"));
     }
+
     let mapping = attribute(device, "dm/name")?;
     let uuid = attribute(device, "dm/uuid").unwrap_or_default();
     if uuid.starts_with("LVM-") {
@@ -140,12 +148,15 @@ fn classify(device: &Path) -> Option<Layer> {
     found.map(|(_, kind)| Layer::Other(kind))
 }
 
-/// LVM names a mapping `GROUP-VOLUME[-LAYER]`, and doubles each dash within these parts.
+/// Classifies an LVM volume by the name of its mapping. That name is `GROUP-VOLUME[-LAYER]`, with
+/// each dash within these parts doubled.
 fn classify_volume(mapping: &str) -> Option<Layer> {
+    // No name contains a slash, so it can stand in for the doubled dashes during the split.
     let separated = mapping.replace("--", "/");
     let mut parts = separated.split('-');
     let group = parts.next()?.replace('/', "-");
     let volume = parts.next()?;
+
     let hidden = HIDDEN_VOLUMES.iter().find(|(marker, _)| volume.contains(marker));
     let kind = match (hidden, parts.next()) {
         (Some((_, kind)), _) => kind,
@@ -171,6 +182,7 @@ mod tests {
             else {
                 panic!("{line}");
             };
+
             let device = devices.join(path);
             let write = |file: &str, text: &str| {
                 fs::create_dir_all(device.join(file).parent().unwrap()).unwrap();
@@ -185,6 +197,7 @@ mod tests {
                 write("dm/name", name);
                 write("dm/uuid", uuid);
             }
+
             fs::create_dir(device.join("slaves")).unwrap();
             for name in lower {
                 symlink(devices.join(name), device.join("slaves").join(name)).unwrap();
@@ -194,7 +207,7 @@ mod tests {
         root
     }
 
-    /// KP-32
+    /// `layers.txt` describes the device behind each number (KP-32).
     #[test]
     fn only_layers_with_changing_state_are_exclusive() {
         let tree = sysfs(include_str!("layers.txt"));
@@ -225,13 +238,29 @@ mod tests {
         ] {
             assert_eq!(found(number), expected, "{number}");
         }
-        let step = |number| exclusive_layers(tree.path(), number)[0].activation();
-        assert!(step("253:13").contains("LVM-activate vgname=my-data "));
-        let activates = |group: &str| {
-            let agent = Agent::new("LVM-activate", vec![("vgname".to_owned(), group.to_owned())]);
-            exclusive_layers(tree.path(), "253:13")[0].is_activated_by(&agent)
-        };
-        assert!(activates("my-data") && !activates("logs"));
-        assert!(step("259:0").contains("Raid1 raiddev=/dev/md0 "));
+    }
+
+    const THIN_VOLUME: &str = "253:13";
+    const PARTITION_OF_ARRAY: &str = "259:0";
+
+    fn lowest_layer(number: &str) -> Layer {
+        let tree = sysfs(include_str!("layers.txt"));
+        exclusive_layers(tree.path(), number).remove(0)
+    }
+
+    #[test]
+    fn the_advice_names_the_volume_group_or_the_array() {
+        assert!(lowest_layer(THIN_VOLUME).activation().contains("LVM-activate vgname=my-data "));
+        assert!(lowest_layer(PARTITION_OF_ARRAY).activation().contains("Raid1 raiddev=/dev/md0 "));
+    }
+
+    #[test]
+    fn an_agent_activates_only_the_volume_group_that_it_names() {
+        let agent_for =
+            |group: &str| Agent::new("LVM-activate", vec![("vgname".to_owned(), group.to_owned())]);
+        let layer = lowest_layer(THIN_VOLUME);
+
+        assert!(layer.is_activated_by(&agent_for("my-data")));
+        assert!(!layer.is_activated_by(&agent_for("logs")));
     }
 }
