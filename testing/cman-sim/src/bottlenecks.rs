@@ -124,7 +124,7 @@ impl Bottlenecks {
     }
 
     fn draw_responsive_host(&mut self, world: &World) -> Option<usize> {
-        let mut hosts = world.living();
+        let mut hosts = world.running_hosts();
         hosts.retain(|&host| !world.is_stalled(host));
         self.prng.choose(&hosts)
     }
@@ -136,12 +136,12 @@ impl Bottlenecks {
         if !self.has_slow_readers {
             return Ok(());
         }
-        for host in world.living() {
+        for host in world.running_hosts() {
             join(world, host);
             set_slow(world, host, false);
         }
 
-        for host in world.living() {
+        for host in world.running_hosts() {
             let deadline = world.now + nanos(world.cluster().token);
             for _ in 0..BURST_MESSAGES {
                 while !send(world, host) {

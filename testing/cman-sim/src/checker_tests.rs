@@ -9,7 +9,9 @@ use crate::{
     cluster::Cluster,
     faults::FaultKind,
     permanent_faults::{PermanentFault, check_view_changes, form},
-    random_run::{self, RunOptions, become_whole, crash_and_time, remain_whole, stay_quiet},
+    random_run::{
+        self, RunOptions, become_fully_formed, crash_and_time, remain_fully_formed, stay_quiet,
+    },
     runner::{RunKind, run_seed},
     violation::Check,
     world::{
@@ -65,7 +67,10 @@ fn a_cluster_that_stays_partitioned_is_noticed() {
     world.cut(&paths);
     world.run_for(TOKEN * 3).unwrap();
 
-    assert_eq!(violated_invariant(&become_whole(&mut world, TOKEN)), "liveness after healing");
+    assert_eq!(
+        violated_invariant(&become_fully_formed(&mut world, TOKEN)),
+        "liveness after healing"
+    );
 }
 
 /// Starts three hosts of seven, which are too few for quorum. Soon after they have formed a view,
@@ -78,7 +83,7 @@ fn cut_off_last_host(limit: Duration) -> (World, Duration) {
     for host in 0..3 {
         world.start(host);
     }
-    become_whole(&mut world, token * 4).unwrap();
+    become_fully_formed(&mut world, token * 4).unwrap();
     world.run_for(token).unwrap();
 
     let began = world.now;
@@ -92,7 +97,7 @@ fn cut_off_last_host(limit: Duration) -> (World, Duration) {
 }
 
 /// If the network heals just before a node is evicted, all nodes are still in one view, but the
-/// eviction can follow nevertheless. `remain_whole` must wait until the node has rejoined.
+/// eviction can follow nevertheless. `remain_fully_formed` must wait until the node has rejoined.
 #[test]
 fn a_cluster_with_an_imminent_eviction_does_not_count_as_recovered() {
     let (world, time_to_eviction) = cut_off_last_host(TOKEN);
@@ -101,12 +106,15 @@ fn a_cluster_with_an_imminent_eviction_does_not_count_as_recovered() {
 
     // With enough time, the check returns only when the view no longer changes.
     let (mut world, _) = cut_off_last_host(just_before);
-    assert_eq!(violated_invariant(&remain_whole(&mut world, token * 4)), "nothing");
+    assert_eq!(violated_invariant(&remain_fully_formed(&mut world, token * 4)), "nothing");
     assert_eq!(violated_invariant(&stay_quiet(&mut world, token * 3)), "nothing");
 
     // With too little time for the eviction and the rejoin, the check fails.
     let (mut world, _) = cut_off_last_host(just_before);
-    assert_eq!(violated_invariant(&remain_whole(&mut world, token / 2)), "liveness after healing");
+    assert_eq!(
+        violated_invariant(&remain_fully_formed(&mut world, token / 2)),
+        "liveness after healing"
+    );
 }
 
 #[test]

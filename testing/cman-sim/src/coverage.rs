@@ -87,7 +87,7 @@ coverage_points! {
     SameIncarnation, 2, "starts with an incarnation that was used before";
     OtherReleases, 100, "starts after an upgrade or a step back";
     FastRestarts, 50, "restarts faster than a heartbeat";
-    DiskTrouble, 100, "disks slow or failing";
+    DiskFaults, 100, "disks slow or failing";
     MulticastDead, 100, "multicast blocked while unicast works";
     Leaves, 50, "nodes that left cleanly";
     Removes, 20, "nodes that left with remove";
@@ -147,12 +147,12 @@ coverage_points! {
     // Deployments with services, fencing and an operator.
     FollowedReadiness, 20, "changes of readiness that a service has followed in time";
     StepsStoppedByHand, 10, "steps that an administrator has stopped during a maintenance";
-    BorneOutages, 100, "interruptions within the tolerance, also that of a maintenance";
+    ToleratedOutages, 100, "interruptions within the tolerance, also that of a maintenance";
     MaintenancesExpired, 50, "ends of a maintenance that a daemon proposed";
     PromisedFailures, 200, "deaths in a deployment whose verdict was that one node may fail";
     Countdowns, 500, "waits of a service for which the status announced a time";
     LastingFaults, 100, "lasting faults of one part of a machine in a healthy deployment";
-    SharedTroubles, 100, "troubles that would follow a service to any other node";
+    SharedProblems, 100, "troubles that would follow a service to any other node";
     ReportedIncidents, 50, "incidents whose records and alerts were compared with the service";
     Overlaps, 20, "overlaps after a paused machine for which an alarm was required";
     TwoFaults, 200, "rounds in which two things went wrong together";
@@ -176,12 +176,12 @@ impl CoveragePoint {
             Self::DiskTornWrites => matches!(kind, RunKind::DiskWitness),
             Self::FollowedReadiness
             | Self::StepsStoppedByHand
-            | Self::BorneOutages
+            | Self::ToleratedOutages
             | Self::MaintenancesExpired
             | Self::PromisedFailures
             | Self::Countdowns
             | Self::LastingFaults
-            | Self::SharedTroubles
+            | Self::SharedProblems
             | Self::ReportedIncidents
             | Self::Overlaps
             | Self::TwoFaults

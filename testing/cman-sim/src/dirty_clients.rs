@@ -57,7 +57,7 @@ impl DirtyClients {
             return;
         }
         let everybody = self.prng.below(2) == 0;
-        for host in world.living() {
+        for host in world.running_hosts() {
             if everybody || self.prng.below(3) == 0 {
                 world.apply(Action::SetDirty(host));
             }
@@ -115,7 +115,7 @@ fn wait_for_merges(world: &mut World, within: Duration) -> Check {
 /// Groups the hosts with a running node by the view that they installed last.
 fn partitions(world: &World) -> BTreeMap<Option<ViewId>, Vec<usize>> {
     let mut partitions: BTreeMap<Option<ViewId>, Vec<usize>> = BTreeMap::new();
-    for host in world.living() {
+    for host in world.running_hosts() {
         let view = world.hosts[host].view().map(|view| view.id);
         partitions.entry(view).or_default().push(host);
     }

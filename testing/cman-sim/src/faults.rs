@@ -127,9 +127,9 @@ impl Faults {
     /// and otherwise any.
     fn victim(&mut self, world: &World) -> Option<usize> {
         match self.prng.below(10) {
-            0..=3 => coordinator(world).or_else(|| self.prng.choose(&world.living())),
-            4..=5 => deputy(world).or_else(|| self.prng.choose(&world.living())),
-            _ => self.prng.choose(&world.living()),
+            0..=3 => coordinator(world).or_else(|| self.prng.choose(&world.running_hosts())),
+            4..=5 => deputy(world).or_else(|| self.prng.choose(&world.running_hosts())),
+            _ => self.prng.choose(&world.running_hosts()),
         }
     }
 
@@ -304,7 +304,7 @@ impl Faults {
 
     fn crash_together(&mut self, world: &mut World) -> Option<()> {
         let first = coordinator(world)?;
-        let mut others: Vec<usize> = world.living();
+        let mut others: Vec<usize> = world.running_hosts();
         others.retain(|&host| host != first);
         let second = if self.one_in(2) { deputy(world)? } else { self.prng.choose(&others)? };
         let victims = [first, second];
@@ -316,7 +316,7 @@ impl Faults {
     }
 
     fn crash_half(&mut self, world: &mut World) -> Option<()> {
-        let mut living = world.living();
+        let mut living = world.running_hosts();
         let mut victims = Vec::new();
 
         // Victims move from one list to the other until they are at least half.
@@ -410,14 +410,14 @@ impl Faults {
         let slow = self.percent_of_token(50..1500);
         let mode = self.prng.choose(&[DiskMode::Works(slow), DiskMode::Fails, DiskMode::Hangs])?;
         let duration = self.percent_of_token(100..1000);
-        world.trouble_disk(duration, victim, mode);
+        world.impair_disk_for(duration, victim, mode);
         Some(())
     }
 
     fn kill(&mut self, world: &mut World) -> Option<()> {
         let victim = self.victim(world)?;
         let node = world.hosts[victim].node;
-        let mut others = world.living();
+        let mut others = world.running_hosts();
         others.retain(|&host| host != victim);
         let by = self.prng.choose(&others)?;
         world.command(by, Command::Kill { node, because: String::new() }).ok()?;
@@ -431,7 +431,7 @@ impl Faults {
     /// while all disks are healthy and no other change is in progress, so that it matches the
     /// current votes.
     fn change_votes(&mut self, world: &mut World, kind: FaultKind) -> Option<()> {
-        let mut quorate_hosts = world.living();
+        let mut quorate_hosts = world.running_hosts();
         quorate_hosts.retain(|&host| world.hosts[host].claims_quorum(world.now));
         let requester = self.prng.choose(&quorate_hosts)?;
         let has_faulty_disk = |host: &Host| host.disk.mode() != DiskMode::Works(USUAL_LATENCY);
@@ -505,7 +505,7 @@ impl Faults {
 /// The coordinator of the largest installed view, if it runs.
 #[must_use]
 pub fn coordinator(world: &World) -> Option<usize> {
-    let living = world.living().into_iter().filter(|&host| world.hosts[host].coordinates());
+    let living = world.running_hosts().into_iter().filter(|&host| world.hosts[host].coordinates());
     living.max_by_key(|&host| world.hosts[host].view().map_or(0, |view| view.members.len()))
 }
 
@@ -514,5 +514,5 @@ pub fn coordinator(world: &World) -> Option<usize> {
 #[must_use]
 pub fn deputy(world: &World) -> Option<usize> {
     let first = coordinator(world)?;
-    world.living().into_iter().find(|&host| host != first)
+    world.running_hosts().into_iter().find(|&host| host != first)
 }

@@ -40,7 +40,7 @@ pub struct Datagram {
     /// Whether it was sent by multicast.
     pub multicast: bool,
     /// Whether it is for the data port and comes from the control port.
-    pub across: bool,
+    pub from_control_port: bool,
     /// The sealed bytes.
     pub bytes: Vec<u8>,
     /// The decoded content.
@@ -259,7 +259,7 @@ pub struct Host {
     pub disk: Disk,
     /// Whether its daemon has left the cluster because it could not write to the state directory,
     /// which kept the other members from starting their services (FR-20).
-    pub has_given_way: bool,
+    pub left_for_broken_disk: bool,
     /// Its connection to the network.
     pub cable: crate::world::Cable,
     /// When that connection last failed.
@@ -328,7 +328,7 @@ impl Host {
             node,
             last_evidence: BTreeMap::new(),
             cluster,
-            has_given_way: false,
+            left_for_broken_disk: false,
             cable: crate::world::Cable::Works,
             unplugged_at: 0,
             file: None,

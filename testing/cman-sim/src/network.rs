@@ -129,7 +129,7 @@ impl Network {
     }
 
     /// Undoes one call of [`Self::cut`].
-    pub fn mend(&mut self, from: usize, to: usize) {
+    pub fn repair(&mut self, from: usize, to: usize) {
         if let Some(path) = self.path(from, to) {
             path.cuts = path.cuts.saturating_sub(1);
         }
@@ -172,7 +172,7 @@ impl Network {
     }
 
     /// Undoes one call of [`Self::cut_multicast`].
-    pub fn mend_multicast(&mut self, to: usize) {
+    pub fn repair_multicast(&mut self, to: usize) {
         if let Some(cuts) = self.multicast_cuts.get_mut(to) {
             *cuts = cuts.saturating_sub(1);
         }
@@ -262,9 +262,9 @@ mod tests {
         assert!(!arrives(&mut network, 0, 1, UNICAST));
         assert!(arrives(&mut network, 1, 0, UNICAST));
         assert!(arrives(&mut network, 0, 2, UNICAST));
-        network.mend(0, 1);
+        network.repair(0, 1);
         assert!(!arrives(&mut network, 0, 1, UNICAST), "one of two faults is still there");
-        network.mend(0, 1);
+        network.repair(0, 1);
         assert!(arrives(&mut network, 0, 1, UNICAST));
     }
 

@@ -126,7 +126,7 @@ pub fn form(world: &mut World) -> Check {
         world.start(host);
     }
     let token = world.cluster().token;
-    random_run::become_whole(world, token * 3 + Duration::from_secs(2))?;
+    random_run::become_fully_formed(world, token * 3 + Duration::from_secs(2))?;
     world.run_for(token)
 }
 
@@ -250,7 +250,7 @@ fn inject_fault(world: &mut World, prng: &mut Prng, fault: PermanentFault, victi
             repeat(world, token * 3, || {
                 [
                     (Duration::ZERO, Action::Cut(both_directions.clone())),
-                    (token * 3 / 2, Action::Mend(both_directions.clone())),
+                    (token * 3 / 2, Action::Repair(both_directions.clone())),
                 ]
             });
             false

@@ -6,8 +6,8 @@
 //!    produce.
 //! 3. *Safety*: at least 20 faults of at least 4 kinds are injected over at least 60 s. The
 //!    invariants are checked at every step.
-//! 4. *Liveness*: all faults end. Within a bounded time the cluster must be *whole*, which means
-//!    that all running nodes are in one view, with quorum if their votes suffice.
+//! 4. *Liveness*: all faults end. Within a bounded time the cluster must be *fully formed*, which
+//!    means that all running nodes are in one view, with quorum if their votes suffice.
 //! 5. Without further faults, the view must not change.
 //! 6. Nodes crash in the quiet cluster. The survivors must detect that in time, and a majority must
 //!    never lose quorum.
@@ -33,7 +33,7 @@ use crate::{
     network::Quality,
     quorum_device,
     releases::Releases,
-    scenarios::helpers::{all_claim, coordinator, others, until, wait_together},
+    scenarios::helpers::{all_have_quorum, coordinator, others, until, wait_together},
     schedules::{self, Schedule},
     violation::{Check, Violation},
     world::{
@@ -119,8 +119,8 @@ const NEW_CLUSTER_TOLERANCE: Duration = Duration::from_secs(5);
 /// The shortest tolerance that `cluster.conf` accepts.
 const TOLERANCE_MIN: Duration = Duration::from_secs(1);
 
-/// How long a healed cluster may take to become whole: the longest rejoin delay, plus ten attempts
-/// at a view change of 1.5 token timeouts each.
+/// How long a healed cluster may take to be fully formed: the longest rejoin delay, plus ten
+/// attempts at a view change of 1.5 token timeouts each.
 #[must_use]
 pub fn liveness_bound(token: Duration) -> Duration {
     on_slow_clock(REJOIN_DELAY_MAX) + token * 15
@@ -386,7 +386,7 @@ fn run_phases(world: &mut World, prng: &mut Prng, run_options: &RunOptions) -> C
     if let Some(schedule) = run_options.schedule {
         (schedule.run)(world, prng)?;
         heal(world, prng)?;
-        return remain_whole(world, liveness_bound(token));
+        return remain_fully_formed(world, liveness_bound(token));
     }
     if has_schedule {
         schedules::run_one(world, prng)?;
@@ -397,7 +397,7 @@ fn run_phases(world: &mut World, prng: &mut Prng, run_options: &RunOptions) -> C
     inject_faults(world, prng, &mut dirty_clients, &mut bottlenecks, only)?;
     heal(world, prng)?;
     dirty_clients.resolve(world, liveness_bound(token))?;
-    remain_whole(world, liveness_bound(token))?;
+    remain_fully_formed(world, liveness_bound(token))?;
     world.coverage.count_one(CoveragePoint::LiveAfterHeal);
 
     stay_quiet(world, token * 3)?;
@@ -428,7 +428,7 @@ fn check_deliveries(world: &mut World) -> Check {
     world.coverage.add(CoveragePoint::GroupEvents, world.groups.events);
     world.coverage.add(CoveragePoint::PortEvents, world.ports.events);
 
-    match world.living().first() {
+    match world.running_hosts().first() {
         Some(&host) => world.check_idle(host),
         None => Ok(()),
     }
@@ -460,9 +460,11 @@ fn first_quorum(world: &mut World) -> Check {
     if cluster.suffices(world.hosts.iter().map(|host| host.node)) {
         // The other members get their leases later, with the coordinator's next heartbeats.
         let what = "the coordinator of all nodes has quorum";
-        until(world, cluster.token / 4, what, |world| all_claim(world, &[coordinator(world)]))?;
+        until(world, cluster.token / 4, what, |world| {
+            all_have_quorum(world, &[coordinator(world)])
+        })?;
     }
-    become_whole(world, Duration::from_nanos(end.saturating_sub(world.now)))
+    become_fully_formed(world, Duration::from_nanos(end.saturating_sub(world.now)))
 }
 
 /// The safety phase: injects random faults until the run has had enough of them.
@@ -512,7 +514,7 @@ fn inject_faults(
             // Some kinds of faults find no victim in this cluster, so another kind is added.
             kinds.extend(prng.choose(&kinds_that_keep_votes()));
         }
-        if world.living().is_empty() {
+        if world.running_hosts().is_empty() {
             // All nodes are down, so an administrator starts one.
             let host = world.draw_host();
             world.start(host);
@@ -543,7 +545,7 @@ fn heal(world: &mut World, prng: &mut Prng) -> Check {
     let is_stopping = |&host: &usize| {
         world.hosts[host].running.as_ref().is_some_and(|running| running.stop_expected)
     };
-    if world.living().iter().all(is_stopping) {
+    if world.running_hosts().iter().all(is_stopping) {
         // No node would be left, so host 0 is started. If its daemon is among those that are
         // stopping, that takes at most two token timeouts, and the second start brings it back.
         world.start(0);
@@ -556,8 +558,8 @@ fn heal(world: &mut World, prng: &mut Prng) -> Check {
 /// Whether all running nodes are in one view without absent members, and have quorum if votes
 /// suffice.
 #[must_use]
-pub fn is_whole(world: &World) -> bool {
-    let living = world.living();
+pub fn is_fully_formed(world: &World) -> bool {
+    let living = world.running_hosts();
     let Some(view) = living.first().and_then(|&host| world.hosts[host].view()) else {
         return false;
     };
@@ -584,37 +586,38 @@ pub fn is_whole(world: &World) -> bool {
     view.members.len() == living.len() && living.iter().all(is_working_member)
 }
 
-/// Waits until the cluster [`is_whole`], and fails the run if that takes longer than `within`.
-pub fn become_whole(world: &mut World, within: Duration) -> Check {
+/// Waits until the cluster [`is_fully_formed`], and fails the run if that takes longer than
+/// `within`.
+pub fn become_fully_formed(world: &mut World, within: Duration) -> Check {
     let until = world.now + nanos(within);
     while world.now < until {
         world.run_for(Duration::from_millis(20))?;
-        if is_whole(world) {
+        if is_fully_formed(world) {
             return Ok(());
         }
     }
-    Err(fail_as_not_whole(world, within))
+    Err(fail_as_not_formed(world, within))
 }
 
-/// Waits until the cluster has been whole, without a view change, for one token timeout. One moment
-/// is not enough: a node that was silent for almost that long when the faults ended may still be
-/// evicted, or propose a view, and must then be admitted again.
-pub fn remain_whole(world: &mut World, within: Duration) -> Check {
+/// Waits until the cluster has been fully formed, without a view change, for one token timeout. One
+/// moment is not enough: a node that was silent for almost that long when the faults ended may
+/// still be evicted, or propose a view, and must then be admitted again.
+pub fn remain_fully_formed(world: &mut World, within: Duration) -> Check {
     let until = world.now + nanos(within);
     let token = world.cluster().silence_limit();
     while world.now < until {
-        become_whole(world, Duration::from_nanos(until - world.now))?;
+        become_fully_formed(world, Duration::from_nanos(until - world.now))?;
         world.installed.clear();
         world.run_for(token)?;
-        if world.installed.is_empty() && is_whole(world) {
+        if world.installed.is_empty() && is_fully_formed(world) {
             return Ok(());
         }
     }
-    Err(fail_as_not_whole(world, within))
+    Err(fail_as_not_formed(world, within))
 }
 
 /// Fails the run with a description of the view and quorum of each node.
-fn fail_as_not_whole(world: &mut World, within: Duration) -> Violation {
+fn fail_as_not_formed(world: &mut World, within: Duration) -> Violation {
     let describe = |&index: &usize| {
         let host = &world.hosts[index];
         let view = host.view().map(|view| {
@@ -633,8 +636,9 @@ fn fail_as_not_whole(world: &mut World, within: Duration) -> Violation {
         )
     };
 
-    let states: Vec<String> = world.living().iter().map(describe).collect();
-    let nodes: Vec<NodeId> = world.living().iter().map(|&host| world.hosts[host].node).collect();
+    let states: Vec<String> = world.running_hosts().iter().map(describe).collect();
+    let nodes: Vec<NodeId> =
+        world.running_hosts().iter().map(|&host| world.hosts[host].node).collect();
     let what = format!("not whole within {} ms: {}", within.as_millis(), states.join("; "));
     let violation = Violation::new("liveness after healing", &nodes, what);
     world.fail(violation.clone());
@@ -645,7 +649,7 @@ fn fail_as_not_whole(world: &mut World, within: Duration) -> Violation {
 pub fn stay_quiet(world: &mut World, span: Duration) -> Check {
     let cluster = world.cluster();
     if let Some(window) = cluster.vote_options.last_man_standing
-        && world.living().len() < world.hosts.len()
+        && world.running_hosts().len() < world.hosts.len()
     {
         // With this option, the cluster installs one more view after a while, to stop expecting the
         // votes of the absent nodes. See "last_man_standing" in
@@ -697,7 +701,7 @@ fn excuse_view_for_fencing_tokens(world: &mut World) {
 /// The last phase: crashes one or two nodes, usually including the coordinator, and times the
 /// reaction.
 fn crash_in_quiet_cluster(world: &mut World, prng: &mut Prng) -> Check {
-    let living = world.living();
+    let living = world.running_hosts();
     let Some(coordinator) = faults::coordinator(world) else { return Ok(()) };
     if living.len() < 2 {
         return Ok(());
@@ -732,12 +736,13 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
     let timing = cluster.timing();
     world.installed.clear();
     world.lost_quorum.clear();
-    let had_quorum = world.living().iter().any(|&host| world.hosts[host].claims_quorum(world.now));
+    let had_quorum =
+        world.running_hosts().iter().any(|&host| world.hosts[host].claims_quorum(world.now));
     if let Some(device) = &mut world.quorum_device {
         device.is_patient = true;
     }
     world.crash_together(victims);
-    let survivors = world.living();
+    let survivors = world.running_hosts();
 
     // After a stall, a death takes longer to detect. That extra time is halved with each
     // token timeout, so after the quiet phase a 64th of the timeout may be left of it.

@@ -38,7 +38,7 @@ pub struct Votes {
     /// nodes are off ("Most nodes are gone" in `docs/manual/concepts.md`). Runs also set this when
     /// they stop a clock or restore an old disk ("Network and clocks" in `docs/manual/limits.md`,
     /// and the file `state` in `docs/manual/cmand.8.md`).
-    pub administrator_overrode: bool,
+    pub may_split_brain: bool,
 }
 
 /// The votes as one node reports them in its status.

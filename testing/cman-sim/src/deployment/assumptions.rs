@@ -51,7 +51,7 @@ impl Deployment<'_> {
     /// the configuration is changed on both sides.
     fn declare_falsely(&mut self, host: usize) -> Check {
         self.world.log(host, || "will get a false declaration".to_owned());
-        self.world.votes.administrator_overrode = true;
+        self.world.votes.may_split_brain = true;
         // Either all fence agents work, or none does.
         self.keepers.machines.fails_once_in = self.prng.below(2);
         split(self.world, &[host]);
@@ -80,7 +80,7 @@ impl Deployment<'_> {
         let rival = usize::from(holder == 0);
         self.keepers.expects_rivals = true;
         self.keepers.machines.may_be_wrong = true;
-        self.world.votes.administrator_overrode = true;
+        self.world.votes.may_split_brain = true;
 
         split(self.world, &[rival]);
         self.run_for(BREACH_MAX * 2)?;
@@ -105,7 +105,7 @@ impl Deployment<'_> {
         }
         self.recover()?;
 
-        self.world.votes.administrator_overrode = true;
+        self.world.votes.may_split_brain = true;
         // Either all fence agents work, or none does.
         self.keepers.machines.fails_once_in = self.prng.below(2);
         split(self.world, &[host]);
@@ -119,7 +119,7 @@ impl Deployment<'_> {
     /// and views.
     fn restore_backup(&mut self, host: usize) -> Check {
         self.world.log(host, || "gets an old state directory".to_owned());
-        self.world.votes.administrator_overrode = true;
+        self.world.votes.may_split_brain = true;
         self.keepers.machines.reboot(self.world, host, Duration::from_secs(1));
         self.world.hosts[host].disk.roll_back(1 + self.prng.index(ROLLED_BACK_WRITES_MAX));
 
@@ -155,7 +155,7 @@ impl Deployment<'_> {
 
         self.keepers.stop_expecting_rivals(self.world);
         self.keepers.machines.may_be_wrong = false;
-        self.world.votes.administrator_overrode = false;
+        self.world.votes.may_split_brain = false;
         Ok(())
     }
 }

@@ -11,7 +11,7 @@ use cman_types::VoteChange;
 use super::{Deployment, POLL_INTERVAL, operator::FencedMachine};
 use crate::{
     fencing::observe,
-    scenarios::helpers::{status, token},
+    scenarios::helpers::{status, token_timeout},
     violation::Check,
 };
 
@@ -71,7 +71,8 @@ impl Deployment<'_> {
         self.run_for(POLL_INTERVAL)?;
         // The real command asks the daemon for the token timeout, because the tolerance may have
         // lengthened the configured one.
-        let token = status(self.world, on).map_or(token(self.world), |own| own.timing.token);
+        let token =
+            status(self.world, on).map_or(token_timeout(self.world), |own| own.timing.token);
         let period = token.max(self.world.hosts[on].in_force().device_poll);
         let has_quorum =
             |this: &Self| observe(this.world, on).is_some_and(|now| now.quorate && now.is_synced);

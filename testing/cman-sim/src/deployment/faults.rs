@@ -17,7 +17,7 @@ use crate::{
     locks::{leave, restart},
     scenarios::helpers::split,
     violation::Check,
-    witness::{self, Way, set_way},
+    witness::{self, StoreAccess, set_store_access},
 };
 
 /// The faults of the membership simulation that are used here. None of them harms a disk or sets a
@@ -59,7 +59,11 @@ impl Deployment<'_> {
             4 | 5 => {
                 let is_plugged = false;
                 self.keepers.machines.plug(self.world, host, is_plugged);
-                set_way(self.world, host, Way { is_away: true, ..Way::default() });
+                set_store_access(
+                    self.world,
+                    host,
+                    StoreAccess { is_unreachable: true, ..StoreAccess::default() },
+                );
             }
             _ => drop(split(self.world, &[host])),
         }
@@ -151,23 +155,27 @@ impl Deployment<'_> {
             return self.inject_network_fault(host);
         };
 
-        // A `Way` describes the delays and the errors of a host's requests to the store.
-        let good = Way::default();
+        // A `StoreAccess` describes the delays and the errors of a host's requests to the store.
+        let good = StoreAccess::default();
         let prng = &mut self.prng;
-        let way = match prng.below(8) {
+        let access = match prng.below(8) {
             0 => return store.hang(host, span),
             1 => return witness::restart(self.world, host),
-            2 => Way { is_unmounted: true, ..good },
-            3 => Way { there: up_to(prng, poll), back: up_to(prng, poll), ..good },
-            4 => Way { jitter: up_to(prng, poll * 2), lost: 20 * PERCENT, ..good },
-            5 => Way { failing: 80 * PERCENT, jitter: poll / 8, ..good },
-            6 => Way { late_writes: span, ..good },
-            _ => Way { is_away: true, ..good },
+            2 => StoreAccess { is_unmounted: true, ..good },
+            3 => StoreAccess {
+                request_delay: up_to(prng, poll),
+                answer_delay: up_to(prng, poll),
+                ..good
+            },
+            4 => StoreAccess { jitter: up_to(prng, poll * 2), lost_answers: 20 * PERCENT, ..good },
+            5 => StoreAccess { failing_writes: 80 * PERCENT, jitter: poll / 8, ..good },
+            6 => StoreAccess { late_writes: span, ..good },
+            _ => StoreAccess { is_unreachable: true, ..good },
         };
 
         let hosts = if self.once_in(2) { self.living_hosts() } else { vec![host] };
         for host in hosts {
-            set_way(self.world, host, way);
+            set_store_access(self.world, host, access);
         }
     }
 
@@ -180,7 +188,7 @@ impl Deployment<'_> {
         self.repair_parts();
         self.repair_replication();
         for host in 0..self.layout.nodes {
-            set_way(self.world, host, Way::default());
+            set_store_access(self.world, host, StoreAccess::default());
             self.set_ready(host, true);
         }
         self.start_daemons();

@@ -20,7 +20,7 @@ use crate::{
     locks::system::index_of,
     scenarios::helpers::{coordinator, expect, leave, split, status},
     violation::Check,
-    witness::{Way, set_way},
+    witness::{StoreAccess, set_store_access},
 };
 
 /// After an interruption, the delayed messages must be delivered within this time.
@@ -250,7 +250,11 @@ impl Deployment<'_> {
         };
         for host in cut_off {
             split(self.world, &[host]);
-            set_way(self.world, host, Way { is_away: !needs_witness, ..Way::default() });
+            set_store_access(
+                self.world,
+                host,
+                StoreAccess { is_unreachable: !needs_witness, ..StoreAccess::default() },
+            );
         }
         self.run_for(length)?;
         self.heal();
@@ -265,7 +269,7 @@ impl Deployment<'_> {
             return Ok(());
         }
 
-        self.world.coverage.count_one(CoveragePoint::BorneOutages);
+        self.world.coverage.count_one(CoveragePoint::ToleratedOutages);
         let deliveries =
             self.world.logged_deliveries().iter().filter(|delivery| Some(delivery.key) == key);
         let is_held_back = deliveries.count() < hosts.len() && gap >= REPAIR_TIME;

@@ -253,7 +253,7 @@ impl<'a> Deployment<'a> {
             30..33 => self.reshape(victim),
             33..44 => self.break_some_two(victim),
             44..50 => self.interrupt_repeatedly(victim),
-            50..58 => self.suffer_some_shared_trouble(victim),
+            50..58 => self.suffer_some_shared_problem(victim),
             58.. => self.suffer_some_pause(victim),
         }
     }

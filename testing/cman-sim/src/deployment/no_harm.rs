@@ -51,7 +51,7 @@ const QUORUM_LOSS: Duration = seconds(40);
 /// A problem that a failover cannot cure. A [`FailureKind`] is the cause that the failed health
 /// checks report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum SharedTrouble {
+pub(crate) enum SharedProblem {
     /// The program recovers from a crash, and each restart makes it begin again.
     LongRecovery(FailureKind),
     /// The clients overload the program, on each node a while after its start.
@@ -86,7 +86,7 @@ struct Cost {
     fencings: usize,
 }
 
-impl SharedTrouble {
+impl SharedProblem {
     const ALL: &[Self] = &[
         Self::LongRecovery(FailureKind::Busy),
         Self::LongRecovery(FailureKind::Unexplained),
@@ -140,29 +140,29 @@ impl SharedTrouble {
 
 impl Deployment<'_> {
     /// A round with a random problem.
-    pub(super) fn suffer_some_shared_trouble(&mut self, victim: usize) -> Check {
-        let trouble = one_of(&mut self.prng, SharedTrouble::ALL);
-        if self.suffer_shared(trouble)? { Ok(()) } else { self.disturb(victim) }
+    pub(super) fn suffer_some_shared_problem(&mut self, victim: usize) -> Check {
+        let problem = one_of(&mut self.prng, SharedProblem::ALL);
+        if self.suffer_shared(problem)? { Ok(()) } else { self.disturb(victim) }
     }
 
     /// Causes a problem in a healthy cluster, and checks its cost. Returns false if the cluster
     /// does not suit the problem.
-    pub(crate) fn suffer_shared(&mut self, trouble: SharedTrouble) -> Result<bool, Violation> {
+    pub(crate) fn suffer_shared(&mut self, problem: SharedProblem) -> Result<bool, Violation> {
         // Only with watchdog fencing can a node avoid its reset by stopping in time. A fence device
         // switches an unreachable node off in any case.
-        if trouble == SharedTrouble::SlowStopWithoutQuorum
+        if problem == SharedProblem::SlowStopWithoutQuorum
             && self.layout.fencing != FenceKind::Guard
         {
             return Ok(false);
         }
 
-        let Some(target) = self.prepare_target(trouble.similar_fault())? else { return Ok(false) };
+        let Some(target) = self.prepare_target(problem.similar_fault())? else { return Ok(false) };
         self.give_check(&target)?;
-        self.world.coverage.count_one(CoveragePoint::SharedTroubles);
-        self.world.log(target.holder, || format!("holds {} at {trouble:?}", target.service.name));
+        self.world.coverage.count_one(CoveragePoint::SharedProblems);
+        self.world.log(target.holder, || format!("holds {} at {problem:?}", target.service.name));
 
         let before = self.cost_so_far(&target);
-        self.run_trouble(trouble, &target)?;
+        self.run_problem(problem, &target)?;
         let after = self.cost_so_far(&target);
         // A machine that its watchdog resets may be switched off as well, for the same loss.
         let mut fenced = self.keepers.machines.fenced[before.fencings..].to_vec();
@@ -173,14 +173,14 @@ impl Deployment<'_> {
             fencings: fenced.len(),
         };
 
-        let mut allowed = trouble.cost_max(self.layout.nodes as u64);
+        let mut allowed = problem.cost_max(self.layout.nodes as u64);
         // An operator who asks for a failback accepts one more move.
         allowed.starts += u64::from(target.service.failback && allowed.starts > 0);
         if cost.starts > allowed.starts
             || cost.kills > allowed.kills
             || cost.fencings > allowed.fencings
         {
-            self.fail(INVARIANT, format!("{trouble:?} has cost {cost:?}"))?;
+            self.fail(INVARIANT, format!("{problem:?} has cost {cost:?}"))?;
         }
         Ok(true)
     }
@@ -207,7 +207,7 @@ impl Deployment<'_> {
 
     /// Causes the problem, lets it last for a while, and checks that it is reported and that the
     /// service returns.
-    fn run_trouble(&mut self, trouble: SharedTrouble, target: &Target) -> Check {
+    fn run_problem(&mut self, problem: SharedProblem, target: &Target) -> Check {
         let Target { index, holder, .. } = *target;
         // A recovery or an overload counts from the start of the program, so pretend that it starts
         // now.
@@ -215,47 +215,47 @@ impl Deployment<'_> {
         self.keepers.system(holder).units[index].started_at = now;
         let length = NOTICE + self.seconds_up_to(EXTRA_SECONDS_MAX);
 
-        match trouble {
-            SharedTrouble::LongRecovery(kind) => {
+        match problem {
+            SharedProblem::LongRecovery(kind) => {
                 self.break_on_all_hosts(index, kind, |program| {
                     program.recovers_for = Some(RECOVERY)
                 });
-                self.expect_alarm(trouble, NOTICE)?;
+                self.expect_alarm(problem, NOTICE)?;
                 let nodes = u32::try_from(self.layout.nodes).unwrap_or(u32::MAX);
-                self.expect_service(trouble, target, FAILOVER * nodes + RECOVERY)
+                self.expect_service(problem, target, FAILOVER * nodes + RECOVERY)
             }
-            SharedTrouble::Overload(kind) => {
+            SharedProblem::Overload(kind) => {
                 let after = self.seconds_up_to(OVERLOAD_DELAY_SECONDS_MAX);
                 self.break_on_all_hosts(index, kind, |program| {
                     program.overloaded_after = Some(after)
                 });
                 if kind == FailureKind::Busy {
-                    self.expect_alarm(trouble, LONG)?;
+                    self.expect_alarm(problem, LONG)?;
                 } else {
                     // All may be well at the end, if the service has just been restarted.
                     self.run_for(LONG)?;
                 }
-                self.end_trouble(trouble, target)
+                self.end_problem(problem, target)
             }
-            SharedTrouble::WrongCheck(kind) => {
+            SharedProblem::WrongCheck(kind) => {
                 self.break_on_all_hosts(index, kind, |program| program.is_unresponsive = true);
-                self.expect_alarm(trouble, LONG)?;
-                self.end_trouble(trouble, target)
+                self.expect_alarm(problem, LONG)?;
+                self.end_problem(problem, target)
             }
-            SharedTrouble::FullFileSystem => {
+            SharedProblem::FullFileSystem => {
                 self.break_on_all_hosts(index, FailureKind::Unexplained, |program| {
                     program.is_disk_full = true;
                     program.never_stops = true;
                 });
-                self.expect_alarm(trouble, length)?;
-                self.end_trouble(trouble, target)
+                self.expect_alarm(problem, length)?;
+                self.end_problem(problem, target)
             }
-            SharedTrouble::Freeze | SharedTrouble::MoveDuringFreeze => {
+            SharedProblem::Freeze | SharedProblem::MoveDuringFreeze => {
                 self.keepers.system(holder).units[index].is_frozen = true;
-                if trouble == SharedTrouble::MoveDuringFreeze {
+                if problem == SharedProblem::MoveDuringFreeze {
                     self.move_service(holder, &target.service.name, MoveTarget::Elsewhere);
                 }
-                self.expect_alarm(trouble, length)?;
+                self.expect_alarm(problem, length)?;
                 let chain = &mut self.keepers.system(holder).units[index];
                 let was_thawed_by_cman = !chain.is_frozen;
                 chain.is_frozen = false;
@@ -263,40 +263,40 @@ impl Deployment<'_> {
                     return self
                         .fail(INVARIANT, "a frozen file system was not left alone".to_owned());
                 }
-                self.end_trouble(trouble, target)
+                self.end_problem(problem, target)
             }
-            SharedTrouble::SlowArray => {
+            SharedProblem::SlowArray => {
                 self.break_on_all_hosts(index, FailureKind::TimedOut, |program| {
                     program.is_unresponsive = true
                 });
                 let length = NOTICE + self.seconds_up_to(SLOW_ARRAY_EXTRA_SECONDS_MAX);
-                self.expect_alarm(trouble, length)?;
-                self.end_trouble(trouble, target)
+                self.expect_alarm(problem, length)?;
+                self.end_problem(problem, target)
             }
-            SharedTrouble::StaggeredArray => {
+            SharedProblem::StaggeredArray => {
                 let hosts = self.living_hosts();
                 for &host in &hosts {
                     self.defects(host).disk_path = DiskPath::Hangs;
                 }
-                self.expect_alarm(trouble, length)?;
+                self.expect_alarm(problem, length)?;
                 for host in hosts.into_iter().filter(|host| *host != holder) {
                     self.defects(host).disk_path = DiskPath::Works;
                 }
                 self.run_for_up_to(HOLDER_LAG_MAX)?;
-                self.end_trouble(trouble, target)
+                self.end_problem(problem, target)
             }
-            SharedTrouble::WrongStop => self.break_program_everywhere(target),
-            SharedTrouble::Shortage => {
+            SharedProblem::WrongStop => self.break_program_everywhere(target),
+            SharedProblem::Shortage => {
                 self.defects(holder).has_shortage = true;
-                self.expect_alarm(trouble, length)?;
-                self.end_trouble(trouble, target)
+                self.expect_alarm(problem, length)?;
+                self.end_problem(problem, target)
             }
-            SharedTrouble::SlowStopWithoutQuorum => {
+            SharedProblem::SlowStopWithoutQuorum => {
                 self.defects(holder).programs[index].never_stops = true;
                 split(self.world, &[holder]);
                 self.run_for(QUORUM_LOSS)
             }
-            SharedTrouble::Shutdown => self.shut_all_down(),
+            SharedProblem::Shutdown => self.shut_all_down(),
         }
     }
 
@@ -337,26 +337,26 @@ impl Deployment<'_> {
 
     /// Lets time pass, and fails if the cluster then looks healthy. Leaving a service alone is
     /// right only if the operator is told of its problem.
-    fn expect_alarm(&mut self, trouble: SharedTrouble, after: Duration) -> Check {
+    fn expect_alarm(&mut self, problem: SharedProblem, after: Duration) -> Check {
         self.run_for(after)?;
         let on = self.draw_host();
         if self.looks_healthy(on) {
-            return self.fail("a fault is shown", format!("all looks well at {trouble:?}"));
+            return self.fail("a fault is shown", format!("all looks well at {problem:?}"));
         }
         Ok(())
     }
 
     /// Ends the problem. The service must return by itself. Some more time then passes, so that a
     /// late move counts towards the cost.
-    fn end_trouble(&mut self, trouble: SharedTrouble, target: &Target) -> Check {
+    fn end_problem(&mut self, problem: SharedProblem, target: &Target) -> Check {
         self.repair_parts();
-        self.expect_service(trouble, target, FAILOVER)?;
+        self.expect_service(problem, target, FAILOVER)?;
         self.run_for(NOTICE)
     }
 
     fn expect_service(
         &mut self,
-        trouble: SharedTrouble,
+        problem: SharedProblem,
         target: &Target,
         within: Duration,
     ) -> Check {
@@ -364,6 +364,6 @@ impl Deployment<'_> {
         if self.wait_until(within, |this| !this.unserved(target.holder).contains(name))? {
             return Ok(());
         }
-        self.fail(INVARIANT, format!("{name} does not come back after {trouble:?}"))
+        self.fail(INVARIANT, format!("{name} does not come back after {problem:?}"))
     }
 }

@@ -20,7 +20,7 @@ use core::time::Duration;
 
 use super::{
     Deployment,
-    two_faults::{NOTICE_TIME, Trouble},
+    two_faults::{Mishap, NOTICE_TIME},
 };
 use crate::{
     fencing::departure,
@@ -29,14 +29,14 @@ use crate::{
     world::Cable,
 };
 
-const CABLES: &[Trouble] = &[Trouble::Network(Cable::Pulled), Trouble::Network(Cable::DeadPort)];
-const DISKS: &[Trouble] = &[Trouble::Disk(DiskPath::Fails), Trouble::Disk(DiskPath::Hangs)];
+const CABLES: &[Mishap] = &[Mishap::Network(Cable::Pulled), Mishap::Network(Cable::DeadPort)];
+const DISKS: &[Mishap] = &[Mishap::Disk(DiskPath::Fails), Mishap::Disk(DiskPath::Hangs)];
 
 /// The two faults of a round, and the state of the cluster before them.
 #[derive(Debug)]
 pub(super) struct Situation {
     /// Each fault with its host, in the order in which they began.
-    pub(super) troubles: [(Trouble, usize); 2],
+    pub(super) mishaps: [(Mishap, usize); 2],
     /// The time between the two faults.
     pub(super) gap: Duration,
     /// The *tenure* of each host before the faults, which identifies one uninterrupted stretch of
@@ -48,13 +48,13 @@ pub(super) struct Situation {
 
 impl Situation {
     /// Whether a host has a fault of one of these kinds.
-    fn hits(&self, host: usize, kinds: &[Trouble]) -> bool {
-        self.troubles.iter().any(|(trouble, victim)| *victim == host && kinds.contains(trouble))
+    fn hits(&self, host: usize, kinds: &[Mishap]) -> bool {
+        self.mishaps.iter().any(|(mishap, victim)| *victim == host && kinds.contains(mishap))
     }
 
     /// Whether any host has a fault of one of these kinds.
-    fn includes(&self, kinds: &[Trouble]) -> bool {
-        self.troubles.iter().any(|(trouble, _)| kinds.contains(trouble))
+    fn includes(&self, kinds: &[Mishap]) -> bool {
+        self.mishaps.iter().any(|(mishap, _)| kinds.contains(mishap))
     }
 }
 
@@ -68,7 +68,7 @@ impl Deployment<'_> {
             let mut connected = self.living_hosts();
             connected.retain(|host| {
                 !situation.hits(*host, CABLES)
-                    && !situation.hits(*host, Trouble::FIREWALLS)
+                    && !situation.hits(*host, Mishap::FIREWALLS)
                     && !self.has_reason_to_be_absent(situation, *host)
             });
             let is_needless = self.could_have_quorum(situation, &connected);
@@ -90,10 +90,10 @@ impl Deployment<'_> {
     /// fault is a hang too, because nodes must leave one at a time. A node that cannot write its
     /// state is never counted on.
     fn has_reason_to_be_absent(&self, situation: &Situation, host: usize) -> bool {
-        let [(_, first_victim), (second, _)] = situation.troubles;
+        let [(_, first_victim), (second, _)] = situation.mishaps;
         let has_left = self.keepers.machines.has_dropped_out(host) && host == first_victim;
-        (has_left && !Trouble::HANGS.contains(&second))
-            || situation.hits(host, &[Trouble::StateDirectory])
+        (has_left && !Mishap::HANGS.contains(&second))
+            || situation.hits(host, &[Mishap::StateDirectory])
     }
 
     /// Whether these hosts could have quorum without the others.
@@ -106,7 +106,7 @@ impl Deployment<'_> {
 
         if self.layout.arbiter == Arbiter::Device {
             // The simulated server gives its vote only while it reaches a single side.
-            let device_votes = u32::from(!situation.includes(Trouble::FIREWALLS));
+            let device_votes = u32::from(!situation.includes(Mishap::FIREWALLS));
             let all_votes_with_device = all_votes + 1;
             return (votes + device_votes) * 2 > all_votes_with_device;
         }
@@ -127,7 +127,7 @@ impl Deployment<'_> {
             // The witness must be reachable. And it does not vote for a node that has lost an
             // earlier tie, because that node has missed what the winner did (W-05).
             Arbiter::Witness => side.iter().all(|host| {
-                !situation.hits(*host, &[Trouble::Store])
+                !situation.hits(*host, &[Mishap::Store])
                     && !matches!(witness::standing(self.world, *host), Some(Standing::Behind(_)))
             }),
         }
@@ -151,7 +151,7 @@ impl Deployment<'_> {
         // lock may show where that is.
         let is_holder =
             |host: &usize| holder == Some(*host) || self.keepers.holds(self.world, *host, index);
-        if situation.includes(&[Trouble::Maintenance]) && quorate.iter().any(is_holder) {
+        if situation.includes(&[Mishap::Maintenance]) && quorate.iter().any(is_holder) {
             return false;
         }
 
@@ -162,7 +162,7 @@ impl Deployment<'_> {
         // Without a health check, nothing but a failback stops such a service. That is a planned
         // stop, which has no time limit, because it looks like the slow stop of a large database
         // (KP-28; section "Stops" of the manual page).
-        let never_stops = holder.is_some_and(|host| situation.hits(host, &[Trouble::EndlessStop]));
+        let never_stops = holder.is_some_and(|host| situation.hits(host, &[Mishap::EndlessStop]));
         if never_stops && service.failback && service.check.is_none() {
             return false;
         }
@@ -186,7 +186,7 @@ impl Deployment<'_> {
 
         // A holder whose service cannot be stopped has to leave and be fenced. It may stay if that
         // is impossible or would do more harm, but only with an alarm that tells the operator.
-        if holder == Some(host) && situation.hits(host, Trouble::HANGS) {
+        if holder == Some(host) && situation.hits(host, Mishap::HANGS) {
             let has_alarm =
                 departure::with_facts(self.world, host, |facts| facts.alarm()).is_some();
             return !has_alarm
@@ -196,7 +196,7 @@ impl Deployment<'_> {
 
         // A service with fencing starts only when a majority has stored where it runs. So a member
         // that cannot write its state has to leave, unless the others need it.
-        !situation.hits(host, &[Trouble::StateDirectory])
+        !situation.hits(host, &[Mishap::StateDirectory])
             || self.is_dispensable(situation, quorate, host)
     }
 
@@ -208,12 +208,11 @@ impl Deployment<'_> {
         holder: usize,
         service: &ServiceConfig,
     ) -> bool {
-        let hangs_elsewhere = |(trouble, host): &(Trouble, usize)| {
-            *host != holder && Trouble::HANGS.contains(trouble)
-        };
+        let hangs_elsewhere =
+            |(mishap, host): &(Mishap, usize)| *host != holder && Mishap::HANGS.contains(mishap);
         self.has_cost_fencing(holder, service)
-            && situation.hits(holder, &[Trouble::HungBackend])
-            && situation.troubles.iter().any(hangs_elsewhere)
+            && situation.hits(holder, &[Mishap::HungBackend])
+            && situation.mishaps.iter().any(hangs_elsewhere)
     }
 
     /// Whether a pair was split, and the node that could run a service has lost to one that cannot.
@@ -227,10 +226,10 @@ impl Deployment<'_> {
         quorate: &[usize],
         service: &ServiceConfig,
     ) -> bool {
-        let [(first, _), (second, _)] = situation.troubles;
+        let [(first, _), (second, _)] = situation.mishaps;
         let is_obstacle_considered = match self.layout.arbiter {
-            Arbiter::Witness => Trouble::OBSTACLES.contains(&first),
-            Arbiter::TwoNode => first == Trouble::Drain,
+            Arbiter::Witness => Mishap::OBSTACLES.contains(&first),
+            Arbiter::TwoNode => first == Mishap::Drain,
             _ => false,
         };
 
@@ -238,7 +237,7 @@ impl Deployment<'_> {
             |host: usize| !quorate.contains(&host) && self.is_intact_for(situation, host, service);
         is_obstacle_considered
             && self.layout.nodes == 2
-            && Trouble::FIREWALLS.contains(&second)
+            && Mishap::FIREWALLS.contains(&second)
             && situation.gap >= NOTICE_TIME
             && self.living_hosts().into_iter().any(has_lost)
     }
@@ -246,8 +245,7 @@ impl Deployment<'_> {
     /// Whether the others could have quorum without a host, and run the services that work now.
     fn is_dispensable(&self, situation: &Situation, quorate: &[usize], host: usize) -> bool {
         let mut others = quorate.to_vec();
-        others
-            .retain(|other| *other != host && !situation.hits(*other, &[Trouble::StateDirectory]));
+        others.retain(|other| *other != host && !situation.hits(*other, &[Mishap::StateDirectory]));
         let stays_served = |service: &ServiceConfig| {
             self.running_host(service) != Some(host)
                 || others.iter().any(|other| self.could_run(situation, *other, service))
@@ -271,7 +269,7 @@ impl Deployment<'_> {
         let is_promise_known = quorate.iter().any(|other| {
             !self.has_restarted(situation, *other) || self.remembers_absent_nodes(*other)
         });
-        !needs_guard || (is_promise_known && !situation.hits(host, &[Trouble::DeadWatchdog]))
+        !needs_guard || (is_promise_known && !situation.hits(host, &[Mishap::DeadWatchdog]))
     }
 
     fn has_restarted(&self, situation: &Situation, host: usize) -> bool {
@@ -282,12 +280,8 @@ impl Deployment<'_> {
     fn is_intact_for(&self, situation: &Situation, index: usize, service: &ServiceConfig) -> bool {
         let host = &self.world.hosts[index];
         let plan = host.in_force().parsed().and_then(|parsed| Plan::of(service, parsed, host.node));
-        let program_faults = [
-            Trouble::FailingCheck,
-            Trouble::EndlessStart,
-            Trouble::EndlessStop,
-            Trouble::HungBackend,
-        ];
+        let program_faults =
+            [Mishap::FailingCheck, Mishap::EndlessStart, Mishap::EndlessStop, Mishap::HungBackend];
         let lacks_write =
             || self.keepers.mirror.as_ref().is_some_and(|mirror| mirror.lacks_write(index));
 

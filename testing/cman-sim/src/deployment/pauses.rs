@@ -140,7 +140,7 @@ impl Deployment<'_> {
         // A lease that is measured by a stopped clock lasts beyond its real end, beside the leases
         // of the other nodes. The checkers of votes and leases must therefore be suspended.
         let stops_clock = pause.timers == Timers::AllStandStill;
-        self.world.votes.administrator_overrode = stops_clock;
+        self.world.votes.may_split_brain = stops_clock;
         self.world.rules_vary |= stops_clock;
 
         self.keepers.machines.pause(self.world, host, pause.length, pause.timers);

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     scenarios::helpers::{expect, kept_quorum, split, status},
     violation::{Check, Violation},
-    witness::{self, Way, set_way},
+    witness::{self, StoreAccess, set_store_access},
 };
 
 /// How often the operator tries a command that is refused. All attempts together take longer than
@@ -186,7 +186,11 @@ impl Deployment<'_> {
         }
         self.run_for(self.world.hosts[host].in_force().device_poll * SOLE_VOTE_POLLS)?;
         self.world.lost_quorum.clear();
-        set_way(self.world, host, Way { is_away: true, ..Way::default() });
+        set_store_access(
+            self.world,
+            host,
+            StoreAccess { is_unreachable: true, ..StoreAccess::default() },
+        );
         self.run_for_up_to(STORE_OUTAGE_MAX / 2)?;
         if self.once_in(2) {
             witness::restart(self.world, host);

@@ -52,7 +52,7 @@ const SECOND_WORK: usize = 3;
 
 /// A lasting fault or a planned operation on one machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum Mishap {
     Death,
     /// It is shut down in an orderly way.
     Absence,
@@ -85,7 +85,7 @@ pub(crate) enum Trouble {
     StaleCopy,
 }
 
-impl Trouble {
+impl Mishap {
     const ALL: &[Self] = &[
         Self::Death,
         Self::Absence,
@@ -137,10 +137,10 @@ pub(crate) enum Victim {
 /// What happens in a round.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Coincidence {
-    pub(crate) first: (Trouble, Victim),
+    pub(crate) first: (Mishap, Victim),
     /// The time between the two events.
     pub(crate) gap: Duration,
-    pub(crate) second: (Trouble, Victim),
+    pub(crate) second: (Mishap, Victim),
 }
 
 impl Deployment<'_> {
@@ -155,14 +155,14 @@ impl Deployment<'_> {
         let first_victim = one_of(&mut self.prng, &victims);
         let second_victim = one_of(&mut self.prng, &victims);
         let later: Vec<_> =
-            Trouble::ALL.iter().copied().filter(|trouble| !trouble.must_come_first()).collect();
+            Mishap::ALL.iter().copied().filter(|mishap| !mishap.must_come_first()).collect();
 
         // Two interesting cases would be rare with independent draws, so they are drawn on purpose:
         // one cause that hits two nodes, and a split after which only one side can run the service.
         match self.prng.below(4) {
             0 => {
-                let choice = if self.once_in(2) { Trouble::HANGS } else { &later };
-                let cause = self.draw_trouble(choice);
+                let choice = if self.once_in(2) { Mishap::HANGS } else { &later };
+                let cause = self.draw_mishap(choice);
                 Coincidence {
                     first: (cause, Victim::Holder),
                     gap: Duration::ZERO,
@@ -171,17 +171,17 @@ impl Deployment<'_> {
             }
             1 if matches!(self.layout.arbiter, Arbiter::Witness | Arbiter::TwoNode) => {
                 Coincidence {
-                    first: (self.draw_trouble(Trouble::OBSTACLES), first_victim),
+                    first: (self.draw_mishap(Mishap::OBSTACLES), first_victim),
                     gap: NOTICE_TIME + self.seconds_up_to(30),
-                    second: (self.draw_trouble(Trouble::FIREWALLS), second_victim),
+                    second: (self.draw_mishap(Mishap::FIREWALLS), second_victim),
                 }
             }
             _ => {
                 let gap_max = one_of(&mut self.prng, &GAP_SECONDS_MAX);
                 Coincidence {
-                    first: (self.draw_trouble(Trouble::ALL), first_victim),
+                    first: (self.draw_mishap(Mishap::ALL), first_victim),
                     gap: self.seconds_up_to(gap_max),
-                    second: (self.draw_trouble(&later), second_victim),
+                    second: (self.draw_mishap(&later), second_victim),
                 }
             }
         }
@@ -189,21 +189,21 @@ impl Deployment<'_> {
 
     /// Draws one of the faults that apply to this cluster. Some that apply to few clusters get a
     /// higher weight.
-    fn draw_trouble(&mut self, choice: &[Trouble]) -> Trouble {
+    fn draw_mishap(&mut self, choice: &[Mishap]) -> Mishap {
         let layout = self.layout;
         let may_maintain = layout.arbiter != Arbiter::Device
             && self.living_hosts().iter().all(|host| self.has_level_3(*host));
-        let weight = |trouble| match trouble {
-            Trouble::Maintenance => usize::from(may_maintain),
-            Trouble::Store => usize::from(layout.arbiter == Arbiter::Witness),
-            Trouble::DeadGuard => usize::from(layout.has_guard()),
-            Trouble::DeadWatchdog => 3 * usize::from(layout.has_guard()),
-            Trouble::LostKeys => 3 * usize::from(layout.fencing == FenceKind::Storage),
-            Trouble::StaleCopy => 3 * usize::from(layout.has_drbd),
+        let weight = |mishap| match mishap {
+            Mishap::Maintenance => usize::from(may_maintain),
+            Mishap::Store => usize::from(layout.arbiter == Arbiter::Witness),
+            Mishap::DeadGuard => usize::from(layout.has_guard()),
+            Mishap::DeadWatchdog => 3 * usize::from(layout.has_guard()),
+            Mishap::LostKeys => 3 * usize::from(layout.fencing == FenceKind::Storage),
+            Mishap::StaleCopy => 3 * usize::from(layout.has_drbd),
             _ => 1,
         };
         let weighted =
-            choice.iter().flat_map(|&trouble| core::iter::repeat_n(trouble, weight(trouble)));
+            choice.iter().flat_map(|&mishap| core::iter::repeat_n(mishap, weight(mishap)));
         one_of(&mut self.prng, &weighted.collect::<Vec<_>>())
     }
 
@@ -211,7 +211,7 @@ impl Deployment<'_> {
     /// has no suitable service.
     pub(crate) fn break_two(&mut self, coincidence: Coincidence) -> Result<bool, Violation> {
         let is_unfenced = self.layout.fencing == FenceKind::Unfenced;
-        let needs_check = coincidence.first.0 == Trouble::FailingCheck;
+        let needs_check = coincidence.first.0 == Mishap::FailingCheck;
         // This fault only selects a suitable service, and is not injected.
         let similar_fault =
             if is_unfenced || needs_check { Fault::FailingCheck } else { Fault::Glitch };
@@ -224,18 +224,18 @@ impl Deployment<'_> {
             .map(|host| self.keepers.keeper_tenure(self.world, host))
             .collect();
         let starts = self.world.hosts.iter().map(|host| host.starts).collect();
-        let situation = Situation { troubles: [first, second], gap, tenures, starts };
+        let situation = Situation { mishaps: [first, second], gap, tenures, starts };
         self.world.coverage.count_one(CoveragePoint::TwoFaults);
 
-        self.inject_trouble(first, &target)?;
+        self.inject_mishap(first, &target)?;
         self.run_for(gap)?;
-        self.inject_trouble(second, &target)?;
+        self.inject_mishap(second, &target)?;
         self.watch_services(&situation, target.holder)?;
-        if let (Trouble::DeadWatchdog, host) = first {
+        if let (Mishap::DeadWatchdog, host) = first {
             self.check_distrusted(host)?;
         }
 
-        self.end_troubles(&situation)?;
+        self.end_mishaps(&situation)?;
         // The time limits of the other rounds are those for one service with fencing.
         if coincidence.second.1 == Victim::BusyStandby && target.index != SECOND_WORK {
             self.recover()?;
@@ -283,53 +283,53 @@ impl Deployment<'_> {
         self.run_for(seconds(3))
     }
 
-    fn inject_trouble(&mut self, (trouble, host): (Trouble, usize), target: &Target) -> Check {
-        self.world.log(host, || format!("suffers {trouble:?}"));
+    fn inject_mishap(&mut self, (mishap, host): (Mishap, usize), target: &Target) -> Check {
+        self.world.log(host, || format!("suffers {mishap:?}"));
         let program = &mut self.keepers.system(host).defects.programs[target.index];
-        match trouble {
+        match mishap {
             // Without a health check, cman could not notice this fault, so it is left out.
-            Trouble::FailingCheck => program.is_unresponsive = target.service.check.is_some(),
-            Trouble::EndlessStart => program.never_starts = true,
+            Mishap::FailingCheck => program.is_unresponsive = target.service.check.is_some(),
+            Mishap::EndlessStart => program.never_starts = true,
             // The failing health check makes cman try to stop the service.
-            Trouble::EndlessStop => {
+            Mishap::EndlessStop => {
                 program.never_stops = true;
                 program.is_unresponsive |= target.service.check.is_some();
             }
-            Trouble::Death => self.kill_machine(host),
-            Trouble::Absence => {
+            Mishap::Death => self.kill_machine(host),
+            Mishap::Absence => {
                 self.shut_down(host)?;
                 self.kill_machine(host);
             }
-            Trouble::Drain => _ = self.drain(host, host)?,
-            Trouble::Maintenance => {
+            Mishap::Drain => _ = self.drain(host, host)?,
+            Mishap::Maintenance => {
                 let longer_than_round = OUTAGE_MAX * 10;
                 self.begin_maintenance(host, ANNOUNCED_OUTAGE, longer_than_round)?;
             }
-            Trouble::Network(cable) => self.break_network(host, cable),
-            Trouble::Firewall => drop(split(self.world, &[host])),
-            Trouble::InboundFirewall => {
+            Mishap::Network(cable) => self.break_network(host, cable),
+            Mishap::Firewall => drop(split(self.world, &[host])),
+            Mishap::InboundFirewall => {
                 let outbound = false;
                 let inbound = true;
                 self.world.cut(&self.world.paths_of(host, outbound, inbound));
             }
-            Trouble::Disk(path) => self.defects(host).disk_path = path,
-            Trouble::StateDirectory => self.world.set_state_unwritable(host, true),
-            Trouble::Store => self.world.set_store_hanging(host, true),
-            Trouble::Crash => self.crash_services(host),
-            Trouble::HungBackend => {
+            Mishap::Disk(path) => self.defects(host).disk_path = path,
+            Mishap::StateDirectory => self.world.set_state_unwritable(host, true),
+            Mishap::Store => self.world.set_store_hanging(host, true),
+            Mishap::Crash => self.crash_services(host),
+            Mishap::HungBackend => {
                 self.set_stubborn_until(host, Instant::FAR);
                 self.crash_services(host);
             }
-            Trouble::DeadGuard => self.keepers.machines.kill_guard(self.world, host),
-            Trouble::DeadWatchdog => {
+            Mishap::DeadGuard => self.keepers.machines.kill_guard(self.world, host),
+            Mishap::DeadWatchdog => {
                 self.keepers.machines.set_watchdog(host, Watchdog::Broken);
                 self.keepers.machines.kill_guard(self.world, host);
                 // The node hands its services over, because it expects a reset. Bring one back.
                 self.run_for(MOVE_TIME)?;
                 self.bring_service(&target.service, host)?;
             }
-            Trouble::LostKeys => self.keepers.machines.forget_keys(),
-            Trouble::StaleCopy => self.cut_replication(),
+            Mishap::LostKeys => self.keepers.machines.forget_keys(),
+            Mishap::StaleCopy => self.cut_replication(),
         }
         Ok(())
     }
@@ -356,7 +356,7 @@ impl Deployment<'_> {
 
     /// Lets time pass until the cluster has settled. Fails if an outage lasts without a reason.
     fn watch_services(&mut self, situation: &Situation, on: usize) -> Check {
-        let hangs = situation.troubles.iter().any(|(trouble, _)| Trouble::HANGS.contains(trouble));
+        let hangs = situation.mishaps.iter().any(|(mishap, _)| Mishap::HANGS.contains(mishap));
         let mut end = self.world.now + nanos(if hangs { FAILED_STOP_TIME } else { CALM * 2 });
         // The outages are added up, so that a service cannot hide behind short recoveries.
         let mut outages = BTreeMap::<String, Duration>::new();
@@ -367,8 +367,8 @@ impl Deployment<'_> {
                 let outage = outages.entry(name.clone()).or_default();
                 *outage += SAMPLE_INTERVAL;
                 if *outage > OUTAGE_MAX {
-                    let Situation { troubles, gap, .. } = situation;
-                    let what = format!("{troubles:?}, {gap:?} apart, keep {name} out");
+                    let Situation { mishaps, gap, .. } = situation;
+                    let what = format!("{mishaps:?}, {gap:?} apart, keep {name} out");
                     return self.fail("served despite two faults", what);
                 }
             }
@@ -391,15 +391,15 @@ impl Deployment<'_> {
     }
 
     /// Repairs what the ordinary recovery after a round does not.
-    fn end_troubles(&mut self, situation: &Situation) -> Check {
+    fn end_mishaps(&mut self, situation: &Situation) -> Check {
         self.heal();
-        for (_, host) in situation.troubles {
+        for (_, host) in situation.mishaps {
             self.set_stubborn_until(host, Instant::ZERO);
             if self.keepers.machines.dead.contains(&host) {
                 self.revive(host);
             }
         }
-        if let (Trouble::Maintenance, on) = situation.troubles[0] {
+        if let (Mishap::Maintenance, on) = situation.mishaps[0] {
             self.wait_until(OUTAGE_MAX, |this| this.world.hosts[on].claims_quorum(this.world.now))?;
             self.retry_edit(on, "maintenance end", cman_edit::end_maintenance)?;
         }

@@ -20,7 +20,7 @@ use core::time::Duration;
 use super::{Deployment, layout::one_of};
 use crate::{
     locks::system::index_of,
-    scenarios::helpers::all_claim,
+    scenarios::helpers::all_have_quorum,
     violation::{Check, Violation},
 };
 
@@ -193,7 +193,7 @@ impl Deployment<'_> {
         for &host in &hosts {
             self.keepers.machines.reboot(self.world, host, REBOOT_TIME);
         }
-        if self.wait_until(BOOT_MAX, |this| all_claim(this.world, &hosts))? {
+        if self.wait_until(BOOT_MAX, |this| all_have_quorum(this.world, &hosts))? {
             return Ok(());
         }
         self.fail("no dead end", "the survivors get no quorum after their reboot".to_owned())

@@ -49,9 +49,9 @@ impl Departure {
     /// Advances the departure of a host by one step of the simulation.
     pub(super) fn run(&mut self, world: &mut World, host: usize) {
         let Some(daemon) = world.hosts[host].me() else {
-            // `has_given_way` means that the daemon has left because of its state directory. It
-            // then exits with an error, so systemd starts it again.
-            if world.hosts[host].has_given_way {
+            // `left_for_broken_disk` means that the daemon has left because of its state directory.
+            // It then exits with an error, so systemd starts it again.
+            if world.hosts[host].left_for_broken_disk {
                 world.start(host);
             }
             return;
@@ -83,7 +83,7 @@ impl Departure {
                 is_given: self.has_asked_for_turn,
             },
             DepartureStep::Leave(reason) => {
-                world.hosts[host].has_given_way = reason == Reason::StateDirectory;
+                world.hosts[host].left_for_broken_disk = reason == Reason::StateDirectory;
                 self.handover = Some((daemon, world.now + nanos(HAND_OVER_TIME)));
                 Command::HandOverLocks
             }
@@ -95,10 +95,10 @@ impl Departure {
         let host = &world.hosts[index];
         let decides_by_fencing =
             host.in_force().parsed().is_some_and(|parsed| parsed.config.survivor_acts);
-        self.has_dropped_out = !host.has_given_way;
+        self.has_dropped_out = !host.left_for_broken_disk;
         // In a pair that decides by fencing, the partner may continue alone only after it has
         // fenced this node. So the daemon ends without leaving (FR-20).
-        if decides_by_fencing && host.has_given_way {
+        if decides_by_fencing && host.left_for_broken_disk {
             world.kill_daemon(index);
         } else {
             leave(world, index);

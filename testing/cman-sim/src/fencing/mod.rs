@@ -37,7 +37,7 @@ use std::collections::BTreeSet;
 use crate::{
     clock::{Real, nanos},
     host::LeasePage,
-    random_run::{is_whole, liveness_bound},
+    random_run::{is_fully_formed, liveness_bound},
     scenarios::helpers::expect,
     violation::{Check, Violation},
     world::World,
@@ -321,7 +321,7 @@ impl Machines {
         world.hosts[index].lease_page = LeasePage::default();
         world.hosts[index].forget_promises();
         world.hosts[index].unit_files.clear();
-        world.hosts[index].has_given_way = false;
+        world.hosts[index].left_for_broken_disk = false;
         self.power_cuts.push(index);
     }
 
@@ -339,15 +339,16 @@ impl Machines {
     pub(crate) fn plug(&mut self, world: &mut World, index: usize, is_plugged: bool) {
         self.machines[index].is_unplugged = !is_plugged;
         let paths = world.paths_of(index, true, true);
-        if is_plugged { world.mend(&paths) } else { world.cut(&paths) }
+        if is_plugged { world.repair(&paths) } else { world.cut(&paths) }
     }
 
     /// Keeps starting all machines until all nodes are in one view with quorum, and no fencing is
     /// in progress. Fails if that takes too long.
     pub(crate) fn restore(&mut self, world: &mut World) -> Check {
         let end = world.now + nanos(liveness_bound(self.settings.token) * 2 + ATTEMPT_MAX);
-        let is_complete =
-            |world: &World| world.living().len() == world.hosts.len() && is_whole(world);
+        let is_complete = |world: &World| {
+            world.running_hosts().len() == world.hosts.len() && is_fully_formed(world)
+        };
         while !(is_complete(world) && self.commands.is_empty() && self.fencer().is_none()) {
             expect(world, world.now < end, "the cluster is whole again")?;
             for index in 0..self.machines.len() {

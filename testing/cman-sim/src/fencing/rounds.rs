@@ -11,8 +11,8 @@ use core::time::Duration;
 use super::{ATTEMPT_MAX, Machines, observe, service::PAIR_WAIT};
 use crate::{
     clock::up_to,
-    random_run::{is_whole, liveness_bound},
-    scenarios::helpers::{expect, split, token},
+    random_run::{is_fully_formed, liveness_bound},
+    scenarios::helpers::{expect, split, token_timeout},
     violation::{Check, Violation},
     world::World,
 };
@@ -29,20 +29,20 @@ const SLOW_PROBE: Duration = Duration::from_secs(3);
 /// Simulates the reboot of a switch: all ports go down, and return one by one. The nodes that
 /// return first must not fence the others (INV-PATIENCE).
 pub(crate) fn outage(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {
-    machines.run(world, token(world) + up_to(prng, token(world)))?;
+    machines.run(world, token_timeout(world) + up_to(prng, token_timeout(world)))?;
     machines.fenced.clear();
 
     let mut down: Vec<usize> = (0..world.hosts.len()).collect();
     for &host in &down {
         machines.plug(world, host, false);
     }
-    let outage_length = token(world) * 3 + up_to(prng, Duration::from_secs(20));
+    let outage_length = token_timeout(world) * 3 + up_to(prng, Duration::from_secs(20));
     machines.run(world, outage_length)?;
 
     // Each port returns early enough for its node to join before the others stop waiting for it. In
     // a pair, the ports may also return much later.
     let is_late = machines.is_pair() && prng.below(2) == 0;
-    let in_time = machines.settings.after_join.saturating_sub(token(world) * JOIN_TOKENS);
+    let in_time = machines.settings.after_join.saturating_sub(token_timeout(world) * JOIN_TOKENS);
     let mut last_gap = Duration::ZERO;
     while !down.is_empty() {
         last_gap = up_to(prng, if is_late { ATTEMPT_MAX } else { in_time });
@@ -51,15 +51,16 @@ pub(crate) fn outage(machines: &mut Machines, world: &mut World, prng: &mut Prng
     }
     // Wait until all nodes are in one view, and the devices have carried out all commands.
     machines.run_until(world, ATTEMPT_MAX, |machines, world| {
-        is_whole(world) && machines.commands.is_empty()
+        is_fully_formed(world) && machines.commands.is_empty()
     })?;
 
     // In a pair, a node can tell an outage from the death of its partner only because the fence
     // devices were out of reach too. It then waits `PAIR_WAIT` for the partner (FR-11). So one node
     // may be fenced if the outage was too short to notice, or if the partner rejoins too late. See
     // "Fencing" in `docs/manual/two-nodes.md`.
-    let is_noticed = outage_length >= token(world) + machines.settings.after_loss + SLOW_PROBE;
-    let rejoins_after = last_gap + token(world) * JOIN_TOKENS;
+    let is_noticed =
+        outage_length >= token_timeout(world) + machines.settings.after_loss + SLOW_PROBE;
+    let rejoins_after = last_gap + token_timeout(world) * JOIN_TOKENS;
     let may_lose_one = machines.is_pair() && (!is_noticed || rejoins_after > PAIR_WAIT);
     machines.fenced.dedup();
     if machines.fenced.len() > usize::from(may_lose_one) {
@@ -88,7 +89,7 @@ pub(crate) fn random_faults(machines: &mut Machines, world: &mut World, prng: &m
             machines.run(world, up_to(prng, Duration::from_secs(12)))?;
             if prng.below(2) == 0 {
                 heal(machines, world);
-                machines.run(world, up_to(prng, token(world) * 2))?;
+                machines.run(world, up_to(prng, token_timeout(world) * 2))?;
             }
         }
 
@@ -119,7 +120,7 @@ fn inject_fault(machines: &mut Machines, world: &mut World, prng: &mut Prng, hos
         1 => machines.power_off(world, host),
         2 => world.kill_daemon(host),
         3 => _ = world.command(host, Command::Leave { remove: false }),
-        4 => world.stall(host, up_to(prng, token(world) * 5)),
+        4 => world.stall(host, up_to(prng, token_timeout(world) * 5)),
         // A program on `other` asks for `host` to be fenced.
         5..8 => machines.request(world, other, host),
         // The network splits, and cuts off either two hosts or one.
@@ -131,8 +132,8 @@ fn inject_fault(machines: &mut Machines, world: &mut World, prng: &mut Prng, hos
 /// Waits until the members with quorum have noticed all losses, and have fenced the lost nodes.
 /// Fails if that takes longer than the given number of attempts may need.
 pub(crate) fn wait_fenced(machines: &mut Machines, world: &mut World, attempts: u32) -> Check {
-    machines.run(world, token(world) * 3)?;
-    let within = liveness_bound(token(world)) + ATTEMPT_MAX * attempts;
+    machines.run(world, token_timeout(world) * 3)?;
+    let within = liveness_bound(token_timeout(world)) + ATTEMPT_MAX * attempts;
     let is_done = machines.run_until(world, within, |_, world| {
         let mut all = (0..world.hosts.len()).filter_map(|host| observe(world, host));
         all.all(|status| !status.quorate || status.is_safe())

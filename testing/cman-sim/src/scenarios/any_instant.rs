@@ -9,10 +9,10 @@
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{
         PERCENT, coordinator, deputy, expect, heal, kept_quorum, leave, lose_frames, member,
-        others, paths_from, paths_to, paths_to_and_from, settle, together, token,
+        others, paths_from, paths_to, paths_to_and_from, settle, together, token_timeout,
     },
 };
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
 
 /// The name, description, number of nodes and function of each scenario. The comments name the
 /// rules in `docs/spec` that a scenario tests.
-const CASES: [(&str, &str, usize, PlainPlay); 4] = [
+const CASES: [(&str, &str, usize, PlainSteps); 4] = [
     (
         "proposer-loses-any-path",
         "in a calm cluster, one path breaks at any instant of a ballot: all keep quorum",
@@ -62,7 +62,7 @@ pub(super) fn all() -> Vec<Scenario> {
 /// Makes the network and the timers as slow as they may be if a deputy is to take over before the
 /// leases end. This takes effect at the next call of `heal`.
 fn use_slow_network(world: &mut World) {
-    let token = token(world);
+    let token = token_timeout(world);
     world.options.quality = Quality { latency: token / 200, jitter: token / 70, ..Quality::QUIET };
     world.options.timer_lateness = token / 48;
 }
@@ -77,7 +77,7 @@ fn run_into_ballot(world: &mut World) -> Result<usize, Violation> {
     }
     heal(world)?;
 
-    let span = token(world) * 4;
+    let span = token_timeout(world) * 4;
     let phase = Duration::from_nanos(world.prng.below(nanos(span / 4)));
     world.run_for(span + phase)?;
 
@@ -116,7 +116,7 @@ fn loses_any_path(world: &mut World) -> Check {
             if cuts_both_directions { vec![(to, from), (from, to)] } else { vec![(from, to)] };
         world.cut(&paths);
 
-        world.run_for(token(world) * 4)?;
+        world.run_for(token_timeout(world) * 4)?;
         kept_quorum(world, &others(world, &[changing]))?;
     }
     heal(world)
@@ -141,7 +141,8 @@ fn any_node_fails(world: &mut World) -> Check {
         let replaces_coordinator = coordinator_of(victim) == Some(world.hosts[changing].node);
 
         // A stall or a cut lasts between 0.1 and 4.1 tokens.
-        let span = token(world) * u32::try_from(10 + world.prng.below(400)).unwrap_or(0) / 100;
+        let span =
+            token_timeout(world) * u32::try_from(10 + world.prng.below(400)).unwrap_or(0) / 100;
         let kind = world.prng.below(CUT_OFF + 1);
         match kind {
             CRASH => world.crash(victim),
@@ -151,7 +152,7 @@ fn any_node_fails(world: &mut World) -> Check {
             MUTE => world.cut_for(span, paths_from(world, victim)),
             _ => world.cut_for(span, paths_to_and_from(world, victim)),
         }
-        world.run_for(token(world) * 6)?;
+        world.run_for(token_timeout(world) * 6)?;
 
         // Quorum may pause if a deputy stops receiving while it replaces the coordinator.
         if is_only_fault && !(replaces_coordinator && kind == DEAF) {
@@ -166,7 +167,7 @@ fn successor_dies(world: &mut World) -> Check {
     use_slow_network(world);
     for _ in 0..12 {
         heal(world)?;
-        let span = token(world) * 4;
+        let span = token_timeout(world) * 4;
         let phase = Duration::from_nanos(world.prng.below(nanos(span / 4)));
         world.run_for(span + phase)?;
 
@@ -186,7 +187,7 @@ fn successor_dies(world: &mut World) -> Check {
 /// before the last members have replied to its first heartbeat, and must renew theirs at once.
 fn low_at_install(world: &mut World) -> Check {
     settle(world)?;
-    let timeout = token(world);
+    let timeout = token_timeout(world);
     let leaving = member(world);
     let staying = others(world, &[leaving]);
 

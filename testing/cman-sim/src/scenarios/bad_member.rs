@@ -15,11 +15,11 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{
-        PERCENT_LOST, all_claim, allow_different_configurations, coordinator, deputy, expect, heal,
-        kept_quorum, member, others, paths_to_and_from, propose, settle, start_hosts, together,
-        token, until, wait_together,
+        PERCENT_LOST, all_have_quorum, allow_different_configurations, coordinator, deputy, expect,
+        heal, kept_quorum, member, others, paths_to_and_from, propose, settle, start_hosts,
+        together, token_timeout, until, wait_together,
     },
 };
 use crate::{
@@ -30,7 +30,7 @@ use crate::{
 
 /// The name, description, number of nodes and function of each scenario. The comments name the
 /// rules in `docs/spec` that a scenario tests.
-const CASES: [(&str, &str, usize, PlainPlay); 14] = [
+const CASES: [(&str, &str, usize, PlainSteps); 14] = [
     //
     (
         "small-mtu",
@@ -141,10 +141,10 @@ const WITH_VARIANTS: [&str; 5] =
 pub(super) fn all() -> Vec<Scenario> {
     let variants = |suffix: &'static str, change: fn(&mut Cluster)| {
         let cases = CASES.into_iter().filter(|(name, ..)| WITH_VARIANTS.contains(name));
-        cases.map(move |(name, text, nodes, play)| {
+        cases.map(move |(name, text, nodes, steps)| {
             let mut cluster = Cluster::plain(nodes);
             change(&mut cluster);
-            Scenario::new(format!("{name}-{suffix}"), text, cluster, move |world, _| play(world))
+            Scenario::new(format!("{name}-{suffix}"), text, cluster, move |world, _| steps(world))
         })
     };
 
@@ -166,7 +166,7 @@ pub(super) fn all() -> Vec<Scenario> {
 
 /// A message load whose rate is scaled to the token. Its small messages have up to `small` bytes.
 fn load(world: &World, small: usize) -> Option<MessageLoad> {
-    Some(MessageLoad { gap: token(world) / 14, small, ..MessageLoad::plain() })
+    Some(MessageLoad { gap: token_timeout(world) / 14, small, ..MessageLoad::plain() })
 }
 
 fn small_mtu(world: &mut World) -> Check {
@@ -181,9 +181,9 @@ fn small_mtu(world: &mut World) -> Check {
     }
     world.set_load(load(world, 3000));
 
-    wait_together(world, token(world) * 8, &rest)?;
-    world.run_for(token(world) * 20)?;
-    let stays_out = together(world, &rest) && all_claim(world, &rest);
+    wait_together(world, token_timeout(world) * 8, &rest)?;
+    world.run_for(token_timeout(world) * 20)?;
+    let stays_out = together(world, &rest) && all_have_quorum(world, &rest);
     expect(world, stays_out, "the node is not admitted again")?;
     kept_quorum(world, &rest)?;
 
@@ -200,14 +200,14 @@ fn deaf_for_a_moment(world: &mut World) -> Check {
     // The last frame may have arrived an eighth of a token before the cut, so 80 % is near the
     // limit.
     for percent in [60, 70, 80] {
-        let pause = token(world);
-        let deaf_for = token(world) * percent / 100;
+        let pause = token_timeout(world);
+        let deaf_for = token_timeout(world) * percent / 100;
         world.run_for(pause)?;
         world.installed.clear();
 
         world.cut(&to_hub);
         world.run_for(deaf_for)?;
-        world.mend(&to_hub);
+        world.repair(&to_hub);
 
         world.run_for(pause * 2)?;
         let views = world.installed.len();
@@ -223,8 +223,8 @@ fn lossy_member(world: &mut World) -> Check {
     let paths = paths_to_and_from(world, victim);
 
     world.set_load(load(world, 200));
-    world.lose_for(token(world) * 30, paths, 60 * PERCENT_LOST);
-    world.run_for(token(world) * 30)?;
+    world.lose_for(token_timeout(world) * 30, paths, 60 * PERCENT_LOST);
+    world.run_for(token_timeout(world) * 30)?;
 
     kept_quorum(world, &rest)?;
     world.set_load(None);
@@ -237,10 +237,12 @@ fn rolling_restart(world: &mut World) -> Check {
         let rest = others(world, &[host]);
         let is_accepted = world.command(host, Command::Leave { remove: false }).is_ok();
         expect(world, is_accepted, "a member can leave")?;
-        until(world, token(world) * 3, "it leaves", |world| !world.hosts[host].is_alive())?;
+        until(world, token_timeout(world) * 3, "it leaves", |world| !world.hosts[host].is_alive())?;
 
         world.start(host);
-        until(world, token(world) * 4, "it has quorum", |world| all_claim(world, &[host]))?;
+        until(world, token_timeout(world) * 4, "it has quorum", |world| {
+            all_have_quorum(world, &[host])
+        })?;
 
         kept_quorum(world, &rest)?;
         world.lost_quorum.clear();
@@ -255,7 +257,8 @@ fn configure_two_more(world: &mut World) -> Check {
     allow_different_configurations(world);
 
     let old_count = world.hosts.len();
-    let newer = Cluster { token: token(world), config_version: 2, ..Cluster::plain(old_count + 2) };
+    let newer =
+        Cluster { token: token_timeout(world), config_version: 2, ..Cluster::plain(old_count + 2) };
     let newer = Rc::new(newer);
     for id in old_count..old_count + 2 {
         let (node, _) = newer.votes[id];
@@ -263,7 +266,7 @@ fn configure_two_more(world: &mut World) -> Check {
     }
 
     propose(world, 0, &newer)?;
-    until(world, token(world) * 4, "all switch", |world| {
+    until(world, token_timeout(world) * 4, "all switch", |world| {
         (0..old_count).all(|host| world.hosts[host].cluster.config_version == 2)
     })
 }
@@ -274,9 +277,11 @@ fn growing_cluster(world: &mut World) -> Check {
 
     let all = [0, 1, 2, 3];
     start_hosts(world, &all);
-    until(world, token(world) * 4, "all have quorum", |world| all_claim(world, &all))?;
+    until(world, token_timeout(world) * 4, "all have quorum", |world| {
+        all_have_quorum(world, &all)
+    })?;
 
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     kept_quorum(world, &[0, 1])
 }
 
@@ -288,33 +293,33 @@ fn growing_in_one_batch(world: &mut World) -> Check {
     for host in 1..6 {
         let leaves = world.command(host, Command::Leave { remove: true }).is_ok();
         expect(world, leaves, "a member can leave")?;
-        world.run_for(token(world))?;
+        world.run_for(token_timeout(world))?;
         // The node will not know when its earlier grants end, so it waits for a whole lease.
         world.hosts[host].promised_until = Instant::FAR;
     }
 
     let phase = u32::try_from(world.prng.below(100)).unwrap_or(0);
-    world.run_for(token(world) * phase / 100)?;
+    world.run_for(token_timeout(world) * phase / 100)?;
     world.lost_quorum.clear();
 
     world.start(1);
-    world.run_for(token(world) * 145 / 1000)?;
+    world.run_for(token_timeout(world) * 145 / 1000)?;
     for host in 2..5 {
         world.start(host);
     }
 
-    wait_together(world, token(world) * 4, &[0, 1, 2, 3, 4])?;
-    world.run_for(token(world) * 2)?;
+    wait_together(world, token_timeout(world) * 4, &[0, 1, 2, 3, 4])?;
+    world.run_for(token_timeout(world) * 2)?;
     kept_quorum(world, &[0])
 }
 
 fn dead_coordinator_and_wake_ups(world: &mut World) -> Check {
     settle(world)?;
     world.crash(coordinator(world));
-    let survivors = world.living();
+    let survivors = world.running_hosts();
 
     for _ in 0..300 {
-        world.run_for(token(world) / 200)?;
+        world.run_for(token_timeout(world) / 200)?;
         for &index in &survivors {
             let host = &mut world.hosts[index];
             let now = host.clock.local(world.now);
@@ -340,7 +345,7 @@ fn added_nodes_outnumber(world: &mut World) -> Check {
     fewer.hosts = Some(world.hosts.iter().map(|host| host.node).collect());
     fewer.votes.drain(1..3);
     propose(world, 0, &Rc::new(fewer))?;
-    world.run_for(token(world) * 4)?;
+    world.run_for(token_timeout(world) * 4)?;
 
     // The new nodes start with that configuration, cut off from all old ones.
     let newest = world.hosts[0].cluster.clone();
@@ -350,16 +355,16 @@ fn added_nodes_outnumber(world: &mut World) -> Check {
         world.cut(&paths);
         world.start(new);
     }
-    world.run_for(token(world) * 4)?;
+    world.run_for(token_timeout(world) * 4)?;
 
-    let acts_alone = all_claim(world, &[3, 4]);
+    let acts_alone = all_have_quorum(world, &[3, 4]);
     expect(world, !acts_alone, "the new nodes wait for the others")
 }
 
 fn first_quorum(world: &mut World) -> Check {
     let all = [0, 1, 2];
     start_hosts(world, &all);
-    until(world, token(world) / 2, "all have quorum", |world| all_claim(world, &all))
+    until(world, token_timeout(world) / 2, "all have quorum", |world| all_have_quorum(world, &all))
 }
 
 fn removal_after_a_restart(world: &mut World) -> Check {
@@ -371,14 +376,18 @@ fn removal_after_a_restart(world: &mut World) -> Check {
 
     let is_accepted = world.command(restarted, Command::Leave { remove: false }).is_ok();
     expect(world, is_accepted, "a member can leave")?;
-    until(world, token(world) * 3, "it leaves", |world| !world.hosts[restarted].is_alive())?;
+    until(world, token_timeout(world) * 3, "it leaves", |world| {
+        !world.hosts[restarted].is_alive()
+    })?;
     world.start(restarted);
-    until(world, token(world) * 4, "it has quorum", |world| all_claim(world, &[restarted]))?;
+    until(world, token_timeout(world) * 4, "it has quorum", |world| {
+        all_have_quorum(world, &[restarted])
+    })?;
     world.lost_quorum.clear();
 
     propose_removal(world, &[removed], rest[0])?;
-    wait_together(world, token(world) * 6, &rest)?;
-    world.run_for(token(world))?;
+    wait_together(world, token_timeout(world) * 6, &rest)?;
+    world.run_for(token_timeout(world))?;
     kept_quorum(world, &rest)
 }
 
@@ -418,7 +427,7 @@ fn removal_interrupted(world: &mut World) -> Check {
     for host in others(world, &[hub]) {
         world.crash(host);
     }
-    until(world, token(world), "it stores that", |world| {
+    until(world, token_timeout(world), "it stores that", |world| {
         world.hosts[hub].cluster.config_version == 2
     })?;
     world.crash(hub);
@@ -426,9 +435,9 @@ fn removal_interrupted(world: &mut World) -> Check {
     for host in others(world, &[stays_off]) {
         world.start(host);
     }
-    until(world, token(world) * 20, "two have quorum, and the removed ones end", |world| {
+    until(world, token_timeout(world) * 20, "two have quorum, and the removed ones end", |world| {
         survivors.iter().all(|&host| has_switched(world, host))
-            && all_claim(world, &survivors)
+            && all_have_quorum(world, &survivors)
             && removed.iter().all(|&host| !world.hosts[host].is_alive())
     })
 }
@@ -443,17 +452,18 @@ fn twin_of_the_coordinator(world: &mut World) -> Check {
     // collected, so that its host is removed in any case.
     let mut result = Ok(());
     for pause in [0, 1, 20] {
-        let pause = token(world) * pause;
+        let pause = token_timeout(world) * pause;
         result = result.and(world.run_for(pause));
         world.start(twin);
-        let ends = until(world, token(world), "it ends", |world| !world.hosts[twin].is_alive());
+        let ends =
+            until(world, token_timeout(world), "it ends", |world| !world.hosts[twin].is_alive());
         result = result.and(ends);
     }
     world.remove_last_host();
     result?;
 
     let all = others(world, &[]);
-    let is_undisturbed = together(world, &all) && all_claim(world, &all);
+    let is_undisturbed = together(world, &all) && all_have_quorum(world, &all);
     expect(world, is_undisturbed, "the others do not notice it")
 }
 
@@ -468,7 +478,7 @@ fn ballot_around_a_cut(world: &mut World) -> Check {
     let is_accepted = world.command(old_coordinator, Command::Leave { remove: false }).is_ok();
     expect(world, is_accepted, "the coordinator can leave")?;
 
-    wait_together(world, token(world), &rest)?;
+    wait_together(world, token_timeout(world), &rest)?;
     kept_quorum(world, &rest)?;
     heal(world)
 }
@@ -483,9 +493,9 @@ fn added_nodes_and_a_restart(world: &mut World) -> Check {
     for host in 2..5 {
         world.start(host);
     }
-    world.run_for(token(world) * 10)?;
+    world.run_for(token_timeout(world) * 10)?;
 
-    expect(world, all_claim(world, &[0, 1]), "the members that stayed have quorum")?;
+    expect(world, all_have_quorum(world, &[0, 1]), "the members that stayed have quorum")?;
     let other_side_has_quorum = (2..5).any(|host| world.hosts[host].claims_quorum(world.now));
     expect(world, !other_side_has_quorum, "the others have none")
 }
@@ -495,20 +505,24 @@ fn changed_on_both_sides(world: &mut World) -> Check {
     settle(world)?;
     allow_different_configurations(world);
     world.cut(&[(0, 1), (1, 0)]);
-    until(world, token(world) * 10, "both act alone", |world| all_claim(world, &[0, 1]))?;
+    until(world, token_timeout(world) * 10, "both act alone", |world| {
+        all_have_quorum(world, &[0, 1])
+    })?;
 
     for (host, token_ms) in [(0, 900), (1, 1100)] {
         let token = Duration::from_millis(token_ms);
         let changed = Cluster { config_version: 2, token, ..(*world.cluster()).clone() };
         propose(world, host, &Rc::new(changed))?;
     }
-    until(world, token(world) * 4, "both switch", |world| {
+    until(world, token_timeout(world) * 4, "both switch", |world| {
         (0..2).all(|host| world.hosts[host].cluster.config_version == 2)
     })?;
 
-    world.mend(&[(0, 1), (1, 0)]);
-    until(world, token(world) * 4, "one gives way", |world| !all_claim(world, &[0, 1]))?;
-    until(world, token(world) * 20, "it gets the other configuration, and joins", |world| {
-        together(world, &[0, 1]) && all_claim(world, &[0, 1])
+    world.repair(&[(0, 1), (1, 0)]);
+    until(world, token_timeout(world) * 4, "one gives way", |world| {
+        !all_have_quorum(world, &[0, 1])
+    })?;
+    until(world, token_timeout(world) * 20, "it gets the other configuration, and joins", |world| {
+        together(world, &[0, 1]) && all_have_quorum(world, &[0, 1])
     })
 }

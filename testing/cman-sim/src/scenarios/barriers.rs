@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use super::{
     Scenario,
-    helpers::{PERCENT, expect, heal, settle, split, token, until},
+    helpers::{PERCENT, expect, heal, settle, split, token_timeout, until},
 };
 use crate::{
     checkers::barriers::ClientState,
@@ -124,7 +124,7 @@ fn remove_node_for_a_while(world: &mut World, prng: &mut Prng) {
 fn split_for_a_while(world: &mut World, prng: &mut Prng) {
     let side = [world.draw_host(), world.draw_host()];
     let paths = split(world, &side);
-    world.later(Duration::from_millis(prng.below(8000)), Action::Mend(paths));
+    world.later(Duration::from_millis(prng.below(8000)), Action::Repair(paths));
 }
 
 /// Runs the clients for `span`, and calls `inject_faults` after each step.
@@ -159,7 +159,7 @@ fn meet_at_barriers(world: &mut World, prng: &mut Prng) -> Check {
     run_steps(world, prng, &mut clients, FAULTY_SPAN, random_faults)?;
 
     heal(world)?;
-    until(world, token(world) * 2, "all are in step", |world| {
+    until(world, token_timeout(world) * 2, "all are in step", |world| {
         let mut nodes = world.hosts.iter().filter_map(|host| host.running.as_ref());
         nodes.all(|running| !running.node.is_syncing())
     })?;
@@ -184,7 +184,7 @@ fn meet_at_barriers(world: &mut World, prng: &mut Prng) -> Check {
     )?;
 
     // In the end, all nodes list the same registrations.
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     let registrations = |running: &RunningNode| -> Vec<_> {
         let entries = running.node.barriers();
         entries.map(|(name, node, registration)| (name.clone(), node, registration)).collect()

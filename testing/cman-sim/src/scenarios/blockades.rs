@@ -17,7 +17,7 @@ use cman_types::{
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{expect, kept_quorum, settle},
 };
 use crate::{
@@ -25,7 +25,7 @@ use crate::{
     deployment::layout::Layout,
     disk::{DiskMode, USUAL_LATENCY},
     locks::{Keepers, system::UNITS},
-    random_run::is_whole,
+    random_run::is_fully_formed,
     violation::{Check, Violation},
     witness,
     world::World,
@@ -48,7 +48,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let two_node = cluster(2, Arbiter::TwoNode, "");
     let three = cluster(3, Arbiter::Majority, "");
 
-    let cases: [(&str, &str, &Option<Cluster>, PlainPlay); 9] = [
+    let cases: [(&str, &str, &Option<Cluster>, PlainSteps); 9] = [
         (
             "holder",
             "FR-20: the holder leaves, and returns after the repair",
@@ -65,9 +65,9 @@ pub(super) fn all() -> Vec<Scenario> {
         ("needed-vote", "FR-20: it stays if the others need its vote", &three, needed_vote),
     ];
 
-    let scenario = |(name, text, cluster, play): (&str, _, &Option<Cluster>, PlainPlay)| {
-        let play = move |world: &mut World, _: &mut Prng| play(world);
-        Some(Scenario::new(format!("blockade-{name}"), text, cluster.clone()?, play))
+    let scenario = |(name, text, cluster, steps): (&str, _, &Option<Cluster>, PlainSteps)| {
+        let steps = move |world: &mut World, _: &mut Prng| steps(world);
+        Some(Scenario::new(format!("blockade-{name}"), text, cluster.clone()?, steps))
     };
     cases.into_iter().filter_map(scenario).collect()
 }
@@ -125,9 +125,13 @@ fn expect_services_on(keepers: &mut Keepers, world: &mut World, host: usize) -> 
 
 /// Runs for a long time. No node may stop, be fenced, or lose quorum.
 fn expect_no_departure(keepers: &mut Keepers, world: &mut World) -> Check {
-    let living = world.living();
+    let living = world.running_hosts();
     keepers.run(world, LONG)?;
-    expect(world, world.living() == living && keepers.machines.fenced.is_empty(), "all stay")?;
+    expect(
+        world,
+        world.running_hosts() == living && keepers.machines.fenced.is_empty(),
+        "all stay",
+    )?;
     kept_quorum(world, &living)
 }
 
@@ -141,11 +145,11 @@ fn broken_holder(world: &mut World) -> Check {
     move_service(world);
     expect_services_on(&mut keepers, world, 1)?;
     expect_no_departure(&mut keepers, world)?;
-    expect(world, world.living() == [1], "the broken node stays out")?;
+    expect(world, world.running_hosts() == [1], "the broken node stays out")?;
 
     world.set_state_unwritable(0, false);
     keepers.run(world, VIEW_CHANGE)?;
-    expect(world, is_whole(world) && world.living() == [0, 1], "it returns")
+    expect(world, is_fully_formed(world) && world.running_hosts() == [0, 1], "it returns")
 }
 
 fn hanging_standby(world: &mut World) -> Check {
@@ -159,7 +163,11 @@ fn hanging_standby(world: &mut World) -> Check {
 
     let starts = keepers.starts[SERVICE_A];
     keepers.until(world, LONG, "it starts again", |keepers| keepers.starts[SERVICE_A] > starts)?;
-    expect(world, world.living() == [0] && keepers.machines.fenced.is_empty(), "the standby left")?;
+    expect(
+        world,
+        world.running_hosts() == [0] && keepers.machines.fenced.is_empty(),
+        "the standby left",
+    )?;
     kept_quorum(world, &[0])
 }
 

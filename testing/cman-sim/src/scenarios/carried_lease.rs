@@ -15,7 +15,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        all_claim, expect, heal, hold_frames, lose_frames, split, start_hosts, token, wait_together,
+        all_have_quorum, expect, heal, hold_frames, lose_frames, split, start_hosts, token_timeout,
+        wait_together,
     },
 };
 use crate::{
@@ -44,16 +45,16 @@ pub(super) fn all() -> Vec<Scenario> {
 fn carried_lease(world: &mut World) -> Check {
     // The node that starts first becomes the coordinator.
     world.start(COORDINATOR);
-    wait_together(world, token(world) * 4, &[COORDINATOR])?;
+    wait_together(world, token_timeout(world) * 4, &[COORDINATOR])?;
     let founders: Vec<usize> = (0..NEWCOMER).collect();
     start_hosts(world, &founders);
-    wait_together(world, token(world) * 4, &founders)?;
+    wait_together(world, token_timeout(world) * 4, &founders)?;
     world.run_for(Duration::from_secs(5))?;
 
     admit_without_the_carrier(world)?;
     world.crash(EARLY);
     world.run_for(Duration::from_millis(700))?;
-    let both_have_quorum = all_claim(world, &[CARRIER, NEWCOMER]);
+    let both_have_quorum = all_have_quorum(world, &[CARRIER, NEWCOMER]);
     expect(
         world,
         both_have_quorum,
@@ -64,7 +65,7 @@ fn carried_lease(world: &mut World) -> Check {
     world.release();
     split(world, &[NEWCOMER]);
     start_hosts(world, &founders);
-    wait_together(world, token(world) * 4, &founders)?;
+    wait_together(world, token_timeout(world) * 4, &founders)?;
     heal(world)
 }
 

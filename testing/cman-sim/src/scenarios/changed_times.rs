@@ -9,7 +9,7 @@
 use super::{
     Scenario,
     helpers::{
-        SAFE, all_claim, allow_different_configurations, coordinator, expect, few_views,
+        SAFE, all_have_quorum, allow_different_configurations, coordinator, expect, few_views,
         nothing_changed, others, propose, settle, split, until, wait_together,
     },
     missed_switches::version,
@@ -95,7 +95,7 @@ fn death(world: &mut World) -> Check {
 
     world.crash(dead);
     wait_together(world, LONG, &rest)?;
-    expect(world, all_claim(world, &rest), "the others have quorum")
+    expect(world, all_have_quorum(world, &rest), "the others have quorum")
 }
 
 fn with_device(device_poll: Duration) -> Cluster {
@@ -131,5 +131,5 @@ fn missed_poll(world: &mut World, device_poll: Duration) -> Check {
     world.run_for(LONG)?;
     world.crash(1);
     world.run_for(LONG)?;
-    expect(world, all_claim(world, &[0]), "the device counts again")
+    expect(world, all_have_quorum(world, &[0]), "the device counts again")
 }

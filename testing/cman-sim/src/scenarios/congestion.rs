@@ -13,7 +13,7 @@ use cman_types::{Prng, lock::LockTerms};
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{PERCENT, SAFE, coordinator, deputy, expect, member, nothing_changed},
     message_helpers::stats,
     programs::Programs,
@@ -42,11 +42,11 @@ const FRAME_PAYLOAD_BYTES: u64 = 1270;
 const BYTES_PER_MEGABIT: u64 = 125_000;
 
 /// A scenario that takes the length of the queue in front of each cable, as the time to drain it.
-type QueuePlay = fn(&mut World, Duration) -> Check;
+type QueueSteps = fn(&mut World, Duration) -> Check;
 
 /// Scenarios that run with both a short and a long queue. Senders must adapt to the slowest link,
 /// and must not repeat units that are merely delayed.
-const ON_EACH_NETWORK: [(&str, &str, QueuePlay); 4] = [
+const ON_EACH_NETWORK: [(&str, &str, QueueSteps); 4] = [
     ("slow-port", "one member has 100 Mbit/s, and the sender a gigabit", |world, queue| {
         slow_port(world, queue, member)
     }),
@@ -61,7 +61,7 @@ const ON_EACH_NETWORK: [(&str, &str, QueuePlay); 4] = [
 
 /// The name, description, number of nodes and function of each scenario. The comments name the
 /// rules in `docs/spec` that a scenario tests.
-const CASES: [(&str, &str, usize, PlainPlay); 4] = [
+const CASES: [(&str, &str, usize, PlainSteps); 4] = [
     //
     (
         "flood-behind-safe-message",
@@ -78,14 +78,14 @@ const CASES: [(&str, &str, usize, PlainPlay); 4] = [
 pub(super) fn all() -> Vec<Scenario> {
     let mut all: Vec<_> = CASES.into_iter().map(Scenario::plain).collect();
 
-    for (name, text, play) in ON_EACH_NETWORK {
+    for (name, text, steps) in ON_EACH_NETWORK {
         // A short queue drops datagrams before it delays them much; a long one does the reverse.
         for (network, multicast, queue) in
             [("multicast-short-queue", true, 10 * MS), ("unicast-long-queue", false, 2 * SECOND)]
         {
             let cluster = Cluster { multicast, ..Cluster::plain(3) };
-            let play = move |world: &mut World, _: &mut Prng| play(world, queue);
-            all.push(Scenario::new(format!("{name}-{network}"), text, cluster, play));
+            let steps = move |world: &mut World, _: &mut Prng| steps(world, queue);
+            all.push(Scenario::new(format!("{name}-{network}"), text, cluster, steps));
         }
     }
 
@@ -130,7 +130,7 @@ fn slow_port(world: &mut World, queue: Duration, choose: fn(&World) -> usize) ->
     let mut programs = Programs::start(world)?;
     let slow = choose(world);
     let span = 4 * SECOND;
-    limit(world, &world.living(), 1000, queue);
+    limit(world, &world.running_hosts(), 1000, queue);
     limit(world, &[slow], 100, queue);
 
     programs.flood(&[deputy(world)], MESSAGE_BYTES);
@@ -149,7 +149,7 @@ fn slow_port(world: &mut World, queue: Duration, choose: fn(&World) -> usize) ->
 
 fn slow_links(world: &mut World, queue: Duration) -> Check {
     let mut programs = Programs::start(world)?;
-    let all = world.living();
+    let all = world.running_hosts();
     let span = 6 * SECOND;
     limit(world, &all, 20, queue);
 
@@ -176,7 +176,7 @@ fn large_messages(world: &mut World, queue: Duration) -> Check {
     let mut programs = Programs::start(world)?;
     let sender = member(world);
     let span = 20 * SECOND;
-    limit(world, &world.living(), 10, queue);
+    limit(world, &world.running_hosts(), 10, queue);
 
     programs.flood(&[sender], MIB);
     programs.run_for(world, span)?;
@@ -190,7 +190,7 @@ fn large_messages(world: &mut World, queue: Duration) -> Check {
 
 fn port_falls_back(world: &mut World) -> Check {
     let mut programs = Programs::start(world)?;
-    limit(world, &world.living(), 1000, 50 * MS);
+    limit(world, &world.running_hosts(), 1000, 50 * MS);
     programs.flood(&[deputy(world)], MESSAGE_BYTES);
     programs.run_for(world, 200 * MS)?;
 
@@ -221,7 +221,7 @@ fn expect_rate(
 
 fn random_loss(world: &mut World) -> Check {
     let mut programs = Programs::start(world)?;
-    limit(world, &world.living(), 200, 200 * MS);
+    limit(world, &world.running_hosts(), 200, 200 * MS);
     programs.flood(&[member(world)], MESSAGE_BYTES);
 
     world.network.quality.loss = 5 * PERCENT;
@@ -234,7 +234,7 @@ fn random_loss(world: &mut World) -> Check {
 
 fn distance(world: &mut World) -> Check {
     let mut programs = Programs::start(world)?;
-    limit(world, &world.living(), 50, SECOND);
+    limit(world, &world.running_hosts(), 50, SECOND);
     world.network.quality.latency = 25 * MS;
 
     programs.flood(&[member(world)], MESSAGE_BYTES);
@@ -246,7 +246,7 @@ fn distance(world: &mut World) -> Check {
 fn blocked_delivery(world: &mut World) -> Check {
     let mut programs = Programs::start(world)?;
     let sender = deputy(world);
-    limit(world, &world.living(), 200, 50 * MS);
+    limit(world, &world.running_hosts(), 200, 50 * MS);
     programs.flood(&[sender], MESSAGE_BYTES);
     programs.run_for(world, 200 * MS)?;
 

@@ -17,10 +17,11 @@ use cman_types::Instant;
 use std::rc::Rc;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{
-        all_claim, allow_different_configurations, coordinator, expect, lose_frames, settle, split,
-        start_hosts, status, stop_losing_frames, together, token, until, wait_together,
+        all_have_quorum, allow_different_configurations, coordinator, expect, lose_frames, settle,
+        split, start_hosts, status, stop_losing_frames, together, token_timeout, until,
+        wait_together,
     },
     quorum_device::with_slow_device,
 };
@@ -39,7 +40,7 @@ const MULTICAST: bool = true;
 
 /// The name, description, number of nodes and function of each scenario. The comments name the
 /// rules in `docs/spec` that a scenario tests.
-const CASES: [(&str, &str, usize, PlainPlay); 12] = [
+const CASES: [(&str, &str, usize, PlainSteps); 12] = [
     //
     (
         "copied-configuration",
@@ -209,7 +210,9 @@ fn restart(world: &mut World, host: usize) {
 fn start_new_nodes(world: &mut World, multicast: bool) -> Check {
     let newest = Cluster { multicast, ..unicast_file(world, 3, &[N2, N3, N4]) };
     start_with(world, newest, &[N3, N4]);
-    until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[N3, N4]))
+    until(world, token_timeout(world) * 4, "the new nodes have quorum", |world| {
+        all_have_quorum(world, &[N3, N4])
+    })
 }
 
 /// A cluster of three nodes gets two more. The operator copies the new file to one old node after
@@ -227,17 +230,17 @@ fn copied_configuration(world: &mut World) -> Check {
     for restarted in [N1, N2, N3] {
         for _ in 0..4 {
             start_hosts(world, &[N4, N5]);
-            world.run_for(token(world))?;
+            world.run_for(token_timeout(world))?;
         }
         world.crash(restarted);
         world.copy_config(restarted, &newer);
         world.start(restarted);
-        world.run_for(token(world) * 3)?;
+        world.run_for(token_timeout(world) * 3)?;
     }
 
     let all = [N1, N2, N3, N4, N5];
     start_hosts(world, &all);
-    until(world, token(world) * 40, "all have quorum", |world| all_claim(world, &all))
+    until(world, token_timeout(world) * 40, "all have quorum", |world| all_have_quorum(world, &all))
 }
 
 /// n3 and n4 have quorum. n1 and n2 start with two different older files, by which either of them
@@ -247,13 +250,13 @@ fn old_files_beside_a_quorum(world: &mut World) -> Check {
 
     let file_of_n1 = in_two_node_mode(unicast_file(world, 2, &[N1, N2]));
     start_with(world, file_of_n1, &[N1]);
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
 
     let file_of_n2 = in_two_node_mode(unicast_file(world, 1, &[N1, N2]));
     start_with(world, file_of_n2, &[N2]);
-    world.run_for(token(world) * 10)?;
+    world.run_for(token_timeout(world) * 10)?;
 
-    expect(world, all_claim(world, &[N2, N3, N4]), "the second old node joins the new ones")
+    expect(world, all_have_quorum(world, &[N2, N3, N4]), "the second old node joins the new ones")
 }
 
 /// n3 and n4 have quorum. n1 and n2 start with an older file that names only these two. Although no
@@ -263,9 +266,9 @@ fn complete_beside_a_quorum(world: &mut World, multicast: bool) -> Check {
 
     let old = Cluster { multicast, ..unicast_file(world, 1, &[N1, N2]) };
     start_with(world, old, &[N1, N2]);
-    world.run_for(token(world) * 10)?;
+    world.run_for(token_timeout(world) * 10)?;
 
-    expect(world, all_claim(world, &[N2, N3, N4]), "the second old node joins the new ones")
+    expect(world, all_have_quorum(world, &[N2, N3, N4]), "the second old node joins the new ones")
 }
 
 /// n3 was removed from the cluster, but runs with its old file and key. Its conflict with n2 must
@@ -283,12 +286,16 @@ fn removed_node_knows_a_member(world: &mut World) -> Check {
         world.hosts[host].keys = vec![NEW_KEY, OLD_KEY];
         start_with(world, newer.clone(), &[host]);
         if host == N4 {
-            wait_together(world, token(world) / 2, &[N1, N2, N4])?;
+            wait_together(world, token_timeout(world) / 2, &[N1, N2, N4])?;
         }
-        world.run_for(token(world) * 10)?;
+        world.run_for(token_timeout(world) * 10)?;
     }
 
-    expect(world, all_claim(world, &[N1, N2, N4]), "the nodes with the newer file have quorum")
+    expect(
+        world,
+        all_have_quorum(world, &[N1, N2, N4]),
+        "the nodes with the newer file have quorum",
+    )
 }
 
 /// The lease of n1 rests on a promise of n2. n2 takes over a file that no longer names n1, and
@@ -301,28 +308,30 @@ fn file_and_a_promise(world: &mut World) -> Check {
     start_with(world, old, &[N1, N2]);
     store_as_agreed(world, &Rc::new(newer), N3);
     world.start(N3);
-    until(world, token(world) * 4, "the old nodes have quorum", |world| {
-        all_claim(world, &[N1, N2])
+    until(world, token_timeout(world) * 4, "the old nodes have quorum", |world| {
+        all_have_quorum(world, &[N1, N2])
     })?;
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
 
     // n2 restarts on the side of n3, and takes over the newer file. Its disk is slow, so that it
     // sends a hello meanwhile. The hello tells n3 that n2 hears it, and n3 stops holding back
     // because of the conflict.
     world.heal();
     split(world, &[N1]);
-    world.set_disk_mode(N2, DiskMode::Works(token(world) / 8));
+    world.set_disk_mode(N2, DiskMode::Works(token_timeout(world) / 8));
     restart(world, N2);
 
     // A short cut keeps n2 from starting a view change with n3 now, which would delay their view
     // after the second restart.
-    world.run_for(token(world) / 10)?;
-    world.cut_for(token(world) / 5, vec![(N2, N3)]);
+    world.run_for(token_timeout(world) / 10)?;
+    world.cut_for(token_timeout(world) / 5, vec![(N2, N3)]);
     let is_stored = |world: &World| world.hosts[N2].cluster.config_version == 2;
-    until(world, token(world) * 4, "n2 has stored the configuration", is_stored)?;
+    until(world, token_timeout(world) * 4, "n2 has stored the configuration", is_stored)?;
 
     restart(world, N2);
-    until(world, token(world) * 10, "n2 and n3 have quorum", |world| all_claim(world, &[N2, N3]))
+    until(world, token_timeout(world) * 10, "n2 and n3 have quorum", |world| {
+        all_have_quorum(world, &[N2, N3])
+    })
 }
 
 /// n1 and n2 have the old file, but only n2 hears the nodes with the newer one. Since n2 knows of
@@ -333,14 +342,16 @@ fn known_to_a_candidate(world: &mut World) -> Check {
     let newer = multicast_file(world, 2, &[N3, N4]);
     start_with(world, old.clone(), &[N2]);
     start_with(world, newer.clone(), &[N3]);
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
 
     start_with(world, old, &[N1]);
-    world.run_for(token(world) * 2)?;
-    expect(world, !all_claim(world, &[N1]), "the old nodes have no quorum")?;
+    world.run_for(token_timeout(world) * 2)?;
+    expect(world, !all_have_quorum(world, &[N1]), "the old nodes have no quorum")?;
 
     start_with(world, newer, &[N4]);
-    until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[N3, N4]))
+    until(world, token_timeout(world) * 4, "the new nodes have quorum", |world| {
+        all_have_quorum(world, &[N3, N4])
+    })
 }
 
 /// n1 and n2 form a view, but have no quorum yet, because they have only just started and n5 is
@@ -350,13 +361,13 @@ fn known_to_a_member(world: &mut World) -> Check {
     let old = multicast_file(world, 1, &[N1, N2, N5]);
     let newer = multicast_file(world, 2, &[N3, N4]);
     start_with(world, old, &[N1, N2]);
-    wait_together(world, token(world), &[N1, N2])?;
+    wait_together(world, token_timeout(world), &[N1, N2])?;
 
     cut_between(world, coordinator(world), &[N3, N4]);
     start_with(world, newer, &[N3, N4]);
-    world.run_for(token(world) * 4)?;
+    world.run_for(token_timeout(world) * 4)?;
 
-    expect(world, all_claim(world, &[N3, N4]), "the new nodes have quorum")
+    expect(world, all_have_quorum(world, &[N3, N4]), "the new nodes have quorum")
 }
 
 /// n1 is refused by a quorum that has version 3 of the file. It must remember the refusal even
@@ -365,16 +376,16 @@ fn file_after_a_refusal(world: &mut World) -> Check {
     start_new_nodes(world, MULTICAST)?;
     let version_1 = multicast_file(world, 1, &[N1, N2]);
     start_with(world, version_1, &[N1]);
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
 
     // The quorum is cut off for the rest of the run, which is shorter than a refusal is remembered.
     split(world, &[N1, N2]);
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
     let version_2 = multicast_file(world, 2, &[N1, N2]);
     start_with(world, version_2, &[N2]);
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
 
-    expect(world, !all_claim(world, &[N1]), "the old nodes have no quorum")
+    expect(world, !all_have_quorum(world, &[N1]), "the old nodes have no quorum")
 }
 
 /// No node of the old file is missing when n1 and n2 start, so they could have quorum at once. The
@@ -383,15 +394,15 @@ fn without_a_common_node(world: &mut World) -> Check {
     let old = multicast_file(world, 1, &[N1, N2]);
     let newer = multicast_file(world, 2, &[N3, N4]);
     start_with(world, newer, &[N3, N4]);
-    until(world, token(world) * 4, "the new nodes have quorum", |world| {
-        all_claim(world, &[N3, N4])
+    until(world, token_timeout(world) * 4, "the new nodes have quorum", |world| {
+        all_have_quorum(world, &[N3, N4])
     })?;
 
-    world.run_for(token(world) / 100)?;
+    world.run_for(token_timeout(world) / 100)?;
     start_with(world, old, &[N1, N2]);
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
 
-    expect(world, all_claim(world, &[N3, N4]), "the new nodes keep quorum")
+    expect(world, all_have_quorum(world, &[N3, N4]), "the new nodes keep quorum")
 }
 
 /// n1 and n2 have quorum by a file that also names n4. n3 hears nothing from them, and has long
@@ -402,15 +413,15 @@ fn late_start(world: &mut World) -> Check {
     let pair = in_two_node_mode(unicast_file(world, 2, &[N3, N4]));
     start_with(world, old, &[N1, N2]);
     start_with(world, pair.clone(), &[N3]);
-    until(world, token(world) * 4, "the old nodes have quorum", |world| {
-        all_claim(world, &[N1, N2])
+    until(world, token_timeout(world) * 4, "the old nodes have quorum", |world| {
+        all_have_quorum(world, &[N1, N2])
     })?;
 
     // The random delay varies the time between the start of n4 and the next hello to it.
     let delay_percent = u32::try_from(world.prng.below(30)).unwrap_or(0);
-    world.run_for(token(world) * 3 + token(world) * delay_percent / 100)?;
+    world.run_for(token_timeout(world) * 3 + token_timeout(world) * delay_percent / 100)?;
     start_with(world, pair, &[N4]);
-    world.run_for(token(world) * 3)
+    world.run_for(token_timeout(world) * 3)
 }
 
 /// Only n3 is named in both files. It starts with the old file, and takes over the newer one a
@@ -420,7 +431,7 @@ fn taken_over(world: &mut World) -> Check {
     let old = unicast_file(world, 1, &[N1, N2, N3]);
     let newer = unicast_file(world, 2, &[N3, N4]);
     start_with(world, newer, &[N4]);
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
 
     // As after a reboot, the nodes do not know when their earlier promises end. So each waits for
     // the length of a lease after its start, which delays the quorum of n1 and n2.
@@ -430,9 +441,9 @@ fn taken_over(world: &mut World) -> Check {
     start_with(world, old.clone(), &[N3]);
 
     let delay_percent = u32::try_from(20 + world.prng.below(20)).unwrap_or(0);
-    world.run_for(token(world) * delay_percent / 100)?;
+    world.run_for(token_timeout(world) * delay_percent / 100)?;
     start_with(world, old, &[N1, N2]);
-    world.run_for(token(world) * 4)
+    world.run_for(token_timeout(world) * 4)
 }
 
 /// In two-node mode, a node may act alone only after it has met its partner. A view that the two
@@ -451,7 +462,9 @@ fn file_after_a_confirmation(world: &mut World) -> Check {
     let installer = |world: &World| {
         [N1, N2].into_iter().find(|&host| status(world, host).is_some_and(|status| status.working))
     };
-    until(world, token(world) * 2, "a node installs a view", |world| installer(world).is_some())?;
+    until(world, token_timeout(world) * 2, "a node installs a view", |world| {
+        installer(world).is_some()
+    })?;
     let (coordinator_host, other) = if installer(world) == Some(N1) { (N1, N2) } else { (N2, N1) };
 
     // The coordinator restarts with the newer file, passes it on, and crashes again.
@@ -459,13 +472,13 @@ fn file_after_a_confirmation(world: &mut World) -> Check {
     stop_losing_frames(world);
     start_with(world, pair, &[coordinator_host]);
     let is_stored = |world: &World| world.hosts[other].cluster.config_version == 2;
-    until(world, token(world) * 3, "the other node has stored the newer file", is_stored)?;
+    until(world, token_timeout(world) * 3, "the other node has stored the newer file", is_stored)?;
     world.crash(coordinator_host);
 
     // The other node completes the old view, and then finds itself alone.
-    wait_together(world, token(world) * 4, &[other])?;
-    world.run_for(token(world) * 2)?;
-    expect(world, !all_claim(world, &[other]), "it waits for all nodes")
+    wait_together(world, token_timeout(world) * 4, &[other])?;
+    world.run_for(token_timeout(world) * 2)?;
+    expect(world, !all_have_quorum(world, &[other]), "it waits for all nodes")
 }
 
 /// n3 and n4 get quorum by an old file, because they do not hear the nodes with the newer one. So
@@ -478,31 +491,31 @@ fn heard_one_way(world: &mut World) -> Check {
     }
     world.start(N1);
     start_with(world, old, &[N3, N4]);
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
 
     // The paths are cut in one direction only.
     world.cut(&[(N1, N3), (N1, N4), (N2, N3), (N2, N4)]);
-    until(world, token(world) * 6, "the old nodes have quorum", |world| {
-        all_claim(world, &[N3, N4])
+    until(world, token_timeout(world) * 6, "the old nodes have quorum", |world| {
+        all_have_quorum(world, &[N3, N4])
     })?;
 
     world.start(N2);
-    wait_together(world, token(world), &[N1, N2])?;
-    world.run_for(token(world))
+    wait_together(world, token_timeout(world), &[N1, N2])?;
+    world.run_for(token_timeout(world))
 }
 
 /// n2 crashes, and n1 keeps quorum while its next view waits for the vote of the quorum device (an
 /// external server). Then n3 starts for the first time, with a file that names only n3, and must
 /// not get quorum. `multicast` is the setting in that file.
 fn during_a_view_change(world: &mut World, multicast: bool) -> Check {
-    let timeout = token(world);
+    let timeout = token_timeout(world);
     start_hosts(world, &[N1, N2]);
-    until(world, timeout * 12, "two nodes have quorum", |world| all_claim(world, &[N1, N2]))?;
+    until(world, timeout * 12, "two nodes have quorum", |world| all_have_quorum(world, &[N1, N2]))?;
     world.run_for(timeout * 8)?;
 
     world.crash(N2);
     world.run_for(timeout * 3 / 2)?;
-    let is_waiting = !together(world, &[N1]) && all_claim(world, &[N1]);
+    let is_waiting = !together(world, &[N1]) && all_have_quorum(world, &[N1]);
     expect(world, is_waiting, "the first node keeps quorum, and waits for the device")?;
 
     let file = Cluster { device_votes: 0, multicast, ..unicast_file(world, 1, &[N3]) };

@@ -14,8 +14,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        PERCENT, coordinator, deputy, expect, heal, member, nothing_changed, others, settle, token,
-        until, wait_together,
+        PERCENT, coordinator, deputy, expect, heal, member, nothing_changed, others, settle,
+        token_timeout, until, wait_together,
     },
 };
 use crate::{
@@ -100,7 +100,7 @@ fn crash_in(world: &mut World, point: TriggerPoint) -> Check {
     world.crash(gone);
 
     // The time covers the detection of both crashes, and the interrupted ballot between them.
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
     let rest = others(world, &[proposer, gone]);
     wait_together(world, within, &rest)?;
     heal(world)
@@ -129,7 +129,7 @@ fn timed_crashes() -> Vec<Scenario> {
         //
         ("kill-9-half", "half of the cluster crashes at once, with the coordinator", |world| {
             let first = coordinator(world);
-            let rest = world.living().into_iter().filter(|&host| host != first);
+            let rest = world.running_hosts().into_iter().filter(|&host| host != first);
             core::iter::once(first).chain(rest).take(world.hosts.len() / 2).collect()
         }),
     ];
@@ -176,7 +176,7 @@ fn killed_daemons() -> Vec<Scenario> {
 
                 let rest = others(world, &victims);
                 wait_together(world, Duration::from_millis(100), &rest)?;
-                world.run_for(token(world) * 2)?;
+                world.run_for(token_timeout(world) * 2)?;
                 let is_kept = world.lost_quorum.is_empty();
                 expect(world, is_kept, "quorum was lost".to_owned())?;
                 heal(world)
@@ -204,7 +204,7 @@ fn reported_late(world: &mut World, _: &mut Prng) -> Check {
 
         world.hosts[host].last_will = will;
         world.send_last_will(host);
-        world.run_for(token(world))?;
+        world.run_for(token_timeout(world))?;
         nothing_changed(world)?;
     }
     Ok(())
@@ -226,7 +226,7 @@ fn hit_proposers(world: &mut World, prng: &mut Prng, faults: ProposerFaults) -> 
     for round in 0..faults.rounds {
         let point = faults.points[round as usize % faults.points.len()];
         // The fault lasts between one and four tokens.
-        let span = token(world) * (2 + round % 7) / 2;
+        let span = token_timeout(world) * (2 + round % 7) / 2;
         let fault = match round % 4 {
             0 => TriggeredFault::Crash { back_after: Some(span) },
             1 => TriggeredFault::CutOff(span),
@@ -237,8 +237,8 @@ fn hit_proposers(world: &mut World, prng: &mut Prng, faults: ProposerFaults) -> 
 
         let gone = if prng.below(2) == 0 { member(world) } else { coordinator(world) };
         world.crash(gone);
-        world.later(token(world) * 3, Action::Start(gone));
-        world.run_for(token(world) * 8)?;
+        world.later(token_timeout(world) * 3, Action::Start(gone));
+        world.run_for(token_timeout(world) * 8)?;
         heal(world)?;
     }
     Ok(())
@@ -249,7 +249,7 @@ fn hit_proposers(world: &mut World, prng: &mut Prng, faults: ProposerFaults) -> 
 /// Then the second proposal arrives. The checkers fail the run if the node installs that epoch
 /// again.
 fn twin_epoch(world: &mut World, _: &mut Prng) -> Check {
-    let timeout = token(world);
+    let timeout = token_timeout(world);
     let first = 0;
     let second = 1;
     let third = 2;
@@ -281,14 +281,14 @@ fn late_install(world: &mut World, prng: &mut Prng) -> Check {
     settle(world)?;
     // A quarter of the datagrams is late.
     let late = 25 * PERCENT;
-    let late_max = token(world) * 6 / 10;
+    let late_max = token_timeout(world) * 6 / 10;
     world.apply(Action::Quality(Quality { late, late_max, ..Quality::QUIET }));
 
     for _ in 0..12 {
         let host = if prng.below(2) == 0 { member(world) } else { coordinator(world) };
         world.crash(host);
         world.later(Duration::from_millis(prng.below(3000)), Action::Start(host));
-        world.run_for(token(world) * 4)?;
+        world.run_for(token_timeout(world) * 4)?;
     }
     heal(world)
 }

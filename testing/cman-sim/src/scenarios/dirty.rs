@@ -12,11 +12,11 @@ use cman_types::Prng;
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{
-        all_claim, coordinator, expect, hold_frames, is_holding, leave, lose_frames, member,
-        nothing_changed, others, settle, split, start_hosts, status, together, token, until,
-        wait_together, wait_whole,
+        all_have_quorum, coordinator, expect, hold_frames, is_holding, leave, lose_frames, member,
+        nothing_changed, others, settle, split, start_hosts, status, together, token_timeout,
+        until, wait_fully_formed, wait_together,
     },
 };
 use crate::{
@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The name, the text, the number of nodes, and what happens after they have settled.
-type Case = (&'static str, &'static str, usize, PlainPlay);
+type Case = (&'static str, &'static str, usize, PlainSteps);
 
 const CASES: [Case; 12] = [
     (
@@ -95,10 +95,10 @@ const CASES: [Case; 12] = [
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
-    let make = |(name, text, nodes, play): Case| {
+    let make = |(name, text, nodes, steps): Case| {
         Scenario::new(name, text, Cluster::plain(nodes), move |world: &mut World, _: &mut Prng| {
             settle(world)?;
-            play(world)
+            steps(world)
         })
     };
     CASES.into_iter().map(make).collect()
@@ -110,12 +110,12 @@ fn mark_dirty(world: &mut World, hosts: &[usize]) -> Check {
         let result = world.command(host, Command::SetDirty);
         expect(world, result.is_ok(), format!("host {host} is marked: {result:?}"))?;
     }
-    world.run_for(token(world) / 4)
+    world.run_for(token_timeout(world) / 4)
 }
 
 /// Waits until the node of this host has ended because it is disallowed.
 fn wait_disallowed(world: &mut World, host: usize) -> Check {
-    let within = token(world) * 3;
+    let within = token_timeout(world) * 3;
     until(world, within, &format!("host {host} ends"), |world| {
         !world.hosts[host].is_alive() && world.hosts[host].disallowed
     })
@@ -132,12 +132,12 @@ fn disallowed_nodes(world: &World, host: usize) -> Vec<u32> {
 /// paths that were cut.
 fn separate(world: &mut World, side: &[usize]) -> Result<Vec<(usize, usize)>, Violation> {
     let paths = split(world, side);
-    let within = token(world) * 6;
+    let within = token_timeout(world) * 6;
     wait_together(world, within, side)?;
     let others = others(world, side);
     wait_together(world, within, &others)?;
 
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     world.installed.clear();
     world.lost_quorum.clear();
     Ok(paths)
@@ -149,21 +149,21 @@ fn merge_quorate(world: &mut World) -> Check {
     mark_dirty(world, &[0, 1, 2])?;
     let paths = separate(world, &[away])?;
 
-    world.mend(&paths);
+    world.repair(&paths);
     wait_disallowed(world, away)?;
-    world.run_for(token(world) * 5)?;
+    world.run_for(token_timeout(world) * 5)?;
     nothing_changed(world)?;
-    let have_quorum = together(world, &rest) && all_claim(world, &rest);
+    let have_quorum = together(world, &rest) && all_have_quorum(world, &rest);
     expect(world, have_quorum, "the others go on")?;
 
     world.start(away);
-    wait_whole(world, token(world) * 5)
+    wait_fully_formed(world, token_timeout(world) * 5)
 }
 
 fn merge_even(world: &mut World) -> Check {
     mark_dirty(world, &[0, 1, 2, 3])?;
     let paths = separate(world, &[0, 1])?;
-    world.mend(&paths);
+    world.repair(&paths);
 
     // Neither half has quorum, so no node ends. Nor do they keep trying to merge.
     world.run_for(Duration::from_secs(120))?;
@@ -175,9 +175,9 @@ fn merge_even(world: &mut World) -> Check {
 
     // A restart makes a node clean.
     world.crash_together(&[2, 3]);
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     start_hosts(world, &[2, 3]);
-    wait_whole(world, token(world) * 5)?;
+    wait_fully_formed(world, token_timeout(world) * 5)?;
     let none = (0..4).all(|host| disallowed_nodes(world, host).is_empty());
     expect(world, none, "no node is disallowed any more")
 }
@@ -200,19 +200,19 @@ fn stall_until_disallowed(world: &mut World, away: usize) -> Check {
     let rest = others(world, &[away]);
     let stall_time = Duration::from_secs(10);
     world.stall(away, stall_time);
-    wait_together(world, token(world) * 2, &rest)?;
-    world.run_for(token(world))?;
+    wait_together(world, token_timeout(world) * 2, &rest)?;
+    world.run_for(token_timeout(world))?;
 
     world.installed.clear();
     world.lost_quorum.clear();
     world.run_for(stall_time)?;
     wait_disallowed(world, away)?;
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
 
     world.installed.retain(|(_, host)| *host != away);
     world.lost_quorum.retain(|(_, host)| *host != away);
     nothing_changed(world)?;
-    let have_quorum = together(world, &rest) && all_claim(world, &rest);
+    let have_quorum = together(world, &rest) && all_have_quorum(world, &rest);
     expect(world, have_quorum, "the others go on")
 }
 
@@ -222,21 +222,21 @@ fn short_stall(world: &mut World) -> Check {
     let ordinary = member(world);
 
     for host in [hub, ordinary] {
-        world.stall(host, token(world) * 8 / 10);
-        world.run_for(token(world) * 3)?;
-        let are_undisturbed = together(world, &[0, 1, 2]) && all_claim(world, &[0, 1, 2]);
+        world.stall(host, token_timeout(world) * 8 / 10);
+        world.run_for(token_timeout(world) * 3)?;
+        let are_undisturbed = together(world, &[0, 1, 2]) && all_have_quorum(world, &[0, 1, 2]);
         expect(world, are_undisturbed, "all are where they were")?;
     }
 
     // The third node stalls for longer than a token. The coordinator stalls too at first, so the
     // others cannot go on without the third node meanwhile. At most one node may end.
     let third = others(world, &[hub, ordinary]);
-    world.stall(hub, token(world) * 8 / 10);
+    world.stall(hub, token_timeout(world) * 8 / 10);
     for &host in &third {
-        world.stall(host, token(world) * 2);
+        world.stall(host, token_timeout(world) * 2);
     }
-    world.run_for(token(world) * 6)?;
-    let living = world.living().len();
+    world.run_for(token_timeout(world) * 6)?;
+    let living = world.running_hosts().len();
     expect(world, living >= 2, format!("{living} are running"))
 }
 
@@ -250,8 +250,8 @@ fn proposer_dies(world: &mut World) -> Check {
     world.arm(TriggerPoint::Recovers, TriggeredFault::Crash { back_after: None }, 1);
     world.crash(gone);
 
-    wait_together(world, token(world) * 6, &rest)?;
-    let have_quorum = all_claim(world, &rest);
+    wait_together(world, token_timeout(world) * 6, &rest)?;
+    let have_quorum = all_have_quorum(world, &rest);
     expect(world, have_quorum, "four of six go on")
 }
 
@@ -267,23 +267,23 @@ fn clean_mix(world: &mut World) -> Check {
 
         mark_dirty(world, &[dirty, rest[0]])?;
         let paths = separate(world, &away)?;
-        world.mend(&paths);
+        world.repair(&paths);
         wait_disallowed(world, dirty)?;
 
         let all: Vec<usize> = clean.iter().chain(&rest).copied().collect();
-        wait_together(world, token(world) * 40, &all)?;
+        wait_together(world, token_timeout(world) * 40, &all)?;
         world.lost_quorum.retain(|(_, host)| rest.contains(host));
         let kept = world.lost_quorum.is_empty();
         expect(world, kept, "the partition with quorum keeps it")?;
 
         // Restarts make both dirty nodes clean for the next round.
         world.start(dirty);
-        wait_whole(world, token(world) * 40)?;
+        wait_fully_formed(world, token_timeout(world) * 40)?;
         world.crash(rest[0]);
-        world.run_for(token(world) * 2)?;
+        world.run_for(token_timeout(world) * 2)?;
         world.start(rest[0]);
-        wait_whole(world, token(world) * 40)?;
-        world.run_for(token(world))?;
+        wait_fully_formed(world, token_timeout(world) * 40)?;
+        world.run_for(token_timeout(world))?;
     }
     Ok(())
 }
@@ -305,31 +305,31 @@ fn late_rejection(world: &mut World, sender: Sender) -> Check {
     let paths = separate(world, &[clean, dirty])?;
 
     hold_frames(world, "Reject", clean);
-    world.mend(&paths);
-    until(world, token(world) * 3, "a rejection is on its way", is_holding)?;
+    world.repair(&paths);
+    until(world, token_timeout(world) * 3, "a rejection is on its way", is_holding)?;
     world.script.get_or_insert_default().losses.clear();
 
     wait_disallowed(world, dirty)?;
-    wait_together(world, token(world) * 40, &others(world, &[dirty]))?;
+    wait_together(world, token_timeout(world) * 40, &others(world, &[dirty]))?;
     if sender == Sender::Leaves {
         let leaving = coordinator(world);
         leave(world, leaving)?;
-        wait_together(world, token(world), &others(world, &[dirty, leaving]))?;
+        wait_together(world, token_timeout(world), &others(world, &[dirty, leaving]))?;
     }
 
     mark_dirty(world, &[clean])?;
     world.installed.clear();
     world.lost_quorum.clear();
     world.release();
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     nothing_changed(world)
 }
 
 fn clean_halves(world: &mut World) -> Check {
     mark_dirty(world, &[0, 1])?;
     let paths = separate(world, &[0, 1])?;
-    world.mend(&paths);
-    wait_whole(world, token(world) * 5)
+    world.repair(&paths);
+    wait_fully_formed(world, token_timeout(world) * 5)
 }
 
 /// Two halves meet. One half is known to be dirty. In the other, a member has just become dirty,
@@ -337,7 +337,7 @@ fn clean_halves(world: &mut World) -> Check {
 fn unreported(world: &mut World) -> Check {
     let paths = separate(world, &[0, 1])?;
     // For four tokens, members reject a coordinator that they have lost.
-    world.run_for(token(world) * 4)?;
+    world.run_for(token_timeout(world) * 4)?;
     mark_dirty(world, &[0])?;
 
     let (dirty, its_coordinator) = if world.hosts[2].coordinates() { (3, 2) } else { (2, 3) };
@@ -346,9 +346,9 @@ fn unreported(world: &mut World) -> Check {
     let result = world.command(dirty, Command::SetDirty);
     expect(world, result.is_ok(), format!("it is marked: {result:?}"))?;
 
-    world.mend(&paths);
+    world.repair(&paths);
     let rest: Vec<usize> = others(world, &[dirty]);
-    wait_together(world, token(world) * 5, &rest)?;
+    wait_together(world, token_timeout(world) * 5, &rest)?;
     let views = world.installed.iter().filter(|(_, host)| *host == its_coordinator).count();
     expect(world, views == 1, format!("{views} views of its coordinator: it came at once"))?;
     wait_disallowed(world, dirty)
@@ -360,7 +360,7 @@ fn long_ago(world: &mut World) -> Check {
     let mut hosts = others(world, &[coordinator(world)]);
     hosts.sort_by_key(|&host| world.hosts[host].me().map(|me| (me.incarnation, me.node)));
     let [.., oldest, a, b] = hosts[..] else { return expect(world, false, "three members") };
-    let within = token(world) * 6;
+    let within = token_timeout(world) * 6;
 
     // The network splits into the side with quorum, the oldest of the three nodes, and the other
     // two.
@@ -378,7 +378,7 @@ fn long_ago(world: &mut World) -> Check {
     let quorum_coordinator = coordinator(world);
     let to_quorum = [(clean, quorum_coordinator), (quorum_coordinator, clean)];
     lose_frames(world, "Reject", None);
-    world.mend(&to_quorum);
+    world.repair(&to_quorum);
     let is_known = |world: &World| !disallowed_nodes(world, quorum_coordinator).is_empty();
     until(world, within, "the view with state is known", is_known)?;
     world.cut(&to_quorum);
@@ -389,9 +389,9 @@ fn long_ago(world: &mut World) -> Check {
     world.crash(dirty);
     wait_together(world, within, &[clean])?;
 
-    world.mend(&[(oldest, clean), (clean, oldest)]);
+    world.repair(&[(oldest, clean), (clean, oldest)]);
     wait_together(world, within, &[oldest, clean])?;
 
     world.heal();
-    wait_whole(world, within)
+    wait_fully_formed(world, within)
 }

@@ -4,8 +4,8 @@
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
-    helpers::{expect, member, nothing_changed, settle, token},
+    PlainSteps, Scenario,
+    helpers::{expect, member, nothing_changed, settle, token_timeout},
     message_helpers::{delivered_in_order, send},
 };
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The name, description, number of nodes and function of each scenario.
-const CASES: [(&str, &str, usize, PlainPlay); 2] = [
+const CASES: [(&str, &str, usize, PlainSteps); 2] = [
     // Besides the datagram with the message (its unit), only the record of its place in the common
     // order has to be sent (R-54o, R-164, R-173).
     ("quiet-stream", "a message costs its unit, its record, and little else", 3, quiet_stream),
@@ -44,8 +44,8 @@ fn measure_traffic(world: &mut World) -> Result<(u64, u64), Violation> {
         keys.push(send(world, sender, 64)?);
         world.run_for(Duration::from_millis(10))?;
     }
-    world.run_for(token(world) / 2)?;
-    delivered_in_order(world, &world.living(), &keys)?;
+    world.run_for(token_timeout(world) / 2)?;
+    delivered_in_order(world, &world.running_hosts(), &keys)?;
 
     Ok((datagrams(world) - datagrams_before, bytes(world) - bytes_before))
 }
@@ -61,7 +61,9 @@ fn distant_sites(world: &mut World) -> Check {
     settle(world)?;
     let (_, local_bytes) = measure_traffic(world)?;
 
-    for round_trip in [Duration::from_millis(20), Duration::from_millis(100), token(world) / 12] {
+    for round_trip in
+        [Duration::from_millis(20), Duration::from_millis(100), token_timeout(world) / 12]
+    {
         // Each direction takes between 45 % and 50 % of the round trip.
         let latency = round_trip * 9 / 20;
         let jitter = round_trip / 20;

@@ -16,11 +16,11 @@
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{
         PERCENT_LOST, all_hosts, coordinator, deputy, expect, few_views, heal, kept_quorum, leave,
         lose_frames, member, others, paths_from, paths_to, paths_to_and_from, settle,
-        stop_losing_frames, token, until, wait_together,
+        stop_losing_frames, token_timeout, until, wait_together,
     },
 };
 use crate::{
@@ -33,7 +33,7 @@ use crate::{
 
 /// The name, description, number of nodes and function of each scenario. The comments name the
 /// rules in `docs/spec` that a scenario tests.
-const CASES: [(&str, &str, usize, PlainPlay); 18] = [
+const CASES: [(&str, &str, usize, PlainSteps); 18] = [
     //
     (
         "deputy-with-a-short-lease",
@@ -150,7 +150,7 @@ const CASES: [(&str, &str, usize, PlainPlay); 18] = [
         "deputy-against-deputy",
         "two deputies leave each other out, and then meet: the higher ballot keeps quorum",
         7,
-        |world| deputies_meet(world, token(world) / 5),
+        |world| deputies_meet(world, token_timeout(world) / 5),
     ),
     //
     (
@@ -166,7 +166,7 @@ pub(super) fn all() -> Vec<Scenario> {
 }
 
 fn percent_of_token(world: &World, percent: u32) -> Duration {
-    token(world) * percent / 100
+    token_timeout(world) * percent / 100
 }
 
 /// Ends all faults, and waits until the evictions of earlier rounds delay no node's rejoin.
@@ -183,7 +183,7 @@ fn short_lease(world: &mut World) -> Check {
         settle(world)?;
         let hub = coordinator(world);
         let last = member(world);
-        let timeout = token(world);
+        let timeout = token_timeout(world);
 
         // While the coordinator lacks fresh replies of a majority, it gives only short leases.
         for host in others(world, &[hub, last]) {
@@ -236,14 +236,14 @@ pub(crate) fn receive_briefly(
 
     world.lost_quorum.clear();
     world.cut(&paths_to(world, deaf));
-    let timeout = token(world);
+    let timeout = token_timeout(world);
     world.run_for(deaf_for)?;
 
     world.cut(&to_relays);
-    world.mend(&direct);
+    world.repair(&direct);
     world.run_for(world.cluster().heartbeat_interval())?;
     world.cut(&direct);
-    world.mend(&to_relays);
+    world.repair(&to_relays);
 
     wait_together(world, timeout * 4, &rest)?;
     kept_quorum(world, &rest)
@@ -258,7 +258,7 @@ fn deaf_until_some_give_up(world: &mut World) -> Check {
     let have_given_up = receive_again_when_given_up(world, deaf_for, 2)?;
     expect(world, have_given_up, "two members look for another view")?;
 
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     kept_quorum(world, &rest)?;
     few_views(world, 1)?;
     heal(world)
@@ -275,7 +275,7 @@ pub(crate) fn receive_again_when_given_up(
     unheard_count: usize,
 ) -> Result<bool, Violation> {
     let hub = coordinator(world);
-    let timeout = token(world);
+    let timeout = token_timeout(world);
     let mut unheard_hosts = others(world, &[hub, deputy(world)]);
     unheard_hosts.truncate(unheard_count);
     let inbound = paths_to(world, hub);
@@ -286,7 +286,7 @@ pub(crate) fn receive_again_when_given_up(
     world.run_for(deaf_for)?;
 
     lose_frames(world, "Relay", None);
-    world.mend(&heard);
+    world.repair(&heard);
     world.run_for(world.cluster().token / 40)?;
     world.cut(&heard);
     stop_losing_frames(world);
@@ -297,7 +297,7 @@ pub(crate) fn receive_again_when_given_up(
         running.any(|running| running.node.is_working())
     };
     let have_given_up = world.run_while(world.now + nanos(timeout), is_any_still_in_view)?;
-    world.mend(&inbound);
+    world.repair(&inbound);
     Ok(have_given_up)
 }
 
@@ -316,7 +316,7 @@ fn small_part(world: &mut World) -> Check {
         lose_frames(world, "FlushReply", Some((host, hub)));
     }
     leave(world, leaving)?;
-    world.run_for(token(world) * 5)?;
+    world.run_for(token_timeout(world) * 5)?;
 
     kept_quorum(world, &rest)?;
     stop_losing_frames(world);
@@ -330,7 +330,7 @@ fn blames_a_laggard(world: &mut World) -> Check {
     settle(world)?;
     let hub = coordinator(world);
     let laggard = member(world);
-    let timeout = token(world);
+    let timeout = token_timeout(world);
     let unheard = others(world, &[hub, laggard]);
 
     // Only the acknowledgements of the laggard are lost. It has contact, so it asks for no relay.
@@ -356,7 +356,7 @@ fn after_a_gap(world: &mut World) -> Check {
     settle(world)?;
     let hub = coordinator(world);
     let unheard = member(world);
-    let timeout = token(world);
+    let timeout = token_timeout(world);
     let heard = others(world, &[hub, unheard]).into_iter().map(|host| (host, hub));
     let heard: Vec<(usize, usize)> = heard.collect();
 
@@ -364,7 +364,7 @@ fn after_a_gap(world: &mut World) -> Check {
     world.cut(&paths_to_and_from(world, hub));
     world.run_for(percent_of_token(world, 60))?;
 
-    world.mend(&heard);
+    world.repair(&heard);
     world.run_for(timeout / 8)?;
     world.cut(&heard);
 
@@ -404,7 +404,7 @@ pub(crate) fn crash_both_hubs(world: &mut World, pause: Duration) -> Result<bool
     let has_proposed = newest_ballot(world) > before;
 
     world.crash(first_deputy);
-    wait_together(world, token(world) * 4, &rest)?;
+    wait_together(world, token_timeout(world) * 4, &rest)?;
     few_views(world, 1 + usize::from(has_proposed))?;
     heal(world)?;
     Ok(has_proposed)
@@ -424,8 +424,8 @@ fn unheard_by_deputy(world: &mut World, unheard_count: usize) -> Check {
     let paths: Vec<_> = members[..unheard_count].iter().map(|&host| (host, first_deputy)).collect();
     world.cut(&paths);
 
-    wait_together(world, token(world) * 2, &rest)?;
-    world.run_for(token(world) * 2)?;
+    wait_together(world, token_timeout(world) * 2, &rest)?;
+    world.run_for(token_timeout(world) * 2)?;
     kept_quorum(world, &rest)?;
     heal(world)
 }
@@ -440,12 +440,12 @@ fn cut_off_after_outage(world: &mut World) -> Check {
     let rest = others(world, &[lost]);
 
     world.cut_for(percent_of_token(world, 40), paths_to_and_from(world, hub));
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     world.lost_quorum.clear();
 
     lose_frames(world, "Relay", None);
     world.cut(&between(&[hub], &[lost]));
-    wait_together(world, token(world) * 4, &rest)?;
+    wait_together(world, token_timeout(world) * 4, &rest)?;
     kept_quorum(world, &rest)?;
 
     stop_losing_frames(world);
@@ -465,11 +465,11 @@ fn one_echo(world: &mut World) -> Check {
     world.cut(&paths_from(world, hub));
     world.run_for(percent_of_token(world, 35))?;
 
-    world.mend(&[(hub, first_deputy)]);
-    world.run_for(token(world) / 10)?;
+    world.repair(&[(hub, first_deputy)]);
+    world.run_for(token_timeout(world) / 10)?;
     world.cut(&[(hub, first_deputy)]);
 
-    wait_together(world, token(world) * 4, &rest)?;
+    wait_together(world, token_timeout(world) * 4, &rest)?;
     kept_quorum(world, &rest)?;
     let view = world.hosts[first_deputy].view();
     let deputy_has_proposed =
@@ -491,7 +491,7 @@ fn without_messages(world: &mut World, unaware_count: usize) -> Check {
     for _ in 0..2 {
         start_new_round(world)?;
         let hub = coordinator(world);
-        let gap = token(world) / 4;
+        let gap = token_timeout(world) / 4;
         let rest = others(world, &[hub]);
         let lagging = &rest[3..];
 
@@ -507,12 +507,12 @@ fn without_messages(world: &mut World, unaware_count: usize) -> Check {
         let has_given_up = |world: &World| {
             world.hosts[hub].running.as_ref().is_some_and(|running| !running.node.is_working())
         };
-        until(world, token(world) * 8, "the coordinator gives up", has_given_up)?;
+        until(world, token_timeout(world) * 8, "the coordinator gives up", has_given_up)?;
 
         // Large datagrams get through again. The coordinator could now propose a view with only the
         // members that did not lag, and these must not follow it.
         world.heal();
-        world.run_for(token(world) * 2)?;
+        world.run_for(token_timeout(world) * 2)?;
         kept_quorum(world, &rest)?;
         stop_losing_frames(world);
         world.set_load(None);
@@ -526,8 +526,8 @@ fn lossy_coordinator(world: &mut World) -> Check {
     for percent in [90, 95, 98] {
         start_new_round(world)?;
         let hub = coordinator(world);
-        world.lose_for(token(world) * 4, paths_to(world, hub), percent * PERCENT_LOST);
-        world.run_for(token(world) * 4)?;
+        world.lose_for(token_timeout(world) * 4, paths_to(world, hub), percent * PERCENT_LOST);
+        world.run_for(token_timeout(world) * 4)?;
     }
     heal(world)
 }
@@ -539,7 +539,7 @@ fn against_each_other(world: &mut World) -> Check {
     let hub = coordinator(world);
     let first_deputy = deputy(world);
     let third = member(world);
-    let timeout = token(world);
+    let timeout = token_timeout(world);
 
     // The third node hears the coordinator only through the deputy, as its relay.
     world.cut(&[(hub, third)]);
@@ -552,7 +552,7 @@ fn against_each_other(world: &mut World) -> Check {
     world.run_while(world.now + nanos(timeout * 2), |world| {
         world.hosts[first_deputy].proposing == before
     })?;
-    world.mend(&[(hub, third)]);
+    world.repair(&[(hub, third)]);
 
     world.run_for(timeout)?;
     kept_quorum(world, &[first_deputy, third])?;
@@ -568,7 +568,7 @@ fn deputies_meet(world: &mut World, pause: Duration) -> Check {
     let first_deputy = deputy(world);
     let rival = member(world);
     let apart = between(&[first_deputy], &[rival]);
-    let timeout = token(world);
+    let timeout = token_timeout(world);
     let old_proposals = [first_deputy, rival].map(|host| (host, world.hosts[host].proposing));
 
     world.cut(&apart);
@@ -588,7 +588,7 @@ fn deputies_meet(world: &mut World, pause: Duration) -> Check {
     } else {
         rival
     };
-    world.mend(&apart);
+    world.repair(&apart);
     world.run_for(timeout * 2)?;
 
     kept_quorum(world, &others(world, &[hub, first_deputy, rival]))?;

@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use super::{
     Scenario,
-    helpers::{all_claim, expect, leave, settle, split, start_hosts, token},
+    helpers::{all_have_quorum, expect, leave, settle, split, start_hosts, token_timeout},
 };
 use crate::{
     cluster::Cluster,
@@ -17,7 +17,7 @@ use crate::{
         ATTEMPT_MAX, Machines, Method,
         rounds::{outage, random_faults, wait_fenced},
     },
-    random_run::is_whole,
+    random_run::is_fully_formed,
     violation::{Check, Violation},
     world::World,
 };
@@ -107,7 +107,7 @@ fn failures(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
     machines.fenced.clear();
     machines.failures_left = 3;
     leave(world, 4)?;
-    machines.run(world, token(world))?;
+    machines.run(world, token_timeout(world))?;
     machines.power_off(world, 3);
     wait_for_agent(machines, world)?;
     expect_fenced_once(machines, world, vec![3])?;
@@ -156,13 +156,15 @@ fn returns(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check
 fn late_report(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
     // Nodes are fenced only on request.
     machines.settings.after_loss = Duration::MAX;
-    machines.boots_within = Some(token(world));
+    machines.boots_within = Some(token_timeout(world));
     machines.run(world, ATTEMPT_MAX)?;
 
     // Host 0 fences host 2.
     machines.request(world, 0, 2);
-    machines.run(world, token(world) * 2)?;
-    machines.run_until(world, ATTEMPT_MAX, |_, world| is_whole(world) && all_claim(world, &[2]))?;
+    machines.run(world, token_timeout(world) * 2)?;
+    machines.run_until(world, ATTEMPT_MAX, |_, world| {
+        is_fully_formed(world) && all_have_quorum(world, &[2])
+    })?;
 
     split(world, &[2]);
     machines.run(world, ATTEMPT_MAX)
@@ -176,7 +178,7 @@ fn two_nodes(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Che
     split(world, &[0]);
 
     let one_has_won = |machines: &Machines, world: &World| {
-        [0, 1].iter().any(|host| machines.is_off(1 - host) && all_claim(world, &[*host]))
+        [0, 1].iter().any(|host| machines.is_off(1 - host) && all_have_quorum(world, &[*host]))
     };
     let survives = machines.run_until(world, ATTEMPT_MAX * 4, one_has_won)?;
     expect(world, survives, "one node acts when the other one is off")

@@ -11,11 +11,11 @@ use std::collections::BTreeSet;
 
 use super::{
     Scenario,
-    helpers::{coordinator, expect, heal, member, settle, token, until, wait_whole},
+    helpers::{coordinator, expect, heal, member, settle, token_timeout, until, wait_fully_formed},
 };
 use crate::{
     cluster::Cluster,
-    random_run::{is_whole, liveness_bound},
+    random_run::{is_fully_formed, liveness_bound},
     violation::Check,
     world::{World, action::Action, clients::pid},
 };
@@ -124,13 +124,13 @@ fn random_clients(world: &mut World, prng: &mut Prng) -> Check {
     }
 
     heal(world)?;
-    until(world, token(world) * 2, "all agree on all groups", |world| {
+    until(world, token_timeout(world) * 2, "all agree on all groups", |world| {
         let is_syncing = |host: &usize| {
             world.hosts[*host].running.as_ref().is_none_or(|running| running.node.is_syncing())
         };
-        is_whole(world) && !world.living().iter().any(is_syncing)
+        is_fully_formed(world) && !world.running_hosts().iter().any(is_syncing)
     })?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     world.check_idle(coordinator(world))?;
 
     let groups = groups_with_members(world);
@@ -139,11 +139,11 @@ fn random_clients(world: &mut World, prng: &mut Prng) -> Check {
 
     // The checker compares the events of a view when it ends, so a crash ends the last one.
     world.crash(member(world));
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     let compared = world.groups.compared();
     world.log_world(&format!("{compared} events compared"));
     expect(world, compared >= COMPARED_MIN, format!("only {compared} events were compared"))?;
-    wait_whole(world, liveness_bound(token(world)))
+    wait_fully_formed(world, liveness_bound(token_timeout(world)))
 }
 
 fn groups_with_members(world: &World) -> BTreeSet<GroupName> {

@@ -14,7 +14,7 @@ use core::time::Duration;
 use super::{
     Scenario,
     fencing::{Round, in_rounds},
-    helpers::{all_claim, expect, token},
+    helpers::{all_have_quorum, expect, token_timeout},
 };
 use crate::{
     clock::nanos,
@@ -54,10 +54,10 @@ pub(super) fn all() -> Vec<Scenario> {
 /// Even if no program can be stopped, an outage up to the length that the product calls harmless
 /// must reset no machine.
 fn short_outage(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {
-    let all = world.living();
+    let all = world.running_hosts();
     machines.unstoppable.clone_from(&all);
     let patience = machines.stop_time + Guard::gives_up_after(WATCHDOG);
-    let longest_harmless = Guard::outage_within(&Timing::new(token(world)), patience);
+    let longest_harmless = Guard::outage_within(&Timing::new(token_timeout(world)), patience);
 
     for span in [longest_harmless, Duration::from_nanos(prng.below(nanos(longest_harmless)))] {
         // The pause is long, because nodes that fail in quick succession have to wait before they
@@ -73,7 +73,7 @@ fn short_outage(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> 
         }
 
         machines.run(world, WATCHDOG * 2)?;
-        let is_unharmed = machines.fenced.is_empty() && all_claim(world, &all);
+        let is_unharmed = machines.fenced.is_empty() && all_have_quorum(world, &all);
         expect(world, is_unharmed, format!("{span:?} reset {:?}", machines.fenced))?;
     }
     Ok(())
@@ -116,7 +116,7 @@ fn new_view(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
     // Host 4 dies. Halfway through the wait for its guard, host 3 leaves, which changes the view.
     machines.run(world, ATTEMPT_MAX)?;
     machines.power_off(world, 4);
-    machines.run(world, token(world) + reset_time / 2)?;
+    machines.run(world, token_timeout(world) + reset_time / 2)?;
     _ = world.command(3, Command::Leave { remove: false });
 
     let is_early = machines.run_until(world, reset_time * 9 / 10, is_fenced)?;

@@ -13,14 +13,14 @@ use cman_types::FeatureLevel;
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
-    helpers::{all_claim, expect, kept_quorum, leave, others, split, token, until},
+    PlainSteps, Scenario,
+    helpers::{all_have_quorum, expect, kept_quorum, leave, others, split, token_timeout, until},
     witness::{acts_alone, away, on_store, one_continues, wait_for_votes},
 };
 use crate::{
     cluster::Cluster,
     violation::Check,
-    witness::{self, Way, all_have_votes, set_way},
+    witness::{self, StoreAccess, all_have_votes, set_store_access},
     world::{Cable, World},
 };
 
@@ -43,7 +43,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let slow_pair = cluster(2, TOKEN * 6, FeatureLevel::WITNESS);
     let four = cluster(4, TOKEN, FeatureLevel::SOLE_VOTE);
 
-    let cases: [(&str, &str, &Cluster, PlainPlay); 13] = [
+    let cases: [(&str, &str, &Cluster, PlainSteps); 13] = [
         ("pulled-cable", "W-17: the node with a carrier wins", &pair, pulled_cable),
         (
             "long-token-tie",
@@ -78,8 +78,8 @@ pub(super) fn all() -> Vec<Scenario> {
     let stores = [("", witness::add as fn(&mut World)), ("disk-", witness::add_disk)];
     let mut scenarios = Vec::new();
     for (prefix, add) in stores {
-        for (name, text, cluster, play) in cases {
-            scenarios.push(on_store(add, &format!("{prefix}{name}"), text, cluster.clone(), play));
+        for (name, text, cluster, steps) in cases {
+            scenarios.push(on_store(add, &format!("{prefix}{name}"), text, cluster.clone(), steps));
         }
     }
     scenarios
@@ -96,14 +96,15 @@ fn each_victim_loses(
     for round in 0..6_u8 {
         let victim = usize::from(round % 2);
         let survivor = 1 - victim;
-        set_way(world, victim, Way::default());
-        let slow_path = Way { there: Duration::from_millis(20), ..Way::default() };
-        set_way(world, survivor, slow_path);
+        set_store_access(world, victim, StoreAccess::default());
+        let slow_path =
+            StoreAccess { request_delay: Duration::from_millis(20), ..StoreAccess::default() };
+        set_store_access(world, survivor, slow_path);
         world.run_for(LONG + POLL * round.into() / 7)?;
         wait_for_votes(world)?;
 
         fault(world, victim)?;
-        let within = TAKEOVER + (token(world) - TOKEN) * 2 + extra;
+        let within = TAKEOVER + (token_timeout(world) - TOKEN) * 2 + extra;
         one_continues(world, within, &[&[survivor]])?;
     }
     Ok(())
@@ -272,14 +273,14 @@ fn handover_split(world: &mut World) -> Check {
     world.run_for(LONG / 4)?;
     split(world, &[0]);
     world.run_for(LONG)?;
-    expect(world, acts_alone(world, &[1]) && !all_claim(world, &[0]), "only the partner acts")
+    expect(world, acts_alone(world, &[1]) && !all_have_quorum(world, &[0]), "only the partner acts")
 }
 
 /// Host 1 cannot reach the store, or its writes fail. Host 0 must keep the vote, and so survive the
 /// crash of host 1.
 fn useless_partner(world: &mut World) -> Check {
-    for broken_path in [away(), Way { holds_writes: true, ..Way::default() }] {
-        set_way(world, 1, broken_path);
+    for broken_path in [away(), StoreAccess { holds_writes: true, ..StoreAccess::default() }] {
+        set_store_access(world, 1, broken_path);
         join_survivor_without_store(world)?;
         world.run_for(LONG)?;
     }

@@ -1,7 +1,7 @@
 //! Steps that many scenarios share: injecting faults, waiting, checking, and choosing hosts.
 //!
 //! A host is a simulated machine, given as an index into `world.hosts`. A view is the agreed list
-//! of members, and a cluster is "whole" when all running nodes are in one view.
+//! of members, and a cluster is "fully formed" when all running nodes are in one view.
 //!
 //! The world records each installed view in `installed`, and each loss of quorum in `lost_quorum`.
 //! Several checks read these records, so they cover the time since [`settle`] or the scenario last
@@ -16,7 +16,7 @@ use crate::{
     cluster::Cluster,
     faults,
     permanent_faults::form,
-    random_run::{become_whole, is_whole, liveness_bound},
+    random_run::{become_fully_formed, is_fully_formed, liveness_bound},
     violation::{Check, Violation},
     world::{World, script::Loss},
 };
@@ -64,7 +64,7 @@ pub(crate) fn until(
 
 /// The token timeout, after which a silent member counts as dead. Scenarios give most times as
 /// multiples of it. A configured tolerance for outages lengthens it.
-pub(crate) fn token(world: &World) -> Duration {
+pub(crate) fn token_timeout(world: &World) -> Duration {
     world.cluster().silence_limit()
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn coordinator(world: &World) -> usize {
 /// The host of a member that is neither the coordinator nor its deputy. Host 0 if there is none.
 pub(crate) fn member(world: &World) -> usize {
     let hubs = [faults::coordinator(world), faults::deputy(world)];
-    let mut ordinary = world.living();
+    let mut ordinary = world.running_hosts();
     ordinary.retain(|&host| !hubs.contains(&Some(host)));
     ordinary.last().copied().unwrap_or(0)
 }
@@ -160,20 +160,20 @@ pub(crate) fn start_hosts(world: &mut World, hosts: &[usize]) {
 /// Forms the cluster, lets it run for a while, and clears the records of views and of lost quorum.
 pub(crate) fn settle(world: &mut World) -> Check {
     form(world)?;
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     world.installed.clear();
     world.lost_quorum.clear();
     Ok(())
 }
 
-/// Ends all faults and starts all nodes. Fails unless the cluster becomes whole in time.
+/// Ends all faults and starts all nodes. Fails unless the cluster is fully formed in time.
 pub(crate) fn heal(world: &mut World) -> Check {
     world.heal();
     for host in 0..world.hosts.len() {
         world.start(host);
     }
-    let bound = liveness_bound(token(world));
-    become_whole(world, bound)
+    let bound = liveness_bound(token_timeout(world));
+    become_fully_formed(world, bound)
 }
 
 /// Fails if any new view or any loss of quorum is on record.
@@ -228,7 +228,7 @@ pub(crate) fn wait_together(world: &mut World, within: Duration, hosts: &[usize]
 
     let has_waited = hosts.iter().any(|&host| world.hosts[host].has_waited());
     expect(world, has_waited, format!("not within {} ms: {what}", within.as_millis()))?;
-    let wait = world.cluster().timing().silence_wait() + token(world);
+    let wait = world.cluster().timing().silence_wait() + token_timeout(world);
     until(world, wait, &what, |world| together(world, hosts))?;
 
     let have_enough_votes = hosts
@@ -243,13 +243,13 @@ pub(crate) fn wait_together(world: &mut World, within: Duration, hosts: &[usize]
 }
 
 /// Whether each of these hosts reports that it has quorum.
-pub(crate) fn all_claim(world: &World, hosts: &[usize]) -> bool {
+pub(crate) fn all_have_quorum(world: &World, hosts: &[usize]) -> bool {
     hosts.iter().all(|&host| world.hosts[host].claims_quorum(world.now))
 }
 
-/// Waits until the cluster is whole.
-pub(crate) fn wait_whole(world: &mut World, within: Duration) -> Check {
-    if is_whole(world) { Ok(()) } else { become_whole(world, within) }
+/// Waits until the cluster is fully formed: all running nodes are in one view.
+pub(crate) fn wait_fully_formed(world: &mut World, within: Duration) -> Check {
+    if is_fully_formed(world) { Ok(()) } else { become_fully_formed(world, within) }
 }
 
 /// Cuts the network between the hosts of `side` and the rest. Returns the paths that were cut.

@@ -22,7 +22,7 @@ use cman_types::{
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{expect, others, settle, split},
     locks::{PATIENCE, first_holder},
 };
@@ -38,15 +38,15 @@ const LOCK: usize = 0;
 const SEED: u64 = 1;
 
 /// The name, description and function of each scenario with three nodes and one service.
-const CASES: [(&str, &str, PlainPlay); 3] = [
+const CASES: [(&str, &str, PlainSteps); 3] = [
     ("keeper-busy-mount", "KP-04, KP-06: a file system that is to move stays busy", busy_mount),
     ("keeper-kill", "KP-05: the holder is cut off, and its systemd hangs", hanging_systemd),
     ("keeper-stray", "KP-10: a unit was started by hand", stray),
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
-    let case = |(name, text, play): (&str, &'static str, PlainPlay)| {
-        Scenario::new(name, text, cluster(3), move |world, _| play(world))
+    let case = |(name, text, steps): (&str, &'static str, PlainSteps)| {
+        Scenario::new(name, text, cluster(3), move |world, _| steps(world))
     };
 
     let layout = Layout::new(3, Arbiter::Majority, FenceKind::Unfenced);
@@ -73,20 +73,20 @@ pub(super) fn all() -> Vec<Scenario> {
         .collect()
 }
 
-/// Builds a scenario that installs a cluster with this layout, and then calls `play`. `play`
+/// Builds a scenario that installs a cluster with this layout, and then calls `steps`. `steps`
 /// returns `false` if the cluster was not healthy enough for it to begin, which fails the scenario.
 /// The result is `None` if the layout gives no valid configuration.
 fn deployed(
     name: String,
     text: &'static str,
     layout: Layout,
-    play: impl Fn(&mut Deployment<'_>) -> Result<bool, Violation> + Send + Sync + 'static,
+    steps: impl Fn(&mut Deployment<'_>) -> Result<bool, Violation> + Send + Sync + 'static,
 ) -> Option<Scenario> {
     let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
     Some(Scenario::new(name, text, cluster, move |world, prng| {
         let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
         deployment.install()?;
-        let was_healthy = play(&mut deployment)?;
+        let was_healthy = steps(&mut deployment)?;
         expect(world, was_healthy, "a new cluster is healthy, and has a standby")
     }))
 }

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use super::{
     Scenario,
-    helpers::{expect, member, others, split, token, wait_together},
+    helpers::{expect, member, others, split, token_timeout, wait_together},
 };
 use crate::{
     cluster::Cluster,
@@ -75,14 +75,14 @@ fn heal_halves(world: &mut World) -> Check {
     let right = others(world, &left);
 
     let paths = split(world, &left);
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
     wait_together(world, within, &left)?;
     wait_together(world, within, &right)?;
 
     // For four tokens, members reject a coordinator that has fallen silent.
-    let apart = token(world) * 5;
+    let apart = token_timeout(world) * 5;
     world.run_for(apart)?;
-    world.mend(&paths);
+    world.repair(&paths);
     let all: Vec<usize> = (0..NODES).collect();
     wait_together(world, Duration::from_secs(3), &all)
 }

@@ -11,11 +11,11 @@
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{
-        NOT_SAFE, PERCENT, SAFE, all_claim, coordinator, deputy, expect, few_views, heal,
-        lose_frames, member, nothing_changed, others, settle, split, start_hosts, together, token,
-        until, wait_together,
+        NOT_SAFE, PERCENT, SAFE, all_have_quorum, coordinator, deputy, expect, few_views, heal,
+        lose_frames, member, nothing_changed, others, settle, split, start_hosts, together,
+        token_timeout, until, wait_together,
     },
     message_helpers::{
         delivered_in_order, deliveries_of, none_delivered, send, stats, wait_delivered,
@@ -33,7 +33,7 @@ use crate::{
 
 /// The name, description, number of nodes and function of each scenario. The comments name the
 /// rules in `docs/spec` that a scenario tests.
-const CASES: [(&str, &str, usize, PlainPlay); 12] = [
+const CASES: [(&str, &str, usize, PlainSteps); 12] = [
     //
     (
         "full-buffers-merge",
@@ -150,7 +150,7 @@ fn kept_delivering(world: &mut World, hosts: &[usize], since: u64, most: Duratio
 /// Ends the load, and checks that every accepted message has been delivered everywhere.
 fn stop_load_and_check_delivery(world: &mut World) -> Check {
     world.set_load(None);
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     world.check_idle(coordinator(world))
 }
 
@@ -158,10 +158,10 @@ fn join_storm(world: &mut World) -> Check {
     let old: Vec<usize> = (0..9).collect();
     let new: Vec<usize> = (9..16).collect();
     start_hosts(world, &old);
-    wait_together(world, token(world) * 4, &old)?;
-    world.run_for(token(world) * 2)?;
+    wait_together(world, token_timeout(world) * 4, &old)?;
+    world.run_for(token_timeout(world) * 2)?;
     world.set_load(Some(BUSY));
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
 
     world.installed.clear();
     world.lost_quorum.clear();
@@ -169,11 +169,11 @@ fn join_storm(world: &mut World) -> Check {
     let since = world.now;
     start_hosts(world, &new);
     let all: Vec<usize> = (0..16).collect();
-    wait_together(world, token(world) * 2, &all)?;
-    world.run_for(token(world))?;
+    wait_together(world, token_timeout(world) * 2, &all)?;
+    world.run_for(token_timeout(world))?;
 
     // A view change holds up messages for only a few round trips.
-    kept_delivering(world, &old, since, token(world) / 10)?;
+    kept_delivering(world, &old, since, token_timeout(world) / 10)?;
     few_views(world, 3)?;
     let losses = world.lost_quorum.len();
     expect(world, losses == 0, format!("{losses} losses of quorum"))?;
@@ -186,7 +186,7 @@ fn laggard(world: &mut World) -> Check {
     let lost = member(world);
     let rest = others(world, &[lost]);
     world.set_load(Some(BUSY));
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
 
     let before = world.coverage.count(CoveragePoint::Laggards);
     world.start_delivery_log();
@@ -195,19 +195,19 @@ fn laggard(world: &mut World) -> Check {
 
     // A member without progress is evicted after two tokens and a probe of its data port, and not
     // earlier (R-56o, R-207).
-    let limit = token(world) * 9 / 4;
+    let limit = token_timeout(world) * 9 / 4;
     world.run_for(limit * 9 / 10)?;
     nothing_changed(world)?;
 
     // The senders stop waiting for it after 50 ms, and the view change takes a few round trips.
     wait_together(world, limit / 5, &rest)?;
-    kept_delivering(world, &rest, since, token(world) / 10)?;
+    kept_delivering(world, &rest, since, token_timeout(world) / 10)?;
     let evictions = world.coverage.count(CoveragePoint::Laggards) - before;
     expect(world, evictions == 1, format!("evicted for lagging {evictions} times, not once"))?;
 
     // The member was not silent, so it has a lease, which has to end before the others may have
     // quorum again (decision 0005).
-    until(world, token(world), "the others act", |world| all_claim(world, &rest))?;
+    until(world, token_timeout(world), "the others act", |world| all_have_quorum(world, &rest))?;
 
     world.network.data.open(lost);
     heal(world)?;
@@ -224,7 +224,7 @@ fn open_windows(world: &mut World, senders: &[usize]) -> Check {
     world.start_delivery_log();
     for &sender in senders {
         let key = send(world, sender, 3 * MIB)?;
-        wait_delivered(world, token(world), &[sender], key)?;
+        wait_delivered(world, token_timeout(world), &[sender], key)?;
     }
     world.run_for(Duration::from_millis(60))
 }
@@ -241,7 +241,7 @@ fn full_buffer(world: &mut World) -> Check {
     let began = world.now;
     let mut held_max = 0;
     while world.coverage.count(CoveragePoint::Laggards) == before {
-        let in_time = world.now < began + nanos(token(world) * 5 / 2);
+        let in_time = world.now < began + nanos(token_timeout(world) * 5 / 2);
         expect(world, in_time, "a member without progress is evicted")?;
         _ = world.send_message(sender, MIB, NOT_SAFE);
         world.run_for(Duration::from_millis(10))?;
@@ -249,13 +249,13 @@ fn full_buffer(world: &mut World) -> Check {
         held_max = held.fold(held_max, usize::max);
     }
 
-    let has_had_time = world.now >= began + nanos(token(world) * 2);
+    let has_had_time = world.now >= began + nanos(token_timeout(world) * 2);
     expect(world, has_had_time, "a full buffer does not hasten the eviction")?;
     world.log_world(&format!("{held_max} bytes held at most"));
     let bounded = (BUFFER - WINDOWS..=BUFFER + WINDOWS).contains(&held_max);
     expect(world, bounded, format!("{held_max} bytes held at most, about {BUFFER} expected"))?;
 
-    wait_together(world, token(world) / 5, &rest)?;
+    wait_together(world, token_timeout(world) / 5, &rest)?;
     few_views(world, 1)?;
     heal(world)?;
     stop_load_and_check_delivery(world)
@@ -270,9 +270,9 @@ fn full_buffers_merge(world: &mut World) -> Check {
     settle(world)?;
     let paths = split(world, &PAIRS[0]);
     for pair in PAIRS {
-        wait_together(world, token(world) * 5, &pair)?;
+        wait_together(world, token_timeout(world) * 5, &pair)?;
     }
-    world.run_for(token(world) * 5)?;
+    world.run_for(token_timeout(world) * 5)?;
     open_windows(world, &[0, 1, 2, 3])?;
 
     world.start_delivery_log();
@@ -286,12 +286,12 @@ fn full_buffers_merge(world: &mut World) -> Check {
     let early = world.logged_deliveries().len();
     expect(world, early < 100, format!("{early} messages did not wait for the safe one"))?;
 
-    world.mend(&paths);
-    wait_together(world, token(world) * 5, &[0, 1, 2, 3])?;
+    world.repair(&paths);
+    wait_together(world, token_timeout(world) * 5, &[0, 1, 2, 3])?;
     world.release();
     expect(world, sent == PAIRS.len() + 4 * ROUNDS, format!("only {sent} messages were accepted"))?;
     // Both members of a pair deliver each of its messages.
-    until(world, token(world), "all is delivered", |world| {
+    until(world, token_timeout(world), "all is delivered", |world| {
         world.logged_deliveries().len() >= 2 * sent
     })
 }
@@ -304,15 +304,15 @@ fn death_at_full_speed(world: &mut World) -> Check {
     open_windows(world, &[sender])?;
 
     world.crash(crashed);
-    let end = world.now + nanos(token(world) * 2);
+    let end = world.now + nanos(token_timeout(world) * 2);
     let mut held_max = 0;
     while world.now < end && !together(world, &rest) {
         while world.send_message(sender, MIB, NOT_SAFE).is_some() {}
         world.run_for(Duration::from_millis(5))?;
         held_max = held_max.max(stats(world, sender).held_bytes);
     }
-    wait_together(world, token(world), &rest)?;
-    world.run_for(token(world))?;
+    wait_together(world, token_timeout(world), &rest)?;
+    world.run_for(token_timeout(world))?;
 
     let losses = world.lost_quorum.len();
     expect(world, losses == 0, format!("{losses} losses of quorum"))?;
@@ -329,7 +329,7 @@ fn full_window(world: &mut World) -> Check {
     world.start_delivery_log();
 
     // Nothing is ordered while the coordinator stalls, so the queue of the sender fills up.
-    world.stall(hub, token(world) / 2);
+    world.stall(hub, token_timeout(world) / 2);
     let mut keys = Vec::new();
     while let Some(key) = world.send_message(sender, MIB, NOT_SAFE) {
         keys.push(key);
@@ -341,13 +341,13 @@ fn full_window(world: &mut World) -> Check {
     let is_within_limits = held.queued_bytes <= 8 * MIB && held.held_bytes <= WINDOWS;
     expect(world, is_within_limits, format!("much waits: {held:?}"))?;
 
-    until(world, token(world), "there is room again", |world| {
+    until(world, token_timeout(world), "there is room again", |world| {
         stats(world, sender).queued_bytes < 4 * MIB
     })?;
     keys.push(send(world, sender, 10)?);
     let Some(&last) = keys.last() else { return expect(world, false, "a message was sent") };
-    let all = world.living();
-    wait_delivered(world, token(world), &all, last)?;
+    let all = world.running_hosts();
+    wait_delivered(world, token_timeout(world), &all, last)?;
     delivered_in_order(world, &all, &keys)?;
     nothing_changed(world)
 }
@@ -385,32 +385,32 @@ fn newcomer_flooded(world: &mut World) -> Check {
     let hub = coordinator(world);
     let newcomer = member(world);
     world.crash(newcomer);
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     world.start(newcomer);
     let all: Vec<_> = (0..world.hosts.len()).collect();
-    wait_together(world, token(world), &all)?;
+    wait_together(world, token_timeout(world), &all)?;
 
     let mute: Vec<_> = others(world, &[hub]).into_iter().map(|host| (hub, host)).collect();
     world.cut(&mute);
     let before = world.coverage.count(CoveragePoint::ActingBeats);
-    until(world, token(world) / 2, "a deputy acts", |world| {
+    until(world, token_timeout(world) / 2, "a deputy acts", |world| {
         world.coverage.count(CoveragePoint::ActingBeats) > before
     })?;
-    world.mend(&mute);
-    world.run_for(token(world) * 2)?;
+    world.repair(&mute);
+    world.run_for(token_timeout(world) * 2)?;
 
     // The message takes thousands of datagrams.
     let sender = deputy(world);
     world.start_delivery_log();
     let key = send(world, sender, 6 * MIB)?;
-    wait_delivered(world, token(world), &all, key)
+    wait_delivered(world, token_timeout(world), &all, key)
 }
 
 fn member_stalled(world: &mut World) -> Check {
     settle(world)?;
     let stalled = member(world);
     let senders = others(world, &[stalled]);
-    let half = token(world) / 2;
+    let half = token_timeout(world) / 2;
     world.start_delivery_log();
     let before = send_for(world, &senders, senders[0], half)?;
 
@@ -430,7 +430,7 @@ fn member_stalled(world: &mut World) -> Check {
     expect(world, held <= BUFFER + WINDOWS, format!("{held} bytes are held"))?;
 
     nothing_changed(world)?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     world.check_idle(coordinator(world))
 }
 
@@ -438,14 +438,14 @@ fn coordinator_stalled(world: &mut World) -> Check {
     settle(world)?;
     let hub = coordinator(world);
     world.set_load(Some(BUSY));
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
 
-    world.stall(hub, token(world) / 2);
-    world.run_for(token(world) / 2)?;
+    world.stall(hub, token_timeout(world) / 2);
+    world.run_for(token_timeout(world) / 2)?;
 
     world.start_delivery_log();
     let sender = member(world);
-    let all = world.living();
+    let all = world.running_hosts();
     let key = send(world, sender, 100)?;
     wait_delivered(world, Duration::from_millis(100), &all, key)?;
     nothing_changed(world)?;
@@ -468,7 +468,7 @@ fn crashes_with_loss(world: &mut World) -> Check {
         let rest = others(world, &victims);
 
         world.crash_together(&victims);
-        let end = world.now + nanos(token(world) * 2);
+        let end = world.now + nanos(token_timeout(world) * 2);
         while world.now < end && !together(world, &rest) {
             for &host in &rest {
                 _ = world.send_message(host, 1200, NOT_SAFE);
@@ -476,7 +476,7 @@ fn crashes_with_loss(world: &mut World) -> Check {
             world.run_for(Duration::from_micros(500))?;
         }
 
-        wait_together(world, token(world), &rest)?;
+        wait_together(world, token_timeout(world), &rest)?;
         let losses = world.lost_quorum.len();
         expect(world, losses == 0, format!("{losses} losses of quorum"))?;
         few_views(world, 1)?;
@@ -511,9 +511,9 @@ fn partial_large(world: &mut World) -> Check {
     let old_view = world.hosts[sender].view().map(|view| view.id);
     let keys = [key, send(world, sender, 10)?, send(world, sender, 3000)?];
 
-    let all = world.living();
-    wait_together(world, token(world) * 2, &all)?;
-    wait_delivered(world, token(world), &all, keys[2])?;
+    let all = world.running_hosts();
+    wait_together(world, token_timeout(world) * 2, &all)?;
+    wait_delivered(world, token_timeout(world), &all, keys[2])?;
     delivered_in_order(world, &all, &keys)?;
 
     let is_in_new_view = |delivery: &LoggedDelivery| Some(delivery.view) != old_view;
@@ -525,11 +525,11 @@ fn partial_large(world: &mut World) -> Check {
 fn partial_of_crashed_sender(world: &mut World) -> Check {
     let (sender, key) = cut_short(world)?;
     world.crash(sender);
-    let rest = world.living();
-    wait_together(world, token(world) * 3, &rest)?;
+    let rest = world.running_hosts();
+    wait_together(world, token_timeout(world) * 3, &rest)?;
 
     let after = send(world, rest[0], 10)?;
-    wait_delivered(world, token(world), &rest, after)?;
+    wait_delivered(world, token_timeout(world), &rest, after)?;
     none_delivered(world, &rest, key, "only a part of it is anywhere")?;
 
     let held: Vec<usize> = rest.iter().map(|&host| stats(world, host).held_bytes).collect();

@@ -10,9 +10,9 @@
 //! gets a lock by an orderly release, and so need not wait for lost nodes. Rivals are two holders
 //! of one lock that meet after both sides of a split had quorum.
 //!
-//! `token(world)` is the time after which a silent member counts as dead. It has nothing to do with
-//! the fencing token, a number that grows with each new holder. Numbers such as LK-04 name rules in
-//! `docs/spec`.
+//! `token_timeout(world)` is the time after which a silent member counts as dead. It has nothing to
+//! do with the fencing token, a number that grows with each new holder. Numbers such as LK-04 name
+//! rules in `docs/spec`.
 
 use cman_node::{Command, FenceRequest, FenceStep, Session};
 use cman_replicated::{LockRequest, fencing::Standing};
@@ -24,8 +24,8 @@ use cman_types::lock::{
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
-    helpers::{coordinator, expect, others, paths_from, settle, split, token},
+    PlainSteps, Scenario,
+    helpers::{coordinator, expect, others, paths_from, settle, split, token_timeout},
 };
 use crate::{
     clock::nanos,
@@ -64,7 +64,7 @@ const CASES: [(&str, &str, LockKind, f64, Fault); 10] = [
 ];
 
 /// The name, description and function of each scenario with several faults.
-const SEQUENCES: [(&str, &str, PlainPlay); 5] = [
+const SEQUENCES: [(&str, &str, PlainSteps); 5] = [
     ("lock-rivals", "LK-11: nodes that were declared off start behind a cut", rivals),
     ("lock-ending-rival", "LK-11: the holder with the higher token has lost", ending_rival),
     ("lock-outdated-departure", "only a restarted node saw the holder return", outdated_departure),
@@ -75,7 +75,7 @@ const SEQUENCES: [(&str, &str, PlainPlay); 5] = [
 const LONG_STOP: Duration = Duration::from_secs(40);
 
 /// Scenarios whose unit is configured to need [`LONG_STOP`] for its stop (LK-12).
-const WITH_LONG_STOP: [(&str, &str, PlainPlay); 3] = [
+const WITH_LONG_STOP: [(&str, &str, PlainSteps); 3] = [
     ("lock-stop-time", "LK-12: the holder is cut off", |world| slow_take_over(world, cut)),
     ("lock-stop-time-restart", "LK-12: the others restart as well", |world| {
         slow_take_over(world, cut_and_restart_others)
@@ -90,12 +90,12 @@ pub(super) fn all() -> Vec<Scenario> {
             take_over(world, kind, prng.next_u64(), Duration::from_secs_f64(seconds), fault)
         }));
     }
-    for (name, text, play) in SEQUENCES {
-        all.push(Scenario::new(name, text, cluster(3), move |world, _| play(world)));
+    for (name, text, steps) in SEQUENCES {
+        all.push(Scenario::new(name, text, cluster(3), move |world, _| steps(world)));
     }
-    for (name, text, play) in WITH_LONG_STOP {
+    for (name, text, steps) in WITH_LONG_STOP {
         let slow_cluster = with_stop_time(cluster(3), LOCK, LONG_STOP);
-        all.push(Scenario::new(name, text, slow_cluster, move |world, _| play(world)));
+        all.push(Scenario::new(name, text, slow_cluster, move |world, _| steps(world)));
     }
 
     let pair = Cluster { two_node: true, wait_for_all: true, ..cluster(2) };
@@ -152,7 +152,7 @@ pub(super) fn first_holder(
     let mut keepers = Keepers::new(world, &[kind], seed);
     keepers.machines.settings.after_loss = Duration::from_secs(8);
     keepers.until(world, PATIENCE, "a first holder", |keepers| keepers.holder(LOCK).is_some())?;
-    keepers.run(world, token(world) * 2)?;
+    keepers.run(world, token_timeout(world) * 2)?;
     Ok(keepers)
 }
 
@@ -200,7 +200,7 @@ fn two_holders(world: &mut World, kind: LockKind) -> Result<Keepers, Violation> 
     for host in [1, 2] {
         keepers.machines.power_off(world, host);
     }
-    keepers.run(world, token(world) * 4)?;
+    keepers.run(world, token_timeout(world) * 4)?;
     let change = VoteChange::Expected { votes: 1 };
     let is_declared = world.command(0, Command::ChangeVotes { ticket: 1, change }).is_ok();
     expect(world, is_declared, "the others are declared off")?;
@@ -223,7 +223,7 @@ fn rivals(world: &mut World) -> Check {
     let mut keepers = two_holders(world, Process)?;
     let later_holder = keepers.holder(LOCK);
     world.heal();
-    keepers.run(world, token(world) * 10)?;
+    keepers.run(world, token_timeout(world) * 10)?;
 
     let copies = keepers.copies(LOCK);
     let holder = keepers.holder(LOCK);
@@ -245,11 +245,11 @@ fn ending_rival(world: &mut World) -> Check {
     // loss.
     split(world, &[later_holder]);
     keepers.freeze(world, later_holder, LOCK, PATIENCE);
-    keepers.run(world, world.cluster().lease() + token(world) / 10)?;
+    keepers.run(world, world.cluster().lease() + token_timeout(world) / 10)?;
     restart_keeper_after(&mut keepers, world, later_holder, PATIENCE);
 
     world.heal();
-    keepers.run(world, token(world) * 10)?;
+    keepers.run(world, token_timeout(world) * 10)?;
 
     let is_still_holder = keepers.holds(world, 0, LOCK);
     let starts = keepers.starts[LOCK];
@@ -264,7 +264,7 @@ fn slow_take_over(world: &mut World, fault: Fault) -> Check {
 
     let holder = keepers.holder(LOCK).unwrap_or(0);
     fault(&mut keepers, world, holder);
-    keepers.until(world, LONG_STOP + token(world) * 3, "a second holder", |keepers| {
+    keepers.until(world, LONG_STOP + token_timeout(world) * 3, "a second holder", |keepers| {
         keepers.starts[LOCK] == 2
     })
 }
@@ -276,7 +276,7 @@ fn needless_wait(world: &mut World) -> Check {
 
     // The absent node has left cleanly.
     leave(world, 2);
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     let mut keepers = Keepers::new(world, &[Unit], SEED);
     disable_fencing(&mut keepers);
     keepers
@@ -316,21 +316,21 @@ fn outdated_departure(world: &mut World) -> Check {
     for host in [stale, forgetful] {
         restart_keeper_after(&mut keepers, world, host, PATIENCE);
     }
-    restart_keeper_after(&mut keepers, world, holder, token(world) * 3);
+    restart_keeper_after(&mut keepers, world, holder, token_timeout(world) * 3);
 
     // The holder leaves, and returns while `stale` is cut off.
     leave(world, holder);
-    keepers.run(world, token(world) * 2)?;
+    keepers.run(world, token_timeout(world) * 2)?;
     split(world, &[stale]);
-    keepers.run(world, token(world) * 2)?;
+    keepers.run(world, token_timeout(world) * 2)?;
     world.start(holder);
-    keepers.run(world, token(world) * 4)?;
+    keepers.run(world, token_timeout(world) * 4)?;
 
     // An operator fences `stale`, so that the unit may start.
     keepers.machines.cut_from_storage(world, stale);
     let step = FenceStep::Done { at: 1, agent: "operator".into(), period: None };
     world.client_request(holder, Session(1), FenceRequest { node: world.hosts[stale].node, step });
-    keepers.until(world, token(world) * 4, "a first holder", |keepers| {
+    keepers.until(world, token_timeout(world) * 4, "a first holder", |keepers| {
         keepers.holder(LOCK) == Some(holder)
     })?;
 
@@ -357,9 +357,9 @@ fn heir_of_another_kind(world: &mut World) -> Check {
 
     // Host 0 gets the address, while the keeper of host 1 restarts with its other kind of request.
     keepers.change_kind(1, LOCK, FencedUnit);
-    restart_keeper_after(&mut keepers, world, 1, token(world) * 3);
+    restart_keeper_after(&mut keepers, world, 1, token_timeout(world) * 3);
     keepers.machines.power_off(world, 2);
-    keepers.run(world, token(world) * 5)?;
+    keepers.run(world, token_timeout(world) * 5)?;
 
     let name = name(LOCK);
     let target = MoveTarget::Elsewhere;
@@ -367,7 +367,7 @@ fn heir_of_another_kind(world: &mut World) -> Check {
     let is_moved = request.is_some_and(|request| world.client_request(0, Session(1), request));
     expect(world, is_moved && keepers.holder(LOCK) == Some(0), "the address is to move")?;
 
-    keepers.run(world, token(world))?;
+    keepers.run(world, token_timeout(world))?;
     expect(world, keepers.holder(LOCK) != Some(1), "the unit waits for fencing")
 }
 
@@ -400,7 +400,7 @@ fn two_heirs(world: &mut World) -> Check {
     world.cut(&paths_from(world, hub));
     restart_keeper_after(&mut keepers, world, hub, ms(100));
     restart_keeper_after(&mut keepers, world, other_heir, ms(400));
-    keepers.until(world, token(world), "the coordinator inherits", |keepers| {
+    keepers.until(world, token_timeout(world), "the coordinator inherits", |keepers| {
         keepers.holder(LOCK) == Some(hub)
     })?;
     keepers.until(world, PATIENCE, "the majority continues", |keepers| {

@@ -16,8 +16,8 @@ use std::rc::Rc;
 use super::{
     Scenario,
     helpers::{
-        all_claim, expect, leave_remove, lose_frames, propose, settle, split, token, until,
-        wait_together,
+        all_have_quorum, expect, leave_remove, lose_frames, propose, settle, split, token_timeout,
+        until, wait_together,
     },
 };
 use crate::{cluster::Cluster, violation::Check, world::World};
@@ -28,7 +28,7 @@ pub(super) fn all() -> Vec<Scenario> {
             "lost-state-and-an-old-configuration",
             "two reinstalled nodes meet one that missed the growth of the cluster",
             5,
-            old_configuration as super::PlainPlay,
+            old_configuration as super::PlainSteps,
         ),
         (
             "lost-state-and-an-undecided-return",
@@ -51,7 +51,7 @@ pub(super) fn all() -> Vec<Scenario> {
 /// Waits until `members` are in a view of their own, changes the votes there, and waits for their
 /// quorum.
 fn change_votes(world: &mut World, members: &[usize], change: VoteChange) -> Check {
-    let timeout = token(world);
+    let timeout = token_timeout(world);
     wait_together(world, timeout * 8, members)?;
     world.run_for(timeout * 2)?;
 
@@ -59,7 +59,7 @@ fn change_votes(world: &mut World, members: &[usize], change: VoteChange) -> Che
     expect(world, result.is_ok(), format!("{change:?} is accepted: {result:?}"))?;
 
     world.run_for(timeout * 2)?;
-    until(world, timeout * 8, "the members act", |world| all_claim(world, members))
+    until(world, timeout * 8, "the members act", |world| all_have_quorum(world, members))
 }
 
 /// While n2 is off, n3 gets enough votes to be a majority alone. Then all are off, and n1 loses its
@@ -70,7 +70,7 @@ fn lose_the_only_other_copy(world: &mut World) -> Check {
     change_votes(world, &[0, 2], VoteChange::Votes { node, votes: 5 })?;
     world.crash_together(&[0, 2]);
     world.hosts[0].disk.damage();
-    world.run_for(token(world) * 30)
+    world.run_for(token_timeout(world) * 30)
 }
 
 fn has_stored_declaration(world: &World, host: usize) -> bool {
@@ -83,7 +83,7 @@ fn start_apart(world: &mut World, side: &[usize]) -> Check {
     for host in 0..world.hosts.len() {
         world.start(host);
     }
-    world.run_for(token(world) * 10)
+    world.run_for(token_timeout(world) * 10)
 }
 
 /// n3 misses the growth of the cluster from three nodes to five. n1 and n2 are reinstalled, and
@@ -94,7 +94,7 @@ fn old_configuration(world: &mut World) -> Check {
     let mut original = Cluster { config_version: 1, ..(*grown).clone() };
     original.votes.truncate(3);
     let original = Rc::new(original);
-    let timeout = token(world);
+    let timeout = token_timeout(world);
 
     // n1, n2 and n3 found the cluster.
     world.configurations_change = true;
@@ -105,7 +105,7 @@ fn old_configuration(world: &mut World) -> Check {
     for host in 0..3 {
         world.start(host);
     }
-    until(world, timeout * 8, "the founders act", |world| all_claim(world, &[0, 1, 2]))?;
+    until(world, timeout * 8, "the founders act", |world| all_have_quorum(world, &[0, 1, 2]))?;
     world.run_for(timeout)?;
 
     // n4 and n5 are added while n3 is off.
@@ -125,7 +125,7 @@ fn old_configuration(world: &mut World) -> Check {
         leave_remove(world, host)?;
     }
     world.run_for(timeout * 3)?;
-    until(world, timeout * 8, "the new nodes act", |world| all_claim(world, &[3, 4]))?;
+    until(world, timeout * 8, "the new nodes act", |world| all_have_quorum(world, &[3, 4]))?;
 
     // A marked file is one that a cluster has written. It tells a node that it has lost its state.
     for host in [0, 1] {
@@ -151,13 +151,13 @@ fn undecided_return(world: &mut World) -> Check {
         lose_frames(world, "RecoveryPlan", Some((host, 2)));
     }
     world.start(2);
-    until(world, token(world) * 4, "nodes 1 and 2 store the plan", |world| {
+    until(world, token_timeout(world) * 4, "nodes 1 and 2 store the plan", |world| {
         (0..2).all(|host| !has_stored_declaration(world, host))
     })?;
 
     world.crash_together(&[0, 1, 2]);
     world.script = None;
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     start_apart(world, &[0, 1])
 }
 
@@ -177,11 +177,11 @@ fn outranked_declaration(world: &mut World) -> Check {
     world.start(0);
     change_votes(world, &[0], VoteChange::Expected { votes: 1 })?;
     world.start(1);
-    wait_together(world, token(world) * 8, &[0, 1])?;
-    world.run_for(token(world) * 2)?;
+    wait_together(world, token_timeout(world) * 8, &[0, 1])?;
+    world.run_for(token_timeout(world) * 2)?;
 
     // After this, no running daemon knows of the declaration.
     world.crash_together(&[0, 1]);
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     start_apart(world, &[0, 1])
 }

@@ -13,9 +13,9 @@
 use super::{
     Scenario,
     helpers::{
-        NOT_SAFE, SAFE, all_claim, coordinator, expect, few_views, kept_quorum, leave, lose_frames,
-        member, nothing_changed, others, propose, settle, split, status, stop_losing_frames,
-        together, until,
+        NOT_SAFE, SAFE, all_have_quorum, coordinator, expect, few_views, kept_quorum, leave,
+        lose_frames, member, nothing_changed, others, propose, settle, split, status,
+        stop_losing_frames, together, until,
     },
     missed_switches::version,
 };
@@ -24,7 +24,7 @@ use crate::{
     cluster::Cluster,
     deployment::{Deployment, layout::Layout},
     violation::{Check, Violation},
-    witness::{self, Way, all_have_votes, set_way, withhold_installs},
+    witness::{self, StoreAccess, all_have_votes, set_store_access, withhold_installs},
     world::World,
 };
 use cman_config::combinations::{Arbiter, FenceKind};
@@ -122,7 +122,7 @@ fn takeover((name, nodes, arbiter, turn_seconds): (&str, usize, Arbiter, u32)) -
 }
 
 /// Builds a scenario that forms the cluster, and then runs the steps of the case.
-fn scenario(prefix: &str, cluster: &Cluster, (name, text, play): Case) -> Scenario {
+fn scenario(prefix: &str, cluster: &Cluster, (name, text, steps): Case) -> Scenario {
     Scenario::new(format!("maintenance-{prefix}{name}"), text, cluster.clone(), move |world, _| {
         if world.cluster().device_votes > 0 {
             witness::add(world);
@@ -131,7 +131,7 @@ fn scenario(prefix: &str, cluster: &Cluster, (name, text, play): Case) -> Scenar
         // The checkers that assume fixed timeouts do not apply.
         world.rules_vary = true;
         world.run_for(SOON)?;
-        play(world)
+        steps(world)
     })
 }
 
@@ -156,7 +156,7 @@ fn end_maintenance(world: &mut World) -> Check {
 /// within a second, and the vote of the witness must not be interrupted.
 fn switch(world: &mut World, long_token: Option<Duration>) -> Check {
     let witness_states = |world: &World| -> Vec<_> {
-        world.living().into_iter().map(|host| status(world, host)?.device).collect()
+        world.running_hosts().into_iter().map(|host| status(world, host)?.device).collect()
     };
     let before = witness_states(world);
     let next = propose_long_token(world, long_token)?;
@@ -166,7 +166,7 @@ fn switch(world: &mut World, long_token: Option<Duration>) -> Check {
         version(world, host) == Some(next)
             && status(world, host).is_some_and(|status| status.patience.has_long_lease)
     };
-    expect(world, world.living().into_iter().all(is_ready), "all have the new leases")?;
+    expect(world, world.running_hosts().into_iter().all(is_ready), "all have the new leases")?;
     expect(world, witness_states(world) == before, "the witness votes as before")?;
     world.installed.clear();
     Ok(())
@@ -190,22 +190,24 @@ fn slow_time_left(world: &World, host: usize) -> Duration {
 }
 
 fn disconnect_store(world: &mut World, host: usize) {
-    set_way(world, host, Way { is_away: true, ..Way::default() });
+    set_store_access(world, host, StoreAccess { is_unreachable: true, ..StoreAccess::default() });
 }
 
 fn reconnect_store(world: &mut World, host: usize) {
-    set_way(world, host, Way::default());
+    set_store_access(world, host, StoreAccess::default());
 }
 
 fn wait_for_quorum(world: &mut World, within: Duration, hosts: &[usize]) -> Check {
-    until(world, within, "they act", |world| together(world, hosts) && all_claim(world, hosts))
+    until(world, within, "they act", |world| {
+        together(world, hosts) && all_have_quorum(world, hosts)
+    })
 }
 
 /// Cuts all nodes off from each other and from the store for `length`, while each sends a message.
 /// All messages must arrive within a second of the repair, and host 0 must report the length of the
 /// outage.
 fn outage(world: &mut World, length: Duration) -> Check {
-    let hosts = world.living();
+    let hosts = world.running_hosts();
     world.start_delivery_log();
     let side_of_host: Vec<usize> = (0..hosts.len()).collect();
     world.cut_for(length, world.paths_between(&side_of_host));
@@ -271,7 +273,7 @@ fn in_a_ballot(world: &mut World) -> Check {
 /// During and just after a maintenance, a node that leaves, or whose daemon is killed, is removed
 /// within a second. It also rejoins as fast as usual.
 fn restarts(world: &mut World) -> Check {
-    let all = world.living();
+    let all = world.running_hosts();
     for long_token in [Some(cman_config::MAINTENANCE_TOKEN_MAX), None] {
         switch(world, long_token)?;
         for is_orderly in [true, false] {

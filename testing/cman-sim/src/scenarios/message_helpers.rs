@@ -6,7 +6,7 @@
 use cman_node::StreamStats;
 use core::time::Duration;
 
-use super::helpers::{NOT_SAFE, coordinator, expect, member, nothing_changed, token};
+use super::helpers::{NOT_SAFE, coordinator, expect, member, nothing_changed, token_timeout};
 use crate::{
     checkers::messages::Key,
     clock::nanos,
@@ -89,13 +89,13 @@ pub(super) fn wait_delivered(
 /// message is delivered everywhere at once, and the view stays the same.
 pub(super) fn send_after_pauses(world: &mut World) -> Check {
     for sender in [coordinator(world), member(world)] {
-        world.run_for(token(world) * 3)?;
+        world.run_for(token_timeout(world) * 3)?;
         world.start_delivery_log();
         let key = send(world, sender, 100)?;
-        wait_delivered(world, token(world) / 10, &world.living(), key)?;
+        wait_delivered(world, token_timeout(world) / 10, &world.running_hosts(), key)?;
     }
 
-    world.run_for(token(world) * 5)?;
+    world.run_for(token_timeout(world) * 5)?;
     nothing_changed(world)
 }
 

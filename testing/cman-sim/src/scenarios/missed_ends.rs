@@ -10,7 +10,7 @@
 use super::{
     Scenario,
     bad_member::propose_removal,
-    helpers::{coordinator, expect, others, split, token, until, wait_together},
+    helpers::{coordinator, expect, others, split, token_timeout, until, wait_together},
     missed_switches::{act_together, scenario, until_exactly, version},
 };
 use crate::{cluster::Cluster, violation::Check, world::World};
@@ -47,7 +47,7 @@ fn hide_end(world: &mut World, removed: &[usize], unaware: &[usize]) -> Check {
 
     // Their replies still reach the coordinator, but its heartbeat with the announcement is lost.
     world.cut(&unaware.iter().map(|&host| (hub, host)).collect::<Vec<_>>());
-    world.run_for(token(world) / 10)
+    world.run_for(token_timeout(world) / 10)
 }
 
 /// The coordinator of a pair removes itself, and ends. The other node still needs its vote to
@@ -56,12 +56,14 @@ fn known_to_the_removed(world: &mut World) -> Check {
     let hub = coordinator(world);
     let stays = 1 - hub;
     hide_end(world, &[hub], &[stays])?;
-    until(world, token(world) * 8, "the removed node ends", |world| !world.hosts[hub].is_alive())?;
+    until(world, token_timeout(world) * 8, "the removed node ends", |world| {
+        !world.hosts[hub].is_alive()
+    })?;
 
     world.heal();
     world.start(hub);
     act_together(world, &[stays])?;
-    until(world, token(world) * 4, "it ends again", |world| !world.hosts[hub].is_alive())
+    until(world, token_timeout(world) * 4, "it ends again", |world| !world.hosts[hub].is_alive())
 }
 
 /// Only the coordinator stores that the change is complete, and crashes. The removed node is next
@@ -74,7 +76,7 @@ fn removed_deputy(world: &mut World) -> Check {
     hide_end(world, &[removed], &rest)?;
 
     world.crash(hub);
-    wait_together(world, token(world) * 8, &rest)?;
+    wait_together(world, token_timeout(world) * 8, &rest)?;
     expect(world, coordinator_of(world, stays) == Some(removed), "the removed node coordinates")?;
 
     world.heal();
@@ -94,8 +96,8 @@ fn removed_members(world: &mut World) -> Check {
 
     world.crash(down);
     split(world, unaware);
-    wait_together(world, token(world) * 8, unaware)?;
-    wait_together(world, token(world) * 8, &[hub, aware])?;
+    wait_together(world, token_timeout(world) * 8, unaware)?;
+    wait_together(world, token_timeout(world) * 8, &[hub, aware])?;
 
     world.heal();
     act_together(world, &[hub, aware, unaware[0]])

@@ -17,24 +17,24 @@ use super::{
     Scenario,
     bad_member::{propose_removal, without},
     helpers::{
-        all_claim, allow_different_configurations, coordinator, expect, member, others, propose,
-        settle, split, together, token, until, wait_together,
+        all_have_quorum, allow_different_configurations, coordinator, expect, member, others,
+        propose, settle, split, together, token_timeout, until, wait_together,
     },
     undecided_votes::crash_and_withhold_plan,
 };
 use crate::{clock::nanos, cluster::Cluster, disk::DiskMode, violation::Check, world::World};
 
-/// Builds a scenario that forms the cluster, allows its configuration to change, and calls `play`.
+/// Builds a scenario that forms the cluster, allows its configuration to change, and calls `steps`.
 pub(super) fn scenario(
     name: &str,
     text: &'static str,
     cluster: Cluster,
-    play: fn(&mut World) -> Check,
+    steps: fn(&mut World) -> Check,
 ) -> Scenario {
     Scenario::new(name, text, cluster, move |world, _| {
         settle(world)?;
         allow_different_configurations(world);
-        play(world)
+        steps(world)
     })
 }
 
@@ -116,7 +116,7 @@ pub(super) fn until_exactly(
     what: &str,
     holds: impl Fn(&World) -> bool,
 ) -> Check {
-    let end = world.now + nanos(token(world) * 8);
+    let end = world.now + nanos(token_timeout(world) * 8);
     let is_reached = world.run_while(end, |world| !holds(world))?;
     expect(world, is_reached, what)
 }
@@ -124,8 +124,8 @@ pub(super) fn until_exactly(
 /// Waits until these hosts have quorum in a view that has no other members.
 pub(super) fn act_together(world: &mut World, hosts: &[usize]) -> Check {
     let what = format!("hosts {hosts:?} act together");
-    until(world, token(world) * 20, &what, |world| {
-        together(world, hosts) && all_claim(world, hosts)
+    until(world, token_timeout(world) * 20, &what, |world| {
+        together(world, hosts) && all_have_quorum(world, hosts)
     })
 }
 
@@ -139,11 +139,11 @@ fn missed_by_the_majority(world: &mut World) -> Check {
     propose_removal(world, &removed, hub)?;
     crash_and_withhold_plan(world, hub, &removed)?;
     let paths = split(world, &staying);
-    world.run_for(token(world) * 8)?;
+    world.run_for(token_timeout(world) * 8)?;
 
     world.start(hub);
     act_together(world, &removed)?;
-    world.mend(&paths);
+    world.repair(&paths);
     act_together(world, &others(world, &[]))
 }
 
@@ -152,15 +152,15 @@ fn missed_by_the_absent(world: &mut World) -> Check {
     let alone = member(world);
     let absent = others(world, &[alone]);
     let paths = split(world, &[alone]);
-    world.run_for(token(world) * 8)?;
+    world.run_for(token_timeout(world) * 8)?;
 
     let file = world.config_file(&Rc::new(without(world, &absent)), world.hosts[alone].keys[0]);
     // It does not matter whether the request is refused, as long as the node does not switch.
     _ = world.command(alone, Command::ProposeConfig(file));
-    world.run_for(token(world) * 8)?;
+    world.run_for(token_timeout(world) * 8)?;
     expect(world, version(world, alone) == Some(1), "the node keeps its configuration")?;
 
-    world.mend(&paths);
+    world.repair(&paths);
     act_together(world, &others(world, &[]))
 }
 
@@ -175,7 +175,7 @@ fn missed_by_the_removed(world: &mut World) -> Check {
     crash_and_withhold_plan(world, hub, &[restarted])?;
     world.crash(restarted);
 
-    world.run_for(token(world) * 3 / 2)?;
+    world.run_for(token_timeout(world) * 3 / 2)?;
     world.start(restarted);
     until_exactly(world, "the third node switches", |world| version(world, stays) == Some(2))?;
 
@@ -183,7 +183,7 @@ fn missed_by_the_removed(world: &mut World) -> Check {
     world.start(hub);
     // The two removed nodes are a majority by the old configuration, so the third must not act.
     act_together(world, &[hub, restarted])?;
-    world.run_for(token(world) * 4)
+    world.run_for(token_timeout(world) * 4)
 }
 
 fn missed_end(world: &mut World) -> Check {
@@ -195,10 +195,10 @@ fn missed_end(world: &mut World) -> Check {
     // The reply that completes the change is delayed until the coordinator has stored the
     // configuration. Then its disk hangs, so it cannot store the completion.
     world.cut(&[(removed, hub)]);
-    world.run_for(token(world) / 20)?;
+    world.run_for(token_timeout(world) / 20)?;
     world.set_disk_mode(hub, DiskMode::Hangs);
-    world.mend(&[(removed, hub)]);
-    world.run_for(token(world) * 4)?;
+    world.repair(&[(removed, hub)]);
+    world.run_for(token_timeout(world) * 4)?;
 
     world.crash(hub);
     world.heal();
@@ -217,7 +217,7 @@ fn missed_departure(world: &mut World) -> Check {
     until_exactly(world, "the coordinator switches", |world| version(world, hub) == Some(2))?;
 
     split(world, &[removed]);
-    world.run_for(token(world) / 20)?;
+    world.run_for(token_timeout(world) / 20)?;
     for &host in &stay {
         world.crash(host);
         world.start(host);
@@ -235,11 +235,11 @@ fn behind_a_relay(world: &mut World) -> Check {
 
     let changed = Cluster { config_version: 2, ..(*world.cluster()).clone() };
     propose(world, hub, &Rc::new(changed))?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
 
     world.cut(&[(hub, absent), (absent, hub)]);
     world.start(absent);
-    until(world, token(world) * 4, "it switches", |world| version(world, absent) == Some(2))
+    until(world, token_timeout(world) * 4, "it switches", |world| version(world, absent) == Some(2))
 }
 
 /// A node with a full disk refuses a proposal. But if the others have switched meanwhile, it has to
@@ -250,15 +250,17 @@ fn refused_too_late(world: &mut World) -> Check {
     world.set_disk_mode(late, DiskMode::Hangs);
     let changed = Cluster { config_version: 2, ..(*world.cluster()).clone() };
     propose(world, hub, &Rc::new(changed))?;
-    world.run_for(token(world) / 4)?;
+    world.run_for(token_timeout(world) / 4)?;
 
     let paths = split(world, &[late]);
-    until(world, token(world) * 4, "the others switch", |world| version(world, hub) == Some(2))?;
-    world.mend(&paths);
-    world.run_for(token(world) * 3)?;
+    until(world, token_timeout(world) * 4, "the others switch", |world| {
+        version(world, hub) == Some(2)
+    })?;
+    world.repair(&paths);
+    world.run_for(token_timeout(world) * 3)?;
 
     world.set_disk_mode(late, DiskMode::Fails);
-    until(world, token(world) * 4, "it switches", |world| version(world, late) == Some(2))
+    until(world, token_timeout(world) * 4, "it switches", |world| version(world, late) == Some(2))
 }
 
 fn refused_long_ago(world: &mut World) -> Check {
@@ -271,22 +273,24 @@ fn refused_long_ago(world: &mut World) -> Check {
     world.crash(absent);
     act_together(world, &others(world, &[absent]))?;
     propose(world, hub, &file(2))?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     world.start(absent);
     act_together(world, &others(world, &[]))?;
 
     propose(world, hub, &file(3))?;
-    until(world, token(world), "it switches again", |world| version(world, absent) == Some(3))?;
-    world.run_for(token(world) / 4)?;
+    until(world, token_timeout(world), "it switches again", |world| {
+        version(world, absent) == Some(3)
+    })?;
+    world.run_for(token_timeout(world) / 4)?;
 
     // A refusal holds a node back only while it has no quorum and the refusing node is not a
     // member. The crash and the cut bring both about.
     world.crash(hub);
     let paths = split(world, &[absent]);
-    world.run_for(token(world) * 3 / 2)?;
-    world.mend(&paths);
+    world.run_for(token_timeout(world) * 3 / 2)?;
+    world.repair(&paths);
     let rest = others(world, &[hub]);
-    until(world, token(world) * 3, "the two act", |world| all_claim(world, &rest))
+    until(world, token_timeout(world) * 3, "the two act", |world| all_have_quorum(world, &rest))
 }
 
 fn removed_coordinator(world: &mut World) -> Check {
@@ -296,10 +300,10 @@ fn removed_coordinator(world: &mut World) -> Check {
     until_exactly(world, "the coordinator switches", |world| version(world, hub) == Some(2))?;
 
     let paths = split(world, &staying[..2]);
-    wait_together(world, token(world) * 8, &staying[..2])?;
-    world.run_for(token(world) * 4)?;
+    wait_together(world, token_timeout(world) * 8, &staying[..2])?;
+    world.run_for(token_timeout(world) * 4)?;
 
-    world.mend(&paths);
+    world.repair(&paths);
     act_together(world, &staying)
 }
 
@@ -313,7 +317,7 @@ fn missed_by_the_quorum(world: &mut World) -> Check {
     // Both sides have quorum on purpose, so the check against that is turned off.
     world.configurations_change = false;
     split(world, &apart);
-    wait_together(world, token(world) * 4, &apart)?;
+    wait_together(world, token_timeout(world) * 4, &apart)?;
     let change = VoteChange::Expected { votes: 1 };
     let result = world.command(4, Command::ChangeVotes { ticket: 1, change });
     expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
@@ -324,17 +328,17 @@ fn missed_by_the_quorum(world: &mut World) -> Check {
     changed.votes =
         [(0, 1), (4, 3), (5, 3)].map(|(host, votes)| (world.hosts[host].node, votes)).into();
     propose(world, 4, &Rc::new(changed))?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     world.crash(5);
 
     // Host 0 hears the rest of the quorum, but cannot join it for a while. Meanwhile it meets host
     // 4.
     let mute = [(0, 1), (0, 2), (0, 3)];
     world.cut(&mute);
-    world.run_for(token(world))?;
-    world.mend(&[(0, 4), (4, 0)]);
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
+    world.repair(&[(0, 4), (4, 0)]);
+    world.run_for(token_timeout(world))?;
 
-    world.mend(&mute);
+    world.repair(&mute);
     act_together(world, &quorum)
 }

@@ -77,7 +77,7 @@ use crate::{
 type ScenarioFn = Box<dyn Fn(&mut World, &mut Prng) -> Check + Send + Sync>;
 
 /// The steps of a scenario that needs no random number generator of its own.
-type PlainPlay = fn(&mut World) -> Check;
+type PlainSteps = fn(&mut World) -> Check;
 
 /// The scenarios that work only if a minority installs a view of its own at once.
 const NEED_QUICK_VIEWS: &[&str] = &[
@@ -111,7 +111,7 @@ pub struct Scenario {
     checks_states: bool,
     /// Whether it tests the wait for silent members, and so must not be repeated with quick views.
     needs_wait: bool,
-    play: ScenarioFn,
+    steps: ScenarioFn,
 }
 
 impl core::fmt::Debug for Scenario {
@@ -131,9 +131,9 @@ impl Scenario {
     }
 
     /// A scenario in a cluster of `nodes` nodes with the default settings.
-    fn plain((name, text, nodes, play): (&str, &'static str, usize, PlainPlay)) -> Self {
+    fn plain((name, text, nodes, steps): (&str, &'static str, usize, PlainSteps)) -> Self {
         Self::new(name, text, Cluster::plain(nodes), move |world: &mut World, _: &mut Prng| {
-            play(world)
+            steps(world)
         })
     }
 
@@ -141,11 +141,11 @@ impl Scenario {
         name: impl Into<String>,
         text: &'static str,
         cluster: Cluster,
-        play: impl Fn(&mut World, &mut Prng) -> Check + Send + Sync + 'static,
+        steps: impl Fn(&mut World, &mut Prng) -> Check + Send + Sync + 'static,
     ) -> Self {
         let checks_states = cluster.len() <= CHECKED_NODES_MAX;
-        let play = Box::new(play);
-        Self { name: name.into(), text, cluster, checks_states, needs_wait: false, play }
+        let steps = Box::new(steps);
+        Self { name: name.into(), text, cluster, checks_states, needs_wait: false, steps }
     }
 }
 
@@ -236,12 +236,12 @@ pub fn named(name: &str) -> Option<Scenario> {
 pub fn run(scenario: &Scenario, seed: u64, live: bool) -> ScenarioOutcome {
     let run_with = |quick_views| {
         let options = Options { quick_views, live, ..Options::quiet(seed) };
-        // The log takes most of the time, so only a scenario that failed is played again with it.
-        let outcome = play(scenario, options.clone());
+        // The log takes most of the time, so only a scenario that failed is run again with it.
+        let outcome = run_once(scenario, options.clone());
         if outcome.check.is_ok() || live || !scenario.checks_states {
             return outcome;
         }
-        play(scenario, Options { log: true, ..options })
+        run_once(scenario, Options { log: true, ..options })
     };
 
     if NEED_QUICK_VIEWS.contains(&scenario.name.as_str()) {
@@ -258,11 +258,11 @@ pub fn run(scenario: &Scenario, seed: u64, live: bool) -> ScenarioOutcome {
     second
 }
 
-fn play(scenario: &Scenario, mut options: Options) -> ScenarioOutcome {
+fn run_once(scenario: &Scenario, mut options: Options) -> ScenarioOutcome {
     let mut prng = Prng::new(options.seed ^ SEED_SALT);
     options.check_states = scenario.checks_states;
     let mut world = World::new(scenario.cluster.clone(), options);
-    let check = (scenario.play)(&mut world, &mut prng);
+    let check = (scenario.steps)(&mut world, &mut prng);
     ScenarioOutcome {
         check,
         tail: world.columns.tail(),

@@ -7,9 +7,10 @@
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{
-        all_hosts, coordinator, heal, member, nothing_changed, others, settle, token, wait_together,
+        all_hosts, coordinator, heal, member, nothing_changed, others, settle, token_timeout,
+        wait_together,
     },
     message_helpers::{send, send_after_pauses, wait_delivered},
 };
@@ -19,7 +20,7 @@ use crate::{random_run::crash_and_time, violation::Check, world::World};
 const WATCH: Duration = Duration::from_secs(60);
 
 /// The name, description, number of nodes and body of each scenario.
-const CASES: [(&str, &str, usize, PlainPlay); 7] = [
+const CASES: [(&str, &str, usize, PlainSteps); 7] = [
     (
         "multicast-dead",
         "multicast stops working everywhere: the cluster continues by unicast",
@@ -94,14 +95,14 @@ fn send_without_path_to_coordinator(world: &mut World) -> Check {
     let sender = member(world);
     world.cut_multicast_for(WATCH, all.clone());
     world.cut(&[(coordinator, sender), (sender, coordinator)]);
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
 
     world.start_delivery_log();
 
     for length in [100, 100, 300_000] {
         let key = send(world, sender, length)?;
-        wait_delivered(world, token(world) / 4, &all, key)?;
-        world.run_for(token(world) * 3)?;
+        wait_delivered(world, token_timeout(world) / 4, &all, key)?;
+        world.run_for(token_timeout(world) * 3)?;
     }
 
     nothing_changed(world)?;
@@ -120,9 +121,9 @@ fn coordinator_crashes_in_new_view(world: &mut World, deaf: &[usize]) -> Check {
 
         let victim = member(world);
         world.crash(victim);
-        wait_together(world, token(world) * 2, &others(world, &[victim]))?;
+        wait_together(world, token_timeout(world) * 2, &others(world, &[victim]))?;
 
-        world.run_for(token(world) * round / ROUNDS)?;
+        world.run_for(token_timeout(world) * round / ROUNDS)?;
         let coordinator = coordinator(world);
         crash_and_time(world, &[coordinator])?;
         heal(world)?;

@@ -16,7 +16,7 @@ use super::{
     Scenario,
     helpers::{
         coordinator, expect, few_views, heal, member, others, paths_from, paths_to,
-        paths_to_and_from, settle, token, wait_together,
+        paths_to_and_from, settle, token_timeout, wait_together,
     },
     message_helpers::{send, wait_for_moment, wait_stage},
 };
@@ -94,17 +94,17 @@ fn deaf_during_rejoin_delay(world: &mut World) -> Check {
     settle(world)?;
     let host = member(world);
     let rest = others(world, &[host]);
-    let all = world.living();
+    let all = world.running_hosts();
     let away = paths_to_and_from(world, host);
 
     // The node is lost twice, so that its rejoin is delayed by a minute.
     world.cut(&away);
-    wait_together(world, token(world) * 2, &rest)?;
-    world.mend(&away);
-    wait_together(world, token(world) * 4, &all)?;
+    wait_together(world, token_timeout(world) * 2, &rest)?;
+    world.repair(&away);
+    wait_together(world, token_timeout(world) * 4, &all)?;
     world.cut(&away);
-    wait_together(world, token(world) * 2, &rest)?;
-    world.mend(&away);
+    wait_together(world, token_timeout(world) * 2, &rest)?;
+    world.repair(&away);
 
     // It stops receiving shortly before that minute is over.
     let before_the_end = Duration::from_millis(500);
@@ -131,18 +131,18 @@ fn expect_no_view_for_deaf_node(world: &mut World, host: usize) -> Check {
 fn deaf_after_restarts(world: &mut World) -> Check {
     settle(world)?;
     let host = member(world);
-    let all = world.living();
+    let all = world.running_hosts();
     let rest = others(world, &[host]);
 
     for _ in 0..5 {
         world.crash(host);
         world.start(host);
-        wait_together(world, token(world) * 4, &all)?;
+        wait_together(world, token_timeout(world) * 4, &all)?;
     }
 
     world.crash(host);
     world.start(host);
-    wait_together(world, token(world) * 2, &rest)?;
+    wait_together(world, token_timeout(world) * 2, &rest)?;
     expect_no_view_for_deaf_node(world, host)
 }
 
@@ -168,12 +168,12 @@ fn lone_install(world: &mut World) -> Check {
                 rest.iter().all(|&host| world.hosts[host].me().is_some_and(confirmed))
             })
         };
-        let end = world.now + nanos(token(world) * 2);
+        let end = world.now + nanos(token_timeout(world) * 2);
         world.run_while(end, |world| !all_confirmed(world))?;
 
         let paths = paths_from(world, coordinator);
         world.cut(&paths);
-        world.run_for(token(world) * 4)?;
+        world.run_for(token_timeout(world) * 4)?;
     }
 
     heal(world)
@@ -192,12 +192,12 @@ fn completed_without_all(world: &mut World) -> Check {
     };
 
     // A crash starts a ballot. One member answers the proposal, but does not get the plan.
-    let within = token(world) * 3;
+    let within = token_timeout(world) * 3;
     world.crash(gone);
     wait_stage(world, within, &[coordinator], ProposalStage::Flush)?;
     let away = paths_to_and_from(world, cut_off);
     world.cut(&away);
-    world.mend(&[(cut_off, coordinator)]);
+    world.repair(&[(cut_off, coordinator)]);
     wait_stage(world, within, &[coordinator], ProposalStage::Recover)?;
 
     // The coordinator stalls, and another member takes over.
@@ -229,18 +229,18 @@ fn completed_over_its_coordinator(world: &mut World) -> Check {
     let coordinator = coordinator(world);
     let gone = member(world);
     let mut rest = others(world, &[coordinator, gone]);
-    let within = token(world) * 3;
+    let within = token_timeout(world) * 3;
 
     // A crash is detected after T. Just before that, the coordinator misses a message.
     world.crash(gone);
-    world.run_for(token(world) * 9 / 10)?;
+    world.run_for(token_timeout(world) * 9 / 10)?;
     world.network.data.close(coordinator);
     send(world, rest[0], 100)?;
     wait_stage(world, within, &[coordinator], ProposalStage::Recover)?;
 
     // It stalls after sending its plan, for long enough that the others complete the view.
     let ballot = world.hosts[coordinator].proposing.map(|(ballot, _)| ballot);
-    world.stall(coordinator, token(world) * 7 / 4);
+    world.stall(coordinator, token_timeout(world) * 7 / 4);
     let successor = wait_stage(world, within, &rest, ProposalStage::Flush)?;
     wait_for_moment(world, within, "the others complete the view", |world| {
         let view_of = |&host: &usize| world.hosts[host].view().map(|view| view.id);
@@ -267,12 +267,12 @@ fn woken_in_silence(world: &mut World) -> Check {
         heal(world)?;
         let coordinator = coordinator(world);
         let paths = paths_to_and_from(world, coordinator);
-        let span = token(world) * percent_of_token / 100;
+        let span = token_timeout(world) * percent_of_token / 100;
         world.stall(coordinator, span);
         world.cut(&paths);
         world.run_for(span)?;
-        world.mend(&paths);
-        world.run_for(token(world) * 6)?;
+        world.repair(&paths);
+        world.run_for(token_timeout(world) * 6)?;
     }
 
     heal(world)
@@ -314,13 +314,13 @@ const VIEWS_PER_MINUTE_MAX: usize = 13;
 fn heavy_coordinator_stalls(world: &mut World, stall_tenths: u32, period_tenths: u32) -> Check {
     // Host 0 starts first, because the node that has run longest becomes the coordinator.
     world.start(0);
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
     settle(world)?;
     let coordinator = coordinator(world);
     expect(world, coordinator == 0, "the node with most votes coordinates")?;
 
-    let stall = token(world) * stall_tenths / 10;
-    let period = token(world) * period_tenths / 10;
+    let stall = token_timeout(world) * stall_tenths / 10;
+    let period = token_timeout(world) * period_tenths / 10;
     let periods_per_minute = u32::try_from(nanos(MINUTE) / nanos(period)).unwrap_or(1);
     let mut next_count_at = MINUTE;
 

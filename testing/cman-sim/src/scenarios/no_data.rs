@@ -12,11 +12,11 @@
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{
-        NOT_SAFE, SAFE, all_claim, all_hosts, coordinator, deputy, expect, few_views, heal,
+        NOT_SAFE, SAFE, all_have_quorum, all_hosts, coordinator, deputy, expect, few_views, heal,
         kept_quorum, lose_frames, member, nothing_changed, others, settle, stop_losing_frames,
-        together, token, until, wait_together,
+        together, token_timeout, until, wait_together,
     },
     message_helpers::{send_after_pauses, wait_stage},
 };
@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// The name, description, number of nodes and body of each scenario.
-const CASES: [(&str, &str, usize, PlainPlay); 13] = [
+const CASES: [(&str, &str, usize, PlainSteps); 13] = [
     (
         "no-data-from-the-start",
         "a node starts and receives no messages: it is not admitted until it does",
@@ -120,7 +120,7 @@ const SMALL: usize = 100;
 /// How long it may take to evict a member that receives no messages. The member may lag for 2 T
 /// (R-56o), the coordinator probes for three heartbeats, and then the view changes.
 fn eviction_time(world: &World) -> Duration {
-    token(world) * 235 / 100
+    token_timeout(world) * 235 / 100
 }
 
 /// A node that starts with a blocked data port must not be admitted.
@@ -129,14 +129,14 @@ fn blocked_from_the_start(world: &mut World) -> Check {
     let victim = member(world);
     let left = others(world, &[victim]);
     world.crash(victim);
-    wait_together(world, token(world) * 2, &left)?;
+    wait_together(world, token_timeout(world) * 2, &left)?;
 
     world.installed.clear();
     world.network.data.close(victim);
     world.start(victim);
-    world.run_for(token(world) * 30)?;
+    world.run_for(token_timeout(world) * 30)?;
 
-    let is_undisturbed = together(world, &left) && all_claim(world, &left);
+    let is_undisturbed = together(world, &left) && all_have_quorum(world, &left);
     expect(world, is_undisturbed, "the others do not notice it")?;
     // The only new view is the one in which the blocked node is alone.
     few_views(world, 1)?;
@@ -154,7 +154,7 @@ fn blocked_everywhere(world: &mut World, block: fn(&mut DataPorts, usize)) -> Ch
         world.start(host);
     }
 
-    world.run_for(token(world) * 30)?;
+    world.run_for(token_timeout(world) * 30)?;
     few_views(world, 1)?;
     let alone = (0..5).all(|host| together(world, &[host]));
     expect(world, alone, "each is in a view of its own")?;
@@ -170,13 +170,13 @@ fn blocked_at_coordinator(world: &mut World) -> Check {
 
     world.network.data.close(coordinator);
     _ = world.send_message(left[0], SMALL, NOT_SAFE);
-    let almost_two_tokens = token(world) * 19 / 10;
+    let almost_two_tokens = token_timeout(world) * 19 / 10;
     world.run_for(almost_two_tokens)?;
     nothing_changed(world)?;
 
-    wait_together(world, token(world) / 2, &left)?;
-    until(world, token(world), "the others act", |world| all_claim(world, &left))?;
-    world.run_for(token(world) * 30)?;
+    wait_together(world, token_timeout(world) / 2, &left)?;
+    until(world, token_timeout(world), "the others act", |world| all_have_quorum(world, &left))?;
+    world.run_for(token_timeout(world) * 30)?;
     few_views(world, 1)?;
     heal(world)
 }
@@ -190,7 +190,7 @@ fn coordinator_misses_what_half_reports(world: &mut World) -> Check {
     let absent = member(world);
     let left = others(world, &[coordinator, absent]);
     world.crash(absent);
-    world.run_for(token(world) * 5)?;
+    world.run_for(token_timeout(world) * 5)?;
     world.lost_quorum.clear();
 
     // The coordinator gets no messages. Nor does the member `left[1]` get this one, because it is
@@ -210,9 +210,9 @@ fn coordinator_misses_what_half_reports(world: &mut World) -> Check {
     let coordinator_keeps_view = |world: &World| {
         world.hosts[coordinator].running.as_ref().is_some_and(|running| running.node.is_working())
     };
-    world.run_while(world.now + nanos(token(world) * 4), coordinator_keeps_view)?;
+    world.run_while(world.now + nanos(token_timeout(world) * 4), coordinator_keeps_view)?;
     set_size_limit(world, None);
-    wait_together(world, token(world) * 6, &left)?;
+    wait_together(world, token_timeout(world) * 6, &left)?;
     kept_quorum(world, &left)?;
     stop_losing_frames(world);
     heal(world)
@@ -233,7 +233,7 @@ fn withhold_ack(world: &mut World) -> Result<usize, Violation> {
     let left = others(world, &[coordinator]);
     lose_frames(world, "Ack", Some((left[1], coordinator)));
     _ = world.send_message(coordinator, SMALL, NOT_SAFE);
-    world.run_for(token(world) / 10)?;
+    world.run_for(token_timeout(world) / 10)?;
     Ok(coordinator)
 }
 
@@ -241,7 +241,7 @@ fn withhold_ack(world: &mut World) -> Result<usize, Violation> {
 /// returned. That member must not be evicted.
 fn blocked_between_snapshots(world: &mut World) -> Check {
     let coordinator = withhold_snapshot(world)?;
-    world.run_for(token(world) / 2)?;
+    world.run_for(token_timeout(world) / 2)?;
     close_for_coordinator(world, coordinator)
 }
 
@@ -249,11 +249,11 @@ fn blocked_between_snapshots(world: &mut World) -> Check {
 /// its own port. Its sender must not be evicted.
 fn late_snapshot(world: &mut World) -> Check {
     withhold_snapshot(world)?;
-    let just_past_deadline = token(world) * 105 / 100;
+    let just_past_deadline = token_timeout(world) * 105 / 100;
     world.run_for(just_past_deadline)?;
     stop_losing_frames(world);
     world.installed.clear();
-    world.run_for(token(world) * 5)?;
+    world.run_for(token_timeout(world) * 5)?;
     nothing_changed(world)
 }
 
@@ -264,12 +264,12 @@ fn withhold_snapshot(world: &mut World) -> Result<usize, Violation> {
     let coordinator = coordinator(world);
     let returning = member(world);
     world.crash(returning);
-    world.run_for(token(world) * 5)?;
+    world.run_for(token_timeout(world) * 5)?;
 
     lose_frames(world, "Data", Some((returning, coordinator)));
     lose_frames(world, "Data", Some((returning, others(world, &[coordinator, returning])[0])));
     world.start(returning);
-    wait_together(world, token(world) * 2, &all_hosts(world))?;
+    wait_together(world, token_timeout(world) * 2, &all_hosts(world))?;
     world.lost_quorum.clear();
     Ok(coordinator)
 }
@@ -281,12 +281,12 @@ fn blocked_for_two_tokens(world: &mut World) -> Check {
     world.network.data.close(coordinator);
 
     // The coordinator begins to probe when a member has lagged for 2 T.
-    world.run_for(token(world) * 21 / 10)?;
+    world.run_for(token_timeout(world) * 21 / 10)?;
 
     world.network.data.open(coordinator);
-    world.run_for(token(world) / 10)?;
+    world.run_for(token_timeout(world) / 10)?;
     stop_losing_frames(world);
-    world.run_for(token(world) * 5)?;
+    world.run_for(token_timeout(world) * 5)?;
     nothing_changed(world)
 }
 
@@ -296,7 +296,7 @@ fn close_for_coordinator(world: &mut World, coordinator: usize) -> Check {
     let left = others(world, &[coordinator]);
     world.network.data.close(coordinator);
     stop_losing_frames(world);
-    wait_together(world, token(world) * 3, &left)?;
+    wait_together(world, token_timeout(world) * 3, &left)?;
     kept_quorum(world, &left)?;
     heal(world)
 }
@@ -323,9 +323,9 @@ fn firewall_switched_on_later(world: &mut World) -> Check {
 
     _ = world.send_message(left[0], SMALL, NOT_SAFE);
     wait_together(world, eviction_time(world), &left)?;
-    world.run_for(token(world) * 30)?;
+    world.run_for(token_timeout(world) * 30)?;
     few_views(world, 1)?;
-    let is_undisturbed = together(world, &left) && all_claim(world, &left);
+    let is_undisturbed = together(world, &left) && all_have_quorum(world, &left);
     expect(world, is_undisturbed, "the others keep quorum")?;
     heal(world)
 }
@@ -345,9 +345,9 @@ fn blocked_at_two_members(world: &mut World) -> Check {
     }
 
     world.crash(restarting);
-    wait_together(world, token(world) * 2, &left)?;
+    wait_together(world, token_timeout(world) * 2, &left)?;
     world.start(restarting);
-    wait_together(world, token(world) * 2, &all_hosts(world))?;
+    wait_together(world, token_timeout(world) * 2, &all_hosts(world))?;
 
     let connected = [vec![coordinator], healthy_members, vec![restarting]].concat();
     wait_together(world, eviction_time(world), &connected)?;
@@ -365,15 +365,15 @@ fn blocked_while_joining(world: &mut World) -> Check {
     let sender = deputy(world);
     let left = others(world, &[victim]);
     world.crash(victim);
-    wait_together(world, token(world) * 2, &left)?;
+    wait_together(world, token_timeout(world) * 2, &left)?;
 
     // The port fails after the node has passed the probes, when the ballot has begun.
     world.start(victim);
-    wait_stage(world, token(world) * 2, &left, ProposalStage::Flush)?;
+    wait_stage(world, token_timeout(world) * 2, &left, ProposalStage::Flush)?;
     world.network.data.close(victim);
 
     let all = all_hosts(world);
-    let end = world.now + nanos(token(world) * 2);
+    let end = world.now + nanos(token_timeout(world) * 2);
     while world.now < end && !together(world, &all) {
         world.send_message(sender, 50, SAFE);
         world.run_for(Duration::from_micros(100))?;

@@ -11,8 +11,8 @@ use super::{
     Scenario,
     helpers::{
         coordinator, deputy, expect, heal, hold_frames, is_holding, leave, lose_frames, member,
-        nothing_changed, others, paths_to_and_from, settle, stop_losing_frames, token, until,
-        wait_together,
+        nothing_changed, others, paths_to_and_from, settle, stop_losing_frames, token_timeout,
+        until, wait_together,
     },
     message_helpers::wait_stage,
 };
@@ -44,7 +44,7 @@ fn hello_of_former_incarnation(world: &mut World) -> Check {
     // The light nodes have one vote each, and the heavy node has three.
     let light = [0, 1];
     let heavy = 2;
-    let within = token(world) * 6;
+    let within = token_timeout(world) * 6;
 
     for &host in &light {
         world.start(host);
@@ -69,17 +69,17 @@ fn hello_of_former_incarnation(world: &mut World) -> Check {
     world.cut(&paths);
     world.start(heavy);
     wait_together(world, within, &[heavy])?;
-    world.mend(&paths);
+    world.repair(&paths);
     wait_together(world, within, &[light[0], light[1], heavy])?;
     let has_roles = (coordinator(world), deputy(world)) == (heavy, old_coordinator);
     expect(world, has_roles, "the restarted node coordinates, and the first one is its deputy")?;
 
     // Now the old hello arrives.
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     world.installed.clear();
     world.lost_quorum.clear();
     world.release();
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     nothing_changed(world)
 }
 
@@ -119,23 +119,23 @@ fn install_after_lease_was_given_up(world: &mut World) -> Check {
     lose_frames(world, "Install", Some((coordinator, behind)));
     lose_frames(world, "Heartbeat", Some((coordinator, behind)));
     leave(world, leaving)?;
-    wait_stage(world, token(world), &[coordinator], ProposalStage::Install)?;
+    wait_stage(world, token_timeout(world), &[coordinator], ProposalStage::Install)?;
 
     // Because of a stall, the coordinator suspects the deputy later than the deputy suspects it
     // . So the deputy proposes.
-    world.stall(coordinator, token(world) / 4);
-    world.run_for(token(world) * 6 / 10)?;
+    world.stall(coordinator, token_timeout(world) / 4);
+    world.run_for(token_timeout(world) * 6 / 10)?;
     silence_coordinator(world);
-    wait_stage(world, token(world), &[deputy], ProposalStage::Flush)?;
-    world.run_for(token(world) / 100)?;
+    wait_stage(world, token_timeout(world), &[deputy], ProposalStage::Flush)?;
+    world.run_for(token_timeout(world) / 100)?;
 
     // The member that is behind has given up its lease by now, and may receive the install. The
     // coordinator gives up its lease last.
     reset_losses(world);
     silence_coordinator(world);
-    world.run_for(token(world) / 10)?;
+    world.run_for(token_timeout(world) / 10)?;
     reset_losses(world);
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     stop_losing_frames(world);
     heal(world)
 }

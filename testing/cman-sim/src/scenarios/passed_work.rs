@@ -6,7 +6,7 @@
 //! release the locks themselves, in place of the program that runs services.
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{expect, propose, settle, split},
     missed_switches::version,
 };
@@ -31,16 +31,16 @@ const OTHER: usize = 0;
 const INITIAL_SERVICES: &str = "<service name='old' unit='db'/>";
 
 pub(super) fn all() -> Vec<Scenario> {
-    let cases: [(_, _, PlainPlay); 3] = [
+    let cases: [(_, _, PlainSteps); 3] = [
         ("work-renamed", "LK-15: the holder is cut off, and returns", renamed),
         ("work-redefined", "LK-15: the keeper has not noticed a change yet", redefined),
         ("work-of-removed-service", "LK-15: a member holds what no service has", removed),
     ];
-    let scenario = |(name, text, play): (&str, _, PlainPlay)| {
+    let scenario = |(name, text, steps): (&str, _, PlainSteps)| {
         // If the configuration is invalid, the scenario fails, because a plain cluster grants no
         // locks.
         let cluster = cluster(1, INITIAL_SERVICES).unwrap_or_else(|| Cluster::plain(3));
-        Scenario::new(name, text, cluster, move |world, _| play(world))
+        Scenario::new(name, text, cluster, move |world, _| steps(world))
     };
     cases.map(scenario).into()
 }

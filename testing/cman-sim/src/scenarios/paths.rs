@@ -12,8 +12,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        PERCENT, all_claim, all_hosts, coordinator, deputy, expect, few_views, heal, member,
-        nothing_changed, others, settle, split, token, until, wait_together,
+        PERCENT, all_have_quorum, all_hosts, coordinator, deputy, expect, few_views, heal, member,
+        nothing_changed, others, settle, split, token_timeout, until, wait_together,
     },
 };
 use crate::{
@@ -166,9 +166,9 @@ fn star(world: &mut World) -> Check {
     nothing_changed(world)?;
 
     world.crash(centre);
-    world.run_for(token(world) * 6)?;
+    world.run_for(token_timeout(world) * 6)?;
     let claims_quorum =
-        world.living().iter().any(|&host| world.hosts[host].claims_quorum(world.now));
+        world.running_hosts().iter().any(|&host| world.hosts[host].claims_quorum(world.now));
     expect(world, !claims_quorum, "isolated nodes have no quorum")?;
     heal(world)
 }
@@ -205,7 +205,7 @@ fn unreliable_networks() -> Vec<Scenario> {
             Cluster::plain(5),
             |world, _| {
                 let late = 2 * PERCENT;
-                let late_max = token(world) * 6 / 10;
+                let late_max = token_timeout(world) * 6 / 10;
                 expect_no_change_with(world, Quality { late, late_max, ..Quality::QUIET })
             },
         ),
@@ -260,14 +260,14 @@ fn partition_ten_times(world: &mut World) -> Check {
         let minority = [round % 5, (round + 1) % 5];
         let majority = others(world, &minority);
         let paths = split(world, &minority);
-        let within = token(world) * 2;
+        let within = token_timeout(world) * 2;
         wait_together(world, within, &majority)?;
-        until(world, within, "the majority acts", |world| all_claim(world, &majority))?;
+        until(world, within, "the majority acts", |world| all_have_quorum(world, &majority))?;
         let claims_quorum = minority.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
         expect(world, !claims_quorum, "the minority has no quorum")?;
 
         world.run_for(Duration::from_secs(60))?;
-        world.mend(&paths);
+        world.repair(&paths);
         wait_together(world, Duration::from_secs(3), &[0, 1, 2, 3, 4])?;
         world.run_for(Duration::from_secs(5))?;
     }
@@ -281,7 +281,7 @@ fn three_way_merge(world: &mut World) -> Check {
     let side_of_each_host = [0, 0, 1, 1, 2, 2];
     let paths = world.paths_between(&side_of_each_host);
     world.cut(&paths);
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
 
     for pair in [[0, 1], [2, 3], [4, 5]] {
         wait_together(world, within, &pair)?;
@@ -289,7 +289,7 @@ fn three_way_merge(world: &mut World) -> Check {
 
     world.run_for(Duration::from_secs(30))?;
     world.installed.clear();
-    world.mend(&paths);
+    world.repair(&paths);
     wait_together(world, within, &[0, 1, 2, 3, 4, 5])?;
     few_views(world, 3)
 }
@@ -301,12 +301,12 @@ fn one_link_between_partitions(world: &mut World) -> Check {
     let side_of_each_host = [0, 0, 0, 1, 1, 1];
     let paths = world.paths_between(&side_of_each_host);
     world.cut(&paths);
-    wait_together(world, token(world) * 4, &[0, 1, 2])?;
-    wait_together(world, token(world) * 4, &[3, 4, 5])?;
+    wait_together(world, token_timeout(world) * 4, &[0, 1, 2])?;
+    wait_together(world, token_timeout(world) * 4, &[3, 4, 5])?;
 
     world.installed.clear();
     // Only one pair of nodes across the partition is connected again.
-    world.mend(&[(2, 3), (3, 2)]);
+    world.repair(&[(2, 3), (3, 2)]);
     world.run_for(WATCH)?;
     few_views(world, permanent_faults::FIRST_MINUTE_VIEWS_MAX)?;
     world.run_for(WATCH)?;

@@ -13,10 +13,10 @@ use cman_types::VoteChange;
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{
-        PERCENT, all_claim, coordinator, expect, few_views, kill, leave, others, paths_to_and_from,
-        settle, status, together, token, until, wait_together,
+        PERCENT, all_have_quorum, coordinator, expect, few_views, kill, leave, others,
+        paths_to_and_from, settle, status, together, token_timeout, until, wait_together,
     },
 };
 use crate::{
@@ -36,7 +36,7 @@ const PAUSE: &str = "a bare majority is left, and one of them stalls: they stay 
 const OUTAGE: &str = "the whole network fails, and its ports return one by one: no node is lost";
 
 /// The name, description, number of nodes and body of each scenario.
-const CASES: [(&str, &str, usize, PlainPlay); 8] = [
+const CASES: [(&str, &str, usize, PlainSteps); 8] = [
     ("pause-two-of-three", PAUSE, 3, stalls),
     ("pause-four-of-seven", PAUSE, 7, stalls),
     ("pause-of-the-network-3", OUTAGE, 3, outages),
@@ -73,12 +73,12 @@ fn command(world: &mut World, host: usize, command: Command) -> Check {
 
 /// Starts all nodes anew.
 fn restart_cluster(world: &mut World) -> Check {
-    world.crash_together(&world.living());
+    world.crash_together(&world.running_hosts());
     settle(world)
 }
 
 fn set_all_dirty(world: &mut World) -> Check {
-    for host in world.living() {
+    for host in world.running_hosts() {
         command(world, host, Command::SetDirty)?;
     }
     Ok(())
@@ -97,12 +97,12 @@ fn bare_majority(world: &mut World) -> Result<Vec<usize>, Violation> {
 /// Waits until exactly these hosts share a view that has quorum and is not being changed.
 fn wait_for_quorum_of(world: &mut World, hosts: &[usize]) -> Check {
     let works = |world: &World, host| status(world, host).is_some_and(|status| status.working);
-    until(world, token(world) * 4, "the nodes have quorum together", |world| {
+    until(world, token_timeout(world) * 4, "the nodes have quorum together", |world| {
         together(world, hosts)
-            && all_claim(world, hosts)
+            && all_have_quorum(world, hosts)
             && hosts.iter().all(|&host| works(world, host))
     })?;
-    world.run_for(token(world))
+    world.run_for(token_timeout(world))
 }
 
 /// A random time that is shorter than `below`.
@@ -114,13 +114,13 @@ fn draw_time(world: &mut World, below: Duration) -> Duration {
 /// because that is when nodes decide whether to give up their view.
 fn draw_silence(world: &mut World) -> Duration {
     let extra_tokens_max = if world.prng.chance(75 * PERCENT) { 2 } else { 12 };
-    token(world) + draw_time(world, token(world) * extra_tokens_max)
+    token_timeout(world) + draw_time(world, token_timeout(world) * extra_tokens_max)
 }
 
 /// Runs until the silence is over. Waiting must not prolong any lease, so all nodes must have lost
 /// quorum after 0.9 T.
 fn lose_quorum_during(world: &mut World, silence: Duration) -> Check {
-    let leases_ended_after = token(world) * 9 / 10;
+    let leases_ended_after = token_timeout(world) * 9 / 10;
     world.run_for(leases_ended_after)?;
     let has_quorum = world.hosts.iter().any(|host| host.claims_quorum(world.now));
     expect(world, !has_quorum, "all leases end on time")?;
@@ -147,12 +147,12 @@ fn stalls(world: &mut World) -> Check {
 fn outages(world: &mut World) -> Check {
     settle(world)?;
     set_all_dirty(world)?;
-    let all = world.living();
+    let all = world.running_hosts();
 
     for _ in 0..12 {
         let silence = draw_silence(world);
         for &host in &all {
-            let later = draw_time(world, token(world) / 2);
+            let later = draw_time(world, token_timeout(world) / 2);
             world.cut_for(silence + later, paths_to_and_from(world, host));
         }
         lose_quorum_during(world, silence)?;
@@ -174,7 +174,7 @@ fn stalls_in_ballots(world: &mut World) -> Check {
             let mut daemons = world.hosts.iter().filter_map(|host| host.running.as_ref());
             daemons.all(|daemon| daemon.node.is_working())
         };
-        world.run_while(world.now + nanos(token(world) * 2), no_ballot_yet)?;
+        world.run_while(world.now + nanos(token_timeout(world) * 2), no_ballot_yet)?;
 
         // A ballot takes about as long as six datagrams in a row.
         let quality = world.options.quality;
@@ -196,9 +196,9 @@ fn never_returns(world: &mut World) -> Check {
     rest.retain(|&host| host != dead);
     world.installed.clear();
     world.crash(dead);
-    lose_quorum_during(world, Timing::new(token(world)).silence_wait())?;
+    lose_quorum_during(world, Timing::new(token_timeout(world)).silence_wait())?;
     expect(world, world.installed.is_empty(), "the view stays")?;
-    wait_together(world, token(world) * 3, &rest)
+    wait_together(world, token_timeout(world) * 3, &rest)
 }
 
 /// Brings three nodes into the situation that `WAITING`, `SILENT` and `EVICTED` describe.
@@ -206,7 +206,7 @@ fn begin_to_wait(world: &mut World) -> Check {
     bare_majority(world)?;
     world.crash(SILENT);
     world.installed.clear();
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
     expect(world, world.installed.is_empty(), "the view stays")
 }
 
@@ -223,17 +223,21 @@ fn wait_ends_early(world: &mut World) -> Check {
     // An administrator kills the silent node.
     begin_to_wait(world)?;
     kill(world, WAITING, SILENT)?;
-    wait_together(world, token(world) / 2, &[WAITING])?;
+    wait_together(world, token_timeout(world) / 2, &[WAITING])?;
 
     // An administrator declares the others off, by lowering the expected votes.
     begin_to_wait(world)?;
     let change = VoteChange::Expected { votes: 1 };
     command(world, WAITING, Command::ChangeVotes { ticket: 1, change })?;
-    until(world, token(world) / 2, "the last node has quorum", |world| all_claim(world, &[WAITING]))
+    until(world, token_timeout(world) / 2, "the last node has quorum", |world| {
+        all_have_quorum(world, &[WAITING])
+    })
 }
 
 fn leaves_while_waiting(world: &mut World) -> Check {
     begin_to_wait(world)?;
     leave(world, WAITING)?;
-    until(world, token(world) / 10, "the node has ended", |world| world.living().is_empty())
+    until(world, token_timeout(world) / 10, "the node has ended", |world| {
+        world.running_hosts().is_empty()
+    })
 }

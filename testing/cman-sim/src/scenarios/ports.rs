@@ -13,13 +13,13 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        all_hosts, coordinator, expect, heal, member, others, settle, split, token, until,
+        all_hosts, coordinator, expect, heal, member, others, settle, split, token_timeout, until,
         wait_together,
     },
 };
 use crate::{
     cluster::Cluster,
-    random_run::is_whole,
+    random_run::is_fully_formed,
     violation::Check,
     world::{World, action::Action},
 };
@@ -76,7 +76,7 @@ fn bound_nodes(world: &World, host: usize) -> usize {
 fn wait_bound(world: &mut World, hosts: &[usize], count: usize) -> Check {
     let what = format!("{count} nodes have bound the port, according to hosts {hosts:?}");
     let all_agree = |world: &World| hosts.iter().all(|&host| bound_nodes(world, host) == count);
-    until(world, token(world) * 2, &what, all_agree)
+    until(world, token_timeout(world) * 2, &what, all_agree)
 }
 
 fn port_clients(world: &mut World, prng: &mut Prng) -> Check {
@@ -99,15 +99,15 @@ fn port_clients(world: &mut World, prng: &mut Prng) -> Check {
     let restarting = member(world);
     let rest = others(world, &[restarting]);
     world.crash(restarting);
-    send_for(world, prng, token(world) * 2)?;
-    wait_together(world, token(world) * 4, &rest)?;
+    send_for(world, prng, token_timeout(world) * 2)?;
+    wait_together(world, token_timeout(world) * 4, &rest)?;
     wait_bound(world, &rest, NODES - 1)?;
 
     // The member returns without its client, which then binds the port again. `heal` also ends the
     // packet loss, so that is switched on again.
     heal(world)?;
     world.apply(Action::Quality(quality));
-    until(world, token(world) * 2, "all are in step", is_whole)?;
+    until(world, token_timeout(world) * 2, "all are in step", is_fully_formed)?;
     wait_bound(world, &all, NODES - 1)?;
     let bound = world.bind_port(restarting, BINDER, PORT);
     expect(world, bound, "the port is free for the new incarnation")?;
@@ -117,21 +117,21 @@ fn port_clients(world: &mut World, prng: &mut Prng) -> Check {
     // Two nodes are partitioned off for a while, and then know only their own bindings.
     let side = [restarting, others(world, &[restarting, coordinator(world)])[0]];
     let paths = split(world, &side);
-    send_for(world, prng, token(world) * 3)?;
-    wait_together(world, token(world) * 4, &side)?;
+    send_for(world, prng, token_timeout(world) * 3)?;
+    wait_together(world, token_timeout(world) * 4, &side)?;
     wait_bound(world, &side, 2)?;
-    world.mend(&paths);
+    world.repair(&paths);
     heal(world)?;
     wait_bound(world, &all, NODES)?;
 
     // When the senders have stopped, every accepted message must have been delivered.
     send_for(world, prng, Duration::from_secs(2))?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     world.check_idle(coordinator(world))?;
 
     // The events of a view are compared when it ends, so a crash ends the last one.
     world.crash(member(world));
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     let compared = world.ports.compared();
     world.log_world(&format!("{compared} events compared"));
     expect(world, compared >= COMPARED_MIN, format!("only {compared} events were compared"))

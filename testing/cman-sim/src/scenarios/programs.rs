@@ -82,7 +82,7 @@ impl Programs {
     pub(super) fn run_for(&mut self, world: &mut World, span: Duration) -> Check {
         let end = world.now + nanos(span);
         while world.now < end {
-            for host in world.living() {
+            for host in world.running_hosts() {
                 self.read(world, host);
                 self.send(world, host);
             }
@@ -164,7 +164,7 @@ impl Programs {
 fn join(world: &mut World, session: Session, name: &[u8]) -> Result<GroupName, Violation> {
     let group =
         GroupName::new(name).map_err(|error| Violation::new("scenario", &[], error.to_string()))?;
-    for host in world.living() {
+    for host in world.running_hosts() {
         let join = GroupRequest::Join { group: group.clone(), pid: pid(session) };
         let has_joined = world.client_request(host, session, join);
         expect(world, has_joined, format!("a program on host {host} joins {group:?}"))?;

@@ -16,11 +16,11 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{
         coordinator, deputy, expect, few_views, heal, kept_quorum, kill, leave, leave_remove,
         lose_frames, member, others, paths_to, paths_to_and_from, propose, settle, status,
-        stop_losing_frames, token, until, wait_together,
+        stop_losing_frames, token_timeout, until, wait_together,
     },
     message_helpers::{send, wait_for_moment, wait_stage},
 };
@@ -41,7 +41,7 @@ const LARGE_MESSAGE: usize = 1200;
 const PATH_LIMIT: usize = 900;
 
 /// The name, description, number of nodes and body of each scenario.
-const CASES: [(&str, &str, usize, PlainPlay); 14] = [
+const CASES: [(&str, &str, usize, PlainSteps); 14] = [
     (
         "proposer-for-a-leaving-coordinator",
         "a coordinator leaves, but receives no proposal: the others follow the deputy without it",
@@ -149,8 +149,8 @@ fn leaves_without_answer(world: &mut World) -> Check {
         }
 
         request(world, coordinator)?;
-        wait_together(world, token(world) * 3 / 2, &rest)?;
-        world.run_for(token(world) * 2)?;
+        wait_together(world, token_timeout(world) * 3 / 2, &rest)?;
+        world.run_for(token_timeout(world) * 2)?;
         kept_quorum(world, &rest)?;
         stop_losing_frames(world);
         heal(world)?;
@@ -173,7 +173,7 @@ fn replayed_hellos_during_ballot(world: &mut World) -> Check {
 
     let running = others(world, absent);
     let staying = others(world, &members[..3]);
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
 
     // The simulator records only some datagrams for replaying, so it takes several ballots to catch
     // a hello.
@@ -188,7 +188,7 @@ fn replayed_hellos_during_ballot(world: &mut World) -> Check {
         world.start(joining);
         wait_stage(world, within, &staying, ProposalStage::Recover)?;
         for _ in 0..8 {
-            world.run_for(token(world) / 10)?;
+            world.run_for(token_timeout(world) / 10)?;
             world.replay(1000);
         }
 
@@ -210,11 +210,11 @@ fn cut_off_while_proposing(world: &mut World) -> Check {
 
     for percent_of_token in [46, 47, 48, 49] {
         world.crash(joining);
-        let span = token(world) * 4;
+        let span = token_timeout(world) * 4;
         wait_together(world, span, &left)?;
         world.run_for(span + REJOIN_DELAY_MAX)?;
 
-        let outage = token(world) * percent_of_token / 100;
+        let outage = token_timeout(world) * percent_of_token / 100;
         world.installed.clear();
         world.arm(TriggerPoint::FirstFlush, TriggeredFault::CutOff(outage), ONCE);
         world.start(joining);
@@ -234,7 +234,7 @@ pub(crate) fn crash_with_plan(
     lacking: usize,
     slow: usize,
 ) -> Check {
-    let token = token(world);
+    let token = token_timeout(world);
     let before = world.hosts[proposer].proposing;
     let end = world.now + nanos(token * 2);
     world.run_while(end, |world| world.hosts[proposer].proposing == before)?;
@@ -245,7 +245,7 @@ pub(crate) fn crash_with_plan(
     world.run_for(token / 100)?;
     world.cut(&[(proposer, lacking)]);
     world.arm(TriggerPoint::Recovers, TriggeredFault::Crash { back_after: None }, ONCE);
-    world.mend(&[(slow, proposer)]);
+    world.repair(&[(slow, proposer)]);
     Ok(())
 }
 
@@ -255,7 +255,7 @@ fn undecided_view(world: &mut World) -> Check {
     for stall_tenths in [28, 30, 32, 34] {
         heal(world)?;
         world.run_for(REJOIN_DELAY_MAX)?;
-        renew_excluded_lease(world, token(world) * stall_tenths / 10)?;
+        renew_excluded_lease(world, token_timeout(world) * stall_tenths / 10)?;
     }
     heal(world)
 }
@@ -268,7 +268,7 @@ pub(crate) fn renew_excluded_lease(world: &mut World, sleeps_for: Duration) -> C
     let lacking = deputy(world);
     let sleeper = member(world);
     let slow = others(world, &[coordinator, lacking, sleeper]).first().copied().unwrap_or(0);
-    let token = token(world);
+    let token = token_timeout(world);
 
     world.stall(sleeper, sleeps_for);
     crash_with_plan(world, coordinator, lacking, slow)?;
@@ -283,7 +283,7 @@ pub(crate) fn renew_excluded_lease(world: &mut World, sleeps_for: Duration) -> C
 fn mute_after_the_plan(world: &mut World) -> Check {
     settle(world)?;
     let coordinator = coordinator(world);
-    let token = token(world);
+    let token = token_timeout(world);
     world.arm(TriggerPoint::Recovers, TriggeredFault::Mute(token * 2), ONCE);
     world.crash(deputy(world));
     until(world, token * 2, "it installs the view", |world| {
@@ -309,13 +309,13 @@ fn mute_after_the_plan(world: &mut World) -> Check {
 /// The proposer is deaf for 4 T. It repeats its plan only to the members whose confirmations it
 /// lacks, so those wait longer than the others. The next view must not leave them out.
 fn deaf_after_some_confirmations(world: &mut World) -> Check {
-    deafen_proposer(world, token(world) * 4)
+    deafen_proposer(world, token_timeout(world) * 4)
 }
 
 /// The proposer is deaf for 1.25 T, and goes on alone. It returns while the others are completing
 /// its view. None of them may follow it.
 fn returns_alone(world: &mut World) -> Check {
-    deafen_proposer(world, token(world) * 125 / 100)
+    deafen_proposer(world, token_timeout(world) * 125 / 100)
 }
 
 /// A member leaves, and the proposer stops receiving when the first confirmation arrives. The
@@ -325,14 +325,14 @@ fn deafen_proposer(world: &mut World, deaf_for: Duration) -> Check {
 
     for _ in 0..4 {
         heal(world)?;
-        world.run_for(token(world) * 4)?;
+        world.run_for(token_timeout(world) * 4)?;
 
         let coordinator = coordinator(world);
         let leaving = member(world);
         world.lost_quorum.clear();
         world.arm(TriggerPoint::FirstRecovered, deafen, ONCE);
         leave(world, leaving)?;
-        world.run_for(token(world) * 6)?;
+        world.run_for(token_timeout(world) * 6)?;
         kept_quorum(world, &others(world, &[coordinator, leaving]))?;
     }
 
@@ -347,7 +347,7 @@ fn installs_late(world: &mut World) -> Check {
     let deputy = deputy(world);
     let leaving = member(world);
     let early = others(world, &[coordinator, deputy, leaving]);
-    let token = token(world);
+    let token = token_timeout(world);
 
     let mute_for = token * 13 / 10;
     world.arm(TriggerPoint::FirstRecovered, TriggeredFault::Mute(mute_for), ONCE);
@@ -382,10 +382,10 @@ fn loses_a_path(world: &mut World) -> Check {
         let stage = world.hosts[coordinator].proposing;
         stage != before && stage.is_some_and(|(_, stage)| stage == ProposalStage::Recover)
     };
-    world.run_while(world.now + nanos(token(world)), |world| !has_plan(world))?;
+    world.run_while(world.now + nanos(token_timeout(world)), |world| !has_plan(world))?;
 
     world.cut(&[(coordinator, victim)]);
-    world.run_for(token(world) * 4)?;
+    world.run_for(token_timeout(world) * 4)?;
     kept_quorum(world, &others(world, &[leaving]))?;
     few_views(world, 1)?;
     heal(world)
@@ -402,7 +402,7 @@ fn cut_off_with_some_answers(world: &mut World) -> Check {
         .iter()
         .map(|&host| (host, coordinator))
         .collect();
-    let token = token(world);
+    let token = token_timeout(world);
 
     // A departure starts a ballot, in which three answers are lost. The coordinator is cut off
     // before those can be repeated.
@@ -427,7 +427,7 @@ fn competing_proposers(world: &mut World) -> Check {
     let deputy = deputy(world);
     let joining = member(world);
     world.crash(joining);
-    world.run_for(token(world) * 4)?;
+    world.run_for(token_timeout(world) * 4)?;
     let follower = others(world, &[coordinator, deputy, joining])[0];
     let left = others(world, &[deputy, follower, joining]);
 
@@ -435,15 +435,15 @@ fn competing_proposers(world: &mut World) -> Check {
     lose_frames(world, "Relay", None);
     world.cut(&[(coordinator, deputy), (coordinator, follower)]);
     let proposes = |world: &World| status(world, deputy).is_some_and(|status| !status.working);
-    wait_for_moment(world, token(world) * 2, "the deputy proposes", proposes)?;
-    world.run_for(token(world) / 50)?;
+    wait_for_moment(world, token_timeout(world) * 2, "the deputy proposes", proposes)?;
+    world.run_for(token_timeout(world) / 50)?;
 
     world.heal();
     stop_losing_frames(world);
     world.start(joining);
-    world.run_for(token(world) / 2)?;
+    world.run_for(token_timeout(world) / 2)?;
     let works = |world: &World| status(world, coordinator).is_some_and(|status| status.working);
-    until(world, token(world) * 3, "the coordinator installs a view", works)?;
+    until(world, token_timeout(world) * 3, "the coordinator installs a view", works)?;
     kept_quorum(world, &left)?;
     heal(world)
 }
@@ -470,13 +470,13 @@ fn only_first_hello(world: &mut World) -> Check {
         let looks_for_view = |world: &World| {
             status(world, coordinator).is_some_and(|status| status.state == State::Joining)
         };
-        until(world, token(world) * 3, "the coordinator gives up", looks_for_view)?;
+        until(world, token_timeout(world) * 3, "the coordinator gives up", looks_for_view)?;
 
-        world.run_for(token(world) / 20)?;
+        world.run_for(token_timeout(world) / 20)?;
         for host in others(world, &[coordinator]) {
             lose_frames(world, "Hello", Some((coordinator, host)));
         }
-        world.run_for(token(world) / 5)?;
+        world.run_for(token_timeout(world) / 5)?;
         stop_losing_frames(world);
         Ok(())
     })
@@ -498,11 +498,11 @@ fn join_and_lose_messages(
     let usual_load = world.load();
     let left = others(world, &[joining, sender]);
     world.crash(joining);
-    world.run_for(token(world) * 4)?;
+    world.run_for(token_timeout(world) * 4)?;
 
-    let gap = token(world) / 50;
+    let gap = token_timeout(world) / 50;
     world.set_load(Some(MessageLoad { gap, small: LARGE_MESSAGE, ..MessageLoad::plain() }));
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
 
     world.lost_quorum.clear();
     world.start(joining);
@@ -513,7 +513,7 @@ fn join_and_lose_messages(
 
     meanwhile(world)?;
 
-    world.run_for(token(world) * 4)?;
+    world.run_for(token_timeout(world) * 4)?;
     kept_quorum(world, &left)?;
     world.set_load(usual_load);
     heal(world)
@@ -551,7 +551,7 @@ fn changes_at_once(world: &mut World) -> Check {
 
     let winner = Rc::clone(&world.hosts[0].cluster);
     expect(world, winner.config_version == 2, "one comes into force")?;
-    world.run_for(token(world) * 4)?;
+    world.run_for(token_timeout(world) * 4)?;
     let all_agree = world.hosts.iter().all(|host| host.cluster == winner);
     expect(world, all_agree, "version 2 keeps its content on all nodes")
 }

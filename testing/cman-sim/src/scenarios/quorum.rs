@@ -16,9 +16,9 @@ use core::{ops::Range, time::Duration};
 use super::{
     Scenario,
     helpers::{
-        PERCENT, all_claim, all_hosts, coordinator, deputy, expect, heal, kill, lose_frames,
-        member, others, paths_to, paths_to_and_from, settle, split, stop_losing_frames, token,
-        until, wait_together,
+        PERCENT, all_have_quorum, all_hosts, coordinator, deputy, expect, heal, kill, lose_frames,
+        member, others, paths_to, paths_to_and_from, settle, split, stop_losing_frames,
+        token_timeout, until, wait_together,
     },
 };
 use crate::{
@@ -123,7 +123,7 @@ const CRASH_POINTS: [TriggerPoint; 3] =
 /// A random time in this range of percentages of T.
 fn draw_percent_of_token(world: &World, prng: &mut Prng, percent: Range<u32>) -> Duration {
     let offset = prng.below(u64::from(percent.end - percent.start));
-    token(world) * (percent.start + u32::try_from(offset).unwrap_or(0)) / 100
+    token_timeout(world) * (percent.start + u32::try_from(offset).unwrap_or(0)) / 100
 }
 
 /// The coordinator can send but not receive. It gets no grants, so its lease must end before the
@@ -139,13 +139,13 @@ fn deaf_coordinator(world: &mut World) -> Check {
 
         // The coordinator forms a view of its own. The others still receive its datagrams, and wait
         // up to 3 T before they go on without it.
-        let within = token(world) * 6;
+        let within = token_timeout(world) * 6;
         wait_together(world, within, &rest)?;
-        until(world, within, "the others act without it", |world| all_claim(world, &rest))?;
+        until(world, within, "the others act without it", |world| all_have_quorum(world, &rest))?;
         let claims_quorum = world.hosts[coordinator].claims_quorum(world.now);
         expect(world, !claims_quorum, "the coordinator that receives nothing does not act")?;
 
-        world.mend(&paths);
+        world.repair(&paths);
         heal(world)?;
     }
     Ok(())
@@ -162,19 +162,19 @@ fn forgotten_promise(world: &mut World, prng: &mut Prng) -> Check {
         let holder = 2;
         let away = paths_to_and_from(world, lone);
         world.cut(&away);
-        let within = token(world) * 3;
+        let within = token_timeout(world) * 3;
         wait_together(world, within, &[voter, holder])?;
-        until(world, within, "the two act", |world| all_claim(world, &[voter, holder]))?;
+        until(world, within, "the two act", |world| all_have_quorum(world, &[voter, holder]))?;
 
         // The voter crashes, and restarts on the other side of the partition.
         world.crash(voter);
         let apart = paths_to_and_from(world, holder);
         world.cut(&apart);
-        world.mend(&[(lone, voter), (voter, lone)]);
+        world.repair(&[(lone, voter), (voter, lone)]);
         let down = draw_percent_of_token(world, prng, 0..30);
         world.run_for(down)?;
         world.start(voter);
-        world.run_for(token(world) * 4)?;
+        world.run_for(token_timeout(world) * 4)?;
     }
 
     heal(world)
@@ -189,7 +189,7 @@ fn lease_of_former_hub(world: &mut World) -> Check {
     let deputy = deputy(world);
     let holder = member(world);
     let dying = others(world, &[coordinator, deputy, holder])[0];
-    let moment = token(world) / 10;
+    let moment = token_timeout(world) / 10;
     let lease_end = |world: &World| world.hosts[holder].lease_page.deadline;
     let before = lease_end(world);
     until(world, moment * 2, "its lease is renewed", |world| lease_end(world) != before)?;
@@ -206,7 +206,7 @@ fn lease_of_former_hub(world: &mut World) -> Check {
     wait_together(world, moment, &others(world, &[dying]))?;
     split(world, &[holder]);
     kill(world, deputy, holder)?;
-    wait_together(world, token(world), &others(world, &[dying, holder]))?;
+    wait_together(world, token_timeout(world), &others(world, &[dying, holder]))?;
     stop_losing_frames(world);
     heal(world)
 }
@@ -227,13 +227,13 @@ fn cut_off_at_proposal(world: &mut World, prng: &mut Prng) -> Check {
         world.crash(other);
         world.start(other);
         let before = world.hosts[coordinator].proposing;
-        let end = world.now + nanos(token(world));
+        let end = world.now + nanos(token_timeout(world));
         world.run_while(end, |world| world.hosts[coordinator].proposing == before)?;
 
         let apart = paths_to_and_from(world, victim);
         world.cut(&apart);
         let two_to_four = 2 + u32::try_from(prng.below(3)).unwrap_or(0);
-        world.run_for(token(world) * two_to_four)?;
+        world.run_for(token_timeout(world) * two_to_four)?;
     }
 
     heal(world)
@@ -247,14 +247,14 @@ fn slow_heartbeats(world: &mut World, prng: &mut Prng) -> Check {
     for _ in 0..16 {
         heal(world)?;
         let late = 50 * PERCENT;
-        let late_max = token(world) * 6 / 10;
+        let late_max = token_timeout(world) * 6 / 10;
         world.apply(Action::Quality(Quality { late, late_max, ..Quality::QUIET }));
         world.run_for(draw_percent_of_token(world, prng, 100..300))?;
 
         let isolated = if prng.below(2) == 0 { coordinator(world) } else { member(world) };
         let paths = split(world, &[isolated]);
-        world.run_for(token(world) * 3)?;
-        world.mend(&paths);
+        world.run_for(token_timeout(world) * 3)?;
+        world.repair(&paths);
     }
 
     heal(world)
@@ -268,22 +268,22 @@ fn confirm_and_partition(world: &mut World, prng: &mut Prng) -> Check {
     for round in 0..12 {
         heal(world)?;
         let point = CRASH_POINTS[round % CRASH_POINTS.len()];
-        let back_after = Some(token(world) * 6);
+        let back_after = Some(token_timeout(world) * 6);
         let times = 1;
         world.arm(point, TriggeredFault::Crash { back_after }, times);
         let coordinator = coordinator(world);
         let gone = member(world);
         world.crash(gone);
-        let end = world.now + nanos(token(world) * 2);
+        let end = world.now + nanos(token_timeout(world) * 2);
         world.run_while(end, |world| world.hosts[coordinator].is_alive())?;
 
         // Two different hosts of the five are split off.
         let one = world.draw_host();
         let another = (one + 1 + usize::try_from(prng.below(3)).unwrap_or(0)) % 5;
         let paths = split(world, &[one, another]);
-        world.run_for(token(world) * 5)?;
-        world.mend(&paths);
-        world.run_for(token(world))?;
+        world.run_for(token_timeout(world) * 5)?;
+        world.repair(&paths);
+        world.run_for(token_timeout(world))?;
     }
 
     heal(world)
@@ -318,9 +318,9 @@ fn two_hubs(world: &mut World, prng: &mut Prng) -> Check {
         let side: Vec<usize> =
             (0..7).filter(|&host| host == coordinator || prng.below(2) == 0).collect();
         let split_paths = split(world, &side);
-        world.run_for(token(world) * 3)?;
-        world.mend(&split_paths);
-        world.mend(&paths);
+        world.run_for(token_timeout(world) * 3)?;
+        world.repair(&split_paths);
+        world.repair(&paths);
     }
 
     heal(world)
@@ -336,7 +336,7 @@ fn deputy_reports_leases(world: &mut World, prng: &mut Prng) -> Check {
         let coordinator = coordinator(world);
         let deputy = deputy(world);
 
-        world.stall(coordinator, token(world) * 3);
+        world.stall(coordinator, token_timeout(world) * 3);
         world.run_for(draw_percent_of_token(world, prng, 50..110))?;
 
         let mut side = vec![deputy];
@@ -344,8 +344,8 @@ fn deputy_reports_leases(world: &mut World, prng: &mut Prng) -> Check {
             side.extend(others(world, &[coordinator, deputy]).first());
         }
         let paths = split(world, &side);
-        world.run_for(token(world) * 4)?;
-        world.mend(&paths);
+        world.run_for(token_timeout(world) * 4)?;
+        world.repair(&paths);
     }
 
     heal(world)
@@ -365,8 +365,8 @@ fn queued_heartbeats(world: &mut World, prng: &mut Prng) -> Check {
         world.run_for(stall * 9 / 10)?;
         let paths = paths_to_and_from(world, host);
         world.cut(&paths);
-        world.run_for(token(world) * 4)?;
-        world.mend(&paths);
+        world.run_for(token_timeout(world) * 4)?;
+        world.repair(&paths);
     }
 
     heal(world)
@@ -380,13 +380,13 @@ fn two_node(world: &mut World) -> Check {
     expect(world, !alone, "the first quorum waits for both")?;
 
     world.start(1);
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
     wait_together(world, within, &[0, 1])?;
-    until(world, within, "both act", |world| all_claim(world, &[0, 1]))?;
+    until(world, within, "both act", |world| all_have_quorum(world, &[0, 1]))?;
 
     world.crash(1);
     wait_together(world, within, &[0])?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     let claims_quorum = world.hosts[0].claims_quorum(world.now);
     expect(world, claims_quorum, "one of two goes on alone")
 }
@@ -395,11 +395,11 @@ fn two_node(world: &mut World) -> Check {
 /// each time.
 fn two_node_apart(world: &mut World) -> Check {
     settle(world)?;
-    let within = token(world) * 6;
+    let within = token_timeout(world) * 6;
     for _ in 0..3 {
         let paths = split(world, &[0]);
         world.run_for(within / 4)?;
-        world.mend(&paths);
+        world.repair(&paths);
         wait_together(world, within, &[0, 1])?;
     }
     Ok(())
@@ -409,7 +409,7 @@ fn two_node_apart(world: &mut World) -> Check {
 fn wait_for_all(world: &mut World) -> Check {
     world.start(0);
     world.start(1);
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
     wait_together(world, within, &[0, 1])?;
     world.run_for(Duration::from_secs(20))?;
     let claims_quorum =
@@ -418,11 +418,11 @@ fn wait_for_all(world: &mut World) -> Check {
 
     world.start(2);
     wait_together(world, within, &[0, 1, 2])?;
-    until(world, within, "all act", |world| all_claim(world, &[0, 1, 2]))?;
+    until(world, within, "all act", |world| all_have_quorum(world, &[0, 1, 2]))?;
 
     world.crash(2);
     wait_together(world, within, &[0, 1])?;
-    world.run_for(token(world))?;
-    let has_quorum = all_claim(world, &[0, 1]);
+    world.run_for(token_timeout(world))?;
+    let has_quorum = all_have_quorum(world, &[0, 1]);
     expect(world, has_quorum, "two go on after all were seen")
 }

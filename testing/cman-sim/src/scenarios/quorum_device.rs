@@ -12,8 +12,8 @@
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, heal, kept_quorum, leave, lose_frames, propose,
-        settle, split, status, together, token, until, wait_together,
+        all_have_quorum, coordinator, deputy, expect, heal, kept_quorum, leave, lose_frames,
+        propose, settle, split, status, together, token_timeout, until, wait_together,
     },
     missed_switches::version,
 };
@@ -147,7 +147,7 @@ pub(super) fn with_slow_device(nodes: usize) -> Cluster {
 /// server, as [`lose_server`] does.
 fn settle_and_disconnect(world: &mut World, losers: &[usize], noticed_after: Duration) -> Check {
     settle(world)?;
-    world.run_for(token(world) * 8)?;
+    world.run_for(token_timeout(world) * 8)?;
     for &host in losers {
         lose_server(world, host, noticed_after);
     }
@@ -170,24 +170,25 @@ fn wait_until_device_is_expected(world: &mut World) -> Check {
     settle(world)?;
     let expects = |world: &World| {
         let expected = |&host: &usize| Some(status(world, host)?.expected_votes);
-        world.living().iter().all(|host| expected(host) == Some(5))
+        world.running_hosts().iter().all(|host| expected(host) == Some(5))
     };
-    until(world, token(world) * 4, "the votes of the device are expected", expects)
+    until(world, token_timeout(world) * 4, "the votes of the device are expected", expects)
 }
 
 /// The cluster is split repeatedly. Each time, only the partition that has the device's votes may
 /// act.
 fn votes_for_one_partition(world: &mut World) -> Check {
     wait_until_device_is_expected(world)?;
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
 
     for _ in 0..4 {
         let paths = split(world, &[2]);
         wait_together(world, within, &[0, 1])?;
         wait_together(world, within, &[2])?;
-        let one_acts = |world: &World| all_claim(world, &[2]) || all_claim(world, &[0, 1]);
+        let one_acts =
+            |world: &World| all_have_quorum(world, &[2]) || all_have_quorum(world, &[0, 1]);
         until(world, within * 10, "the part acts for which the device votes", one_acts)?;
-        world.mend(&paths);
+        world.repair(&paths);
         heal(world)?;
     }
     Ok(())
@@ -198,16 +199,16 @@ fn votes_for_one_partition(world: &mut World) -> Check {
 /// would still act when it votes for the third node.
 fn fewer_votes(world: &mut World) -> Check {
     wait_until_device_is_expected(world)?;
-    let within = token(world) * 40;
+    let within = token_timeout(world) * 40;
     split(world, &[2]);
     wait_together(world, within, &[0, 1])?;
-    until(world, within, "the device votes for the two", |world| all_claim(world, &[0, 1]))?;
+    until(world, within, "the device votes for the two", |world| all_have_quorum(world, &[0, 1]))?;
 
     let change = VoteChange::Expected { votes: 3 };
     let result = world.command(0, Command::ChangeVotes { ticket: 1, change });
     expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
 
-    until(world, within, "the device votes for the third", |world| all_claim(world, &[2]))?;
+    until(world, within, "the device votes for the third", |world| all_have_quorum(world, &[2]))?;
     heal(world)
 }
 
@@ -216,18 +217,18 @@ fn fewer_votes(world: &mut World) -> Check {
 fn two_quorums_meet(world: &mut World) -> Check {
     settle(world)?;
     let paths = split(world, &[3, 4]);
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
     wait_together(world, within, &[3, 4])?;
     wait_together(world, within, &[0, 1, 2])?;
 
     // This exempts the run from the check that only one partition has quorum.
-    world.votes.administrator_overrode = true;
+    world.votes.may_split_brain = true;
     let change = VoteChange::Expected { votes: 2 };
     let result = world.command(3, Command::ChangeVotes { ticket: 1, change });
     expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
-    until(world, within, "both sides act", |world| all_claim(world, &[0, 1, 2, 3, 4]))?;
+    until(world, within, "both sides act", |world| all_have_quorum(world, &[0, 1, 2, 3, 4]))?;
 
-    world.mend(&paths);
+    world.repair(&paths);
     heal(world)
 }
 
@@ -235,19 +236,19 @@ fn two_quorums_meet(world: &mut World) -> Check {
 /// poll periods. The node must stop acting before the other one starts.
 fn pulled_cable(world: &mut World) -> Check {
     settle(world)?;
-    let within = token(world) * 8;
+    let within = token_timeout(world) * 8;
     let noticed_after = world.cluster().device_poll * 8 / 5;
 
     for (successor, unplugged) in [(0, 1), (1, 0)] {
         world.run_for(within)?;
         split(world, &[successor]);
         until(world, within * 40, "one part acts", |world| {
-            together(world, &[unplugged]) && all_claim(world, &[unplugged])
+            together(world, &[unplugged]) && all_have_quorum(world, &[unplugged])
         })?;
 
         // The server gives the vote to the other node at once.
         lose_server(world, unplugged, noticed_after);
-        until(world, within, "the other part acts", |world| all_claim(world, &[successor]))?;
+        until(world, within, "the other part acts", |world| all_have_quorum(world, &[successor]))?;
         heal(world)?;
     }
     Ok(())
@@ -260,11 +261,12 @@ fn hanging_program(world: &mut World) -> Check {
         device.is_dated = true;
     }
 
-    let within = token(world) * 8;
+    let within = token_timeout(world) * 8;
     settle_and_disconnect(world, &[], Duration::ZERO)?;
 
     split(world, &[0]);
-    let acts_alone = |world: &World, host| together(world, &[host]) && all_claim(world, &[host]);
+    let acts_alone =
+        |world: &World, host| together(world, &[host]) && all_have_quorum(world, &[host]);
     until(world, within * 40, "one part acts", |world| {
         acts_alone(world, 0) || acts_alone(world, 1)
     })?;
@@ -284,22 +286,22 @@ fn shorter_poll(world: &mut World) -> Check {
         device.is_dated = true;
     }
 
-    let within = token(world) * 8;
+    let within = token_timeout(world) * 8;
     settle_and_disconnect(world, &[0], within * 2)?;
 
     // After this time the date of the repeated vote is too old for the new period.
     world.run_for(PERIOD * 2)?;
     let next = Cluster { config_version: 2, device_poll: PERIOD, ..(*world.cluster()).clone() };
     propose(world, 0, &Rc::new(next))?;
-    until(world, token(world), "both switch", |world| {
+    until(world, token_timeout(world), "both switch", |world| {
         [0, 1].iter().all(|&host| version(world, host) == Some(2))
     })?;
 
-    world.run_for(token(world) / 4)?;
+    world.run_for(token_timeout(world) / 4)?;
     split(world, &[0]);
 
     until(world, within, "the other part acts", |world| {
-        together(world, &[1]) && all_claim(world, &[1])
+        together(world, &[1]) && all_have_quorum(world, &[1])
     })?;
     heal(world)
 }
@@ -308,7 +310,7 @@ fn shorter_poll(world: &mut World) -> Check {
 /// coordinator wakes, its vote must have expired.
 fn sleeper(world: &mut World) -> Check {
     settle(world)?;
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
     world.run_for(within)?;
 
     let asleep = coordinator(world);
@@ -318,7 +320,7 @@ fn sleeper(world: &mut World) -> Check {
     split(world, &[asleep]);
 
     world.run_for(within * 2)?;
-    expect(world, all_claim(world, &[awake]), "one node acts with the device")?;
+    expect(world, all_have_quorum(world, &[awake]), "one node acts with the device")?;
     heal(world)
 }
 
@@ -326,12 +328,12 @@ fn sleeper(world: &mut World) -> Check {
 /// waiting node must keep quorum.
 fn short_stall(world: &mut World) -> Check {
     for (asleep, awake) in [(0, 1), (1, 0)] {
-        let noticed_after = token(world) * 3;
+        let noticed_after = token_timeout(world) * 3;
         settle_and_disconnect(world, &[asleep], noticed_after)?;
-        world.stall(asleep, token(world) * 3 / 2);
+        world.stall(asleep, token_timeout(world) * 3 / 2);
         let goes_on = |world: &World| world.installed.iter().any(|&(_, host)| host == awake);
-        until(world, token(world) * 3, "the wait for the device ends", goes_on)?;
-        world.run_for(token(world) * 8)?;
+        until(world, token_timeout(world) * 3, "the wait for the device ends", goes_on)?;
+        world.run_for(token_timeout(world) * 8)?;
         kept_quorum(world, &[awake])?;
         heal(world)?;
     }
@@ -347,9 +349,9 @@ fn returning_loser(world: &mut World) -> Check {
     for (loser, winner) in [(0, 1), (0, 1), (1, 0), (1, 0)] {
         settle_and_disconnect(world, &[loser], Duration::ZERO)?;
         let paths = split(world, &[loser]);
-        world.run_for(token(world) * 2)?;
-        world.mend(&paths);
-        world.run_for(token(world) * 8)?;
+        world.run_for(token_timeout(world) * 2)?;
+        world.repair(&paths);
+        world.run_for(token_timeout(world) * 8)?;
         kept_quorum(world, &[winner])?;
         heal(world)?;
     }
@@ -365,10 +367,10 @@ fn two_losses(world: &mut World) -> Check {
     }
 
     world.crash(3);
-    wait_together(world, token(world) * 2, &[0, 1, 2])?;
-    world.run_for(token(world))?;
+    wait_together(world, token_timeout(world) * 2, &[0, 1, 2])?;
+    world.run_for(token_timeout(world))?;
     world.crash(2);
-    wait_together(world, token(world) * 10, &[0, 1])?;
+    wait_together(world, token_timeout(world) * 10, &[0, 1])?;
     kept_quorum(world, &[0, 1])?;
     heal(world)
 }
@@ -376,13 +378,13 @@ fn two_losses(world: &mut World) -> Check {
 /// When one of two nodes leaves cleanly, the other one keeps the vote and its quorum.
 fn departure(world: &mut World) -> Check {
     settle(world)?;
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
 
     // That also holds if the node returns and leaves again at once.
     for _ in 0..3 {
         leave(world, 1)?;
-        wait_together(world, token(world) / 4, &[0])?;
-        world.run_for(token(world) / 4)?;
+        wait_together(world, token_timeout(world) / 4, &[0])?;
+        world.run_for(token_timeout(world) / 4)?;
         heal(world)?;
     }
 
@@ -394,19 +396,19 @@ fn departure(world: &mut World) -> Check {
 /// its heartbeats, so its lease must not be extended any more.
 fn lost_while_leaving(world: &mut World) -> Check {
     settle(world)?;
-    world.run_for(token(world) * 8)?;
+    world.run_for(token_timeout(world) * 8)?;
     let leaving = deputy(world);
     split(world, &[leaving]);
-    world.run_for(token(world) / 2)?;
+    world.run_for(token_timeout(world) / 2)?;
 
     let accepted = world.command(leaving, Command::Leave { remove: true }).is_ok();
     expect(world, accepted, "it begins to leave")?;
     lose_server(world, leaving, Duration::ZERO);
-    world.run_for(token(world) / 10)?;
+    world.run_for(token_timeout(world) / 10)?;
 
     let lease = world.hosts[leaving].lease_page.until;
     expect(world, lease > world.now, "it had a lease by the device")?;
-    world.run_for(token(world) / 3)?;
+    world.run_for(token_timeout(world) / 3)?;
     expect(world, world.hosts[leaving].lease_page.until <= lease, "it extends its lease no more")
 }
 
@@ -415,26 +417,26 @@ fn lost_while_leaving(world: &mut World) -> Check {
 /// be enough for a new lease, but it must not get one.
 fn lost_after_giving_up(world: &mut World) -> Check {
     settle(world)?;
-    world.run_for(token(world) * 8)?;
+    world.run_for(token_timeout(world) * 8)?;
     let leaving = coordinator(world);
 
     // Without the plan, the view change cannot end.
     lose_frames(world, "RecoveryPlan", None);
     leave(world, leaving)?;
-    let end = world.now + nanos(token(world));
-    let has_given_up = world.run_while(end, |world| all_claim(world, &[leaving]))?;
+    let end = world.now + nanos(token_timeout(world));
+    let has_given_up = world.run_while(end, |world| all_have_quorum(world, &[leaving]))?;
     expect(world, has_given_up, "it gives up its lease")?;
 
     // The poll has to come at once, because the node stops handing out leases at its next timer.
     lose_server(world, leaving, Duration::ZERO);
     poll(world, leaving);
-    expect(world, !all_claim(world, &[leaving]), "it has no lease again")
+    expect(world, !all_have_quorum(world, &[leaving]), "it has no lease again")
 }
 
 /// Either of two nodes crashes and returns. The other one must never lose quorum.
 fn without_pause(world: &mut World) -> Check {
     settle(world)?;
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
 
     for victim in [0, 1] {
         world.run_for(within)?;
@@ -442,7 +444,7 @@ fn without_pause(world: &mut World) -> Check {
         world.crash(victim);
         wait_together(world, within, &[1 - victim])?;
         world.run_for(within)?;
-        expect(world, all_claim(world, &[1 - victim]), "one node acts with the device")?;
+        expect(world, all_have_quorum(world, &[1 - victim]), "one node acts with the device")?;
         heal(world)?;
         let lost = world.lost_quorum.len();
         expect(world, lost == 0, format!("{lost} losses of quorum, none expected"))?;

@@ -7,7 +7,8 @@
 use super::{
     Scenario,
     helpers::{
-        all_claim, expect, heal, others, paths_to_and_from, settle, split, token, wait_together,
+        all_have_quorum, expect, heal, others, paths_to_and_from, settle, split, token_timeout,
+        wait_together,
     },
 };
 use crate::{cluster::Cluster, violation::Check, world::World};
@@ -52,17 +53,18 @@ fn tie_breaker(world: &mut World) -> Check {
     for _ in 0..2 {
         let paths = split(world, &winners);
         world.lost_quorum.clear();
-        let within = token(world) * 4;
+        let within = token_timeout(world) * 4;
         wait_together(world, within, &winners)?;
         wait_together(world, within, &losers)?;
         world.run_for(within)?;
 
         let acts = |world: &World, host: usize| world.hosts[host].claims_quorum(world.now);
-        let only_one = all_claim(world, &winners) && losers.iter().all(|&host| !acts(world, host));
+        let only_one =
+            all_have_quorum(world, &winners) && losers.iter().all(|&host| !acts(world, host));
         expect(world, only_one, "only the half with the tie-breaker acts")?;
         let interrupted = world.lost_quorum.iter().any(|(_, host)| winners.contains(host));
         expect(world, !interrupted, "the half with the tie-breaker acts without interruption")?;
-        world.mend(&paths);
+        world.repair(&paths);
         heal(world)?;
     }
 
@@ -71,7 +73,7 @@ fn tie_breaker(world: &mut World) -> Check {
         world.crash(host);
     }
 
-    world.run_for(token(world) * 8)?;
+    world.run_for(token_timeout(world) * 8)?;
     let acts = losers.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
     expect(world, !acts, "half of the votes without the tie-breaker is no quorum")?;
     heal(world)
@@ -81,15 +83,15 @@ fn tie_breaker(world: &mut World) -> Check {
 /// quorum down to the last node.
 fn last_man_standing(world: &mut World) -> Check {
     settle(world)?;
-    let window = token(world) * 8;
+    let window = token_timeout(world) * 8;
 
     // Host 0 is the tie-breaker. Once its votes are no longer expected, host 1 takes that role.
     for victim in [0, 4, 3, 2] {
         world.lost_quorum.clear();
         world.crash(victim);
-        let rest = world.living();
+        let rest = world.running_hosts();
         world.run_for(window)?;
-        expect(world, all_claim(world, &rest), format!("{} nodes act", rest.len()))?;
+        expect(world, all_have_quorum(world, &rest), format!("{} nodes act", rest.len()))?;
         expect(world, world.lost_quorum.is_empty(), "no node loses quorum")?;
     }
 
@@ -108,8 +110,8 @@ fn last_man_standing(world: &mut World) -> Check {
     let acts = restarted.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
     expect(world, !acts, "nodes that started again wait for the one that acts")?;
 
-    world.mend(&away);
+    world.repair(&away);
     heal(world)?;
-    let all: Vec<usize> = world.living();
-    expect(world, all_claim(world, &all), "all nodes act together")
+    let all: Vec<usize> = world.running_hosts();
+    expect(world, all_have_quorum(world, &all), "all nodes act together")
 }

@@ -10,10 +10,10 @@
 use cman_wire::{WIRE_VERSION, frame::RejectReason};
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{
-        all_claim, all_hosts, coordinator, expect, few_views, kept_quorum, leave, member, others,
-        settle, split, status, token, until, wait_together, wait_whole,
+        all_have_quorum, all_hosts, coordinator, expect, few_views, kept_quorum, leave, member,
+        others, settle, split, status, token_timeout, until, wait_fully_formed, wait_together,
     },
 };
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
 };
 
 pub(super) fn all() -> Vec<Scenario> {
-    let plain: [(&str, &'static str, usize, PlainPlay); 7] = [
+    let plain: [(&str, &'static str, usize, PlainSteps); 7] = [
         ("rolling-upgrade", "node by node and one step back, under messages", 5, rolling_upgrade),
         ("older-leaves", "the version rises when the last older member leaves", 3, older_leaves),
         (
@@ -65,7 +65,7 @@ fn install(world: &mut World, hosts: &[usize], release: Release) {
 /// Checks that all running nodes are in a view with this wire version.
 fn expect_wire_version(world: &mut World, version: u8) -> Check {
     let of_host = |&host: &usize| status(world, host).map(|status| status.wire_version);
-    let versions: Vec<u8> = world.living().iter().filter_map(of_host).collect();
+    let versions: Vec<u8> = world.running_hosts().iter().filter_map(of_host).collect();
     let what = format!("wire version {version} expected, not {versions:?}");
     expect(world, versions.iter().all(|&actual| actual == version), what)
 }
@@ -74,8 +74,8 @@ fn expect_wire_version(world: &mut World, version: u8) -> Check {
 /// for which it would wait for an answer.
 fn stop(world: &mut World, host: usize) -> Check {
     leave(world, host)?;
-    until(world, token(world) / 4, "the node ends", |world| !world.hosts[host].is_alive())?;
-    wait_together(world, token(world) / 4, &world.living())
+    until(world, token_timeout(world) / 4, "the node ends", |world| !world.hosts[host].is_alive())?;
+    wait_together(world, token_timeout(world) / 4, &world.running_hosts())
 }
 
 /// Restarts `host` with another release. The others must keep quorum, and see at most two views.
@@ -84,9 +84,9 @@ fn switch_release(world: &mut World, host: usize, release: Release) -> Check {
     stop(world, host)?;
     world.releases.install(host, release);
     world.start(host);
-    wait_whole(world, token(world))?;
+    wait_fully_formed(world, token_timeout(world))?;
 
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     kept_quorum(world, &others(world, &[host]))?;
     few_views(world, 2)
 }
@@ -119,7 +119,7 @@ fn older_coordinator_dies(world: &mut World) -> Check {
     // installs the newer release on the host that starts next.
     for host in all_hosts(world) {
         world.start(host);
-        wait_together(world, token(world) * 3, &world.living())?;
+        wait_together(world, token_timeout(world) * 3, &world.running_hosts())?;
         world.releases.install(host + 1, Release::Next);
     }
 
@@ -127,7 +127,7 @@ fn older_coordinator_dies(world: &mut World) -> Check {
     expect(world, coordinator(world) == 0, "the older node coordinates")?;
 
     world.crash(0);
-    wait_together(world, token(world) * 2, &[1, 2, 3, 4])?;
+    wait_together(world, token_timeout(world) * 2, &[1, 2, 3, 4])?;
     expect_wire_version(world, WIRE_VERSION + 1)?;
     kept_quorum(world, &[1, 2, 3, 4])
 }
@@ -143,18 +143,18 @@ fn merge(world: &mut World) -> Check {
     for minority in [[0, 1], [3, 4]] {
         let majority = others(world, &minority);
         let paths = split(world, &minority);
-        wait_together(world, token(world) * 5, &majority)?;
-        wait_together(world, token(world) * 5, &minority)?;
-        world.run_for(token(world) * 2)?;
+        wait_together(world, token_timeout(world) * 5, &majority)?;
+        wait_together(world, token_timeout(world) * 5, &minority)?;
+        world.run_for(token_timeout(world) * 2)?;
 
         world.installed.clear();
         world.lost_quorum.clear();
-        world.mend(&paths);
-        wait_whole(world, liveness_bound(token(world)))?;
+        world.repair(&paths);
+        wait_fully_formed(world, liveness_bound(token_timeout(world)))?;
         expect_wire_version(world, WIRE_VERSION)?;
         kept_quorum(world, &majority)?;
         few_views(world, 1)?;
-        world.run_for(token(world) * 20)?;
+        world.run_for(token_timeout(world) * 20)?;
     }
     Ok(())
 }
@@ -169,7 +169,7 @@ fn newer_joins(world: &mut World) -> Check {
 fn wait_until_refused(world: &mut World, host: usize) -> Check {
     let refused = Some(StopReason::Fatal(Some(RejectReason::WireVersion)));
     let what = "the node ends because of its wire version";
-    until(world, token(world) * 4, what, |world| world.hosts[host].ended == refused)
+    until(world, token_timeout(world) * 4, what, |world| world.hosts[host].ended == refused)
 }
 
 /// Starts a node, and tells the simulator that it is no fault if that node ends.
@@ -192,10 +192,12 @@ fn unsupported_node_joins(world: &mut World) -> Check {
 fn unsupported_node_starts_first(world: &mut World) -> Check {
     world.releases.install(2, Release::Unsupported);
     start_refusable(world, 2);
-    wait_together(world, token(world) * 3, &[2])?;
+    wait_together(world, token_timeout(world) * 3, &[2])?;
     world.start(0);
     world.start(1);
-    until(world, token(world) * 3, "the majority has quorum", |world| all_claim(world, &[0, 1]))?;
+    until(world, token_timeout(world) * 3, "the majority has quorum", |world| {
+        all_have_quorum(world, &[0, 1])
+    })?;
     wait_until_refused(world, 2)
 }
 
@@ -206,9 +208,11 @@ fn unsupported_pair(world: &mut World) -> Check {
     start_refusable(world, 0);
     start_refusable(world, 1);
     for _ in 0..200 {
-        world.run_for(token(world) / 20)?;
-        expect(world, !all_claim(world, &[0, 1]), "both nodes have quorum")?;
+        world.run_for(token_timeout(world) / 20)?;
+        expect(world, !all_have_quorum(world, &[0, 1]), "both nodes have quorum")?;
     }
     world.crash(1);
-    until(world, token(world) * 5, "the other node has quorum", |world| all_claim(world, &[0]))
+    until(world, token_timeout(world) * 5, "the other node has quorum", |world| {
+        all_have_quorum(world, &[0])
+    })
 }

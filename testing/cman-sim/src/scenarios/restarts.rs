@@ -15,8 +15,8 @@ use std::collections::BTreeSet;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, few_views, heal, member, nothing_changed, others,
-        paths_to_and_from, settle, together, token, until, wait_whole,
+        all_have_quorum, coordinator, expect, few_views, heal, member, nothing_changed, others,
+        paths_to_and_from, settle, together, token_timeout, until, wait_fully_formed,
     },
 };
 use crate::{cluster::Cluster, host::StopReason, violation::Check, world::World};
@@ -197,7 +197,7 @@ fn restart_one(world: &mut World, host: usize, down: Duration, while_down: While
     let back = format!("{node:?} is a member again");
     until(world, BACK_WITHIN, &back, |world| {
         world.hosts[host].me().is_some_and(|incarnation| {
-            world.living().iter().all(|&other| {
+            world.running_hosts().iter().all(|&other| {
                 world.hosts[other].view().is_some_and(|view| view.contains(&incarnation))
             })
         })
@@ -235,7 +235,7 @@ fn rolled_back(world: &mut World, prng: &mut Prng) -> Check {
         let down = Duration::from_millis(prng.below(5_000));
         world.run_for(down)?;
         world.start(host);
-        world.run_for(token(world) * 3)?;
+        world.run_for(token_timeout(world) * 3)?;
     }
 
     heal(world)
@@ -282,10 +282,10 @@ fn restarts_in_isolation(world: &mut World) -> Check {
         world.crash(0);
         world.hosts[0].wall_behind_ms = HOUR_MS * round;
         world.start(0);
-        world.run_for(token(world) * 5)?;
+        world.run_for(token_timeout(world) * 5)?;
 
-        world.mend(&paths);
-        world.run_for(token(world) * 5)?;
+        world.repair(&paths);
+        world.run_for(token_timeout(world) * 5)?;
     }
 
     heal(world)
@@ -303,9 +303,9 @@ fn duplicate_node_id(world: &mut World, edit: Edit) -> Check {
         world.start(host);
     }
 
-    let within = token(world) * 3;
+    let within = token_timeout(world) * 3;
     until(world, within, "four in one view", |world| together(world, &[0, 1, 2, 3]))?;
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
 
     world.installed.clear();
     world.lost_quorum.clear();
@@ -353,7 +353,7 @@ fn wrong_cluster(world: &mut World) -> Check {
 
     world.run_for(Duration::from_secs(60))?;
     nothing_changed(world)?;
-    let has_quorum = all_claim(world, &[0, 1, 2]);
+    let has_quorum = all_have_quorum(world, &[0, 1, 2]);
     expect(world, has_quorum, "the cluster is quorate")
 }
 
@@ -370,7 +370,7 @@ fn other_version(world: &mut World, version: u64) -> Check {
     let other = Cluster { config_version: version, ..(*world.cluster()).clone() };
     world.hosts[LATECOMER].cluster = std::rc::Rc::new(other);
     world.start(LATECOMER);
-    wait_whole(world, token(world) * 5)?;
+    wait_fully_formed(world, token_timeout(world) * 5)?;
 
     let mut daemons = world.hosts.iter().filter_map(|host| host.running.as_ref());
     let newest = version.max(2);
@@ -394,7 +394,7 @@ fn other_config(world: &mut World, edit: Edit) -> Check {
     world.hosts[LATECOMER].cluster = std::rc::Rc::new(other);
     world.hosts[LATECOMER].observed = false;
     world.start(LATECOMER);
-    wait_whole(world, token(world) * 5)?;
+    wait_fully_formed(world, token_timeout(world) * 5)?;
 
     let ids = world.hosts.iter().filter_map(|host| host.running.as_ref());
     let ids: BTreeSet<_> = ids.map(|running| running.node.config_id()).collect();
@@ -424,13 +424,13 @@ fn not_configured(world: &mut World) -> Check {
 
     // An administrator stops the node, which must not cause a view change either.
     _ = world.command(unconfigured, Command::Leave { remove: false });
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     few_views(world, 0)?;
     if together(world, &[0, 1, 2]) {
         return Ok(());
     }
 
-    wait_whole(world, token(world))
+    wait_fully_formed(world, token_timeout(world))
 }
 
 /// Random and damaged datagrams must be ignored.

@@ -8,9 +8,9 @@ use cman_node::{Command, Session};
 use core::time::Duration;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     congestion::limit,
-    helpers::{coordinator, deputy, expect, heal, member, settle, token},
+    helpers::{coordinator, deputy, expect, heal, member, settle, token_timeout},
     programs::Programs,
 };
 use crate::{violation::Check, world::World};
@@ -19,7 +19,7 @@ use crate::{violation::Check, world::World};
 const BACKLOG_MAX: usize = 12 << 20;
 
 /// The name, description, number of nodes and body of each scenario.
-const CASES: [(&str, &str, usize, PlainPlay); 2] = [
+const CASES: [(&str, &str, usize, PlainSteps); 2] = [
     ("slow-reader", "a flood follows the pace of a slow reader, until that stops", 3, slow_reader),
     (
         "slow-reader-and-views",
@@ -39,7 +39,7 @@ fn slow_reader(world: &mut World) -> Check {
     let slow = member(world);
     let megabits_per_second = 200;
     let switch_queue = Duration::from_millis(50);
-    limit(world, &world.living(), megabits_per_second, switch_queue);
+    limit(world, &world.running_hosts(), megabits_per_second, switch_queue);
     programs.hosts[slow].read_bytes_per_ms = Some(3000);
     programs.flood(&[coordinator(world)], 64 * 1024);
 
@@ -83,7 +83,7 @@ fn changing_views(world: &mut World) -> Check {
     // The sender restarts, so it has to learn of the pause in the new view.
     world.crash(sender);
     heal(world)?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
 
     // A sender may still send 32 KiB to a paused port. These messages use that up, because each
     // also counts with some overhead.
@@ -101,7 +101,7 @@ fn changing_views(world: &mut World) -> Check {
     expect(world, accepted == [false, true, true], what)?;
 
     world.crash(slow);
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     let is_accepted = world.send_to_port(sender, PROGRAM, None, PORT, 100);
     expect(world, is_accepted, "the pause ends when its node is lost")
 }

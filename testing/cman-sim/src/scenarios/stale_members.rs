@@ -13,7 +13,7 @@ use core::time::Duration;
 
 use super::{
     Scenario,
-    helpers::{expect, heal, member, others, settle, split, token, until, wait_together},
+    helpers::{expect, heal, member, others, settle, split, token_timeout, until, wait_together},
 };
 use crate::{
     clock::nanos,
@@ -64,7 +64,7 @@ fn join_all_groups(world: &mut World) -> Result<usize, Violation> {
     for host in 0..world.hosts.len() {
         world.join_all_groups(host);
     }
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     let total = listed(world, 0);
     expect(world, total >= NODES, "clients are in groups")?;
     Ok(total)
@@ -74,11 +74,11 @@ fn join_all_groups(world: &mut World) -> Result<usize, Violation> {
 /// the merged view begins.
 fn split_and_begin_merge(world: &mut World, side: &[usize]) -> Check {
     let paths = split(world, side);
-    wait_together(world, token(world) * 4, side)?;
-    wait_together(world, token(world) * 4, &others(world, side))?;
+    wait_together(world, token_timeout(world) * 4, side)?;
+    wait_together(world, token_timeout(world) * 4, &others(world, side))?;
 
-    world.mend(&paths);
-    let end = world.now + nanos(token(world) * 10);
+    world.repair(&paths);
+    let end = world.now + nanos(token_timeout(world) * 10);
     let observer = side.first().copied().unwrap_or(0);
     let begun = world.run_while(end, |world| !is_syncing(world, observer))?;
     expect(world, begun, "sides that meet bring each other up to date")
@@ -93,14 +93,19 @@ fn crash_during_sync(world: &mut World, _prng: &mut Prng) -> Check {
     split_and_begin_merge(world, &side)?;
     world.crash(lost);
 
-    let living = world.living();
-    wait_together(world, token(world) * 4, &living)?;
+    let living = world.running_hosts();
+    wait_together(world, token_timeout(world) * 4, &living)?;
     let lists_are_correct = move |world: &World| {
         living.iter().all(|&host| {
             !is_syncing(world, host) && listed(world, host) == total / NODES * (NODES - 1)
         })
     };
-    until(world, token(world) * 2, "running nodes list all running nodes", lists_are_correct)?;
+    until(
+        world,
+        token_timeout(world) * 2,
+        "running nodes list all running nodes",
+        lists_are_correct,
+    )?;
     heal(world)
 }
 
@@ -113,11 +118,11 @@ fn newcomer_dies(world: &mut World, _prng: &mut Prng) -> Check {
 
     for round in 0..6 {
         world.crash(lost);
-        wait_together(world, token(world) * 4, &rest)?;
+        wait_together(world, token_timeout(world) * 4, &rest)?;
         // The rejoin delay of the node is over.
         world.run_for(Duration::from_secs(130))?;
         world.start(lost);
-        let end = world.now + nanos(token(world) * 2);
+        let end = world.now + nanos(token_timeout(world) * 2);
         let begun = world.run_while(end, |world| !is_syncing(world, lost))?;
         expect(world, begun, "the newcomer is brought up to date")?;
         world.join_all_groups(lost);
@@ -125,13 +130,18 @@ fn newcomer_dies(world: &mut World, _prng: &mut Prng) -> Check {
     }
 
     world.crash(lost);
-    wait_together(world, token(world) * 4, &rest)?;
+    wait_together(world, token_timeout(world) * 4, &rest)?;
     let lists_are_correct = move |world: &World| {
         rest.iter().all(|&host| {
             !is_syncing(world, host) && listed(world, host) == total / NODES * (NODES - 1)
         })
     };
-    until(world, token(world) * 2, "running nodes list all running nodes", lists_are_correct)?;
+    until(
+        world,
+        token_timeout(world) * 2,
+        "running nodes list all running nodes",
+        lists_are_correct,
+    )?;
     heal(world)
 }
 
@@ -144,20 +154,20 @@ fn split_during_sync(world: &mut World, _prng: &mut Prng) -> Check {
     let rest = others(world, &side);
 
     for (hosts, count) in [(&side[..], 2), (&rest[..], 3)] {
-        wait_together(world, token(world) * 4, hosts)?;
+        wait_together(world, token_timeout(world) * 4, hosts)?;
         let hosts = hosts.to_vec();
         let lists_own_side = move |world: &World| {
             hosts.iter().all(|&host| {
                 !is_syncing(world, host) && listed(world, host) == total / NODES * count
             })
         };
-        until(world, token(world) * 2, "each side lists its own", lists_own_side)?;
+        until(world, token_timeout(world) * 2, "each side lists its own", lists_own_side)?;
     }
 
-    world.mend(&paths);
+    world.repair(&paths);
     world.run_for(Duration::from_secs(1))?;
     heal(world)?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     let lists_all = (0..world.hosts.len()).all(|host| listed(world, host) == total);
     expect(world, lists_all, "all are listed again")
 }

@@ -12,14 +12,14 @@ use super::{
     Scenario,
     helpers::{
         coordinator, deputy, expect, few_views, heal, member, nothing_changed, others,
-        paths_to_and_from, settle, together, token, until, wait_together,
+        paths_to_and_from, settle, together, token_timeout, until, wait_together,
     },
 };
 use crate::{
     clock::{ERROR_MAX, PERFECT, nanos},
     cluster::Cluster,
     permanent_faults::{self, PermanentFault},
-    random_run::{is_whole, stay_quiet},
+    random_run::{is_fully_formed, stay_quiet},
     violation::Check,
     world::World,
 };
@@ -95,7 +95,7 @@ fn coordinator_stalls_forever(world: &mut World, prng: &mut Prng, fault: Permane
 fn short_stall(world: &mut World, pick: Pick) -> Check {
     settle(world)?;
     let host = pick(world);
-    let half = token(world) / 2;
+    let half = token_timeout(world) / 2;
     world.stall(host, half);
     world.run_for(half * 6)?;
     nothing_changed(world)
@@ -106,7 +106,7 @@ fn short_stall(world: &mut World, pick: Pick) -> Check {
 fn short_stalls(world: &mut World, prng: &mut Prng) -> Check {
     skew_clocks(world);
     settle(world)?;
-    let token = token(world);
+    let token = token_timeout(world);
 
     for _ in 0..100 {
         let host = usize::try_from(prng.below(5)).unwrap_or(0);
@@ -125,7 +125,7 @@ fn dead_member_beside_stalling_one(world: &mut World) -> Check {
     settle(world)?;
     let coordinator = coordinator(world);
     let stalling = member(world);
-    let token = token(world);
+    let token = token_timeout(world);
     world.crash_together(&others(world, &[coordinator, stalling]));
 
     // For 2.8 T in all, the member is stalled during the first half of each period of 0.7 T.
@@ -144,24 +144,24 @@ fn dead_member_beside_stalling_one(world: &mut World) -> Check {
 fn long_stall(world: &mut World, pick: Pick, tokens: u32) -> Check {
     settle(world)?;
     let host = pick(world);
-    let span = token(world) * tokens;
+    let span = token_timeout(world) * tokens;
     world.stall(host, span);
 
     // A stall of exactly T may end before the node is evicted.
     let rest = others(world, &[host]);
     if tokens > 1 {
-        let within = token(world) * 3 / 2;
+        let within = token_timeout(world) * 3 / 2;
         wait_together(world, within, &rest)?;
         let lost: Vec<usize> = world.lost_quorum.iter().map(|(_, host)| *host).collect();
         expect(world, lost.is_empty(), format!("a stall cost others quorum: hosts {lost:?}"))?;
     }
 
-    let within = span + token(world) * 12;
+    let within = span + token_timeout(world) * 12;
     until(world, within, "all are in one view again", |world| {
-        world.now >= world.hosts[host].stalled_until && is_whole(world)
+        world.now >= world.hosts[host].stalled_until && is_fully_formed(world)
     })?;
     few_views(world, 3)?;
-    stay_quiet(world, token(world) * 4)
+    stay_quiet(world, token_timeout(world) * 4)
 }
 
 /// Makes the clocks of the hosts alternately as slow and as fast as the specification allows.
@@ -182,8 +182,8 @@ fn drift(world: &mut World) -> Check {
     for _ in 0..6 {
         let host = coordinator(world);
         let paths = paths_to_and_from(world, host);
-        world.cut_for(token(world) * 3, paths);
-        world.run_for(token(world) * 8)?;
+        world.cut_for(token_timeout(world) * 3, paths);
+        world.run_for(token_timeout(world) * 8)?;
     }
 
     heal(world)

@@ -10,8 +10,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        PERCENT, all_claim, coordinator, expect, few_views, heal, kill, leave_remove, member,
-        others, settle, split, together, token, until, wait_together,
+        PERCENT, all_have_quorum, coordinator, expect, few_views, heal, kill, leave_remove, member,
+        others, settle, split, together, token_timeout, until, wait_together,
     },
 };
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
     cluster::Cluster,
     disk::{DiskMode, USUAL_LATENCY},
     network::Quality,
-    random_run::{become_whole, stay_quiet},
+    random_run::{become_fully_formed, stay_quiet},
     schedules::members::heavy,
     violation::Check,
     world::World,
@@ -111,29 +111,29 @@ fn cold_start(world: &mut World, within: Duration) -> Check {
     for host in 0..world.hosts.len() {
         world.start(host);
     }
-    become_whole(world, within)?;
+    become_fully_formed(world, within)?;
     few_views(world, 4)?;
-    stay_quiet(world, token(world) * 3)
+    stay_quiet(world, token_timeout(world) * 3)
 }
 
 /// A node sends hellos while it looks for a view. Here 30 % of all datagrams are late, so some
 /// hellos arrive after the node has joined. They must not cause further views.
 fn old_hello(world: &mut World) -> Check {
     world.options.quality =
-        Quality { late: 30 * PERCENT, late_max: token(world) * 6 / 10, ..Quality::QUIET };
+        Quality { late: 30 * PERCENT, late_max: token_timeout(world) * 6 / 10, ..Quality::QUIET };
     world.network.quality = world.options.quality;
 
     for host in 0..3 {
         world.start(host);
     }
 
-    wait_together(world, token(world) * 8, &[0, 1, 2])?;
+    wait_together(world, token_timeout(world) * 8, &[0, 1, 2])?;
 
     let joining = 3;
     for _ in 0..8 {
         world.installed.clear();
         world.start(joining);
-        let within = token(world) * 8;
+        let within = token_timeout(world) * 8;
         wait_together(world, within, &[0, 1, 2, joining])?;
         world.run_for(within / 2)?;
         few_views(world, 2)?;
@@ -157,7 +157,7 @@ fn leave(world: &mut World, pick: fn(&World) -> usize) -> Check {
     let rest = others(world, &[host]);
     wait_together(world, LEAVE_WITHIN, &rest)?;
     until(world, LEAVE_WITHIN, "the leaver has ended", |world| !world.hosts[host].is_alive())?;
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
 
     few_views(world, 1)?;
     let lost: Vec<usize> = world.lost_quorum.iter().map(|(_, host)| *host).collect();
@@ -174,9 +174,9 @@ fn leave_last(world: &mut World) -> Check {
     for host in 0..3 {
         let result = world.command(host, Command::Leave { remove: false });
         expect(world, result.is_ok(), format!("refused: {result:?}"))?;
-        until(world, token(world), "it has ended", |world| !world.hosts[host].is_alive())?;
-        let rest = world.living();
-        wait_together(world, token(world), &rest)?;
+        until(world, token_timeout(world), "it has ended", |world| !world.hosts[host].is_alive())?;
+        let rest = world.running_hosts();
+        wait_together(world, token_timeout(world), &rest)?;
     }
     Ok(())
 }
@@ -190,11 +190,11 @@ fn killed(world: &mut World, pick: fn(&World) -> usize) -> Check {
     kill(world, by, host)?;
 
     let rest = others(world, &[host]);
-    let within = token(world) * 2;
+    let within = token_timeout(world) * 2;
     wait_together(world, within, &rest)?;
     until(world, within, "the killed has ended", |world| !world.hosts[host].is_alive())?;
     world.run_for(within)?;
-    let has_quorum = all_claim(world, &rest);
+    let has_quorum = all_have_quorum(world, &rest);
     expect(world, has_quorum, "the others are quorate")
 }
 
@@ -207,14 +207,14 @@ fn remove_and_return(world: &mut World) -> Check {
         leave_remove(world, host)?;
         let rest: Vec<usize> = (0..host).collect();
         wait_together(world, LEAVE_WITHIN, &rest)?;
-        world.run_for(token(world))?;
+        world.run_for(token_timeout(world))?;
     }
 
     // Only three votes are expected now, so two nodes can go on.
     world.crash(2);
-    wait_together(world, token(world) * 2, &[0, 1])?;
-    world.run_for(token(world) * 2)?;
-    let has_quorum = all_claim(world, &[0, 1]);
+    wait_together(world, token_timeout(world) * 2, &[0, 1])?;
+    world.run_for(token_timeout(world) * 2)?;
+    let has_quorum = all_have_quorum(world, &[0, 1]);
     expect(world, has_quorum, "two of three expected votes suffice")?;
 
     // The absent three start, but cannot reach the other two.
@@ -225,15 +225,15 @@ fn remove_and_return(world: &mut World) -> Check {
     }
 
     for _ in 0..20 {
-        world.run_for(token(world) / 4)?;
+        world.run_for(token_timeout(world) / 4)?;
         let has_quorum = [2, 3, 4].iter().any(|&host| world.hosts[host].claims_quorum(world.now));
         expect(world, !has_quorum, "a removed node is not quorate without the others")?;
     }
 
-    world.mend(&paths);
-    let within = token(world) * 6;
+    world.repair(&paths);
+    let within = token_timeout(world) * 6;
     wait_together(world, within, &[0, 1, 2, 3, 4])?;
-    until(world, within, "all are quorate again", |world| all_claim(world, &[0, 1, 2, 3, 4]))
+    until(world, within, "all are quorate again", |world| all_have_quorum(world, &[0, 1, 2, 3, 4]))
 }
 
 /// A heavy node leaves with remove, but cannot store that. After a restart it would count its votes
@@ -244,7 +244,7 @@ fn remove_unwritten(world: &mut World) -> Check {
     settle(world)?;
     world.set_disk_mode(heavy, DiskMode::Hangs);
     leave_remove(world, heavy)?;
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
     until(world, within, "it has left", |world| !world.hosts[heavy].is_alive())?;
     wait_together(world, within, &rest)?;
     world.run_for(within)?;
@@ -264,7 +264,7 @@ fn remove_unwritten(world: &mut World) -> Check {
         .content()
         .is_some_and(|content| !content.vote_state.removed.is_empty());
     expect(world, is_stored, "the disk contains it")?;
-    until(world, within, "its votes are not expected", |world| all_claim(world, &rest))
+    until(world, within, "its votes are not expected", |world| all_have_quorum(world, &rest))
 }
 
 /// Each view has a higher number, its *epoch*, and a node reserves only a few epochs ahead on its
@@ -276,7 +276,7 @@ fn disk_stalled(world: &mut World) -> Check {
     // Each round uses up two epochs.
     for _ in 0..20 {
         world.crash(2);
-        wait_together(world, token(world) * 2, &[0, 1])?;
+        wait_together(world, token_timeout(world) * 2, &[0, 1])?;
         world.start(2);
         // Repeated restarts delay the admission by up to a minute.
         let within = Duration::from_secs(70);
@@ -284,7 +284,7 @@ fn disk_stalled(world: &mut World) -> Check {
     }
 
     world.set_disk_mode(0, DiskMode::Works(USUAL_LATENCY));
-    let at = world.now + nanos(token(world));
+    let at = world.now + nanos(token_timeout(world));
     world.run_until(at)?;
     heal(world)
 }

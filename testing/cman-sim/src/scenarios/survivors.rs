@@ -13,11 +13,11 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     bad_member::without,
     helpers::{
-        all_claim, all_hosts, coordinator, expect, kept_quorum, others, propose, settle, split,
-        stop_losing_frames, together, until,
+        all_have_quorum, all_hosts, coordinator, expect, kept_quorum, others, propose, settle,
+        split, stop_losing_frames, together, until,
     },
     missed_switches::{act_together, until_exactly, version},
     witness::away,
@@ -26,7 +26,7 @@ use crate::{
     cluster::Cluster,
     deployment::{Deployment, layout::Layout},
     violation::Check,
-    witness::{self, all_have_votes, set_way, withhold_installs},
+    witness::{self, all_have_votes, set_store_access, withhold_installs},
     world::World,
 };
 
@@ -36,7 +36,7 @@ const LONG: Duration = Duration::from_secs(60);
 
 pub(super) fn all() -> Vec<Scenario> {
     let with_witness = |nodes| witness::cluster(nodes, TOKEN, Duration::from_secs(1));
-    let cases: [(&str, &str, Cluster, PlainPlay); 6] = [
+    let cases: [(&str, &str, Cluster, PlainSteps); 6] = [
         (
             "follows",
             "CF-13: it has missed a switch, and makes it later",
@@ -74,7 +74,7 @@ pub(super) fn all() -> Vec<Scenario> {
             both_sides_rotate_keys,
         ),
     ];
-    let cases = cases.map(|(name, text, cluster, play)| {
+    let cases = cases.map(|(name, text, cluster, steps)| {
         let has_witness = cluster.device_votes > 0;
         Scenario::new(format!("survivor-{name}"), text, cluster, move |world, _| {
             if has_witness {
@@ -85,7 +85,7 @@ pub(super) fn all() -> Vec<Scenario> {
 
             // The nodes' configurations will differ, so checks that assume equal ones are skipped.
             world.rules_vary = true;
-            play(world)
+            steps(world)
         })
     });
 
@@ -142,7 +142,7 @@ fn declare_alone(world: &mut World, host: usize) -> Check {
 fn wait_for_all_with_version(world: &mut World, expected: u64) -> Check {
     let all = all_hosts(world);
     until(world, LONG, "all act together", |world| {
-        together(world, &all) && all_claim(world, &all)
+        together(world, &all) && all_have_quorum(world, &all)
     })?;
     expect(world, version(world, 0) == Some(expected), format!("they have version {expected}"))
 }
@@ -167,7 +167,7 @@ fn missed_by_the_winner(world: &mut World, token: Duration, expected: u64) -> Ch
     stop_losing_frames(world);
 
     for host in others(world, &winners) {
-        set_way(world, host, away());
+        set_store_access(world, host, away());
     }
 
     world.run_for(LONG / 2)?;
@@ -175,7 +175,7 @@ fn missed_by_the_winner(world: &mut World, token: Duration, expected: u64) -> Ch
     expect(world, version(world, winners[0]) == Some(1), "the winner has missed the switch")?;
 
     world.lost_quorum.clear();
-    world.mend(&paths);
+    world.repair(&paths);
     wait_for_all_with_version(world, expected)?;
     kept_quorum(world, &winners)
 }
@@ -206,7 +206,7 @@ fn removal_needs_declaration(world: &mut World) -> Check {
 
     // As the only configured node, it has quorum after a restart even without the witness.
     world.crash(1);
-    set_way(world, 1, away());
+    set_store_access(world, 1, away());
     world.start(1);
     act_together(world, &[1])
 }
@@ -220,7 +220,7 @@ fn declaration_ends_at_restart(world: &mut World) -> Check {
     world.crash(0);
     world.start(0);
     world.run_for(LONG / 4)?;
-    expect(world, !all_claim(world, &[0]), "the declaration has ended")?;
+    expect(world, !all_have_quorum(world, &[0]), "the declaration has ended")?;
 
     world.start(1);
     act_together(world, &[0, 1])?;
@@ -231,7 +231,7 @@ fn declaration_ends_at_restart(world: &mut World) -> Check {
 /// After a false declaration both sides have quorum, and each rotates the cluster's key. They must
 /// still be able to merge, with the higher version of the configuration.
 fn both_sides_rotate_keys(world: &mut World) -> Check {
-    world.votes.administrator_overrode = true;
+    world.votes.may_split_brain = true;
     let paths = split(world, &[0]);
     declare_alone(world, 0)?;
 
@@ -242,6 +242,6 @@ fn both_sides_rotate_keys(world: &mut World) -> Check {
         until(world, LONG, "it rotates", |world| world.hosts[host].keys[0] == Some(key))?;
     }
 
-    world.mend(&paths);
+    world.repair(&paths);
     wait_for_all_with_version(world, 3)
 }

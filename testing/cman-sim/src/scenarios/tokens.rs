@@ -9,14 +9,14 @@
 //! holder gets quorum alone, and its token must be greater.
 
 use super::{
-    PlainPlay, Scenario,
+    PlainSteps, Scenario,
     helpers::{expect, leave, others, settle, split, until, wait_together},
 };
 use crate::{
     cluster::Cluster,
     locks::cluster,
     violation::{Check, Violation},
-    witness::{self, Way},
+    witness::{self, StoreAccess},
     world::World,
 };
 use cman_node::{Command, FenceRequest, FenceStep, Session};
@@ -41,7 +41,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let pair = Cluster { two_node: true, ..cluster(2) };
     let with_witness = witness::cluster(2, pair.token, Duration::from_secs(1));
     let with_witness = Cluster { feature_level: FeatureLevel::LOCKS, ..with_witness };
-    let cases: [(_, _, _, PlainPlay); 5] = [
+    let cases: [(_, _, _, PlainSteps); 5] = [
         ("token-declared", "LK-14: the others are declared off", cluster(3), quorum_by_declaration),
         (
             "token-taken",
@@ -62,8 +62,8 @@ pub(super) fn all() -> Vec<Scenario> {
             ahead_of_the_clock(world, 20)
         }),
     ];
-    let scenario = |(name, text, cluster, play): (&str, _, _, PlainPlay)| {
-        Scenario::new(name, text, cluster, move |world, _| play(world))
+    let scenario = |(name, text, cluster, steps): (&str, _, _, PlainSteps)| {
+        Scenario::new(name, text, cluster, move |world, _| steps(world))
     };
     cases.map(scenario).into()
 }
@@ -175,8 +175,9 @@ fn quorum_by_taking_witness(world: &mut World) -> Check {
     witness::add(world);
     settle(world)?;
     world.run_for(SETTLE_TIME)?;
-    witness::set_way(world, NEW_HOLDER, super::witness::away());
-    let reconnect = |world: &mut World| witness::set_way(world, NEW_HOLDER, Way::default());
+    witness::set_store_access(world, NEW_HOLDER, super::witness::away());
+    let reconnect =
+        |world: &mut World| witness::set_store_access(world, NEW_HOLDER, StoreAccess::default());
     let take_vote = |world: &mut World| {
         if let Some(witness) = &mut world.witness {
             witness.take(NEW_HOLDER);

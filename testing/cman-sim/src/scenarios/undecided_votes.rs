@@ -16,8 +16,9 @@ use cman_types::VoteChange;
 use super::{
     Scenario,
     helpers::{
-        all_claim, all_hosts, coordinator, deputy, expect, heal, kill, leave_remove, lose_frames,
-        member, others, paths_from, settle, split, stop_losing_frames, token, until, wait_together,
+        all_have_quorum, all_hosts, coordinator, deputy, expect, heal, kill, leave_remove,
+        lose_frames, member, others, paths_from, settle, split, stop_losing_frames, token_timeout,
+        until, wait_together,
     },
 };
 use crate::{
@@ -100,21 +101,21 @@ pub(super) fn all() -> Vec<Scenario> {
 fn not_stored(world: &mut World) -> Check {
     settle(world)?;
     let gone = [0, 1];
-    let token = token(world);
+    let token = token_timeout(world);
 
     for host in gone {
         leave_remove(world, host)?;
         world.run_for(token * 3)?;
     }
 
-    world.trouble_disk(token * 30, HEAVY, DiskMode::Hangs);
+    world.impair_disk_for(token * 30, HEAVY, DiskMode::Hangs);
 
     for host in gone {
         world.start(host);
     }
 
     world.run_for(token * 6)?;
-    let has_quorum = all_claim(world, &all_hosts(world));
+    let has_quorum = all_have_quorum(world, &all_hosts(world));
     expect(world, has_quorum, "all have quorum, though a disk hangs")?;
 
     split(world, &[HEAVY]);
@@ -132,17 +133,17 @@ pub(super) fn crash_and_withhold_plan(
     lacking: &[usize],
 ) -> Check {
     let before = world.hosts[proposer].proposing;
-    let end = world.now + nanos(token(world) * 2);
+    let end = world.now + nanos(token_timeout(world) * 2);
     let times = 1;
     world.arm(TriggerPoint::Recovers, TriggeredFault::Crash { back_after: None }, times);
     world.run_while(end, |world| world.hosts[proposer].proposing == before)?;
 
     let paths: Vec<_> = lacking.iter().map(|&host| (proposer, host)).collect();
     world.cut(&paths);
-    until(world, token(world), "the coordinator crashes", |world| {
+    until(world, token_timeout(world), "the coordinator crashes", |world| {
         !world.hosts[proposer].is_alive()
     })?;
-    world.mend(&paths);
+    world.repair(&paths);
     Ok(())
 }
 
@@ -161,8 +162,12 @@ fn departure(world: &mut World) -> Check {
     world.start(coordinator);
     world.start(HEAVY);
 
-    world.run_for(token(world) * 8)?;
-    expect(world, all_claim(world, &[coordinator, HEAVY]), "four of seven votes are a quorum")?;
+    world.run_for(token_timeout(world) * 8)?;
+    expect(
+        world,
+        all_have_quorum(world, &[coordinator, HEAVY]),
+        "four of seven votes are a quorum",
+    )?;
     heal(world)
 }
 
@@ -171,7 +176,7 @@ fn departure(world: &mut World) -> Check {
 /// before the lease of host 0 has ended.
 fn departure_after_a_restart(world: &mut World) -> Check {
     settle(world)?;
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
     let waiting = [1, 2, 3];
     let paths = split(world, &waiting);
     wait_together(world, within, &waiting)?;
@@ -179,14 +184,16 @@ fn departure_after_a_restart(world: &mut World) -> Check {
     world.run_for(within)?;
 
     world.crash(HEAVY);
-    world.mend(&paths);
+    world.repair(&paths);
     split(world, &[0]);
     world.start(HEAVY);
     wait_together(world, within, &[1, 2, 3, HEAVY])?;
 
     leave_remove(world, HEAVY)?;
 
-    until(world, within, "three of four votes are a quorum", |world| all_claim(world, &waiting))?;
+    until(world, within, "three of four votes are a quorum", |world| {
+        all_have_quorum(world, &waiting)
+    })?;
     heal(world)
 }
 
@@ -201,14 +208,16 @@ fn with_device(world: &mut World) -> Check {
 
     // The proposal has left already, and the answers still arrive, but the plan does not get out.
     world.cut(&paths_from(world, coordinator));
-    world.run_for(token(world) / 10)?;
+    world.run_for(token_timeout(world) / 10)?;
     split(world, &[coordinator]);
 
-    let within = token(world) * 40;
-    world.run_for(token(world) * 4)?;
-    until(world, within, "the device votes for the one", |world| all_claim(world, &[coordinator]))?;
+    let within = token_timeout(world) * 40;
+    world.run_for(token_timeout(world) * 4)?;
+    until(world, within, "the device votes for the one", |world| {
+        all_have_quorum(world, &[coordinator])
+    })?;
 
-    until(world, within, "the device votes for the two", |world| all_claim(world, &rest))?;
+    until(world, within, "the device votes for the two", |world| all_have_quorum(world, &rest))?;
     heal(world)
 }
 
@@ -217,11 +226,11 @@ fn with_device(world: &mut World) -> Check {
 fn not_stored_with_device(world: &mut World) -> Check {
     settle(world)?;
     let coordinator = coordinator(world);
-    let token = token(world);
+    let token = token_timeout(world);
     let rest = others(world, &[coordinator]);
 
     for &host in &rest {
-        world.trouble_disk(token * 8, host, DiskMode::Fails);
+        world.impair_disk_for(token * 8, host, DiskMode::Fails);
     }
 
     give_votes(world, coordinator, MAJORITY_BESIDE_DEVICE)?;
@@ -235,7 +244,9 @@ fn not_stored_with_device(world: &mut World) -> Check {
         world.start(host);
     }
 
-    until(world, token * 80, "the device votes for the two", |world| all_claim(world, &rest))?;
+    until(world, token * 80, "the device votes for the two", |world| {
+        all_have_quorum(world, &rest)
+    })?;
     heal(world)
 }
 
@@ -258,7 +269,7 @@ fn store_votes_alone(
 ) -> Result<Paths, Violation> {
     lose_frames(world, "RecoveryPlan", None);
     give_votes(world, coordinator, votes)?;
-    world.run_for(token(world) / 10)?;
+    world.run_for(token_timeout(world) / 10)?;
     let paths = split(world, &[coordinator]);
     stop_losing_frames(world);
     Ok(paths)
@@ -271,7 +282,7 @@ fn store_votes_alone(
 fn two_changes(world: &mut World) -> Check {
     settle(world)?;
     let first_coordinator = coordinator(world);
-    let long = token(world) * 10;
+    let long = token_timeout(world) * 10;
     let paths_of_first = store_votes_alone(world, first_coordinator, 10)?;
     wait_together(world, long, &others(world, &[first_coordinator]))?;
     world.run_for(long)?;
@@ -280,17 +291,21 @@ fn two_changes(world: &mut World) -> Check {
     let paths_of_second = store_votes_alone(world, second_coordinator, 2)?;
 
     // The first coordinator returns, and the members adopt its ten votes.
-    world.mend(&paths_of_first);
+    world.repair(&paths_of_first);
     wait_together(world, long, &others(world, &[second_coordinator]))?;
     world.run_for(long)?;
 
     // The second coordinator returns in place of the first one.
     split(world, &[first_coordinator]);
-    world.mend(&paths_of_second);
+    world.repair(&paths_of_second);
     wait_together(world, long, &others(world, &[first_coordinator]))?;
 
     world.run_for(long)?;
-    expect(world, all_claim(world, &[first_coordinator]), "ten of fourteen votes are a quorum")?;
+    expect(
+        world,
+        all_have_quorum(world, &[first_coordinator]),
+        "ten of fourteen votes are a quorum",
+    )?;
     heal(world)
 }
 
@@ -300,7 +315,7 @@ fn two_changes(world: &mut World) -> Check {
 fn late_expected_votes(world: &mut World) -> Check {
     settle(world)?;
     let coordinator = coordinator(world);
-    let long = token(world) * 10;
+    let long = token_timeout(world) * 10;
     let rest = others(world, &[coordinator]);
     let away = &rest[2..];
     let heavy = rest[2];
@@ -311,11 +326,11 @@ fn late_expected_votes(world: &mut World) -> Check {
     lose_frames(world, "Propose", None);
     change_votes(world, coordinator, VoteChange::Expected { votes: 4 })?;
     world.stall(coordinator, long * 4);
-    world.run_for(token(world) / 10)?;
+    world.run_for(token_timeout(world) / 10)?;
     stop_losing_frames(world);
 
     // During the stall, the others give ten votes to a node that the coordinator has evicted.
-    world.mend(&paths);
+    world.repair(&paths);
     wait_together(world, long, &rest)?;
     world.run_for(long / 2)?;
     give_votes(world, heavy, 10)?;
@@ -325,7 +340,7 @@ fn late_expected_votes(world: &mut World) -> Check {
     split(world, away);
 
     world.run_for(long * 4)?;
-    expect(world, all_claim(world, away), "eleven of fourteen votes are a quorum")?;
+    expect(world, all_have_quorum(world, away), "eleven of fourteen votes are a quorum")?;
     heal(world)
 }
 
@@ -335,7 +350,7 @@ fn late_expected_votes(world: &mut World) -> Check {
 fn lease_by_the_earlier_count(world: &mut World) -> Check {
     let heavy = 0;
     world.start(heavy);
-    wait_together(world, token(world) * 4, &[heavy])?;
+    wait_together(world, token_timeout(world) * 4, &[heavy])?;
     settle(world)?;
 
     // Only `holder` keeps getting its lease renewed, so it ends later than all others.
@@ -347,16 +362,16 @@ fn lease_by_the_earlier_count(world: &mut World) -> Check {
         lose_frames(world, "Heartbeat", Some((heavy, host)));
     }
 
-    world.run_for(token(world) / 5)?;
+    world.run_for(token_timeout(world) / 5)?;
 
     // It does not learn of the view without the coordinator.
     lose_frames(world, "Install", Some((deputy, holder)));
     lose_frames(world, "Heartbeat", Some((deputy, holder)));
     leave_remove(world, heavy)?;
-    world.run_for(token(world) / 200)?;
+    world.run_for(token_timeout(world) / 200)?;
     split(world, &[holder]);
     kill(world, deputy, holder)?;
-    wait_together(world, token(world) * 2, &staying)?;
+    wait_together(world, token_timeout(world) * 2, &staying)?;
     stop_losing_frames(world);
     heal(world)
 }

@@ -15,7 +15,7 @@ use core::time::Duration;
 
 use super::{
     Scenario,
-    helpers::{SAFE, coordinator, expect, heal, others, settle, token, wait_together},
+    helpers::{SAFE, coordinator, expect, heal, others, settle, token_timeout, wait_together},
     message_helpers::{
         delivered_in_order, deliveries_of, none_delivered, nothing_installed, paths, send, stats,
         wait_delivered, wait_for_moment, wait_stage,
@@ -42,10 +42,10 @@ const SMALL: usize = 100;
 /// An undisturbed message is delivered everywhere within this time.
 const SOON: Duration = Duration::from_millis(50);
 
-type Play = fn(&mut World) -> Check;
+type Steps = fn(&mut World) -> Check;
 
 pub(super) fn all() -> Vec<Scenario> {
-    let cases: [(&str, &'static str, usize, Play); 7] = [
+    let cases: [(&str, &'static str, usize, Steps); 7] = [
         (
             "resend-next-view",
             "a sender that missed the order records goes through two views: no repetition",
@@ -89,11 +89,11 @@ pub(super) fn all() -> Vec<Scenario> {
             hole_is_filled_in_next_plan,
         ),
     ];
-    let make = |(name, text, nodes, play): (&str, &'static str, usize, Play)| {
+    let make = |(name, text, nodes, steps): (&str, &'static str, usize, Steps)| {
         Scenario::new(name, text, Cluster::plain(nodes), move |world: &mut World, _: &mut Prng| {
             settle(world)?;
             world.start_delivery_log();
-            play(world)
+            steps(world)
         })
     };
     cases.into_iter().map(make).collect()
@@ -107,7 +107,7 @@ fn coordinator_and_others(world: &World) -> (usize, Vec<usize>) {
 
 /// Within this time after the coordinator's crash, another member has begun a view change.
 fn crash_detection_time(world: &World) -> Duration {
-    token(world) * 13 / 10
+    token_timeout(world) * 13 / 10
 }
 
 /// Converts `hosts` to an array, so that a scenario can give each host a name.
@@ -118,8 +118,8 @@ fn into_array<const N: usize>(hosts: &[usize]) -> Result<[usize; N], Violation> 
 
 /// Restores all paths between the hosts in `a` and those in `b`, in both directions.
 fn reunite(world: &mut World, a: &[usize], b: &[usize]) {
-    world.mend(&paths(a, b));
-    world.mend(&paths(b, a));
+    world.repair(&paths(a, b));
+    world.repair(&paths(b, a));
 }
 
 /// A sender never gets the order record of its message, which the majority has delivered. It
@@ -138,7 +138,7 @@ fn resend_next_view(world: &mut World) -> Check {
     none_delivered(world, &minority, key, "the sender's side does not receive the order records")?;
 
     world.cut(&paths(&minority, &majority));
-    wait_together(world, token(world) * 4, &minority)?;
+    wait_together(world, token_timeout(world) * 4, &minority)?;
     let numbers: Vec<u64> =
         deliveries_of(world, sender, key).map(|delivery| delivery.number).collect();
     expect(
@@ -148,10 +148,10 @@ fn resend_next_view(world: &mut World) -> Check {
     )?;
 
     world.crash(companion);
-    wait_together(world, token(world) * 4, &[sender])?;
+    wait_together(world, token_timeout(world) * 4, &[sender])?;
     reunite(world, &majority, &minority);
     heal(world)?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     delivered_in_order(world, &[coordinator, a, b, sender], &[key])
 }
 
@@ -174,8 +174,8 @@ fn two_orders(world: &mut World) -> Check {
     world.run_for(SOON)?;
 
     world.cut(&paths(&without_records, &with_records));
-    wait_together(world, token(world) * 4, &with_records)?;
-    wait_together(world, token(world) * 4, &without_records)?;
+    wait_together(world, token_timeout(world) * 4, &with_records)?;
+    wait_together(world, token_timeout(world) * 4, &without_records)?;
     let Some(safe) = safe else { return expect(world, false, "a safe message is taken") };
     delivered_in_order(world, &with_records, &[one, two, safe])?;
     // Without order records, messages are delivered in the order of their senders' ids.
@@ -216,7 +216,7 @@ fn beyond_the_hole(world: &mut World) -> Check {
     let missing = send(world, sender, SMALL)?;
     wait_delivered(world, SOON, &crashing, missing)?;
 
-    world.mend(&paths(&[sender], &survivors));
+    world.repair(&paths(&[sender], &survivors));
     let next = send(world, sender, SMALL)?;
     let effect = send(world, reader, SMALL)?;
     wait_delivered(world, SOON, &crashing, next)?;
@@ -228,7 +228,7 @@ fn beyond_the_hole(world: &mut World) -> Check {
     let holes_before = world.coverage.count(CoveragePoint::Holes);
     world.crash_together(&crashing);
     let own = send(world, b, SMALL)?;
-    wait_together(world, token(world) * 4, &survivors)?;
+    wait_together(world, token_timeout(world) * 4, &survivors)?;
     wait_delivered(world, SOON, &survivors, own)?;
 
     for key in [missing, next, effect] {
@@ -261,8 +261,8 @@ fn early_recovered(world: &mut World) -> Check {
     wait_delivered(world, SOON, &have, key)?;
 
     world.crash(sender);
-    wait_stage(world, token(world) * 2, &[coordinator], ProposalStage::Recover)?;
-    world.run_for(token(world) / 2)?;
+    wait_stage(world, token_timeout(world) * 2, &[coordinator], ProposalStage::Recover)?;
+    world.run_for(token_timeout(world) / 2)?;
     nothing_installed(world, "two members lack a message")?;
 
     // All nodes that have the message crash, so the two must go on without it.
@@ -272,7 +272,7 @@ fn early_recovered(world: &mut World) -> Check {
         world.network.data.open(host);
     }
 
-    wait_together(world, token(world) * 6, &lack)?;
+    wait_together(world, token_timeout(world) * 6, &lack)?;
     none_delivered(world, &lack, key, "no member has the message any more")?;
     heal(world)
 }
@@ -289,11 +289,11 @@ fn early_free(world: &mut World) -> Check {
     // After this time, the others no longer wait for the late member (R-55o).
     world.run_for(SOON * 4)?;
     world.crash_together(&[coordinator, sender]);
-    wait_stage(world, token(world) * 3, &[a, b, late], ProposalStage::Recover)?;
+    wait_stage(world, token_timeout(world) * 3, &[a, b, late], ProposalStage::Recover)?;
     none_delivered(world, &[late], key, "its data port is blocked")?;
 
     world.network.data.open(late);
-    wait_together(world, token(world) * 2, &[a, b, late])?;
+    wait_together(world, token_timeout(world) * 2, &[a, b, late])?;
     delivered_in_order(world, &[a, b, late], &[key])?;
     let is_at_view_end =
         deliveries_of(world, late, key).all(|delivery| delivery.phase != Phase::Working);
@@ -313,7 +313,7 @@ fn late_order_record(world: &mut World) -> Check {
     wait_for_moment(world, SOON, "it is sent", |world| stats(world, sender).sent_units > sent)?;
 
     // The order record is delayed by 1.35 T, which is longer than it takes to detect a crash.
-    let delay = token(world) * 135 / 100;
+    let delay = token_timeout(world) * 135 / 100;
     let usual = world.network.quality;
     world.network.quality = Quality { latency: delay, ..Quality::QUIET };
     wait_delivered(world, SOON, &[coordinator], key)?;
@@ -330,8 +330,8 @@ fn late_order_record(world: &mut World) -> Check {
     nothing_installed(world, "one member has not answered")?;
     none_delivered(world, &survivors, key, "nothing is delivered while a view ends")?;
 
-    world.mend(&lost);
-    wait_together(world, token(world) / 2, &survivors)?;
+    world.repair(&lost);
+    wait_together(world, token_timeout(world) / 2, &survivors)?;
     delivered_in_order(world, &survivors, &[key])?;
     let unordered = survivors
         .iter()
@@ -374,12 +374,12 @@ fn hole_is_filled_in_next_plan(world: &mut World) -> Check {
     let counted = world.coverage.count(CoveragePoint::Holes) - holes_before;
     expect(world, counted == 1, format!("{counted} holes planned for, not one"))?;
 
-    world.mend(&paths(&[holder], &lack));
+    world.repair(&paths(&[holder], &lack));
     world.network.data.open(slow);
-    wait_stage(world, token(world) * 2, &survivors, ProposalStage::Recover)?;
+    wait_stage(world, token_timeout(world) * 2, &survivors, ProposalStage::Recover)?;
     nothing_installed(world, "the proposer has crashed")?;
     none_delivered(world, &[quick, slow], behind, "nothing is delivered while a view ends")?;
-    wait_together(world, token(world), &survivors)?;
+    wait_together(world, token_timeout(world), &survivors)?;
     delivered_in_order(world, &survivors, &[key, behind])?;
     heal(world)
 }

@@ -16,8 +16,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, heal, leave_remove, member, others, settle, split, status,
-        token, until, wait_together, wait_whole,
+        all_have_quorum, coordinator, expect, heal, leave_remove, member, others, settle, split,
+        status, token_timeout, until, wait_fully_formed, wait_together,
     },
     message_helpers::{wait_for_moment, wait_stage},
 };
@@ -123,20 +123,20 @@ fn expected_lowered(world: &mut World) -> Check {
     settle(world)?;
     let left = [0, 1];
     world.crash_together(&[2, 3, 4]);
-    let within = token(world) * 3;
+    let within = token_timeout(world) * 3;
     wait_together(world, within, &left)?;
     let claims_quorum = left.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
     expect(world, !claims_quorum, "two of five do not act")?;
 
     change_votes(world, 0, VoteChange::Expected { votes: 2 })?;
-    until(world, within, "two nodes have quorum", |world| all_claim(world, &left))?;
+    until(world, within, "two nodes have quorum", |world| all_have_quorum(world, &left))?;
     let shown = left.map(|host| status(world, host).map(|status| status.expected_votes));
     expect(world, shown == [Some(2); 2], format!("two are expected: {shown:?}"))?;
 
     // The nodes that were down must learn of the change when they return.
     heal(world)?;
     let all = [0, 1, 2, 3, 4];
-    until(world, within, "all act", |world| all_claim(world, &all))?;
+    until(world, within, "all act", |world| all_have_quorum(world, &all))?;
     let shown = all.map(|host| status(world, host).map(|status| status.expected_votes));
     expect(world, shown == [Some(2); 5], format!("two are expected by all: {shown:?}"))
 }
@@ -149,28 +149,28 @@ fn votes_while_healing(world: &mut World, prng: &mut Prng) -> Check {
     let changed = 2;
     for round in 0..16u32 {
         let paths = split(world, &[0, 1]);
-        let within = token(world) * 4;
+        let within = token_timeout(world) * 4;
         wait_together(world, within, &[2, 3, 4])?;
-        until(world, within, "three of five act", |world| all_claim(world, &[2, 3, 4]))?;
-        world.run_for(token(world))?;
+        until(world, within, "three of five act", |world| all_have_quorum(world, &[2, 3, 4]))?;
+        world.run_for(token_timeout(world))?;
 
         let votes = 1 + round % 3;
         // The request is made on any host of the majority.
         let by = 2 + usize::try_from(prng.below(3)).unwrap_or(0);
         let percent = u32::try_from(prng.below(60)).unwrap_or(0);
-        let gap = token(world) * percent / 100;
+        let gap = token_timeout(world) * percent / 100;
         if prng.below(2) == 0 {
             set_votes(world, by, changed, votes)?;
             world.run_for(gap)?;
-            world.mend(&paths);
+            world.repair(&paths);
         } else {
-            world.mend(&paths);
+            world.repair(&paths);
             world.run_for(gap)?;
             set_votes(world, by, changed, votes)?;
         }
 
-        let bound = token(world) * 40;
-        wait_whole(world, bound)?;
+        let bound = token_timeout(world) * 40;
+        wait_fully_formed(world, bound)?;
         let agreed =
             |world: &World| (0..5).all(|host| votes_of(world, host, changed) == Some(votes));
         until(world, within, "all count in the new way", agreed)?;
@@ -186,11 +186,12 @@ fn votes_and_death(world: &mut World, prng: &mut Prng) -> Check {
 
     for round in 0..16 {
         heal(world)?;
-        world.run_for(token(world))?;
+        world.run_for(token_timeout(world))?;
 
         let points =
             [TriggerPoint::FirstRecovered, TriggerPoint::Recovers, TriggerPoint::InstallsHalf];
-        let back_after = Some(token(world) * (1 + u32::try_from(prng.below(5)).unwrap_or(0)));
+        let back_after =
+            Some(token_timeout(world) * (1 + u32::try_from(prng.below(5)).unwrap_or(0)));
         let times = 1;
         world.arm(points[round % points.len()], TriggeredFault::Crash { back_after }, times);
         let by = member(world);
@@ -202,12 +203,12 @@ fn votes_and_death(world: &mut World, prng: &mut Prng) -> Check {
         // Meanwhile one member is split off for a while.
         let side = [member(world)];
         let paths = split(world, &side);
-        world.run_for(token(world) * 3)?;
-        world.mend(&paths);
+        world.run_for(token_timeout(world) * 3)?;
+        world.repair(&paths);
     }
 
     heal(world)?;
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     let counted: Vec<_> =
         (0..5).map(|host| status(world, host).map(|status| status.needed)).collect();
     let same = counted.iter().all(|needed| needed.is_some() && *needed == counted[0]);
@@ -222,11 +223,11 @@ fn votes_missed(world: &mut World, prng: &mut Prng) -> Check {
 
     for _ in 0..6 {
         let paths = split(world, &[3, 4]);
-        let within = token(world) * 4;
+        let within = token_timeout(world) * 4;
         let acting = [0, 1, 2];
         wait_together(world, within, &acting)?;
-        until(world, within, "three of five act", |world| all_claim(world, &acting))?;
-        world.run_for(token(world))?;
+        until(world, within, "three of five act", |world| all_have_quorum(world, &acting))?;
+        world.run_for(token_timeout(world))?;
 
         let coordinator = coordinator(world);
         let rest: Vec<usize> = acting.into_iter().filter(|&host| host != coordinator).collect();
@@ -239,9 +240,9 @@ fn votes_missed(world: &mut World, prng: &mut Prng) -> Check {
             |world: &World| votes_of(world, coordinator, heavy).is_some_and(|votes| votes > 1);
         wait_for_moment(world, within, "the new votes count", counts)?;
 
-        world.mend(&paths);
+        world.repair(&paths);
         split(world, &[coordinator, heavy]);
-        world.run_for(token(world) * 8)?;
+        world.run_for(token_timeout(world) * 8)?;
 
         heal(world)?;
         set_votes(world, coordinator, heavy, 1)?;
@@ -261,7 +262,7 @@ fn heavy_node_alone(world: &mut World) -> Check {
         let heavy = coordinator(world);
         let to_others: Vec<(usize, usize)> =
             others(world, &[heavy]).into_iter().map(|host| (heavy, host)).collect();
-        let within = token(world) * 4;
+        let within = token_timeout(world) * 4;
 
         set_votes(world, heavy, heavy, 5)?;
         wait_stage(world, within, &[heavy], ProposalStage::Recover)?;
@@ -289,13 +290,13 @@ fn changes_keep_quorum(world: &mut World) -> Check {
         set_votes(world, by, changed, votes)?;
         let agreed =
             |world: &World| (0..3).all(|host| votes_of(world, host, changed) == Some(votes));
-        let within = token(world) / 2;
+        let within = token_timeout(world) / 2;
         until(world, within, "all count in the new way", agreed)?;
-        world.run_for(token(world) * 2)?;
+        world.run_for(token_timeout(world) * 2)?;
     }
 
     change_votes(world, by, VoteChange::Expected { votes: 7 })?;
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     let shown = status(world, 0).map(|status| (status.votes, status.expected_votes, status.needed));
     expect(world, shown == Some((5, 7, 4)), format!("5 votes, 7 expected, 4 needed: {shown:?}"))?;
     let lost = world.lost_quorum.len();
@@ -303,8 +304,8 @@ fn changes_keep_quorum(world: &mut World) -> Check {
 
     // Nor must a crash soon after the changes interrupt it.
     world.crash(2);
-    wait_together(world, token(world) * 2, &[0, 1])?;
-    world.run_for(token(world))?;
+    wait_together(world, token_timeout(world) * 2, &[0, 1])?;
+    world.run_for(token_timeout(world))?;
     let lost = world.lost_quorum.len();
     expect(world, lost == 0, format!("{lost} losses of quorum at a death, none expected"))
 }
@@ -316,11 +317,11 @@ fn more_votes_remembered(world: &mut World) -> Check {
     let heavy = 0;
     let rest = others(world, &[heavy]);
     set_votes(world, heavy, heavy, 5)?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     let paths = split(world, &[heavy]);
-    let within = token(world) * 3;
+    let within = token_timeout(world) * 3;
     wait_together(world, within, &[heavy])?;
-    until(world, within, "it acts alone", |world| all_claim(world, &[heavy]))?;
+    until(world, within, "it acts alone", |world| all_have_quorum(world, &[heavy]))?;
 
     world.crash_together(&rest);
 
@@ -333,9 +334,9 @@ fn more_votes_remembered(world: &mut World) -> Check {
     let claims_quorum = rest.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
     expect(world, !claims_quorum, "four of five are not enough after a restart")?;
 
-    world.mend(&paths);
-    let bound = token(world) * 40;
-    wait_whole(world, bound)?;
+    world.repair(&paths);
+    let bound = token_timeout(world) * 40;
+    wait_fully_formed(world, bound)?;
 
     // The votes also survive a restart of all nodes.
     world.crash_together(&[0, 1, 2, 3, 4]);
@@ -348,61 +349,61 @@ fn more_votes_remembered(world: &mut World) -> Check {
 ///
 fn lone_starter(world: &mut World) -> Check {
     world.start(0);
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
     wait_together(world, within, &[0])?;
     world.run_for(within)?;
     let claims_quorum = world.hosts[0].claims_quorum(world.now);
     expect(world, !claims_quorum, "it waits for the other")?;
     change_votes(world, 0, VoteChange::Expected { votes: 1 })?;
-    until(world, within, "it goes on alone", |world| all_claim(world, &[0]))
+    until(world, within, "it goes on alone", |world| all_have_quorum(world, &[0]))
 }
 
 /// All three nodes leave with remove. The last one keeps its votes, and could be running alone, so
 /// the first two must not act without it.
 fn all_removed(world: &mut World) -> Check {
     settle(world)?;
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
 
     for host in 0..3 {
         leave_remove(world, host)?;
         until(world, within, "it has left", |world| !world.hosts[host].is_alive())?;
-        world.run_for(token(world) * 2)?;
+        world.run_for(token_timeout(world) * 2)?;
     }
 
     world.start(0);
     world.start(1);
     wait_together(world, within, &[0, 1])?;
     world.run_for(within)?;
-    let claims_quorum = all_claim(world, &[0]) || all_claim(world, &[1]);
+    let claims_quorum = all_have_quorum(world, &[0]) || all_have_quorum(world, &[1]);
     expect(world, !claims_quorum, "the third may count without them")?;
 
     world.start(2);
     let all = [0, 1, 2];
     wait_together(world, within, &all)?;
-    until(world, within, "no other node can be running", |world| all_claim(world, &all))?;
+    until(world, within, "no other node can be running", |world| all_have_quorum(world, &all))?;
 
     // All three have their votes again, so two of them are a quorum.
     world.crash(2);
     wait_together(world, within, &[0, 1])?;
-    until(world, within, "two of three", |world| all_claim(world, &[0, 1]))
+    until(world, within, "two of three", |world| all_have_quorum(world, &[0, 1]))
 }
 
 /// Three nodes give up their votes, and the other two crash. When all five are back, they must have
 /// quorum.
 fn rest_dead(world: &mut World) -> Check {
     settle(world)?;
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
 
     for host in [2, 3, 4] {
         leave_remove(world, host)?;
         until(world, within, "it has left", |world| !world.hosts[host].is_alive())?;
-        world.run_for(token(world) * 2)?;
+        world.run_for(token_timeout(world) * 2)?;
     }
 
     world.crash_together(&[0, 1]);
     heal(world)?;
     let all = [0, 1, 2, 3, 4];
-    until(world, within, "no other node can be running", |world| all_claim(world, &all))
+    until(world, within, "no other node can be running", |world| all_have_quorum(world, &all))
 }
 
 /// A quorum device is an extra voter, whose program has to *poll* the daemon regularly to keep the
@@ -410,18 +411,18 @@ fn rest_dead(world: &mut World) -> Check {
 /// and the device have one vote each.
 fn quorum_device(world: &mut World) -> Check {
     world.quorum_device = None;
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
     world.start(0);
     world.start(1);
     wait_together(world, within, &[0, 1])?;
-    until(world, within, "both act", |world| all_claim(world, &[0, 1]))?;
+    until(world, within, "both act", |world| all_have_quorum(world, &[0, 1]))?;
 
     let register = Command::DeviceRegister { name: b"disk".to_vec(), votes: 1 };
     let result = world.command(0, register);
     expect(world, result.is_ok(), format!("it is registered: {result:?}"))?;
     let result = world.command(0, Command::DevicePoll { available: true, ring: None });
     expect(world, result.is_ok(), format!("it is polled: {result:?}"))?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
 
     // While the polls continue, host 0 keeps quorum without host 1.
     world.lost_quorum.clear();
@@ -431,7 +432,11 @@ fn quorum_device(world: &mut World) -> Check {
     for _ in 0..8 {
         world.run_for(DEVICE_POLL / 2)?;
         let result = world.command(0, Command::DevicePoll { available: true, ring: None });
-        expect(world, result.is_ok() && all_claim(world, &[0]), "one goes on with the device")?;
+        expect(
+            world,
+            result.is_ok() && all_have_quorum(world, &[0]),
+            "one goes on with the device",
+        )?;
     }
 
     let lost = world.lost_quorum.len();
@@ -439,15 +444,17 @@ fn quorum_device(world: &mut World) -> Check {
 
     // Without polls, the vote expires.
     let within = DEVICE_POLL * 2 + Duration::from_secs(1);
-    until(world, within, "the device is not polled and expires", |world| !all_claim(world, &[0]))?;
+    until(world, within, "the device is not polled and expires", |world| {
+        !all_have_quorum(world, &[0])
+    })?;
     let status = status(world, 0).map(|status| (status.votes, status.needed));
     expect(world, status == Some((1, 2)), format!("one vote, two needed: {status:?}"))?;
 
     // The next poll restores the vote, and a negative one ends it at once.
     let result = world.command(0, Command::DevicePoll { available: true, ring: None });
     expect(world, result.is_ok(), format!("it is polled again: {result:?}"))?;
-    let within = token(world) * 2;
-    until(world, within, "it counts again", |world| all_claim(world, &[0]))?;
+    let within = token_timeout(world) * 2;
+    until(world, within, "it counts again", |world| all_have_quorum(world, &[0]))?;
     let result = world.command(0, Command::DevicePoll { available: false, ring: None });
     let acts = world.hosts[0].claims_quorum(world.now);
     expect(world, result.is_ok() && !acts, "it expires at once when its program reports that")

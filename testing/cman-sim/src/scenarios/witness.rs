@@ -7,15 +7,15 @@
 //! period, and reports the vote to its daemon. If the record names a single node, that node has a
 //! *sole vote*, which it keeps even without the store.
 //!
-//! A `Way` describes the connection of one host to the store, with its delays and faults. A node
-//! *acts* while it has quorum and an unexpired lease. Throughout each run, the simulator's checkers
-//! verify that no two partitions have quorum at the same time.
+//! A `StoreAccess` describes the connection of one host to the store, with its delays and faults. A
+//! node *acts* while it has quorum and an unexpired lease. Throughout each run, the simulator's
+//! checkers verify that no two partitions have quorum at the same time.
 
 use super::{
     Scenario,
     helpers::{
-        PERCENT, all_claim, coordinator, expect, heal, kept_quorum, leave, nothing_changed, others,
-        propose, settle, split, together, until,
+        PERCENT, all_have_quorum, coordinator, expect, heal, kept_quorum, leave, nothing_changed,
+        others, propose, settle, split, together, until,
     },
     missed_switches::version,
 };
@@ -23,7 +23,7 @@ use crate::{
     clock::{ERROR_MAX, PERFECT, nanos},
     cluster::Cluster,
     violation::Check,
-    witness::{self, Way, all_have_votes, set_way, standing, withhold_installs},
+    witness::{self, StoreAccess, all_have_votes, set_store_access, standing, withhold_installs},
     world::World,
 };
 use cman_node::Command;
@@ -47,8 +47,8 @@ const fn ms(count: u64) -> Duration {
 }
 
 /// A connection on which no request reaches the store.
-pub(super) fn away() -> Way {
-    Way { is_away: true, ..Way::default() }
+pub(super) fn away() -> StoreAccess {
+    StoreAccess { is_unreachable: true, ..StoreAccess::default() }
 }
 
 /// A scenario whose witness is on an ordinary store, and not on a shared disk.
@@ -56,9 +56,9 @@ fn scenario(
     name: &str,
     text: &'static str,
     cluster: Cluster,
-    play: impl Fn(&mut World) -> Check + Send + Sync + 'static,
+    steps: impl Fn(&mut World) -> Check + Send + Sync + 'static,
 ) -> Scenario {
-    on_store(witness::add, name, text, cluster, play)
+    on_store(witness::add, name, text, cluster, steps)
 }
 
 /// A scenario that begins when the cluster has formed and the vote counts on all nodes. `add`
@@ -68,13 +68,13 @@ pub(super) fn on_store(
     name: &str,
     text: &'static str,
     cluster: Cluster,
-    play: impl Fn(&mut World) -> Check + Send + Sync + 'static,
+    steps: impl Fn(&mut World) -> Check + Send + Sync + 'static,
 ) -> Scenario {
     Scenario::new(format!("witness-{name}"), text, cluster, move |world, _| {
         add(world);
         settle(world)?;
         wait_for_votes(world)?;
-        play(world)
+        steps(world)
     })
 }
 
@@ -83,12 +83,20 @@ fn pair() -> Cluster {
 }
 
 pub(super) fn all() -> Vec<Scenario> {
-    let good = Way::default();
+    let good = StoreAccess::default();
     let stores = [
         ("fast", good),
-        ("slow", Way { there: ms(150), back: ms(150), ..good }),
-        ("losing", Way { lost: 5 * PERCENT, ..good }),
-        ("failing", Way { failing: 100 * PERCENT, there: ms(150), back: ms(150), ..good }),
+        ("slow", StoreAccess { request_delay: ms(150), answer_delay: ms(150), ..good }),
+        ("losing", StoreAccess { lost_answers: 5 * PERCENT, ..good }),
+        (
+            "failing",
+            StoreAccess {
+                failing_writes: 100 * PERCENT,
+                request_delay: ms(150),
+                answer_delay: ms(150),
+                ..good
+            },
+        ),
     ];
     let text = "one of two nodes fails in each way: one continues in time, and keeps its quorum";
     let failures = stores.map(|(name, connection)| {
@@ -114,14 +122,21 @@ fn with_a_disk() -> Vec<Scenario> {
     type Case = (&'static str, &'static str, usize, fn(&mut World) -> Check);
     let cases: [Case; 9] = [
         ("fast", "one of two nodes fails in each way", 2, |world| {
-            each_failure(world, Way::default())
+            each_failure(world, StoreAccess::default())
         }),
         ("slow", "the same if each access takes 5 to 15 ms", 2, |world| {
-            each_failure(world, Way { there: ms(5), jitter: ms(5), ..Way::default() })
+            each_failure(
+                world,
+                StoreAccess { request_delay: ms(5), jitter: ms(5), ..StoreAccess::default() },
+            )
         }),
         ("loaded", "each access takes 150 ms: both nodes keep the vote", 2, |world| {
             for host in 0..2 {
-                set_way(world, host, Way { there: ms(150), ..Way::default() });
+                set_store_access(
+                    world,
+                    host,
+                    StoreAccess { request_delay: ms(150), ..StoreAccess::default() },
+                );
             }
             world.run_for(LONG)?;
             expect(world, all_have_votes(world), "the vote counts")
@@ -133,10 +148,10 @@ fn with_a_disk() -> Vec<Scenario> {
         ("replaced", "a node that sees another disk loses the vote", 2, unmounted),
         ("unfinished", "a proposal from a short cut does not win later", 2, unfinished_proposal),
     ];
-    let on_disk = |(name, text, nodes, play): Case| {
+    let on_disk = |(name, text, nodes, steps): Case| {
         let cluster = witness::cluster(nodes, TOKEN, POLL);
         let cluster = Cluster { feature_level: FeatureLevel::DISK_WITNESS, ..cluster };
-        on_store(witness::add_disk, &format!("disk-{name}"), text, cluster, play)
+        on_store(witness::add_disk, &format!("disk-{name}"), text, cluster, steps)
     };
     cases.into_iter().map(on_disk).collect()
 }
@@ -151,16 +166,16 @@ fn unfinished_proposal(world: &mut World) -> Check {
     };
 
     // A host that sees another disk cannot write to the witness.
-    let other_disk = Way { is_unmounted: true, ..Way::default() };
-    set_way(world, 1, other_disk);
+    let other_disk = StoreAccess { is_unmounted: true, ..StoreAccess::default() };
+    set_store_access(world, 1, other_disk);
     split(world, &[0]);
     world.run_while(world.now + nanos(LONG), |world| !has_proposal(world))?;
-    set_way(world, 0, other_disk);
+    set_store_access(world, 0, other_disk);
     heal(world)?;
     expect(world, has_proposal(world), "the proposal is unfinished")?;
 
     for host in 0..2 {
-        set_way(world, host, Way::default());
+        set_store_access(world, host, StoreAccess::default());
     }
 
     world.run_for(LONG)?;
@@ -177,7 +192,7 @@ fn with_sole_votes() -> Vec<Scenario> {
             "sole-takeovers",
             "one of two nodes fails in each way, with sole votes",
             pair(),
-            |world| each_failure(world, Way::default()),
+            |world| each_failure(world, StoreAccess::default()),
         ),
         scenario(
             "sole-survivor",
@@ -225,14 +240,14 @@ fn sole_survivor(world: &mut World) -> Check {
     until(world, LONG, "one node acts", |world| acts_alone(world, &[0]))?;
 
     // Its program restarts.
-    set_way(world, 0, away());
+    set_store_access(world, 0, away());
     world.run_for(LONG)?;
     witness::restart(world, 0);
     world.run_for(LONG)?;
 
     // Its partner returns, also without the store. With the store, the partner would write a record
     // for both, which would end the sole vote (W-18).
-    set_way(world, 1, away());
+    set_store_access(world, 1, away());
     world.start(1);
     until(world, LONG, "the partner joins", |world| acts_alone(world, &[0, 1]))?;
     world.run_for(LONG / 4)?;
@@ -246,7 +261,7 @@ fn sole_survivor(world: &mut World) -> Check {
     // The partner is lost again, and the store returns.
     split(world, &[0]);
     until(world, LONG, "it acts alone again", |world| acts_alone(world, &[0]))?;
-    set_way(world, 0, Way::default());
+    set_store_access(world, 0, StoreAccess::default());
     world.run_for(LONG)?;
     kept_quorum(world, &[0])
 }
@@ -263,10 +278,10 @@ fn split_after_declaration(world: &mut World) -> Check {
     world.run_for(LONG)?;
 
     host_1_wins_split(world)?;
-    set_way(world, 1, away());
-    set_way(world, 0, Way::default());
+    set_store_access(world, 1, away());
+    set_store_access(world, 0, StoreAccess::default());
     world.run_for(LONG)?;
-    expect(world, acts_alone(world, &[1]) && !all_claim(world, &[0]), "only the winner acts")
+    expect(world, acts_alone(world, &[1]) && !all_have_quorum(world, &[0]), "only the winner acts")
 }
 
 /// Host 0 has a sole vote, and writes a record for both nodes, but that write is delayed. Its
@@ -274,7 +289,7 @@ fn split_after_declaration(world: &mut World) -> Check {
 /// the delayed record lets host 1 win the next split.
 fn late_shared_record(world: &mut World) -> Check {
     host_0_wins_split(world)?;
-    set_way(world, 0, Way { holds_writes: true, ..Way::default() });
+    set_store_access(world, 0, StoreAccess { holds_writes: true, ..StoreAccess::default() });
     heal(world)?;
     until(world, LONG, "the partner joins", |world| acts_alone(world, &[0, 1]))?;
 
@@ -290,7 +305,7 @@ fn late_shared_record(world: &mut World) -> Check {
 
 /// Splits the hosts while only host 1 reaches the store, and waits until that host acts.
 fn host_1_wins_split(world: &mut World) -> Check {
-    set_way(world, 0, away());
+    set_store_access(world, 0, away());
     split(world, &[0]);
     until(world, LONG, "the node with the store acts", |world| acts_alone(world, &[1]))
 }
@@ -335,7 +350,7 @@ fn with_other_times() -> Vec<Scenario> {
             witness::cluster(2, ms(6000), ms(4000)),
             |world| {
                 missed_switch(world, (ms(400), ms(200)), |world, _, old| {
-                    set_way(world, old, away())
+                    set_store_access(world, old, away())
                 })
             },
         ),
@@ -347,7 +362,7 @@ fn with_other_times() -> Vec<Scenario> {
                 missed_switch(world, (TOKEN, ms(10_000)), |world, new, _| {
                     // If a check fails here, the next wait reports it.
                     _ = world.run_for(ms(100));
-                    set_way(world, new, away());
+                    set_store_access(world, new, away());
                 })
             },
         ),
@@ -357,7 +372,7 @@ fn with_other_times() -> Vec<Scenario> {
             pair(),
             |world| {
                 missed_switch(world, (ms(20_000), POLL), |world, new, _| {
-                    set_way(world, new, away())
+                    set_store_access(world, new, away())
                 })
             },
         ),
@@ -372,7 +387,7 @@ fn with_other_times() -> Vec<Scenario> {
                 }
                 world.run_for(POLL / 2)?;
                 missed_switch(world, (TOKEN, ms(10_000)), |world, new, _| {
-                    set_way(world, new, away())
+                    set_store_access(world, new, away())
                 })
             },
         ),
@@ -390,7 +405,7 @@ pub(super) fn wait_for_votes(world: &mut World) -> Check {
 
 /// Whether exactly these hosts share a view, and have quorum in it.
 pub(super) fn acts_alone(world: &World, hosts: &[usize]) -> bool {
-    together(world, hosts) && all_claim(world, hosts)
+    together(world, hosts) && all_have_quorum(world, hosts)
 }
 
 /// Checks that one of `parts` acts in a view of its own in time, and has never lost quorum. Then
@@ -418,7 +433,7 @@ enum Failure {
 
 /// Lets each of two nodes fail in each way, while both have this connection to the store. One node
 /// must continue in time, without losing quorum (W-04, W-05).
-fn each_failure(world: &mut World, connection: Way) -> Check {
+fn each_failure(world: &mut World, connection: StoreAccess) -> Check {
     use Failure::{Crash, DaemonKilled, Departure, Isolation, Split, Stall};
 
     let failures = [Crash, Stall, Isolation, Split, Departure, DaemonKilled];
@@ -426,7 +441,7 @@ fn each_failure(world: &mut World, connection: Way) -> Check {
     for (index, failure) in (0..).zip(failures) {
         for victim in [0, 1] {
             for host in 0..2 {
-                set_way(world, host, connection);
+                set_store_access(world, host, connection);
             }
             // The offset spreads the failures over the poll period.
             world.run_for(LONG / 4 + POLL * index / 7)?;
@@ -436,7 +451,7 @@ fn each_failure(world: &mut World, connection: Way) -> Check {
                 Crash => world.crash(victim),
                 Stall => world.stall(victim, LONG),
                 Isolation => {
-                    set_way(world, victim, away());
+                    set_store_access(world, victim, away());
                     split(world, &[victim]);
                 }
                 Split => _ = split(world, &[victim]),
@@ -484,14 +499,14 @@ fn drifting_half(world: &mut World) -> Check {
 /// An hour without the store must not disturb a healthy cluster (W-03).
 fn store_away(world: &mut World) -> Check {
     for host in 0..2 {
-        set_way(world, host, away());
+        set_store_access(world, host, away());
     }
 
     world.run_for(Duration::from_secs(3600))?;
     expect(world, standing(world, 0) == Some(Standing::Unconfirmed), "that is known")?;
 
     for host in 0..2 {
-        set_way(world, host, Way::default());
+        set_store_access(world, host, StoreAccess::default());
     }
 
     until(world, ms(5000), "the vote returns", all_have_votes)?;
@@ -508,7 +523,7 @@ fn was_away(world: &mut World) -> Check {
     world.start(1);
     world.run_for(LONG)?;
     let is_behind = matches!(standing(world, 1), Some(Standing::Behind(_)));
-    expect(world, is_behind && !all_claim(world, &[1]), "the node that was away waits")?;
+    expect(world, is_behind && !all_have_quorum(world, &[1]), "the node that was away waits")?;
 
     // Host 0, in contrast, may start alone.
     world.crash(1);
@@ -538,10 +553,10 @@ fn taken_by(world: &mut World, host: usize, meanwhile: impl Fn(&mut World) -> Ch
 /// Splits the hosts while only host 0 reaches the store. When that host acts, host 1 gets the store
 /// back.
 fn host_0_wins_split(world: &mut World) -> Check {
-    set_way(world, 1, away());
+    set_store_access(world, 1, away());
     split(world, &[0]);
     until(world, LONG, "one node acts", |world| acts_alone(world, &[0]))?;
-    set_way(world, 1, Way::default());
+    set_store_access(world, 1, StoreAccess::default());
     world.run_for(POLL * 2)
 }
 
@@ -551,14 +566,14 @@ fn host_0_wins_split(world: &mut World) -> Check {
 fn late_answers(world: &mut World) -> Check {
     host_0_wins_split(world)?;
 
-    for back in [ms(600), ms(1300)] {
-        set_way(world, 0, Way { back, ..Way::default() });
+    for answer_delay in [ms(600), ms(1300)] {
+        set_store_access(world, 0, StoreAccess { answer_delay, ..StoreAccess::default() });
         world.run_for(POLL * 5)?;
     }
 
     taken_by(world, 1, |world| {
         world.run_for(ms(1300))?;
-        set_way(world, 0, away());
+        set_store_access(world, 0, away());
         Ok(())
     })
 }
@@ -567,7 +582,7 @@ fn late_answers(world: &mut World) -> Check {
 /// its vote (W-03).
 fn unmounted(world: &mut World) -> Check {
     host_0_wins_split(world)?;
-    set_way(world, 0, Way { is_unmounted: true, ..Way::default() });
+    set_store_access(world, 0, StoreAccess { is_unmounted: true, ..StoreAccess::default() });
     taken_by(world, 1, |_| Ok(()))
 }
 
@@ -575,20 +590,20 @@ fn unmounted(world: &mut World) -> Check {
 /// without it, and one node has none with it (W-02).
 fn odd_votes(world: &mut World) -> Check {
     for host in 0..3 {
-        set_way(world, host, away());
+        set_store_access(world, host, away());
     }
 
     world.crash(2);
     one_continues(world, TOKEN * 2, &[&[0, 1]])?;
 
     for host in 0..3 {
-        set_way(world, host, Way::default());
+        set_store_access(world, host, StoreAccess::default());
     }
 
     wait_for_votes(world)?;
     world.crash_together(&[1, 2]);
     world.run_for(LONG)?;
-    expect(world, !all_claim(world, &[0]), "one of three nodes does not act")
+    expect(world, !all_have_quorum(world, &[0]), "one of three nodes does not act")
 }
 
 /// The coordinator switches to this token timeout and poll period, and is cut off before the other

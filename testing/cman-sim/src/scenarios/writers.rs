@@ -23,8 +23,10 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use super::{
-    PlainPlay, Scenario,
-    helpers::{all_claim, expect, leave, propose, settle, split, status, until, wait_together},
+    PlainSteps, Scenario,
+    helpers::{
+        all_have_quorum, expect, leave, propose, settle, split, status, until, wait_together,
+    },
 };
 use crate::{
     clock::Real,
@@ -55,7 +57,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let storage = Cluster { unfences: true, feature_level: FeatureLevel::LOCKS, ..three.clone() };
     let pair = stored(witness::cluster(2, three.token, PERIOD));
     let device = Cluster { device_configured: true, ..pair.clone() };
-    let cases: [(&str, &str, &Cluster, PlainPlay); 19] = [
+    let cases: [(&str, &str, &Cluster, PlainSteps); 19] = [
         ("left-over", "a new daemon finds a unit, and stays fenced", &storage, left_over),
         ("no-storage", "a fenced standby returns", &storage, no_storage),
         ("interrupted", "a standby returns after an agent without a result", &storage, interrupted),
@@ -81,8 +83,10 @@ pub(super) fn all() -> Vec<Scenario> {
         ("device-restart", "a device shows nothing about the past", &device, device_restart),
         ("withdrawal", "a guard ends when no disk has its promise", &three, withdrawal),
     ];
-    let scenario = |(name, text, cluster, play): (&str, &'static str, &Cluster, PlainPlay)| {
-        Scenario::new(format!("writers-{name}"), text, cluster.clone(), move |world, _| play(world))
+    let scenario = |(name, text, cluster, steps): (&str, &'static str, &Cluster, PlainSteps)| {
+        Scenario::new(format!("writers-{name}"), text, cluster.clone(), move |world, _| {
+            steps(world)
+        })
     };
     cases.into_iter().map(scenario).collect()
 }
@@ -103,7 +107,7 @@ fn fenced_by(agent: &'static str) -> FenceStep {
 /// devices.
 fn form_with_guards(world: &mut World) -> Check {
     settle(world)?;
-    for host in world.living() {
+    for host in world.running_hosts() {
         report(world, host, host, FenceStep::Guarded { guard: Some(GUARD) })?;
         report(world, host, host, FenceStep::Checked { service: Some("".into()) })?;
     }
@@ -146,7 +150,7 @@ fn expect_record(
 
 fn wait_for_quorum(world: &mut World, hosts: &[usize]) -> Check {
     wait_together(world, LONG * 3, hosts)?;
-    until(world, LONG, "quorum", |world| all_claim(world, hosts))?;
+    until(world, LONG, "quorum", |world| all_have_quorum(world, hosts))?;
     world.run_for(MOMENT)
 }
 
@@ -538,7 +542,7 @@ fn inherited_vote(world: &mut World) -> Check {
     world.start(1);
     world.run_for(LONG)?;
 
-    witness::set_way(world, 1, super::witness::away());
+    witness::set_store_access(world, 1, super::witness::away());
     leave(world, 0)?;
     world.run_for(LONG)?;
 

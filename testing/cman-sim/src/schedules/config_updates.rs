@@ -81,7 +81,8 @@ pub(super) fn with_other_configurations(
     start_hosts(world, &all);
 
     // A node that has never been in the cluster would trust any file, so all nodes join first.
-    let played = wait_for(world, original.silence_limit() * 10, is_whole)? && play(world, prng)?;
+    let played =
+        wait_for(world, original.silence_limit() * 10, is_fully_formed)? && play(world, prng)?;
 
     stop_all(world, &all);
     world.configurations_change = false;
@@ -111,7 +112,7 @@ fn change_and_fail(world: &mut World, prng: &mut Prng, original: &Rc<Cluster>) -
     }
 
     faults.end(world);
-    become_whole(world)
+    become_fully_formed(world)
 }
 
 fn stop_all(world: &mut World, hosts: &[usize]) {
@@ -227,7 +228,7 @@ impl Faults {
         world.cut(&mute);
         world.run_for(self.original.silence_limit() / 10)?;
         self.crash(world, hub);
-        world.mend(&mute);
+        world.repair(&mute);
         Ok(())
     }
 
@@ -239,7 +240,7 @@ impl Faults {
         world.run_for(token / 10)?;
         let paths = split(world, &[host]);
         world.run_for(token * 3 / 2)?;
-        world.mend(&paths);
+        world.repair(&paths);
         let span = up_to_percent_of_token(world, prng, 300);
         world.run_for(span)?;
         self.break_disk(world, prng, host);
@@ -259,7 +260,7 @@ impl Faults {
 
     fn repair_cuts(&mut self, world: &mut World) {
         for paths in self.cuts.drain(..) {
-            world.mend(&paths);
+            world.repair(&paths);
         }
     }
 
@@ -323,7 +324,7 @@ impl Faults {
         let modes = [DiskMode::Works(slow), DiskMode::Fails, DiskMode::Hangs];
         let mode = modes[prng.index(3)];
         let span = up_to_percent_of_token(world, prng, 1000);
-        world.trouble_disk(span, host, mode);
+        world.impair_disk_for(span, host, mode);
 
         let written_at = world.now + nanos(span + slow + USUAL_LATENCY * 10);
         let known = self.written_at.entry(host).or_default();
@@ -416,7 +417,7 @@ impl ConfigHistory {
 /// Requires that all nodes of the newest configuration form one cluster with quorum. Operators only
 /// start the stopped nodes, and give the newest file and keys to nodes that were removed and added
 /// again.
-fn become_whole(world: &mut World) -> Check {
+fn become_fully_formed(world: &mut World) -> Check {
     // The others may need the vote of a deleted node, which can be started again only after it has
     // ended.
     wait_for(world, world.cluster().silence_limit() * 3, |world| !is_any_leaving(world))?;
@@ -443,7 +444,7 @@ fn become_whole(world: &mut World) -> Check {
         }
 
         let bound = liveness_bound(world.cluster().silence_limit());
-        if !wait_for(world, bound, is_whole)? {
+        if !wait_for(world, bound, is_fully_formed)? {
             let states = world.hosts.iter().map(|host| {
                 let running = host.running.as_ref().map(|running| running.node.config_id());
                 (host.node, running.map(|id| id.version), host.ended)
@@ -484,7 +485,7 @@ fn lacks_key(world: &World, host: usize, newest: Option<&(Rc<Cluster>, Vec<Optio
 /// Whether all nodes that the newest configuration in force names are in one view, with quorum. A
 /// node may be stopped instead, if it has crashed, left, or been removed by an earlier
 /// configuration.
-fn is_whole(world: &World) -> bool {
+fn is_fully_formed(world: &World) -> bool {
     let running = || world.hosts.iter().filter_map(|host| Some((host, host.running.as_ref()?)));
     let in_force = running().filter(|(host, _)| host.claims_quorum(world.now));
     let newest = in_force.max_by_key(|(_, running)| running.node.config_id());

@@ -15,7 +15,7 @@ use super::{Applicable, Schedule, removed::act_soon, shuffled, up_to_percent_of_
 use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
-    scenarios::helpers::{PERCENT, heal, paths_to_and_from, split, together, token},
+    scenarios::helpers::{PERCENT, heal, paths_to_and_from, split, together, token_timeout},
     violation::Check,
     world::World,
 };
@@ -51,9 +51,9 @@ fn declared(world: &mut World, prng: &mut Prng) -> Applicable {
     heal(world)?;
     let absent = (0..world.hosts.len()).filter(|host| !members.contains(host));
     world.crash_together(&absent.collect::<Vec<_>>());
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     let change = VoteChange::Expected { votes: votes(world, members) };
-    let is_declared = wait_for(world, token(world) * 8, |world| together(world, members))?
+    let is_declared = wait_for(world, token_timeout(world) * 8, |world| together(world, members))?
         && world.command(members[0], Command::ChangeVotes { ticket: 1, change }).is_ok()
         && act_soon(world, members)?;
 
@@ -66,12 +66,12 @@ fn declared(world: &mut World, prng: &mut Prng) -> Applicable {
         world.crash(host);
     }
     world.heal();
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     split(world, &minority);
     for host in 0..world.hosts.len() {
         world.start(host);
     }
-    world.run_for(token(world) * 5)?;
+    world.run_for(token_timeout(world) * 5)?;
     heal(world)?;
     Ok(is_declared)
 }

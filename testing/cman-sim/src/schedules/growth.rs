@@ -21,7 +21,9 @@ use super::{
 use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
-    scenarios::helpers::{PERCENT, heal, kept_quorum, propose, token, until, wait_together},
+    scenarios::helpers::{
+        PERCENT, heal, kept_quorum, propose, token_timeout, until, wait_together,
+    },
     violation::Check,
     world::World,
 };
@@ -112,7 +114,7 @@ fn added_at_once(world: &mut World, prng: &mut Prng) -> Applicable {
 /// Stops the nodes of `gone` one after the other, in such a way that their votes are no longer
 /// expected. Returns whether the nodes of `stay` have quorum afterwards.
 pub(super) fn remove_votes(world: &mut World, stay: &[usize], gone: &[usize]) -> Applicable {
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
     for &host in gone {
         if let Some(window) = world.cluster().vote_options.last_man_standing {
             world.crash(host);
@@ -126,14 +128,14 @@ pub(super) fn remove_votes(world: &mut World, stay: &[usize], gone: &[usize]) ->
 
     // If several coordinators have left in quick succession, the leases are low and need time to
     // recover.
-    world.run_for(token(world) / 2)?;
+    world.run_for(token_timeout(world) / 2)?;
     act_soon(world, stay)
 }
 
 /// An administrator proposes a configuration, and the members switch to it.
 pub(super) fn switch(world: &mut World, members: &[usize], cluster: &Rc<Cluster>) -> Check {
     propose(world, members[0], cluster)?;
-    until(world, token(world) * 4, "all members switch", |world| {
+    until(world, token_timeout(world) * 4, "all members switch", |world| {
         members
             .iter()
             .all(|&host| world.hosts[host].cluster.config_version == cluster.config_version)
@@ -150,7 +152,7 @@ fn join(world: &mut World, prng: &mut Prng, stay: &[usize], gone: &[usize]) -> C
         world.run_for(pause)?;
     }
 
-    let span = token(world) * 2;
+    let span = token_timeout(world) * 2;
     wait_together(world, span * 5, &[stay, gone].concat())?;
     world.run_for(span)?;
     kept_quorum(world, stay)

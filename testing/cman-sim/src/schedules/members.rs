@@ -15,7 +15,7 @@ use crate::{
     cluster::{Cluster, REJOIN_DELAY_MAX},
     coverage::CoveragePoint,
     faults,
-    scenarios::helpers::{few_views, heal, token},
+    scenarios::helpers::{few_views, heal, token_timeout},
     world::{QuickViews, World},
 };
 
@@ -81,11 +81,11 @@ fn heavy_sleeper(world: &mut World, prng: &mut Prng) -> Applicable {
 
     let sleeper = faults::coordinator(world).unwrap_or(heavy);
     let (stall_tenths, period_tenths) = if prng.below(2) == 0 { (19, 28) } else { (12, 18) };
-    let stall = token(world) * stall_tenths / 10;
-    let period = token(world) * period_tenths / 10;
+    let stall = token_timeout(world) * stall_tenths / 10;
+    let period = token_timeout(world) * period_tenths / 10;
     for _ in 0..3 {
         world.installed.clear();
-        let end = world.now + nanos(token(world) * WINDOW);
+        let end = world.now + nanos(token_timeout(world) * WINDOW);
         while world.now < end {
             world.stall(sleeper, stall);
             world.run_for(period)?;

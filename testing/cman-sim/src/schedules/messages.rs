@@ -19,7 +19,7 @@ use crate::{
     coverage::CoveragePoint,
     faults,
     random_run::liveness_bound,
-    scenarios::helpers::{NOT_SAFE, SAFE, heal, member, token, wait_whole},
+    scenarios::helpers::{NOT_SAFE, SAFE, heal, member, token_timeout, wait_fully_formed},
     world::World,
 };
 
@@ -77,7 +77,7 @@ fn cut_message(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(false);
     }
     heal(world)?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     let sender = member(world);
     let Some(coordinator) = faults::coordinator(world).filter(|&host| host != sender) else {
         return Ok(false);
@@ -100,20 +100,20 @@ fn cut_message(world: &mut World, prng: &mut Prng) -> Applicable {
     let (units_after, queued_bytes) = progress(world);
     let is_cut = units_after > units_before + WINDOW_UNITS_MIN && queued_bytes > HUGE_MESSAGE;
 
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
     heal(world)?;
     Ok(is_cut)
 }
 
 fn full_queue(world: &mut World, prng: &mut Prng) -> Applicable {
     heal(world)?;
-    world.run_for(token(world))?;
+    world.run_for(token_timeout(world))?;
     let sender = member(world);
     let Some(coordinator) = faults::coordinator(world).filter(|&host| host != sender) else {
         return Ok(false);
     };
 
-    world.stall(coordinator, token(world) / 4);
+    world.stall(coordinator, token_timeout(world) / 4);
     let accepted = (0..FILLER_COUNT)
         .take_while(|_| world.send_message(sender, FILLER_BYTES, NOT_SAFE).is_some())
         .count();
@@ -124,7 +124,7 @@ fn full_queue(world: &mut World, prng: &mut Prng) -> Applicable {
         1 => world.crash(sender),
         _ => {}
     }
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
     heal(world)?;
     Ok((1..FILLER_COUNT).contains(&accepted))
 }
@@ -141,7 +141,7 @@ fn left_behind(world: &mut World, _prng: &mut Prng) -> Applicable {
 
     let before = world.coverage.count(CoveragePoint::Laggards);
     world.network.data.close(laggard);
-    let span = token(world) * 5;
+    let span = token_timeout(world) * 5;
     let end = world.now + nanos(span);
     while world.now < end && world.coverage.count(CoveragePoint::Laggards) == before {
         world.send_message(laggard, 10, NOT_SAFE);
@@ -150,8 +150,8 @@ fn left_behind(world: &mut World, _prng: &mut Prng) -> Applicable {
     let evicted = world.coverage.count(CoveragePoint::Laggards) > before;
 
     world.network.data.open(laggard);
-    let bound = liveness_bound(token(world));
-    wait_whole(world, bound)?;
+    let bound = liveness_bound(token_timeout(world));
+    wait_fully_formed(world, bound)?;
     Ok(evicted)
 }
 
@@ -164,7 +164,7 @@ fn send_to(world: &mut World, sender: usize, receivers: &[usize]) -> Applicable 
     };
     let all_have_delivered =
         |world: &World| receivers.iter().all(|&host| has_delivered(world, host));
-    let end = world.now + nanos(token(world) / 4);
+    let end = world.now + nanos(token_timeout(world) / 4);
     Ok(all_have_delivered(world) || world.run_while(end, |world| !all_have_delivered(world))?)
 }
 
@@ -173,8 +173,8 @@ fn send_to(world: &mut World, sender: usize, receivers: &[usize]) -> Applicable 
 /// has delivered the message and sent another one that may depend on it.
 fn lost_cause(world: &mut World, prng: &mut Prng) -> Applicable {
     heal(world)?;
-    world.run_for(token(world))?;
-    if world.living().len() < 4 {
+    world.run_for(token_timeout(world))?;
+    if world.running_hosts().len() < 4 {
         return Ok(false);
     }
     let Some(coordinator) = faults::coordinator(world) else { return Ok(false) };
@@ -210,12 +210,12 @@ fn lost_cause(world: &mut World, prng: &mut Prng) -> Applicable {
     let have_requested = |world: &World| {
         survivors.iter().zip(&before).all(|(&host, &before)| requested(world, host) > before)
     };
-    let end = world.now + nanos(token(world) / 4);
+    let end = world.now + nanos(token_timeout(world) / 4);
     is_as_planned &=
         have_requested(world) || world.run_while(end, |world| !have_requested(world))?;
 
     world.crash_together(&doomed);
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
     heal(world)?;
     Ok(is_as_planned)
 }

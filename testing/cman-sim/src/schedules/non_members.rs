@@ -19,8 +19,10 @@ use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
     faults,
-    random_run::{is_whole, stay_quiet},
-    scenarios::helpers::{expect, heal, others, paths_to, paths_to_and_from, together, token},
+    random_run::{is_fully_formed, stay_quiet},
+    scenarios::helpers::{
+        expect, heal, others, paths_to, paths_to_and_from, together, token_timeout,
+    },
     violation::Violation,
     world::World,
 };
@@ -68,7 +70,7 @@ pub(super) const ECHOES: Schedule = Schedule {
 
 fn echoes(world: &mut World, _: &mut Prng) -> Applicable {
     heal(world)?;
-    let span = token(world) * 2;
+    let span = token_timeout(world) * 2;
     world.run_for(span)?;
 
     // Two restarts leave datagrams of earlier daemons behind.
@@ -77,7 +79,7 @@ fn echoes(world: &mut World, _: &mut Prng) -> Applicable {
         world.crash(host);
         world.run_for(Duration::from_millis(100))?;
         world.start(host);
-        _ = wait_for(world, span, is_whole)?;
+        _ = wait_for(world, span, is_fully_formed)?;
     }
 
     // The host becomes the coordinator, so all nodes would be affected if a replay passed for a
@@ -102,7 +104,7 @@ fn any_member(world: &World, prng: &mut Prng) -> Option<usize> {
 
 fn twin(world: &mut World, _: &mut Prng) -> Applicable {
     heal(world)?;
-    let span = token(world) * 2;
+    let span = token_timeout(world) * 2;
     world.run_for(span)?;
 
     let original = world.draw_host();
@@ -120,7 +122,7 @@ fn twin(world: &mut World, _: &mut Prng) -> Applicable {
 
 fn late_hello(world: &mut World, prng: &mut Prng) -> Applicable {
     heal(world)?;
-    let span = token(world) * 2;
+    let span = token_timeout(world) * 2;
     world.run_for(span)?;
 
     let Some(host) = any_member(world, prng) else { return Ok(false) };
@@ -134,9 +136,9 @@ fn late_hello(world: &mut World, prng: &mut Prng) -> Applicable {
     world.run_for(span)?;
 
     // The node joins again, and half of its hellos are delayed by up to 0.6 token timeouts.
-    world.late_hellos = Some((host, token(world) * 6 / 10));
+    world.late_hellos = Some((host, token_timeout(world) * 6 / 10));
     world.start(host);
-    let joined = wait_for(world, span * 4, is_whole)?;
+    let joined = wait_for(world, span * 4, is_fully_formed)?;
     world.late_hellos = None;
     if joined {
         stay_quiet(world, span)?;
@@ -148,7 +150,7 @@ fn late_hello(world: &mut World, prng: &mut Prng) -> Applicable {
 /// just before the delay ends.
 fn deaf_starter(world: &mut World, prng: &mut Prng) -> Applicable {
     heal(world)?;
-    let span = token(world) * 2;
+    let span = token_timeout(world) * 2;
     world.run_for(span)?;
 
     let Some(host) = any_member(world, prng) else { return Ok(false) };
@@ -176,19 +178,19 @@ fn deaf_starter(world: &mut World, prng: &mut Prng) -> Applicable {
 /// Cuts a host off and reconnects it, until its rejoin is delayed for long. Returns when it was
 /// last lost, or `None` if no such delay came about.
 fn come_and_go(world: &mut World, host: usize, rest: &[usize]) -> Result<Option<Real>, Violation> {
-    let within = token(world) * 2;
+    let within = token_timeout(world) * 2;
     let paths = paths_to_and_from(world, host);
     for _ in 0..3 {
         world.cut(&paths);
         let is_evicted = wait_for(world, within, |world| together(world, rest))?;
         let lost_at = world.now;
-        world.mend(&paths);
+        world.repair(&paths);
         if !is_evicted {
             return Ok(None);
         }
 
         // The first delay is only a second.
-        if !wait_for(world, within * 2 + Duration::from_secs(2), is_whole)? {
+        if !wait_for(world, within * 2 + Duration::from_secs(2), is_fully_formed)? {
             return Ok(Some(lost_at));
         }
     }

@@ -19,8 +19,8 @@ use crate::{
     coverage::CoveragePoint,
     faults,
     scenarios::helpers::{
-        PERCENT, all_claim, coordinator, deputy, heal, leave, lose_frames, member, start_hosts,
-        together, token,
+        PERCENT, all_have_quorum, coordinator, deputy, heal, leave, lose_frames, member,
+        start_hosts, together, token_timeout,
     },
     world::World,
 };
@@ -62,7 +62,7 @@ fn rival_deputies(world: &mut World, prng: &mut Prng) -> Applicable {
     }
 
     heal(world)?;
-    world.run_for(token(world) * 2)?;
+    world.run_for(token_timeout(world) * 2)?;
     let hub = coordinator(world);
     let first_deputy = deputy(world);
     let leaving = member(world);
@@ -73,14 +73,14 @@ fn rival_deputies(world: &mut World, prng: &mut Prng) -> Applicable {
     // A leave starts a view change, which gets stuck until the coordinator crashes.
     lose_frames(world, "RecoveryPlan", None);
     leave(world, leaving)?;
-    world.run_for(token(world) / 20)?;
+    world.run_for(token_timeout(world) / 20)?;
     world.crash(hub);
     world.script = None;
 
     // The two deputies do not hear of each other, so both become hubs.
     lose_frames(world, "Relay", None);
     world.cut(&between(&[first_deputy], &[rival]));
-    let apart = token(world) + up_to_percent_of_token(world, prng, 60);
+    let apart = token_timeout(world) + up_to_percent_of_token(world, prng, 60);
     world.run_for(apart)?;
 
     // Most of the other nodes restart.
@@ -88,7 +88,7 @@ fn rival_deputies(world: &mut World, prng: &mut Prng) -> Applicable {
     voters.retain(|_| prng.chance(75 * PERCENT));
     world.crash_together(&voters);
     start_hosts(world, &voters);
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
     world.script = None;
     heal(world)?;
     Ok(true)
@@ -137,8 +137,9 @@ fn forgotten(world: &mut World, prng: &mut Prng) -> Applicable {
     // The second side gets quorum with the voter.
     let majority: Vec<usize> = second.iter().copied().chain([voter]).collect();
     world.cut(&between(&first, &majority));
-    let within = token(world) * 4;
-    let has_quorum = |world: &World| together(world, &majority) && all_claim(world, &majority);
+    let within = token_timeout(world) * 4;
+    let has_quorum =
+        |world: &World| together(world, &majority) && all_have_quorum(world, &majority);
     if !wait_for(world, within, has_quorum)? {
         return Ok(false);
     }
@@ -154,11 +155,11 @@ fn forgotten(world: &mut World, prng: &mut Prng) -> Applicable {
     // The voter restarts on the first side.
     world.crash(voter);
     world.cut(&between(&[voter], &second));
-    world.mend(&between(&[voter], &first));
+    world.repair(&between(&[voter], &first));
     let down = up_to_percent_of_token(world, prng, 20);
     world.run_for(down)?;
     world.start(voter);
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
     heal(world)?;
     Ok(true)
 }
@@ -181,13 +182,13 @@ fn cut_off(world: &mut World, prng: &mut Prng) -> Applicable {
         world.crash(restarted);
         world.start(restarted);
         let before = world.hosts[hub].proposing;
-        let end = world.now + nanos(token(world));
+        let end = world.now + nanos(token_timeout(world));
         world.run_while(end, |world| world.hosts[hub].proposing == before)?;
 
         world.cut(&between(&[victim], &[hub]));
         world.cut(&between(&[victim], &rest));
         world.cut(&between(&[victim], &[restarted]));
-        let span = token(world) * 2 + up_to_percent_of_token(world, prng, 200);
+        let span = token_timeout(world) * 2 + up_to_percent_of_token(world, prng, 200);
         world.run_for(span)?;
     }
     heal(world)?;

@@ -21,7 +21,7 @@ use crate::{
         failing_hubs::{crash_both_hubs, receive_again_when_given_up, receive_briefly},
         helpers::{
             PERCENT, coordinator, deputy, heal, kept_quorum, member, others, paths_from, paths_to,
-            token,
+            token_timeout,
         },
         proposers::join_without_messages_of,
     },
@@ -86,14 +86,14 @@ fn nearly_deaf(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(false);
     }
     heal(world)?;
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
 
     let (deaf, heard_count) = if prng.chance(50 * PERCENT) {
         (coordinator(world), 1)
     } else {
         (deputy(world), world.hosts.len() / 2)
     };
-    let deaf_for = token(world) * 3 / 4 + up_to_percent_of_token(world, prng, 25);
+    let deaf_for = token_timeout(world) * 3 / 4 + up_to_percent_of_token(world, prng, 25);
     receive_briefly(world, deaf, heard_count, deaf_for)?;
     heal(world)?;
     Ok(true)
@@ -107,8 +107,8 @@ fn deaf_twice(world: &mut World, prng: &mut Prng) -> Applicable {
 
     for _ in 0..2 {
         heal(world)?;
-        world.run_for(token(world) * 4)?;
-        let deaf_for = token(world) / 2 + up_to_percent_of_token(world, prng, 45);
+        world.run_for(token_timeout(world) * 4)?;
+        let deaf_for = token_timeout(world) / 2 + up_to_percent_of_token(world, prng, 45);
         if prng.chance(40 * PERCENT) {
             recover_and_relapse(world, prng, deaf_for)?;
         } else {
@@ -129,7 +129,7 @@ fn recover_and_relapse(world: &mut World, prng: &mut Prng, deaf_for: Duration) -
     let healthy_for = up_to_percent_of_token(world, prng, 100);
     world.run_for(healthy_for)?;
     world.cut(&inbound);
-    world.run_for(token(world) * 3)
+    world.run_for(token_timeout(world) * 3)
 }
 
 /// The coordinator is deaf, hears one member for a moment after `deaf_for`, and recovers a little
@@ -142,14 +142,14 @@ fn hear_one_member_briefly(world: &mut World, prng: &mut Prng, deaf_for: Duratio
     world.cut(&inbound);
     world.run_for(deaf_for)?;
 
-    world.mend(&path);
+    world.repair(&path);
     world.run_for(world.cluster().token / 40)?;
     world.cut(&path);
 
     let still_deaf_for = up_to_percent_of_token(world, prng, 70);
     world.run_for(still_deaf_for)?;
-    world.mend(&inbound);
-    world.run_for(token(world) * 2)
+    world.repair(&inbound);
+    world.run_for(token_timeout(world) * 2)
 }
 
 fn lossy_member(world: &mut World, prng: &mut Prng) -> Applicable {
@@ -157,7 +157,7 @@ fn lossy_member(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(false);
     }
     heal(world)?;
-    world.run_for(token(world) * 4)?;
+    world.run_for(token_timeout(world) * 4)?;
 
     let bad = match prng.below(4) {
         0 => deputy(world),
@@ -173,9 +173,9 @@ fn lossy_member(world: &mut World, prng: &mut Prng) -> Applicable {
     for paths in directions {
         // Between 70 % and 99 % of the datagrams are lost.
         let per_million = 700_000 + u32::try_from(prng.below(290_000)).unwrap_or(0);
-        world.lose_for(token(world) * 4, paths, per_million);
+        world.lose_for(token_timeout(world) * 4, paths, per_million);
     }
-    world.run_for(token(world) * 4)?;
+    world.run_for(token_timeout(world) * 4)?;
 
     // In such a cluster the checkers would accept the eviction of a second member, so this is
     // checked here.
@@ -193,8 +193,8 @@ fn late_deputy(world: &mut World, prng: &mut Prng) -> Applicable {
     }
 
     heal(world)?;
-    world.run_for(token(world) * 3)?;
-    let pause = token(world) * 7 / 10 + up_to_percent_of_token(world, prng, 10);
+    world.run_for(token_timeout(world) * 3)?;
+    let pause = token_timeout(world) * 7 / 10 + up_to_percent_of_token(world, prng, 10);
     crash_both_hubs(world, pause)?;
     Ok(true)
 }
@@ -205,7 +205,7 @@ fn unfetched(world: &mut World, prng: &mut Prng) -> Applicable {
     }
 
     heal(world)?;
-    world.run_for(token(world) * 3)?;
+    world.run_for(token_timeout(world) * 3)?;
     let sender = if prng.chance(50 * PERCENT) { coordinator(world) } else { deputy(world) };
     join_without_messages_of(world, sender)?;
     Ok(true)

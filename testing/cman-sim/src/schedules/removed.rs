@@ -15,7 +15,7 @@ use super::{Applicable, Schedule, between, shuffled, up_to_percent_of_token, wai
 use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
-    scenarios::helpers::{all_claim, heal, others, start_hosts, together, token},
+    scenarios::helpers::{all_have_quorum, heal, others, start_hosts, together, token_timeout},
     violation::Violation,
     world::World,
 };
@@ -68,7 +68,7 @@ fn remove(world: &mut World, gone: &[usize]) -> Result<bool, Violation> {
 /// These nodes leave one after the other with `remove`, while `stay` remain. Returns whether all
 /// could.
 fn remove_from(world: &mut World, gone: &[usize], stay: &[usize]) -> Result<bool, Violation> {
-    let pause = token(world) * 2;
+    let pause = token_timeout(world) * 2;
     let mut rest = [gone, stay].concat();
     for &host in gone {
         world.run_for(pause)?;
@@ -77,7 +77,7 @@ fn remove_from(world: &mut World, gone: &[usize], stay: &[usize]) -> Result<bool
         }
         rest.retain(|&other| other != host);
         let settled = |world: &World| {
-            !world.hosts[host].is_alive() && together(world, &rest) && all_claim(world, &rest)
+            !world.hosts[host].is_alive() && together(world, &rest) && all_have_quorum(world, &rest)
         };
         if !wait_for(world, pause * 2, settled)? {
             return Ok(false);
@@ -90,8 +90,8 @@ fn remove_from(world: &mut World, gone: &[usize], stay: &[usize]) -> Result<bool
 /// Waits a short time for these hosts to have quorum in a view of their own. Returns whether they
 /// do.
 pub(super) fn act_soon(world: &mut World, hosts: &[usize]) -> Result<bool, Violation> {
-    let within = token(world) * 4;
-    wait_for(world, within, |world| together(world, hosts) && all_claim(world, hosts))
+    let within = token_timeout(world) * 4;
+    wait_for(world, within, |world| together(world, hosts) && all_have_quorum(world, hosts))
 }
 
 /// After the removal, `2k + 1` nodes remain. `k` of them are cut off, with a vote state in which
@@ -124,12 +124,12 @@ fn older_basis(world: &mut World, prng: &mut Prng) -> Applicable {
     if !act_soon(world, &[near_with_voter, gone].concat())? {
         return Ok(true);
     }
-    let within = token(world) * 4;
+    let within = token_timeout(world) * 4;
     world.run_for(within)?;
 
     world.crash(voter);
     world.cut(&between(&[voter], &near_with_returned));
-    world.mend(&between(&[voter], &away));
+    world.repair(&between(&[voter], &away));
     let down = up_to_percent_of_token(world, prng, 200);
     world.run_for(down)?;
     world.start(voter);
@@ -157,7 +157,7 @@ fn halves(world: &mut World, prng: &mut Prng) -> Applicable {
     let left = [&first_half[..], &[joins_first]].concat();
     let right = [&second_half[..], &[joins_second]].concat();
     world.cut(&between(&left, &right));
-    let span = token(world) * 3;
+    let span = token_timeout(world) * 3;
     if prng.below(2) == 0 {
         world.run_for(span)?;
     }
@@ -201,9 +201,9 @@ fn given_up_elsewhere(world: &mut World, prng: &mut Prng) -> Applicable {
 
     // The nodes that have just given up their votes restart beside the nodes of `away`.
     world.cut(&between(&removed_later, &final_members));
-    world.mend(&between(&removed_later, &away));
+    world.repair(&between(&removed_later, &away));
     start_hosts(world, &removed_later);
-    let span = token(world) * 4 + up_to_percent_of_token(world, prng, 400);
+    let span = token_timeout(world) * 4 + up_to_percent_of_token(world, prng, 400);
     world.run_for(span)?;
     heal(world)?;
     Ok(true)

@@ -24,7 +24,7 @@ use crate::{
     coverage::CoveragePoint,
     random_run::liveness_bound,
     scenarios::helpers::{
-        PERCENT, all_claim, expect, heal, others, split, start_hosts, token, until,
+        PERCENT, all_have_quorum, expect, heal, others, split, start_hosts, token_timeout, until,
     },
     violation::Check,
     world::World,
@@ -70,9 +70,11 @@ fn never_started(world: &mut World, prng: &mut Prng) -> Applicable {
         for host in 0..world.hosts.len() {
             world.reinstall(host, &first_file);
         }
-        world.run_for(token(world))?;
+        world.run_for(token_timeout(world))?;
         start_hosts(world, &running);
-        until(world, token(world) * 8, "the first nodes act", |world| all_claim(world, &running))?;
+        until(world, token_timeout(world) * 8, "the first nodes act", |world| {
+            all_have_quorum(world, &running)
+        })?;
         switch(world, &running, &grown)?;
 
         let stateless = others(world, &running);
@@ -86,8 +88,8 @@ fn never_started(world: &mut World, prng: &mut Prng) -> Applicable {
 
         world.heal();
         let all = others(world, &[]);
-        let within = liveness_bound(token(world));
-        until(world, within, "all nodes act", |world| all_claim(world, &all))?;
+        let within = liveness_bound(token_timeout(world));
+        until(world, within, "all nodes act", |world| all_have_quorum(world, &all))?;
         Ok(true)
     })
 }
@@ -126,7 +128,7 @@ fn lost_state(world: &mut World, prng: &mut Prng) -> Applicable {
 fn start_behind_a_cut(world: &mut World, hosts: &[usize]) -> Check {
     split(world, hosts);
     start_hosts(world, hosts);
-    world.run_for(token(world) * 5)?;
+    world.run_for(token_timeout(world) * 5)?;
     let has_quorum = hosts.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
     expect(world, !has_quorum, "nodes without state have no quorum")
 }

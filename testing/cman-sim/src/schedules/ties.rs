@@ -13,7 +13,9 @@ use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
     quorum_device::PERIOD,
-    scenarios::helpers::{coordinator, heal, kept_quorum, others, split, token, wait_together},
+    scenarios::helpers::{
+        coordinator, heal, kept_quorum, others, split, token_timeout, wait_together,
+    },
     world::World,
 };
 
@@ -43,10 +45,10 @@ fn two_quorums(world: &mut World, prng: &mut Prng) -> Applicable {
     heal(world)?;
     for _ in 0..3 {
         let paths = split(world, &[0]);
-        let apart = token(world) * 3 / 2 + up_to_percent_of_token(world, prng, 200);
+        let apart = token_timeout(world) * 3 / 2 + up_to_percent_of_token(world, prng, 200);
         world.run_for(apart)?;
-        world.mend(&paths);
-        wait_together(world, token(world) * 8, &[0, 1])?;
+        world.repair(&paths);
+        wait_together(world, token_timeout(world) * 8, &[0, 1])?;
     }
     Ok(true)
 }

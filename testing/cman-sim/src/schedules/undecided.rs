@@ -19,7 +19,7 @@ use crate::{
     coverage::CoveragePoint,
     host::ProposalStage,
     scenarios::{
-        helpers::{PERCENT, coordinator, heal, others, paths_to_and_from, token},
+        helpers::{PERCENT, coordinator, heal, others, paths_to_and_from, token_timeout},
         proposers::{crash_with_plan, renew_excluded_lease},
     },
     violation::Violation,
@@ -67,7 +67,7 @@ fn undecided(world: &mut World, prng: &mut Prng) -> Applicable {
     let hub = coordinator(world);
     let rest: Vec<usize> = shuffled(world, prng).into_iter().filter(|&host| host != hub).collect();
     let [lacking, sleeper, slow, ..] = rest[..] else { return Ok(false) };
-    let timeout = token(world);
+    let timeout = token_timeout(world);
     world.stall(sleeper, timeout + up_to_percent_of_token(world, prng, 250));
     crash_with_plan(world, hub, lacking, slow)?;
 
@@ -97,8 +97,8 @@ fn renewed(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(false);
     }
     heal(world)?;
-    world.run_for(token(world) * 3)?;
-    let sleeps_for = token(world) * 5 / 2 + up_to_percent_of_token(world, prng, 100);
+    world.run_for(token_timeout(world) * 3)?;
+    let sleeps_for = token_timeout(world) * 5 / 2 + up_to_percent_of_token(world, prng, 100);
     renew_excluded_lease(world, sleeps_for)?;
     heal(world)?;
     Ok(true)
@@ -109,7 +109,7 @@ fn partial_plan(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(false);
     }
     heal(world)?;
-    let timeout = token(world);
+    let timeout = token_timeout(world);
     world.run_for(timeout * 2)?;
 
     // A random node gives up its votes, or gets another number of them.
@@ -143,7 +143,7 @@ fn partial_plan(world: &mut World, prng: &mut Prng) -> Applicable {
             world.start(host);
         }
         if prng.chance(30 * PERCENT) {
-            world.mend(&paths);
+            world.repair(&paths);
             let side = draw_side(world, prng);
             paths = between(&side, &others(world, &side));
             world.cut(&paths);
@@ -169,7 +169,7 @@ pub(super) fn withhold_plan(
         };
         (0..world.hosts.len()).find(collects_answers)
     };
-    let end = world.now + nanos(token(world));
+    let end = world.now + nanos(token_timeout(world));
     if proposer(world).is_none() {
         world.run_while(end, |world| proposer(world).is_none())?;
     }
@@ -183,7 +183,7 @@ pub(super) fn withhold_plan(
     world.cut(&one_way);
     let proposed = stage(world, proposer);
     world.run_while(end, |world| stage(world, proposer) == proposed)?;
-    world.mend(&one_way);
+    world.repair(&one_way);
 
     // The proposer may end up on either side.
     if prng.chance(50 * PERCENT) {

@@ -111,7 +111,7 @@ fn form(world: &mut World) -> Check {
         world.start(host);
     }
     helpers::wait_together(world, FORMATION_TIME_MAX, &all)?;
-    world.run_for(helpers::token(world) * 2)
+    world.run_for(helpers::token_timeout(world) * 2)
 }
 
 /// The hosts that a command names.

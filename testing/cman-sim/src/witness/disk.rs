@@ -5,8 +5,9 @@
 //! [`Client`] of each host serves one request at a time, in a series of *accesses*. An access is
 //! either a *look*, which reads all slots, or the write of one copy.
 //!
-//! The delays and faults of an access come from the [`Way`](super::Way) of its host. A write may
-//! hang, fail, or be torn, but it never overtakes the next write of its host (DW-01).
+//! The delays and faults of an access come from the [`StoreAccess`](super::StoreAccess) of its
+//! host. A write may hang, fail, or be torn, but it never overtakes the next write of its host
+//! (DW-01).
 //!
 //! Functions that return `Option<()>` do so only to return early with `?`.
 
@@ -142,10 +143,10 @@ fn begin_next(world: &mut World, host: usize) -> Option<()> {
 /// Schedules the arrival of a host's next access at the disk, after `pause` and the usual delay.
 fn schedule_access(world: &mut World, host: usize, pause: Duration) -> Option<()> {
     let witness = world.witness.as_mut()?;
-    let way = witness.ways[host];
+    let access = witness.accesses[host];
     let is_write = !queue_of(witness, host)?.job.as_ref()?.writes.is_empty();
-    let jitter = way.jitter + if is_write { way.late_writes } else { Duration::ZERO };
-    let at = world.now + witness.delay(pause + way.there + ACCESS_TIME_MIN, jitter);
+    let jitter = access.jitter + if is_write { access.late_writes } else { Duration::ZERO };
+    let at = world.now + witness.delay(pause + access.request_delay + ACCESS_TIME_MIN, jitter);
     world.plan_witness(at, WitnessEvent::Disk(host, Access::Arrives));
     Some(())
 }
@@ -191,28 +192,28 @@ fn arrive(world: &mut World, host: usize) -> Option<()> {
     let sender = queue_of(world.witness.as_mut()?, host)?.job.as_ref()?.sender;
     let is_orphan = !is_awaited(world, sender);
     let witness = world.witness.as_mut()?;
-    let way = witness.ways[host];
-    let mut returns_at = world.now + witness.delay(way.back, way.jitter);
+    let access = witness.accesses[host];
+    let mut returns_at = world.now + witness.delay(access.answer_delay, access.jitter);
     let Witness { disk, prng, .. } = witness;
     let Disk { slots, queues } = disk.as_mut()?;
     let job = queues.get_mut(&host)?.job.as_mut()?;
 
     // While the disk is unreachable, 19 of 20 attempts hang, and the others fail below.
-    let is_held = way.hangs || (way.holds_writes && !job.writes.is_empty());
-    if (way.is_away && prng.below(20) > 0) || is_held {
+    let is_held = access.hangs || (access.holds_writes && !job.writes.is_empty());
+    if (access.is_unreachable && prng.below(20) > 0) || is_held {
         let again = WitnessEvent::Disk(host, Access::Arrives);
         world.plan_witness(world.now + nanos(HANG_STEP), again);
         return Some(());
     }
 
     let slot = job.slot;
-    let failure_rate = if is_orphan { ORPHAN_FAILURES_PER_MILLION } else { way.failing };
+    let failure_rate = if is_orphan { ORPHAN_FAILURES_PER_MILLION } else { access.failing_writes };
     // The copy that changes, and its new content. A torn copy has none.
     let mut written = None;
     let mut result = match job.writes.pop_front() {
-        _ if way.is_away => Access::Ends(Answer::Failed),
-        None if way.is_unmounted => Access::Ends(Answer::Gone),
-        Some(_) if way.is_unmounted => Access::Ends(Answer::Failed),
+        _ if access.is_unreachable => Access::Ends(Answer::Failed),
+        None if access.is_unmounted => Access::Ends(Answer::Gone),
+        Some(_) if access.is_unmounted => Access::Ends(Answer::Failed),
         None => Access::LookReturns(slots.clone()),
         Some((copy, state)) if prng.chance(failure_rate) => {
             // A write that reports an error may have had no effect, succeeded, or torn the copy.
@@ -230,7 +231,7 @@ fn arrive(world: &mut World, host: usize) -> Option<()> {
     };
 
     // A request takes several accesses, so each loses its answer at a quarter of the rate.
-    if prng.chance(way.lost / 4) {
+    if prng.chance(access.lost_answers / 4) {
         result = Access::Ends(Answer::Failed);
         returns_at += nanos(ACCESS_TIMEOUT);
     }

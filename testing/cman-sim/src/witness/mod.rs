@@ -6,7 +6,7 @@
 //! vote back. It may hang between the question and the vote.
 //!
 //! The store executes each request atomically, but requests and answers may be delayed, lost or
-//! fail, as the [`Way`] of each host says. Alternatively, the store is a shared [`disk`].
+//! fail, as the [`StoreAccess`] of each host says. Alternatively, the store is a shared [`disk`].
 //!
 //! Functions that return `Option<()>` do so only to return early with `?`.
 
@@ -26,7 +26,7 @@ use crate::{
     clock::{Real, nanos},
     cluster::Cluster,
     coverage::CoveragePoint,
-    random_run::is_whole,
+    random_run::is_fully_formed,
     scenarios::helpers::{lose_frames, status},
     world::World,
 };
@@ -43,23 +43,23 @@ const REQUESTS_MAX: usize = 32;
 
 /// The delays and faults of one host's connection to the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Way {
+pub struct StoreAccess {
     /// The time until a request is executed.
-    pub there: Duration,
+    pub request_delay: Duration,
     /// The time from then until its answer arrives.
-    pub back: Duration,
+    pub answer_delay: Duration,
     /// Each of the two may be up to this much longer.
     pub jitter: Duration,
     /// Of a million answers, so many never arrive.
-    pub lost: u64,
+    pub lost_answers: u64,
     /// Of a million writes, so many report an error after they were executed.
-    pub failing: u64,
+    pub failing_writes: u64,
     /// If it is not zero, each write reports an error, and is executed up to this much later.
     pub late_writes: Duration,
     /// Each write reports an error, and waits until a scenario lets it arrive.
     pub holds_writes: bool,
     /// The store is unreachable, so no request arrives.
-    pub is_away: bool,
+    pub is_unreachable: bool,
     /// Each request waits until this ends, as on a hard mount or with `queue_if_no_path`.
     pub hangs: bool,
     /// The host sees an empty directory in place of the store.
@@ -118,8 +118,8 @@ pub struct Witness {
     /// The disk, if that is the store.
     pub disk: Option<disk::Disk>,
     /// The connection of each host.
-    pub ways: Vec<Way>,
-    /// The writes that wait because of [`Way::holds_writes`].
+    pub accesses: Vec<StoreAccess>,
+    /// The writes that wait because of [`StoreAccess::holds_writes`].
     held_writes: Vec<Request>,
     /// The requests that wait for a store that hangs, unless that is a disk.
     hanging: Vec<(Sender, Request)>,
@@ -145,7 +145,7 @@ pub fn add(world: &mut World) {
         prng: Prng::new(world.options.seed ^ 0x0077_6974_6e65_7373),
         records: [(1, Record::first(nodes).encode(ID, 1))].into(),
         disk: None,
-        ways: vec![Way::default(); world.hosts.len()],
+        accesses: vec![StoreAccess::default(); world.hosts.len()],
         held_writes: Vec::new(),
         hanging: Vec::new(),
         programs: BTreeMap::new(),
@@ -175,7 +175,7 @@ impl Witness {
     }
 
     pub(crate) fn hangs_for(&self, host: usize) -> bool {
-        self.ways.get(host).is_some_and(|way| way.hangs)
+        self.accesses.get(host).is_some_and(|access| access.hangs)
     }
 
     /// Draws a delay of `least`, plus up to `jitter`.
@@ -390,7 +390,7 @@ fn publish_report(world: &mut World, index: usize) -> Option<()> {
     let now = world.now;
     let host = &world.hosts[index];
     let witness = world.witness.as_mut()?;
-    let can_write = !witness.ways[index].holds_writes;
+    let can_write = !witness.accesses[index].holds_writes;
     let program = witness.programs.get_mut(&index)?;
 
     let offer = program.voter.offer(host.clock.local(now));
@@ -467,8 +467,8 @@ fn send(world: &mut World, sender: Sender, request: Request) {
         return disk::send(world, sender, request).unwrap_or_default();
     }
 
-    let way = witness.ways[sender.host];
-    if way.hangs {
+    let access = witness.accesses[sender.host];
+    if access.hangs {
         let waiting = witness.hanging.iter().filter(|(other, _)| other.start == sender.start);
         if waiting.count() < REQUESTS_MAX {
             witness.hanging.push((sender, request));
@@ -476,19 +476,19 @@ fn send(world: &mut World, sender: Sender, request: Request) {
         return;
     }
 
-    let at = world.now + witness.delay(way.there, way.jitter);
+    let at = world.now + witness.delay(access.request_delay, access.jitter);
     let is_write = matches!(request, Request::Create(..));
-    if way.is_unmounted {
+    if access.is_unmounted {
         let answer = if is_write { Answer::Failed } else { Answer::Absent };
         world.plan_witness(at, WitnessEvent::Answer(sender, answer));
-    } else if is_write && way.holds_writes {
+    } else if is_write && access.holds_writes {
         witness.held_writes.push(request);
         world.plan_witness(at, WitnessEvent::Answer(sender, Answer::Failed));
-    } else if is_write && !way.late_writes.is_zero() && !way.is_away {
-        let late = at + witness.delay(Duration::ZERO, way.late_writes);
+    } else if is_write && !access.late_writes.is_zero() && !access.is_unreachable {
+        let late = at + witness.delay(Duration::ZERO, access.late_writes);
         world.plan_witness(late, WitnessEvent::Execute(request, None));
         world.plan_witness(at, WitnessEvent::Answer(sender, Answer::Failed));
-    } else if !way.is_away {
+    } else if !access.is_unreachable {
         world.plan_witness(at, WitnessEvent::Execute(request, Some(sender)));
     }
 }
@@ -496,9 +496,9 @@ fn send(world: &mut World, sender: Sender, request: Request) {
 /// Executes a request that has reached the store, and schedules the answer.
 fn execute(world: &mut World, request: Request, sender: Option<Sender>) {
     let Some(witness) = &mut world.witness else { return };
-    let way = sender.map(|sender| witness.ways[sender.host]).unwrap_or_default();
-    let is_lost = witness.prng.chance(way.lost);
-    let at = world.now + witness.delay(way.back, way.jitter);
+    let access = sender.map(|sender| witness.accesses[sender.host]).unwrap_or_default();
+    let is_lost = witness.prng.chance(access.lost_answers);
+    let at = world.now + witness.delay(access.answer_delay, access.jitter);
 
     let answer = match request {
         Request::Read(number) => {
@@ -506,7 +506,7 @@ fn execute(world: &mut World, request: Request, sender: Option<Sender>) {
         }
         Request::Create(number, _) if witness.records.contains_key(&number) => Answer::Failed,
         Request::Create(number, bytes) => {
-            let fails = witness.prng.chance(way.failing);
+            let fails = witness.prng.chance(access.failing_writes);
             add_record(world, number, bytes);
             if fails { Answer::Failed } else { Answer::Created }
         }
@@ -535,12 +535,14 @@ pub(crate) fn execute_held_writes(world: &mut World) {
 }
 
 /// Changes the connection of a host. If it no longer hangs, the waiting requests are sent.
-pub(crate) fn set_way(world: &mut World, host: usize, way: Way) {
-    if let Some(witness) = world.witness.as_mut().filter(|witness| witness.ways[host] != way) {
-        witness.ways[host] = way;
-        let is_released = |(sender, _): &mut (Sender, Request)| sender.host == host && !way.hangs;
+pub(crate) fn set_store_access(world: &mut World, host: usize, access: StoreAccess) {
+    if let Some(witness) = world.witness.as_mut().filter(|witness| witness.accesses[host] != access)
+    {
+        witness.accesses[host] = access;
+        let is_released =
+            |(sender, _): &mut (Sender, Request)| sender.host == host && !access.hangs;
         let released: Vec<_> = witness.hanging.extract_if(.., is_released).collect();
-        world.log(host, || format!("reaches the store by {way:?}"));
+        world.log(host, || format!("reaches the store by {access:?}"));
         for (sender, request) in released {
             send(world, sender, request);
         }
@@ -562,5 +564,5 @@ pub(crate) fn all_have_votes(world: &World) -> bool {
         device.is_some_and(|device| device.alive && !device.waiting)
             && standing(world, host) == Some(Standing::Votes)
     };
-    is_whole(world) && (0..world.hosts.len()).all(counts)
+    is_fully_formed(world) && (0..world.hosts.len()).all(counts)
 }

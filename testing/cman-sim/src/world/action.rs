@@ -24,9 +24,9 @@ pub enum Action {
     /// Cut these paths.
     Cut(Paths),
     /// Repair these paths after a cut.
-    Mend(Paths),
+    Repair(Paths),
     /// Let multicast reach these hosts again.
-    MendMulticast(Vec<usize>),
+    RepairMulticast(Vec<usize>),
     /// End the random loss of datagrams on these paths.
     ClearLoss(Paths),
     /// Datagrams of every size pass on these paths again.
@@ -54,10 +54,10 @@ impl World {
         match action {
             Action::Start(host) => self.start(host),
             Action::Cut(paths) => self.cut(&paths),
-            Action::Mend(paths) => self.mend(&paths),
-            Action::MendMulticast(hosts) => {
+            Action::Repair(paths) => self.repair(&paths),
+            Action::RepairMulticast(hosts) => {
                 for host in hosts {
-                    self.network.mend_multicast(host);
+                    self.network.repair_multicast(host);
                 }
             }
             Action::ClearLoss(paths) => {
@@ -80,7 +80,7 @@ impl World {
         }
     }
 
-    /// Drops all datagrams on these paths, until [`Self::mend`] repairs them.
+    /// Drops all datagrams on these paths, until [`Self::repair`] repairs them.
     pub fn cut(&mut self, paths: &[(usize, usize)]) {
         for &(from, to) in paths {
             self.network.cut(from, to);
@@ -89,9 +89,9 @@ impl World {
     }
 
     /// Repairs paths that were cut.
-    pub fn mend(&mut self, paths: &[(usize, usize)]) {
+    pub fn repair(&mut self, paths: &[(usize, usize)]) {
         for &(from, to) in paths {
-            self.network.mend(from, to);
+            self.network.repair(from, to);
         }
         self.log_world(&format!("mended: {}", self.describe_paths(paths)));
     }
@@ -99,7 +99,7 @@ impl World {
     /// Cuts paths for a time.
     pub fn cut_for(&mut self, span: Duration, paths: Paths) {
         self.cut(&paths);
-        self.later(span, Action::Mend(paths));
+        self.later(span, Action::Repair(paths));
     }
 
     /// The paths from `host` to all others if `outgoing` is set, and those to `host` if `incoming`
@@ -134,7 +134,7 @@ impl World {
         }
         self.coverage.count_one(CoveragePoint::MulticastDead);
         self.log_world(&format!("no multicast for hosts {hosts:?}"));
-        self.later(span, Action::MendMulticast(hosts));
+        self.later(span, Action::RepairMulticast(hosts));
     }
 
     /// Paths lose datagrams for a time.
@@ -167,9 +167,9 @@ impl World {
     }
 
     /// Makes the disk of a host slow, failing or hanging for a time, as `mode` says.
-    pub fn trouble_disk(&mut self, span: Duration, host: usize, mode: DiskMode) {
+    pub fn impair_disk_for(&mut self, span: Duration, host: usize, mode: DiskMode) {
         self.set_disk_mode(host, mode);
-        self.coverage.count_one(CoveragePoint::DiskTrouble);
+        self.coverage.count_one(CoveragePoint::DiskFaults);
         self.log(host, || format!("has a disk that {mode:?}"));
         self.later(span, Action::Disk(host, DiskMode::Works(crate::disk::USUAL_LATENCY)));
     }

@@ -538,7 +538,7 @@ impl World {
     /// Several machines lose power in the same instant.
     pub fn crash_together(&mut self, indices: &[usize]) {
         self.coordinator_died_at = 0;
-        let alive = self.living().len();
+        let alive = self.running_hosts().len();
         let mut dead = 0;
         for &index in indices {
             if self.hosts[index].is_alive() {
@@ -800,7 +800,7 @@ impl World {
 
     /// The hosts with a running node.
     #[must_use]
-    pub fn living(&self) -> Vec<usize> {
+    pub fn running_hosts(&self) -> Vec<usize> {
         (0..self.hosts.len()).filter(|&index| self.hosts[index].is_alive()).collect()
     }
 

@@ -291,7 +291,7 @@ impl World {
 
     /// A host lost quorum: it must not have been part of a connected majority.
     fn check_connected_majority(&self, index: usize) -> Check {
-        if self.votes.administrator_overrode || self.rules_vary {
+        if self.votes.may_split_brain || self.rules_vary {
             return Ok(());
         }
         let cluster = &self.hosts[index].cluster;
@@ -387,7 +387,7 @@ impl World {
             return Ok(());
         }
 
-        if !self.votes.administrator_overrode {
+        if !self.votes.may_split_brain {
             quorum_exclusion::check(self.now, &self.hosts, index)?;
         }
         if self.rules_vary {

@@ -9,7 +9,7 @@ use super::World;
 use crate::{
     clock::{Real, nanos},
     disk::{DiskMode, USUAL_LATENCY},
-    witness::{self, Way},
+    witness::{self, StoreAccess},
 };
 
 /// The connection of a machine to the network of the cluster. The store of the witness is reached
@@ -34,7 +34,7 @@ impl World {
             self.hosts[host].unplugged_at = self.now;
             self.cut(&paths);
         } else if before != Cable::Works && cable == Cable::Works {
-            self.mend(&paths);
+            self.repair(&paths);
         }
 
         self.log(host, || format!("has the cable {cable:?}"));
@@ -69,8 +69,8 @@ impl World {
     /// Makes all requests of a host to the witness's store hang without an error, or lets them
     /// continue. This does nothing if there is no witness.
     pub fn set_store_hanging(&mut self, host: usize, hangs: bool) {
-        if let Some(way) = self.witness.as_ref().map(|witness| witness.ways[host]) {
-            witness::set_way(self, host, Way { hangs, ..way });
+        if let Some(access) = self.witness.as_ref().map(|witness| witness.accesses[host]) {
+            witness::set_store_access(self, host, StoreAccess { hangs, ..access });
         }
     }
 

@@ -34,8 +34,8 @@ impl World {
         // If the daemon has left because its broken disk blocked the other nodes, it refuses to
         // start until the disk works again (FR-20).
         let host = &mut self.hosts[index];
-        host.has_given_way &= !matches!(host.disk.mode(), DiskMode::Works(_));
-        if host.has_given_way {
+        host.left_for_broken_disk &= !matches!(host.disk.mode(), DiskMode::Works(_));
+        if host.left_for_broken_disk {
             return;
         }
 

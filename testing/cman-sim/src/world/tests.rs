@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::{
     cipher::SimCipher,
-    random_run::become_whole,
+    random_run::become_fully_formed,
     triggers::{TriggerPoint, TriggeredFault},
 };
 use cman_crypto::Cipher;
@@ -18,7 +18,7 @@ fn healthy_cluster(nodes: usize) -> World {
     for host in 0..nodes {
         world.start(host);
     }
-    become_whole(&mut world, Duration::from_secs(10)).unwrap();
+    become_fully_formed(&mut world, Duration::from_secs(10)).unwrap();
     world.run_for(Duration::from_secs(5)).unwrap();
     world
 }
@@ -93,7 +93,7 @@ fn last_plan_contains_vote_state_of_crashed_node() {
     for host in [first, relay, last] {
         world.start(host);
     }
-    become_whole(&mut world, token * 5).unwrap();
+    become_fully_formed(&mut world, token * 5).unwrap();
     world.crash_together(&[relay, last]);
     world.run_for(token * 2).unwrap();
 

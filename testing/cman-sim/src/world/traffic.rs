@@ -92,7 +92,7 @@ impl World {
                     from: transmit.lane.address_of(self.hosts[index].address),
                     lane: transmit.lane,
                     multicast: transmit.to == Destination::Multicast,
-                    across: matches!(transmit.to, Destination::DataPort(_)),
+                    from_control_port: matches!(transmit.to, Destination::DataPort(_)),
                     bytes: transmit.bytes.clone(),
                     content: content.clone(),
                     reached: Cell::new(0),
@@ -128,7 +128,7 @@ impl World {
             from,
             lane: Lane::Control,
             multicast: false,
-            across: false,
+            from_control_port: false,
             content: inspect(&will.bytes),
             bytes: will.bytes,
             reached: Cell::new(0),
@@ -206,8 +206,10 @@ impl World {
     fn send_on_path(&mut self, at_switch: Real, from: usize, to: usize, datagram: &Rc<Datagram>) {
         let now = self.now;
         let data_ports = &mut self.network.data;
-        let Datagram { multicast, across, .. } = **datagram;
-        if datagram.lane == Lane::Data && !data_ports.carry(now, (from, to), multicast, across) {
+        let Datagram { multicast, from_control_port, .. } = **datagram;
+        if datagram.lane == Lane::Data
+            && !data_ports.carry(now, (from, to), multicast, from_control_port)
+        {
             self.losses.record(now, from, to);
             return;
         }
@@ -540,7 +542,7 @@ impl World {
             from,
             lane: Lane::Control,
             multicast,
-            across: false,
+            from_control_port: false,
             bytes,
             content: DatagramContent::default(),
             reached: Cell::new(0),

@@ -11,7 +11,7 @@ use super::deployed;
 use crate::{
     deployment::{
         layout::Layout,
-        no_harm::SharedTrouble::{self, *},
+        no_harm::SharedProblem::{self, *},
     },
     scenarios::Scenario,
 };
@@ -19,7 +19,7 @@ use crate::{
 /// The name, description and problem of each scenario. A description begins with the rule in
 /// `docs/spec` that it tests. `Unexplained`, `Busy` and `NodeFault` are what the failing check
 /// reports.
-const CASES: &[(&str, &str, SharedTrouble)] = &[
+const CASES: &[(&str, &str, SharedProblem)] = &[
     ("recovery", "KP-17: a long recovery comes to rest", LongRecovery(Unexplained)),
     ("known-recovery", "KP-43: the check reports a recovery", LongRecovery(Busy)),
     ("overload", "KP-17: the load follows the service", Overload(Unexplained)),
@@ -40,9 +40,9 @@ const CASES: &[(&str, &str, SharedTrouble)] = &[
 /// Each scenario runs on three nodes that are fenced by their watchdogs.
 pub(super) fn all() -> Vec<Scenario> {
     let layout = Layout::new(3, Arbiter::Majority, FenceKind::Guard);
-    let scenario = |&(name, text, trouble): &(&str, &'static str, SharedTrouble)| {
+    let scenario = |&(name, text, problem): &(&str, &'static str, SharedProblem)| {
         deployed(format!("no-harm-{name}"), text, layout, move |deployment| {
-            deployment.suffer_shared(trouble)
+            deployment.suffer_shared(problem)
         })
     };
     CASES.iter().filter_map(scenario).collect()

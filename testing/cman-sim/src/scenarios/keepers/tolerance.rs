@@ -64,9 +64,9 @@ pub(super) fn all() -> Vec<Scenario> {
         })
     };
 
-    let special = |&(name, text, layout, play): &Case| {
+    let special = |&(name, text, layout, steps): &Case| {
         deployed(format!("tolerance-{name}"), text, tolerant(layout), move |deployment| {
-            play(deployment).map(|()| true)
+            steps(deployment).map(|()| true)
         })
     };
 

@@ -20,11 +20,12 @@ use crate::{
         Deployment,
         layout::Layout,
         two_faults::{
-            Coincidence, NOTICE_TIME,
-            Trouble::{
+            Coincidence,
+            Mishap::{
                 self, Crash, DeadWatchdog, Drain, FailingCheck, Firewall, HungBackend,
                 InboundFirewall, LostKeys, Store,
             },
+            NOTICE_TIME,
             Victim::{self, BusyStandby, Holder, Standby},
         },
     },
@@ -41,12 +42,12 @@ const STANDBY: usize = 1;
 const MEMBER: usize = 2;
 
 /// Both faults begin at the same instant.
-const fn together(first: (Trouble, Victim), second: (Trouble, Victim)) -> Coincidence {
+const fn together(first: (Mishap, Victim), second: (Mishap, Victim)) -> Coincidence {
     Coincidence { first, gap: Duration::ZERO, second }
 }
 
 /// The second fault begins when the cluster has had time to notice the first.
-const fn in_turn(first: (Trouble, Victim), second: (Trouble, Victim)) -> Coincidence {
+const fn in_turn(first: (Mishap, Victim), second: (Mishap, Victim)) -> Coincidence {
     Coincidence { first, gap: NOTICE_TIME, second }
 }
 
@@ -86,13 +87,13 @@ const COINCIDENCES: &[(&str, &str, Layout, Coincidence)] = &[
         "diskless-tie",
         "W-17: a node without its disk loses a tie",
         PAIR,
-        in_turn((Trouble::Disk(DiskPath::Fails), Holder), (Firewall, Holder)),
+        in_turn((Mishap::Disk(DiskPath::Fails), Holder), (Firewall, Holder)),
     ),
     (
         "diskless-primary",
         "W-17: a DRBD primary that uses its partner's disk loses a tie",
         Layout { has_drbd: true, ..PAIR },
-        in_turn((Trouble::Disk(DiskPath::Fails), Holder), (InboundFirewall, Holder)),
+        in_turn((Mishap::Disk(DiskPath::Fails), Holder), (InboundFirewall, Holder)),
     ),
     (
         "drained-two-node",
@@ -110,7 +111,7 @@ const COINCIDENCES: &[(&str, &str, Layout, Coincidence)] = &[
         "hung-disk-and-store",
         "LK-16: a holder leaves although it has lost the witness too",
         PAIR,
-        together((Trouble::Disk(DiskPath::Hangs), Holder), (Store, Holder)),
+        together((Mishap::Disk(DiskPath::Hangs), Holder), (Store, Holder)),
     ),
     (
         "hung-and-unfenceable",
@@ -196,12 +197,12 @@ pub(super) fn all() -> Vec<Scenario> {
             move |deployment| deployment.break_two(coincidence),
         )
     });
-    let sequences = SEQUENCES.iter().filter_map(|&(name, text, layout, play)| {
+    let sequences = SEQUENCES.iter().filter_map(|&(name, text, layout, steps)| {
         deployed(
             format!("two-faults-{name}"),
             text,
             with_default_times(layout),
-            move |deployment| play(deployment).map(|()| true),
+            move |deployment| steps(deployment).map(|()| true),
         )
     });
     coincidences.chain(sequences).collect()
