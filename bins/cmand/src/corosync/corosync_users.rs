@@ -1,16 +1,19 @@
-//! `uidgid.d` beside `corosync.conf`. Packages and pcs put files there that admit users and groups.
+//! Reads the directory `uidgid.d` beside `corosync.conf`. Packages and pcs put files there that
+//! name the users and groups which may use the daemon. Each of them becomes a key in the key map,
+//! such as `uidgid.config.uid.108`.
 
 use cman_config::{EditableFile, FILE_SIZE_MAX, shown};
 use cman_io::{accounts, regular_file};
 use std::{collections::BTreeSet, error::Error, fs, path::Path};
 
-/// The keys of the key map that the files in this directory stand for. What cannot be used admits
-/// no user, and is logged. This waits for the disk and the name service.
+/// Returns the keys for all files in the directory. A file or a setting that cannot be used is
+/// logged and skipped. This blocks on the disk and on the name service.
 pub(crate) fn read(directory: &Path) -> BTreeSet<String> {
     let entries = regular_file::if_exists(fs::read_dir(directory)).unwrap_or_else(|error| {
         tracing::warn!("{} is ignored: {error}", directory.display());
         None
     });
+
     let paths = entries.into_iter().flatten().flatten().map(|entry| entry.path());
     let mut keys = BTreeSet::new();
     for path in paths.filter(|path| path.is_file()) {
@@ -34,6 +37,7 @@ pub(crate) fn read(directory: &Path) -> BTreeSet<String> {
     keys
 }
 
+/// The settings of one file, as pairs such as `("uid", "hacluster")`.
 fn settings(path: &Path) -> Result<Vec<(String, String)>, Box<dyn Error>> {
     let bytes = regular_file::read(path, u64::try_from(FILE_SIZE_MAX)?)?;
     // Unlike an empty `cluster.conf`, this is no mistake: it just admits nobody.
@@ -49,7 +53,7 @@ fn id_of(kind: &str, name: &str) -> Option<u32> {
         "gid" => accounts::group_id,
         _ => return None,
     };
-    // A client without credentials has the highest id.
+    // `u32::MAX` is the id of a client without credentials, which must never be admitted.
     name.parse().ok().or_else(|| look_up(name)).filter(|&id| id != u32::MAX)
 }
 
@@ -69,6 +73,7 @@ mod tests {
         ] {
             fs::write(dir.path().join(name), text).unwrap();
         }
+
         let keys = ["gid.0", "gid.107", "uid.108", "uid.109"];
         assert_eq!(read(dir.path()), keys.map(|key| format!("uidgid.config.{key}")).into());
     }

@@ -1,4 +1,5 @@
-//! Converts events of the node into events for clients.
+//! Converts the events of the protocol's state machine (`cman_node`) into those that clients
+//! receive (`cman_ipc`).
 
 use cman_ipc::event::{ChangeReason, ConfigEvent, Event, NearMissEvent, OtherConfig, ViewEvent};
 use cman_node::{self as node, Rejection};
@@ -78,13 +79,15 @@ pub(crate) fn peer_of(rejection: &Rejection, own_node: NodeId) -> NodeId {
 
 /// The event for a rejection because of different configurations. `None` for other rejections.
 pub(crate) fn config_event(rejection: &Rejection, own_node: NodeId, text: &str) -> Option<Event> {
-    let about = matches!(
+    let is_about_config = matches!(
         rejection.reason,
         RejectReason::ConfigOlder | RejectReason::ConfigNewer | RejectReason::ConfigDiffers
     );
-    if !about {
+    if !is_about_config {
         return None;
     }
+
+    // `ours` is the version of the node that rejects, which need not be this node.
     let Rejection { ours, theirs, .. } = *rejection;
     let (own, other) = if rejection.by == own_node { (ours, theirs) } else { (theirs, ours) };
     let other = OtherConfig { node: peer_of(rejection, own_node), config_version: other };
@@ -108,8 +111,10 @@ mod tests {
             }
             other => panic!("{other:?}"),
         };
-        assert_eq!((converted(1), converted(3)), ((5, 3, 4), (4, 1, 5)));
-        let held = Rejection { reason: RejectReason::RejoinDelayed, ..rejection };
-        assert_eq!(config_event(&held, id(1), "why"), None);
+        assert_eq!(converted(1), (5, 3, 4));
+        assert_eq!(converted(3), (4, 1, 5));
+
+        let unrelated = Rejection { reason: RejectReason::RejoinDelayed, ..rejection };
+        assert_eq!(config_event(&unrelated, id(1), "why"), None);
     }
 }

@@ -1,9 +1,11 @@
-//! The latest events, in memory and on disk, so that they survive restarts.
+//! Keeps the latest events in memory and in the file `history`, so that they survive a restart.
 //!
-//! After its [format](crate::state_dir::file_format), each line of the file has the CRC-32 of an
-//! encoded event, and the event in Base64. A damaged line is ignored. The whole file is replaced
-//! after events, because it is small and events are rare. Its time of modification shows until when
-//! the daemon ran, to within a minute.
+//! The file begins with the name of its [format](crate::state_dir::file_format). Each further line
+//! has the CRC-32 of an encoded event, and the event in Base64. A damaged line is ignored. The
+//! whole file is rewritten after new events, because it is small and events are rare.
+//!
+//! The daemon also touches the file once a minute. If it is killed, the next daemon can tell from
+//! the modification time roughly when that happened.
 
 use super::recent_events::RecentEvents;
 use crate::{log::rate_limit::RateLimitedLog, state_dir::file_format::FileFormat};
@@ -34,15 +36,14 @@ const FORMAT: FileFormat = FileFormat { head: "cman-history-", version: 2 };
 /// More than the events in memory take as text.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 /// Events within this time are written together.
-const TOGETHER: Duration = Duration::from_millis(200);
-/// The file shows at least this often that the daemon runs.
-const ALIVE_INTERVAL: Duration = Duration::from_secs(60);
+const BATCH_DELAY: Duration = Duration::from_millis(200);
+/// The longest time between two updates of the file's modification time.
+const TOUCH_INTERVAL: Duration = Duration::from_secs(60);
 /// What the history says if a daemon could not record its end.
 const KILLED: &str = ShutdownEvent::UNRECORDED;
 /// How long the disk may take for the last events when the daemon ends.
 const LAST_WRITE_MAX: Duration = Duration::from_secs(1);
 
-/// The file with the events.
 #[derive(Debug)]
 pub(crate) struct History {
     /// `None` if the daemon has no state directory.
@@ -59,7 +60,9 @@ impl History {
     pub(crate) fn new(state_dir: Option<&Path>) -> Self {
         let path = state_dir.map(|directory| directory.join(FILE));
         let mut latest = RecentEvents::default();
-        path.iter().flat_map(|path| load(path)).for_each(|event| push(&mut latest, event));
+        for event in path.as_deref().map(load).unwrap_or_default() {
+            push(&mut latest, event);
+        }
         Self { path, latest: latest.into(), changed: Notify::new(), writing: Arc::default() }
     }
 
@@ -74,7 +77,8 @@ impl History {
         self.latest.lock().frames()
     }
 
-    /// The last view of each node that the events show (FR-13).
+    /// For each node, the last view in the history that has it as a member. Fencing uses this to
+    /// know which nodes have been members before a restart (FR-13).
     pub(crate) fn last_seen(&self) -> Vec<LastSeen> {
         let mut last = BTreeMap::new();
         for message in self.latest().iter().filter_map(|event| event_of(event)) {
@@ -85,7 +89,8 @@ impl History {
         last.into_iter().map(|(node, epoch)| LastSeen { node, epoch }).collect()
     }
 
-    /// Whether a daemon has ended since this time, and each one has left the cluster first.
+    /// Whether this node's daemon has ended at least once since `wall_ns`, and has left the cluster
+    /// cleanly each time.
     pub(crate) fn shows_orderly_end_since(&self, wall_ns: u64) -> bool {
         let mut has_left = false;
         for message in self.latest().iter().filter_map(|event| event_of(event)) {
@@ -103,8 +108,8 @@ impl History {
     pub(crate) async fn run(&self) {
         let mut errors = RateLimitedLog::default();
         loop {
-            let written = if timeout(ALIVE_INTERVAL, self.changed.notified()).await.is_ok() {
-                sleep(TOGETHER).await;
+            let written = if timeout(TOUCH_INTERVAL, self.changed.notified()).await.is_ok() {
+                sleep(BATCH_DELAY).await;
                 self.store().await
             } else {
                 self.touch().await
@@ -123,7 +128,8 @@ impl History {
 
     async fn store(&self) -> io::Result<()> {
         let Some(path) = self.path.clone() else { return Ok(()) };
-        let (events, writing) = (self.latest(), self.writing.clone());
+        let events = self.latest();
+        let writing = self.writing.clone();
         let write = move || {
             let _one_at_a_time = writing.lock();
             let lines: String = events.iter().map(|event| checked_line::encode(event)).collect();
@@ -141,7 +147,8 @@ impl History {
 
 fn push(latest: &mut RecentEvents, encoded: Bytes) {
     let event = event_of(&encoded).map(|message| message.event);
-    latest.push(encoded, matches!(event, Some(Event::Service(_) | Event::Interruption(_))));
+    let is_of_service = matches!(event, Some(Event::Service(_) | Event::Interruption(_)));
+    latest.push(encoded, is_of_service);
 }
 
 /// The encoded events of earlier daemons, oldest first.
@@ -155,6 +162,7 @@ fn load(path: &Path) -> Vec<Bytes> {
         }
         Vec::new()
     });
+
     let lines = FORMAT.body(path, &content).unwrap_or_default().split(|byte| *byte == b'\n');
     let mut events: Vec<Bytes> = lines.filter_map(event_of_line).collect();
     let end = events.last().and_then(|last| unrecorded_end(path, last));
@@ -162,7 +170,8 @@ fn load(path: &Path) -> Vec<Bytes> {
     events
 }
 
-/// The end of the last daemon, if it could not record that itself.
+/// If the last stored event is not a shutdown, the previous daemon was killed or lost power. This
+/// returns a shutdown event for it, dated by the file's modification time.
 fn unrecorded_end(path: &Path, last: &[u8]) -> Option<Bytes> {
     let last = event_of(last).filter(|last| !matches!(last.event, Event::Shutdown(_)))?;
     let ran_until = fs::metadata(path).and_then(|file| file.modified()).ok()?;
@@ -205,26 +214,33 @@ mod tests {
         let history = History::new(Some(dir.path()));
         let stored = || History::new(Some(dir.path())).latest();
         assert_eq!(history.latest(), [""; 0]);
+
         let events = ["one", "two", "three"].map(event);
-        events.iter().for_each(|event| history.add(event.clone()));
+        for event in &events {
+            history.add(event.clone());
+        }
         history.store().await.unwrap();
         assert_eq!(stored(), events);
+
+        // Flip a bit in the second event, cut off the end of the third, and append garbage.
         let path = dir.path().join(FILE);
         let mut content = fs::read(&path).unwrap();
-        let second: usize =
-            content.split_inclusive(|it| *it == b'\n').take(2).map(<[u8]>::len).sum();
-        content[second + 20] ^= 1;
+        let second_event_start: usize =
+            content.split_inclusive(|byte| *byte == b'\n').take(2).map(<[u8]>::len).sum();
+        content[second_event_start + 20] ^= 1;
         content.truncate(content.len() - 5);
         content.extend(b"\n\xff\xfe\nnonsense\n");
         fs::write(&path, content).unwrap();
         assert_eq!(stored(), events[..1]);
+
+        // The file cannot be read at all.
         fs::remove_file(&path).unwrap();
         fs::create_dir(&path).unwrap();
         assert_eq!(stored(), [""; 0], "a start goes on without it");
     }
 
     #[tokio::test(flavor = "current_thread")]
-    async fn a_daemon_that_was_killed_has_an_end_too() {
+    async fn a_shutdown_event_is_added_for_a_daemon_that_was_killed() {
         let dir = tempfile::tempdir().unwrap();
         let history = History::new(Some(dir.path()));
         let event = Event::Port(cman_ipc::event::PortEvent {
@@ -237,17 +253,19 @@ mod tests {
         history.add(encode(&Message::Event(message)).unwrap().into());
         history.store().await.unwrap();
         history.touch().await.unwrap();
+
         let history = History::new(Some(dir.path()));
         let events = history.latest();
         let end = event_of(&events[1]).unwrap();
         assert!(matches!(end.event, Event::Shutdown(end) if end.text == KILLED));
         assert!(u128::from(end.at) > before.duration_since(UNIX_EPOCH).unwrap().as_nanos());
+
         history.store().await.unwrap();
         assert_eq!(History::new(Some(dir.path())).latest(), events, "its end is known now");
     }
 
     #[tokio::test(flavor = "current_thread")]
-    async fn the_files_of_all_releases_open_whole() {
+    async fn the_files_of_all_releases_are_read_without_loss() {
         for stored in [
             include_str!("../../../../testing/releases/0.1.0/history"),
             include_str!("../../../../testing/releases/0.2.0/history"),
@@ -266,9 +284,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let later = format!("cman-history-3\n{}", checked_line::encode(&event("later")));
         fs::write(dir.path().join(FILE), &later).unwrap();
+
         let history = History::new(Some(dir.path()));
         history.add(event("own"));
         history.store().await.unwrap();
+
         assert_eq!(History::new(Some(dir.path())).latest(), [event("own")]);
         assert_eq!(fs::read_to_string(dir.path().join("history.unreadable")).unwrap(), later);
     }

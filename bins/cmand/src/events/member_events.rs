@@ -1,5 +1,9 @@
-//! What all members recorded: a daemon requests the events of the others, and answers such
-//! requests. The messages travel through port 0 of the nodes (PT-17).
+//! Collects the event histories of the other members, so that an operator can see all of them on
+//! one node.
+//!
+//! The daemon sends a request to all members, and each answers with its latest events, split into
+//! parts. These messages use port 0 of the cluster's message service, which is reserved for the
+//! daemons (PT-17).
 
 use crate::{
     clients::queue::chunks,
@@ -23,38 +27,43 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-/// The others have this time to answer.
+/// How long the other members have to answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
-/// The least time from one request to the others to the next, so that no client keeps them busy.
+/// The shortest time between two requests, so that no client can keep the other members busy.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(250);
-/// The limit for the events of all other members together. It is half of what a flight recorder
-/// holds, which records them at every member.
+/// The limit for all answers together. Every member's flight recorder (its buffer of recent inputs)
+/// records them, and they must not displace more than half of its content.
 const TOTAL_BYTES_MAX: usize = 2 << 20;
-/// Messages of clients wait for no more than this.
+/// The size of a part. Parts are small so that messages of clients can be sent between them.
 const PART_BYTES_MAX: usize = 32 << 10;
-/// Requests that are answered at the same time. Each member sends one at a time.
+/// How many requests this node answers at the same time. Each member sends one at a time.
 const ANSWERS_MAX: usize = 64;
 
-/// A message between daemons.
+/// A message between daemons. `number` identifies the request, and is repeated in each part of the
+/// answer.
 #[derive(PartialEq, Eq, Debug)]
 enum DaemonMessage<'a> {
     Request { number: u64, bytes_max: u32 },
     Part { number: u64, last: bool, events: Rest<'a> },
 }
 
-/// The kind in one byte, then tagged values (`docs/spec/ports.md`).
+const KIND_REQUEST: u8 = 1;
+const KIND_PART: u8 = 2;
+
+/// The encoding is the kind in one byte, and then the fields as tagged values, with tags from 1 on
+/// (`docs/spec/ports.md`).
 impl<'a> Field<'a> for DaemonMessage<'a> {
     const SIZE_MIN: usize = 1;
 
     fn write(&self, out: &mut Vec<u8>) {
         match self {
             Self::Request { number, bytes_max } => {
-                out.push(1);
+                out.push(KIND_REQUEST);
                 write_tagged(1, number, out);
                 write_tagged(2, bytes_max, out);
             }
             Self::Part { number, last, events } => {
-                out.push(2);
+                out.push(KIND_PART);
                 write_tagged(1, number, out);
                 write_tagged(2, last, out);
                 write_tagged(3, events, out);
@@ -63,10 +72,13 @@ impl<'a> Field<'a> for DaemonMessage<'a> {
     }
 
     fn read(input: &mut Reader<'a>) -> Result<Self, WireError> {
-        let (kind, values) = (input.byte()?, Tagged::read(input)?);
+        let kind = input.byte()?;
+        let values = Tagged::read(input)?;
         match kind {
-            1 => Ok(Self::Request { number: values.required(1)?, bytes_max: values.required(2)? }),
-            2 => Ok(Self::Part {
+            KIND_REQUEST => {
+                Ok(Self::Request { number: values.required(1)?, bytes_max: values.required(2)? })
+            }
+            KIND_PART => Ok(Self::Part {
                 number: values.required(1)?,
                 last: values.required(2)?,
                 events: values.required(3)?,
@@ -79,13 +91,14 @@ impl<'a> Field<'a> for DaemonMessage<'a> {
 #[derive(Debug)]
 pub(crate) struct MemberEvents {
     session: Lock<NodeSession>,
-    /// When the last request was sent. It is locked while one is being answered.
+    /// When the last request was sent. The lock is held until its answers have been collected, so
+    /// only one request is open at a time.
     last_request: tokio::sync::Mutex<Option<Instant>>,
     answers: Lock<Answers>,
     /// Notified when a member has answered.
     answered: Notify,
     /// Permits to answer requests of others.
-    places: Arc<Semaphore>,
+    answer_permits: Arc<Semaphore>,
 }
 
 /// The answers to the last request.
@@ -102,13 +115,13 @@ struct Answer {
     is_complete: bool,
 }
 
-/// A request of another daemon. It keeps its place until it is dropped.
+/// A request of another daemon. It counts towards [`ANSWERS_MAX`] until it is dropped.
 #[derive(Debug)]
 pub(crate) struct EventsRequest {
     from: NodeId,
     number: u64,
     bytes_max: usize,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl MemberEvents {
@@ -118,7 +131,7 @@ impl MemberEvents {
             last_request: Default::default(),
             answers: Default::default(),
             answered: Notify::new(),
-            places: Arc::new(Semaphore::new(ANSWERS_MAX)),
+            answer_permits: Arc::new(Semaphore::new(ANSWERS_MAX)),
         }
     }
 
@@ -127,15 +140,18 @@ impl MemberEvents {
         if members.is_empty() {
             return Vec::new();
         }
+
         let mut last_request = self.last_request.lock().await;
         if let Some(last) = *last_request {
             sleep_until(last + REQUEST_INTERVAL).await;
         }
         *last_request = Some(Instant::now());
+
         let number = clock::now().as_nanos();
         let bytes_max = TOTAL_BYTES_MAX / members.len();
         let answers = members.into_iter().map(|node| (node, Answer::default())).collect();
         *self.answers.lock() = Answers { number, bytes_max, members: answers };
+
         let bytes_max = u32::try_from(bytes_max).unwrap_or(u32::MAX);
         let complete = async {
             self.send(None, &DaemonMessage::Request { number, bytes_max }).await;
@@ -146,16 +162,19 @@ impl MemberEvents {
         // The result shows who is missing.
         let _too_late = timeout(ANSWER_TIME_MAX, complete).await;
         let answers = std::mem::take(&mut *self.answers.lock()).members.into_iter();
-        answers.map(|(node, it)| (node, it.is_complete.then(|| frames(&it.events)))).collect()
+        answers
+            .map(|(node, answer)| (node, answer.is_complete.then(|| frames(&answer.events))))
+            .collect()
     }
 
-    /// Handles a message of another daemon. Returns what has to be answered.
+    /// Handles a message of another daemon. If it is a request, the caller has to pass the result
+    /// to [`Self::answer`].
     pub(crate) fn on_message(&self, from: NodeId, payload: &[u8]) -> Option<EventsRequest> {
         match read_all(payload) {
             Ok(DaemonMessage::Request { number, bytes_max }) => {
-                let place = Arc::clone(&self.places).try_acquire_owned().ok()?;
+                let permit = Arc::clone(&self.answer_permits).try_acquire_owned().ok()?;
                 let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
-                Some(EventsRequest { from, number, bytes_max, _place: place })
+                Some(EventsRequest { from, number, bytes_max, _permit: permit })
             }
             Ok(DaemonMessage::Part { number, last, events }) => {
                 self.answers.lock().add(from, number, last, events.0);
@@ -176,8 +195,8 @@ impl MemberEvents {
         }
     }
 
-    /// Returns when the node has accepted the message. It does so in turn with the messages of
-    /// clients.
+    /// Sends a message to one member, or to all if `to` is `None`. It is queued like a client's
+    /// message, and this returns when the node has accepted it.
     async fn send(&self, to: Option<NodeId>, message: &DaemonMessage<'_>) {
         let mut payload = Vec::new();
         message.write(&mut payload);
@@ -195,9 +214,10 @@ impl MemberEvents {
 impl Answers {
     /// Ignores answers to earlier requests, and what exceeds the limit.
     fn add(&mut self, from: NodeId, number: u64, last: bool, events: &[u8]) {
-        let Some(answer) = self.members.get_mut(&from).filter(|_| self.number == number) else {
+        if number != self.number {
             return;
-        };
+        }
+        let Some(answer) = self.members.get_mut(&from) else { return };
         if !answer.is_complete && answer.events.len() + events.len() <= self.bytes_max {
             answer.events.extend_from_slice(events);
             answer.is_complete = last;
@@ -205,21 +225,23 @@ impl Answers {
     }
 }
 
-/// Joins the latest events that fit into parts. The last part is marked.
+/// Takes the latest events that fit into `bytes_max`, and joins them into parts. The flag is true
+/// for the last part.
 fn parts(events: &[Bytes], bytes_max: usize) -> Vec<(Vec<u8>, bool)> {
-    let mut left = bytes_max;
+    let mut total_bytes = 0;
     let fits = |event: &&Bytes| {
-        let rest = left.checked_sub(event.len());
-        left = rest.unwrap_or(0);
-        rest.is_some()
+        total_bytes += event.len();
+        total_bytes <= bytes_max
     };
-    let latest = events.iter().rev().take_while(fits).count();
-    let latest = events.iter().skip(events.len() - latest).cloned();
+    let count = events.iter().rev().take_while(fits).count();
+
+    let latest = events.iter().skip(events.len() - count).cloned();
     let parts = chunks::split(latest, Bytes::len, PART_BYTES_MAX).into_iter();
     parts.map(|(events, last)| (events.concat(), last)).collect()
 }
 
-/// Separates the events of another member. Those that only later releases know are left out.
+/// Splits a member's answer into single encoded events. Events that only later releases know are
+/// left out.
 fn frames(events: &[u8]) -> Vec<Bytes> {
     let mut decoder = Decoder::new();
     decoder.feed(events);
@@ -244,23 +266,32 @@ mod tests {
         encode(&Message::Event(EventMessage { at: 1, monotonic_ns: 2, event })).unwrap().into()
     }
 
-    fn end(length: usize) -> Bytes {
+    /// An encoded event with a text of this length.
+    fn shutdown_event(length: usize) -> Bytes {
         event(Event::Shutdown(ShutdownEvent { text: "x".repeat(length) }))
     }
 
     #[test]
     fn parts_have_the_latest_events_that_fit() {
-        let events = [end(10), end(20_000), end(20_000), end(40_000), end(10)];
+        let events = [
+            shutdown_event(10),
+            shutdown_event(20_000),
+            shutdown_event(20_000),
+            shutdown_event(40_000),
+            shutdown_event(10),
+        ];
+        // The size of each part, in units of 10,000 bytes.
         let sizes = |bytes_max| {
             let parts = parts(&events, bytes_max);
             assert!(parts.iter().rev().skip(1).all(|(_, last)| !last) && parts.last().unwrap().1);
-            let whole: Vec<u8> = parts.iter().flat_map(|(part, _)| part.clone()).collect();
-            assert!(events.concat().ends_with(&whole), "oldest first");
+            let joined: Vec<u8> = parts.iter().flat_map(|(part, _)| part.clone()).collect();
+            assert!(events.concat().ends_with(&joined), "oldest first");
             parts.iter().map(|(part, _)| part.len() / 10_000).collect::<Vec<_>>()
         };
+
         assert_eq!(sizes(usize::MAX), [2, 2, 4, 0]);
         assert_eq!(sizes(70_000), [2, 4, 0]);
-        assert_eq!(sizes(10), [0], "an empty answer is one, too");
+        assert_eq!(sizes(10), [0], "an empty answer still has a part");
     }
 
     #[test]
@@ -268,11 +299,13 @@ mod tests {
         let node = NodeId::new(2).unwrap();
         let members = BTreeMap::from([(node, Answer::default())]);
         let mut answers = Answers { number: 7, bytes_max: 10, members };
+        // Adds a part, and returns the length of node 2's answer and whether it is complete.
         let mut add = |from, number, last, bytes: &[u8]| {
             answers.add(NodeId::new(from).unwrap(), number, last, bytes);
             let answer = &answers.members[&node];
             (answer.events.len(), answer.is_complete)
         };
+
         assert_eq!(add(2, 6, true, b"late"), (0, false));
         assert_eq!(add(3, 7, true, b"who?"), (0, false));
         assert_eq!(add(2, 7, false, b"12345"), (5, false));
@@ -284,37 +317,41 @@ mod tests {
     fn damage_ends_the_events_of_a_member() {
         let port =
             event(Event::Port(PortEvent { node: NodeId::new(1).unwrap(), port: 7, bound: true }));
-        let whole = [port.clone(), end(5)].concat();
-        assert_eq!(frames(&whole), [port.clone(), end(5)]);
-        assert_eq!(frames(&whole[..whole.len() - 1]), [port]);
+        let joined = [port.clone(), shutdown_event(5)].concat();
+        assert_eq!(frames(&joined), [port.clone(), shutdown_event(5)]);
+        assert_eq!(frames(&joined[..joined.len() - 1]), [port]);
         assert_eq!(frames(&[0xff; 64]), [""; 0]);
     }
 
     #[test]
     fn an_event_of_a_later_release_costs_only_itself() {
         let changed = |at: usize| {
-            let mut frame = end(5).to_vec();
+            let mut frame = shutdown_event(5).to_vec();
             frame[at] ^= 0x08;
             frame
         };
         // Another kind, another version of the protocol, and a longer body.
-        let mut longer = [&*end(5), &[0]].concat();
+        let mut longer = [&*shutdown_event(5), &[0]].concat();
         longer[0] += 1;
         for later in [changed(5), changed(6), longer] {
-            assert_eq!(frames(&[&*end(1), &*later, &*end(2)].concat()), [end(1), end(2)]);
+            assert_eq!(
+                frames(&[&*shutdown_event(1), &*later, &*shutdown_event(2)].concat()),
+                [shutdown_event(1), shutdown_event(2)]
+            );
         }
     }
 
-    /// PT-17
+    /// Daemons of different releases must understand each other during a rolling upgrade (PT-17).
     #[test]
     fn the_messages_of_release_0_2_0_are_read_and_written_alike() {
         let stored = include_str!("../../../../testing/releases/0.2.0/daemon-messages.txt");
         let stored: Vec<_> = stored.lines().filter(|line| !line.starts_with('#')).collect();
-        let events = end(3);
+        let events = shutdown_event(3);
         let messages = [
             DaemonMessage::Request { number: 7, bytes_max: 1 << 20 },
             DaemonMessage::Part { number: 7, last: true, events: Rest(&events) },
         ];
+
         assert_eq!(stored.len(), messages.len());
         for (line, message) in stored.into_iter().zip(messages) {
             let mut bytes = Vec::new();

@@ -1,4 +1,6 @@
-//! Derives from the sequence of events since when a node is a member, and the last view and quorum.
+//! Turns the events of the protocol's state machine into events for clients, and remembers what has
+//! been published: the last view (the agreed list of members), the last change of quorum, the links
+//! that are down, and when each node joined or left.
 
 use crate::events::convert;
 use cman_ipc::{
@@ -10,8 +12,7 @@ use cman_types::{Epoch, Instant, MemberId, NodeId, Span};
 use cman_wire::frame::{MembershipReason, RejectReason};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Nodes whose rejections are remembered, so that each is reported once. Far more than can be
-/// configured.
+/// For how many nodes the last rejection is remembered. This is far more than can be configured.
 const REJECTIONS_MAX: usize = 4096;
 
 /// Text for a member that was in another view and has now rejoined this one.
@@ -23,14 +24,18 @@ pub(crate) struct MembershipLog {
     nodes: BTreeMap<NodeId, Membership>,
     last_view: Option<EventMessage>,
     last_quorum: Option<EventMessage>,
-    /// Links and paths that were reported as down.
+    /// The events of the links that are down, by link number. A key with a node means that only the
+    /// path to that node is down.
     links_down: BTreeMap<(u8, Option<NodeId>), EventMessage>,
     /// The last reported rejection of each node that is not admitted, or that does not admit this
     /// one.
-    rejections: BTreeMap<NodeId, (RejectReason, u64, u64)>,
+    rejections: BTreeMap<NodeId, RejectionKey>,
 }
 
-/// When a node last became a member.
+/// The reason of a rejection, and the two values that it compares, such as configuration versions.
+type RejectionKey = (RejectReason, u64, u64);
+
+/// The current or last membership of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Membership {
     pub(crate) id: MemberId,
@@ -51,8 +56,9 @@ impl Membership {
     }
 }
 
-/// To the protocol, a node that cman has taken out of the cluster (LK-16) leaves at its own
-/// request. This gives the events of such a departure the reason that the node has announced.
+/// A daemon may withdraw its node from the cluster, for example because its disk is broken (LK-16).
+/// To the protocol, that looks as if an operator had stopped the node. This replaces the text of
+/// such events with the reason that the node has announced, which is in `withdrawals`.
 pub(crate) fn explain_withdrawals(
     messages: &mut [EventMessage],
     withdrawals: &BTreeMap<NodeId, String>,
@@ -65,10 +71,10 @@ pub(crate) fn explain_withdrawals(
                 }
             }
             Event::View(view) => {
-                for change in
-                    view.reasons.iter_mut().filter(|change| view.left.contains(&change.node))
-                {
-                    if let Some(why) = withdrawals.get(&change.node) {
+                for change in &mut view.reasons {
+                    if view.left.contains(&change.node)
+                        && let Some(why) = withdrawals.get(&change.node)
+                    {
                         change.evidence.clone_from(why);
                     }
                 }
@@ -99,6 +105,7 @@ impl MembershipLog {
     ) -> Vec<EventMessage> {
         let stamped = |event| EventMessage { at: wall_ns, monotonic_ns: at.as_nanos(), event };
         match event {
+            // Clients are not told about a view that only switches to another configuration.
             node::Event::View(view) if view.is_switch() => Vec::new(),
             node::Event::View(view) => {
                 let message = stamped(Event::View(convert::view_event(view)));
@@ -143,26 +150,30 @@ impl MembershipLog {
     }
 
     /// The events that a new subscriber receives first: the last view, the last change of quorum,
-    /// and links that are down. If the lease has expired, quorum is reported as lost. If `now`
-    /// belongs to the last view, its votes replace those of the event.
+    /// and the links that are down.
+    ///
+    /// The quorum event is brought up to date. If the lease (the node's time-limited confirmation
+    /// of its quorum) has expired, quorum is reported as lost. If `status` belongs to the last
+    /// view, its votes replace those of the event.
     pub(crate) fn current_state(
         &self,
         lease_is_valid: bool,
-        now: Option<&node::Status>,
+        status: Option<&node::Status>,
     ) -> Vec<EventMessage> {
         let mut quorum = self.last_quorum.clone();
         if let Some(EventMessage { event: Event::Quorum(event), .. }) = &mut quorum {
-            if let Some(now) = now.filter(|now| self.matches_last_view(now)) {
-                event.votes = now.votes;
-                event.expected_votes = now.expected_votes;
-                event.needed = now.needed;
-                event.text.clone_from(&now.why_quorate);
+            if let Some(status) = status.filter(|status| self.matches_last_view(status)) {
+                event.votes = status.votes;
+                event.expected_votes = status.expected_votes;
+                event.needed = status.needed;
+                event.text.clone_from(&status.why_quorate);
             } else if event.quorate && !lease_is_valid {
                 "the other members have not confirmed this node's quorum in time"
                     .clone_into(&mut event.text);
             }
             event.quorate &= lease_is_valid;
         }
+
         let links_down = self.links_down.values().cloned();
         self.last_view.iter().cloned().chain(quorum).chain(links_down).collect()
     }
@@ -191,17 +202,19 @@ impl MembershipLog {
         self.nodes.get(&node).copied()
     }
 
-    /// Compares the members with those of the last view.
+    /// Notes which nodes have left with this view. Returns an event for each node that has joined,
+    /// returned or left.
     fn record_changes(&mut self, at: Instant, event: &node::ViewEvent) -> Vec<Event> {
         let members: BTreeSet<NodeId> = event.view.nodes().collect();
         self.links_down.retain(|(_, node), _| node.is_none_or(|node| members.contains(&node)));
+
         let mut events = Vec::new();
         for member in &event.reasons {
             let membership = self.nodes.get_mut(&member.node);
-            let (state, change, away) = if !members.contains(&member.node) {
-                membership
-                    .into_iter()
-                    .for_each(|membership| membership.left = Some((at, member.reason)));
+            let (state, change, last_departure) = if !members.contains(&member.node) {
+                if let Some(membership) = membership {
+                    membership.left = Some((at, member.reason));
+                }
                 (NodeState::Dead, NodeChange::Left, None)
             } else if let Some(membership) = membership {
                 (NodeState::Member, NodeChange::Returned, membership.left)
@@ -209,12 +222,14 @@ impl MembershipLog {
                 (NodeState::Member, NodeChange::Joined, None)
             };
             self.rejections.remove(&member.node);
+
             let text = match (change, member.reason) {
                 // The two nodes were in different partitions until now.
                 (NodeChange::Returned, MembershipReason::Parted) => REUNITED.to_owned(),
                 _ => member.evidence.clone(),
             };
-            let away = away.map(|(left, _)| format!("it was away for {}", Span(at.since(left))));
+            let away =
+                last_departure.map(|(left, _)| format!("it was away for {}", Span(at.since(left))));
             let clauses = [text].into_iter().chain(away).filter(|clause| !clause.is_empty());
             events.push(Event::Node(NodeEvent {
                 node: member.node,
@@ -227,6 +242,8 @@ impl MembershipLog {
         events
     }
 
+    /// Starts a new membership for each member that has not come from the previous view together
+    /// with this node.
     fn record_members(&mut self, event: &node::ViewEvent) {
         for id in event.view.ids() {
             let stayed = event.transitional.contains(&id.node)
@@ -238,7 +255,8 @@ impl MembershipLog {
         }
     }
 
-    /// Reports a rejection when it begins or changes, because the node repeats it all the time.
+    /// Returns an event for each rejection that is new or has changed. A rejected node keeps trying
+    /// to join, so the same rejection is reported to this log again and again.
     fn record_rejections<'a>(
         &mut self,
         rejections: impl IntoIterator<Item = &'a Rejection>,
@@ -251,22 +269,27 @@ impl MembershipLog {
             if self.rejections.len() >= REJECTIONS_MAX {
                 self.rejections.clear();
             }
-            if self.rejections.insert(node, (reason, ours, theirs)) == Some((reason, ours, theirs))
-            {
+            let key = (reason, ours, theirs);
+            if self.rejections.insert(node, key) == Some(key) {
                 continue;
             }
-            events.push(convert::config_event(rejection, self.own_node, text).unwrap_or_else(
-                || {
-                    let mine = rejection.by == self.own_node;
+
+            let event =
+                convert::config_event(rejection, self.own_node, text).unwrap_or_else(|| {
+                    let is_by_this_node = rejection.by == self.own_node;
                     Event::Node(NodeEvent {
                         node,
                         state: self.node_state(node),
-                        change: if mine { NodeChange::Refused } else { NodeChange::Refuses },
+                        change: if is_by_this_node {
+                            NodeChange::Refused
+                        } else {
+                            NodeChange::Refuses
+                        },
                         reason: convert::rejection_name(reason).to_owned(),
                         text: text.to_owned(),
                     })
-                },
-            ));
+                });
+            events.push(event);
         }
         events
     }

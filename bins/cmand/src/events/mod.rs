@@ -1,4 +1,5 @@
-//! Events for clients: the subscribers, the latest events, and the vote of clients on a shutdown.
+//! Publishes events to clients, and keeps the records of what has happened: the history of events,
+//! the outages of services, and their overlaps (a service ran on two nodes at once).
 
 mod convert;
 pub(crate) mod history;
@@ -39,7 +40,6 @@ pub(crate) struct Events {
 }
 
 impl Events {
-    /// For the node `own_node`, without subscribers.
     pub(crate) fn new(own_node: NodeId, history: History) -> Self {
         let subscribers = Subscribers::default();
         Self {
@@ -55,7 +55,8 @@ impl Events {
     pub(crate) fn publish(&self, event: EventMessage) {
         let topic =
             if matches!(event.event, Event::Shutdown(_)) { Topic::End } else { Topic::Cluster };
-        // Programs may bind ports often. This must not displace what happened to the cluster.
+        // Programs may bind ports often. Those events are not stored, so that they do not displace
+        // more important ones from the history.
         let is_kept = !matches!(event.event, Event::Port(_));
         let message = Message::Event(event);
         if is_kept && let Ok(frame) = encode(&message) {

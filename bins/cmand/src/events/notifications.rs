@@ -1,9 +1,9 @@
-//! The notifications of the classic interface.
+//! Sends the notifications of the *classic* interface, which is that of `libcman`.
 //!
-//! The client thread sends them in the order of the node's events, so they are in order with port
-//! messages on the same connection. A client that sends a request after a notification sees the
-//! change in the reply: the node changes its state and publishes its lease before it reports an
-//! event.
+//! The thread that serves clients sends them in the order of the node's events, so they stay in
+//! order with other messages on the same connection. If a client sends a request after a
+//! notification, the reply already shows the change. That is because the node updates its state and
+//! its lease (the time until which it has quorum) before it reports an event.
 
 use super::subscribers::{Subscribers, Topic};
 use cman_ipc::{Message, Notice, notice::ViewNotice};
@@ -11,28 +11,31 @@ use cman_node::{Event, ViewEvent};
 
 /// Sends the notifications for an event of the node.
 pub(crate) fn on_event(subscribers: &Subscribers, event: &Event, lease_is_valid: bool) {
-    // Otherwise the members are the same.
+    // A view that only changes votes or the configuration has the same members as the previous one,
+    // so it is left out.
     if let Event::View(view) = event
         && view.vote_change.is_none()
         && !view.is_switch()
     {
         subscribers.publish(Topic::Views, &Message::Notice(view_notice(view)));
     }
-    // Other changes of votes cause a view.
+    // These events cover all changes of votes, because any other change comes with a new view.
     if matches!(event, Event::View(_) | Event::Quorum { .. } | Event::Device { .. }) {
         notify_state(subscribers, lease_is_valid);
     }
 }
 
-/// Notifies clients that quorum may have changed. The lease is what a request would return now: the
-/// node reports quorum only after the view.
+/// Notifies clients that quorum may have changed. The notice carries the state of the lease, which
+/// is what a request would return now. The node's last quorum event could be out of date, because
+/// that event follows the event of the view.
 pub(crate) fn notify_state(subscribers: &Subscribers, lease_is_valid: bool) {
     subscribers.publish(Topic::State, &Message::Notice(Notice::State { quorate: lease_is_valid }));
 }
 
 /// The node ids are in ascending order.
 fn view_notice(event: &ViewEvent) -> Notice {
-    let (mut left, mut joined) = (event.left.clone(), event.joined.clone());
+    let mut left = event.left.clone();
+    let mut joined = event.joined.clone();
     left.sort_unstable();
     joined.sort_unstable();
     Notice::View(ViewNotice { members: event.view.nodes().collect(), left, joined })
@@ -51,11 +54,18 @@ mod tests {
         Message::Notice(Notice::State { quorate })
     }
 
-    /// What a subscriber of these topics receives for events with the state of the lease.
+    /// What a subscriber of these topics receives. Each event comes with whether the lease is
+    /// valid.
     fn notified(topics: &[Topic], events: &[(Event, bool)]) -> Vec<Message> {
-        let (subscribers, client) = (Subscribers::default(), client("a"));
-        topics.iter().for_each(|topic| subscribers.set(*topic, &client, true));
-        events.iter().for_each(|(event, lease)| on_event(&subscribers, event, *lease));
+        let subscribers = Subscribers::default();
+        let client = client("a");
+        for topic in topics {
+            subscribers.set(*topic, &client, true);
+        }
+
+        for (event, lease_is_valid) in events {
+            on_event(&subscribers, event, *lease_is_valid);
+        }
         received(&client)
     }
 

@@ -1,8 +1,10 @@
-//! The outages of services, in memory and on disk. [`OutageLog`] has the rules.
+//! Keeps the [`OutageLog`], which records when services were down, in memory and in the file
+//! `outages`.
 //!
-//! After its [format](crate::state_dir::file_format), the file has one line with a CRC-32 and the
-//! log in Base64. Its time of modification is when this node last saw the services, to within a
-//! minute, and so the beginning of the outage if all nodes lose power (OU-05).
+//! After the name of its [format](crate::state_dir::file_format), the file has one line with a
+//! CRC-32 and the log in Base64. Its modification time is set to when this node last observed the
+//! services, to within a minute. If all nodes lose power, that time is later taken as the beginning
+//! of the outage (OU-05).
 
 use crate::{
     blocking::in_thread, events::history::History, log::rate_limit::RateLimitedLog,
@@ -41,21 +43,31 @@ pub(crate) struct Outages {
     /// `None` if the daemon has no state directory.
     path: Option<PathBuf>,
     log: Lock<OutageLog>,
-    /// Records of other nodes, which wait for the next look at the services.
+    /// Records from other nodes that have not been merged into the log yet.
     received: Lock<Vec<ServiceOutage>>,
-    /// What the file has, and its time. Held while the file is written.
-    written: Arc<Lock<(Vec<u8>, u64)>>,
+    /// The lock is held while the file is written.
+    written: Arc<Lock<FileState>>,
+}
+
+/// What was last written to the file.
+#[derive(Debug)]
+struct FileState {
+    content: Vec<u8>,
+    /// The modification time, in nanoseconds since 1970.
+    observed_at: u64,
 }
 
 impl Outages {
-    /// Begins with the records of earlier daemons. The history tells how those have ended.
+    /// Loads the records of earlier daemons. If the history shows that they left the cluster
+    /// cleanly, an outage since then counts as planned.
     pub(crate) fn new(state_dir: Option<&Path>, history: &History) -> Self {
         let path = state_dir.map(|directory| directory.join(FILE));
         let mut log = path.as_deref().and_then(load).unwrap_or_default();
         if history.shows_orderly_end_since(log.observed_at()) {
             log.note_orderly_shutdown();
         }
-        let written = Arc::new((log.stored(), log.observed_at()).into());
+        let written =
+            Arc::new(FileState { content: log.stored(), observed_at: log.observed_at() }.into());
         Self { path, log: log.into(), received: Lock::default(), written }
     }
 
@@ -76,7 +88,8 @@ impl Outages {
         self.received.lock().extend_from_slice(records);
     }
 
-    /// To be called before the snapshot for the next update is taken.
+    /// Merges the received records. Call this before taking the snapshot of the services with which
+    /// the log is updated next, so that the snapshot is not older than any record.
     pub(crate) fn merge_received(&self) {
         let received = std::mem::take(&mut *self.received.lock());
         self.log().merge(received);
@@ -98,24 +111,30 @@ impl Outages {
         let _stored = timeout(LAST_WRITE_MAX, self.store(Duration::ZERO)).await;
     }
 
-    /// Writes the file if its content has changed, or sets its time if that lags by more than this.
+    /// Writes the file if its content has changed. Otherwise this only updates the modification
+    /// time, if that lags by more than `lag_max`.
     async fn store(&self, lag_max: Duration) -> io::Result<()> {
         let (content, observed_at) = {
             let log = self.log();
             (log.stored(), log.observed_at())
         };
         // Without services, nothing is ever observed.
-        let Some(path) = self.path.clone().filter(|_| observed_at > 0) else { return Ok(()) };
+        if observed_at == 0 {
+            return Ok(());
+        }
+        let Some(path) = self.path.clone() else { return Ok(()) };
+
         let written = Arc::clone(&self.written);
         in_thread(move || {
             let mut written = written.lock();
-            let is_new = written.0 != content || !path.exists();
+            let is_new = written.content != content || !path.exists();
             if is_new {
                 FORMAT.write(&path, &checked_line::encode(&content))?;
             }
-            if is_new || Duration::from_nanos(observed_at.abs_diff(written.1)) > lag_max {
+            let lag = Duration::from_nanos(observed_at.abs_diff(written.observed_at));
+            if is_new || lag > lag_max {
                 File::open(path)?.set_modified(UNIX_EPOCH + Duration::from_nanos(observed_at))?;
-                *written = (content, observed_at);
+                *written = FileState { content, observed_at };
             }
             Ok(())
         })
@@ -136,7 +155,8 @@ pub(crate) mod tests {
     use cman_ipc::outages::{OutageKind, Sight};
     use cman_types::NodeId;
 
-    /// The records in the samples of release 0.6.0. Each kind and each sight occurs once.
+    /// The records in the samples of release 0.6.0. Each kind occurs once, and so does each
+    /// `Sight`, which says how the node learned of the outage.
     pub(crate) fn sample_outages() -> Vec<ServiceOutage> {
         let record = |number, kind, sight| ServiceOutage {
             service: "db".into(),
@@ -146,7 +166,7 @@ pub(crate) mod tests {
             until: (number < 3).then_some(1000 * number + 500),
             node: NodeId::new(1),
             node_name: "n1".into(),
-            next_node: NodeId::new(2).filter(|_| number < 3),
+            next_node: if number < 3 { NodeId::new(2) } else { None },
             cause: "cause".into(),
             sight,
             is_reported: number == 1,
@@ -158,7 +178,7 @@ pub(crate) mod tests {
         ]
     }
 
-    /// OU-05
+    /// An idle node must spare its disk (OU-05).
     #[tokio::test(flavor = "current_thread")]
     async fn an_unchanged_file_is_touched_once_a_minute_and_at_the_end() {
         let directory = tempfile::tempdir().unwrap();
@@ -185,7 +205,8 @@ pub(crate) mod tests {
         assert_eq!(stored_second(), 1150);
     }
 
-    /// OU-05: besides the records, the sample has the run of another service.
+    /// The file must survive an upgrade (OU-05). Besides the records, the sample notes that another
+    /// service was running.
     #[test]
     fn the_file_of_release_0_6_0_is_read_and_written_alike() {
         let stored = Path::new("../../testing/releases/0.6.0/outages");

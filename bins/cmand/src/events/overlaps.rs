@@ -1,7 +1,11 @@
-//! Keeps the [`OverlapLog`] in memory and on disk (OU-07).
+//! Keeps the [`OverlapLog`] in memory and in the file `overlaps` (OU-07).
 //!
-//! After its [format](crate::state_dir::file_format), the file has one line with a CRC-32 and the
-//! log in Base64.
+//! An *overlap* is a time in which a service or program ran on two nodes, because its old node was
+//! counted as fenced but had not stopped. The usual cause is a paused virtual machine. Each overlap
+//! raises an alarm until an operator clears it.
+//!
+//! After the name of its [format](crate::state_dir::file_format), the file has one line with a
+//! CRC-32 and the log in Base64.
 
 use crate::{
     blocking::in_thread, log::rate_limit::RateLimitedLog, state_dir::file_format::FileFormat,
@@ -34,9 +38,11 @@ pub(crate) struct Overlaps {
     path: Option<PathBuf>,
     log: Lock<OverlapLog>,
     changed: Notify,
-    /// The overlap to add for each protected program that the last notice has caught (FR-22).
+    /// Set when this node learns that it was counted as fenced. It is the template for the overlap
+    /// of each protected program that is then found still running (FR-22).
     pub(crate) program_overlap: Lock<Option<Overlap>>,
-    /// The epoch of the last fencing of this node that the witness has revealed (W-22).
+    /// The witness (a log on shared storage) keeps reporting that this node was fenced. This is the
+    /// epoch of the last such fencing that was handled, so that none is handled twice (W-22).
     pub(crate) judged_epoch: Lock<Option<Epoch>>,
 }
 
@@ -61,8 +67,8 @@ impl Overlaps {
 
     /// Adds overlaps that this node or another one has found.
     pub(crate) fn add(&self, overlaps: impl IntoIterator<Item = Overlap>, config: &Config) {
-        let news = self.log().merge(overlaps);
-        for overlap in news {
+        let changed = self.log().merge(overlaps);
+        for overlap in changed {
             if overlap.is_cleared {
                 tracing::info!("the alarm about an overlap of {} has been cleared", overlap.name);
             } else {
@@ -87,7 +93,8 @@ impl Overlaps {
         self.changed.notified().await;
     }
 
-    /// Writes the log to its file.
+    /// Writes the log to its file. After a failure this pauses, and then wakes [`Self::changed`] so
+    /// that the caller tries again.
     pub(crate) async fn store(&self, errors: &mut RateLimitedLog) {
         let Some(path) = self.path.clone() else { return };
         let content = checked_line::encode(&self.log().stored());
@@ -111,7 +118,7 @@ mod tests {
     /// The file as the first release with this format writes it. Later releases must read it.
     const FORMAT_1: &str = "cman-overlaps-1\nfcec9d2b AQJkYgcACQEBAg==\n";
 
-    /// OU-07
+    /// An alarm must survive an upgrade (OU-07).
     #[test]
     fn the_file_of_format_1_is_read_and_written_alike() {
         let overlap = Overlap {

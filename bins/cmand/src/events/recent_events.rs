@@ -4,14 +4,14 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 
 const EVENTS_MAX: usize = 1000;
-/// The limit for all events together. Their memory is locked, and a view event of a thousand nodes
-/// is long.
+/// The limit for all events together. The daemon's memory is locked in RAM, and a view event of a
+/// thousand nodes is long.
 const BYTES_MAX: usize = 1 << 20;
 
 /// Encoded events, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct RecentEvents {
-    /// Each with whether it is about a service.
+    /// Each event, and whether it is about a service.
     frames: VecDeque<(Bytes, bool)>,
     bytes: usize,
 }
@@ -23,12 +23,19 @@ impl RecentEvents {
         self.bytes += frame.len();
         self.frames.push_back((frame, is_of_service));
         while self.frames.len() > EVENTS_MAX || self.bytes > BYTES_MAX {
-            let mut of_services = self.frames.iter().enumerate().filter(|(_, frame)| frame.1);
-            let first = of_services.next().filter(|_| of_services.count() >= EVENTS_MAX / 2);
-            let index = first.map_or(0, |(index, _)| index);
-            let Some((oldest, _)) = self.frames.remove(index) else { return };
-            self.bytes -= oldest.len();
+            let Some((removed, _)) = self.frames.remove(self.index_to_remove()) else { return };
+            self.bytes -= removed.len();
         }
+    }
+
+    /// The oldest event about a service if services have more than their half, or else the oldest
+    /// event of all.
+    fn index_to_remove(&self) -> usize {
+        let service_events = self.frames.iter().filter(|(_, is_of_service)| *is_of_service);
+        if service_events.count() <= EVENTS_MAX / 2 {
+            return 0;
+        }
+        self.frames.iter().position(|(_, is_of_service)| *is_of_service).unwrap_or(0)
     }
 
     /// All stored events, oldest first.
@@ -41,6 +48,10 @@ impl RecentEvents {
 mod tests {
     use super::*;
 
+    const OF_SERVICE: bool = true;
+    const OF_CLUSTER: bool = false;
+
+    /// The number of events, and their total size.
     fn kept(events: &RecentEvents) -> (usize, usize) {
         (events.frames().len(), events.frames().iter().map(Bytes::len).sum())
     }
@@ -49,7 +60,7 @@ mod tests {
     fn latest_thousand_events_are_kept_in_order() {
         let mut events = RecentEvents::default();
         for number in 0_u32..1500 {
-            events.push(number.to_le_bytes().to_vec().into(), false);
+            events.push(number.to_le_bytes().to_vec().into(), OF_CLUSTER);
         }
         assert_eq!(kept(&events), (1000, 4000));
         assert_eq!(events.frames()[0], 500_u32.to_le_bytes().as_slice());
@@ -59,8 +70,10 @@ mod tests {
     #[test]
     fn a_service_that_keeps_crashing_displaces_no_fencing() {
         let mut events = RecentEvents::default();
-        events.push(Bytes::from_static(b"fenced"), false);
-        (0..3000).for_each(|_| events.push(Bytes::from_static(b"crash"), true));
+        events.push(Bytes::from_static(b"fenced"), OF_CLUSTER);
+        for _ in 0..3000 {
+            events.push(Bytes::from_static(b"crash"), OF_SERVICE);
+        }
         assert_eq!((events.frames().len(), &*events.frames()[0]), (1000, &b"fenced"[..]));
     }
 
@@ -68,11 +81,15 @@ mod tests {
     fn long_events_stay_within_the_memory_limit() {
         let mut events = RecentEvents::default();
         let long = Bytes::from(vec![7; 300 << 10]);
-        (0..5).for_each(|_| events.push(long.clone(), false));
+        for _ in 0..5 {
+            events.push(long.clone(), OF_CLUSTER);
+        }
         assert_eq!(kept(&events), (3, 900 << 10));
-        events.push(Bytes::from_static(b"short"), false);
+
+        events.push(Bytes::from_static(b"short"), OF_CLUSTER);
         assert_eq!(kept(&events).0, 4);
-        events.push(Bytes::from(vec![7; BYTES_MAX]), false);
+
+        events.push(Bytes::from(vec![7; BYTES_MAX]), OF_CLUSTER);
         assert_eq!(kept(&events), (1, BYTES_MAX));
     }
 }

@@ -1,13 +1,15 @@
 //! Decides when programs of the corosync interface are notified of a ring, and in which order.
 //!
-//! A view becomes a ring when the node has installed it and its state transfer has ended (G-22): by
-//! then all groups have reported their changes. The two facts may arrive in either order. A view
-//! that ends before never becomes a ring. Successive views with the same members are one ring, for
-//! example when votes change. The epoch of the first one is the sequence number of the ring, so
-//! rings have the same id on all members, and ids only grow.
+//! A *ring* is corosync's term for a membership, and cman's own term is *view*. Successive views
+//! with the same members are one ring, for example when only votes change. A ring takes its id from
+//! its first view, so it has the same id on all members, and ids only grow.
+//!
+//! A view is reported as a ring when the node has installed it and its state transfer has ended,
+//! because by then all process groups have reported their changes (G-22). These two events may
+//! arrive in either order. A view that is replaced before its transfer ends is never reported.
 //!
 //! Before its first view the node is alone in ring 0, for as long as others delay or refuse it.
-//! With corosync, too, a node is always in its own ring, and Pacemaker ends if it is not.
+//! With corosync, too, a node is always in its own ring, and Pacemaker exits if it is not.
 
 use cman_ipc::{CorosyncEvent, corosync::Ring};
 use cman_node::ViewEvent;
@@ -15,7 +17,7 @@ use cman_types::{Epoch, MemberId, NodeId, View, ViewId};
 
 #[derive(Debug, Default)]
 pub(crate) struct RingChanges {
-    /// The installed view and its ring, until its state transfer has ended.
+    /// The installed view and the id of its ring, until its state transfer has ended.
     pending: Option<(View, ViewId)>,
     /// The view whose state transfer ended last.
     synced: Option<ViewId>,
@@ -24,13 +26,14 @@ pub(crate) struct RingChanges {
     /// The members of the last ring that have been in one view with this node ever since.
     stayed: Vec<MemberId>,
     ring: Ring,
-    /// Whether the node has quorum, and what was reported.
+    /// Whether the node has quorum.
     quorate: bool,
+    /// What programs were last told about quorum.
     reported_quorate: bool,
     /// `None` before the node has counted votes.
     expected_votes: Option<u32>,
-    /// The ring for which the quorum device may vote, and the view with which it begins: the last
-    /// one that was installed or proposed.
+    /// The ring for which the quorum device may vote, and the id of its first view. It is the last
+    /// ring that was installed or proposed.
     device_ring: Option<(ViewId, Ring)>,
 }
 
@@ -51,8 +54,8 @@ impl RingChanges {
         (self.ring.coordinator, self.ring.epoch) == (Some(view.coordinator.node), view.epoch)
     }
 
-    /// The node has installed a view. `has_quorum`: whether it has quorum at this moment. A loss is
-    /// reported with the ring, although its own event comes later.
+    /// The node has installed a view. If it has lost quorum by now (`has_quorum`), the ring is
+    /// reported without quorum, although the node's quorum event only comes later.
     pub(crate) fn on_view(&mut self, event: &ViewEvent, has_quorum: bool) -> Vec<CorosyncEvent> {
         self.quorate &= has_quorum;
         let ViewEvent { view, ring, transitional, .. } = event;
@@ -71,18 +74,23 @@ impl RingChanges {
     /// The node has gained or lost quorum, or has counted votes again. A loss is reported at once.
     /// A gain between two rings is reported with the next ring.
     pub(crate) fn on_quorum(&mut self, quorate: bool, expected_votes: u32) -> Vec<CorosyncEvent> {
+        let mut events = Vec::new();
         let before = self.expected_votes.replace(expected_votes);
-        let votes_changed = before.is_some_and(|before| before != expected_votes);
-        let votes = votes_changed.then_some(CorosyncEvent::ExpectedVotes(expected_votes));
+        if before.is_some_and(|before| before != expected_votes) {
+            events.push(CorosyncEvent::ExpectedVotes(expected_votes));
+        }
+
         self.quorate = quorate;
         let is_new = quorate != self.reported_quorate;
         let may_report = !quorate || self.pending.is_none();
-        let quorum = (is_new && may_report).then(|| self.report_quorum());
-        votes.into_iter().chain(quorum).collect()
+        if is_new && may_report {
+            events.push(self.report_quorum());
+        }
+        events
     }
 
-    /// A ballot is under way for which the quorum device should vote. Returns the ring that it
-    /// would begin.
+    /// A new view has been proposed in a ballot, and the quorum device is asked to vote for it.
+    /// Returns the ring that this view would begin.
     pub(crate) fn on_device_asked(&mut self, ballot: ViewId, members: &[NodeId]) -> Ring {
         let ring = ring_of(ballot, members.to_vec());
         self.device_ring = Some((ballot, ring.clone()));
@@ -96,7 +104,8 @@ impl RingChanges {
         self.device_ring.as_ref().filter(|(_, known)| is_same(known)).map(|(view, _)| *view)
     }
 
-    /// Events of the node were lost. Nothing of the next ring counts as known.
+    /// Some events of the node were lost, so it is unknown which members have stayed. The next ring
+    /// therefore reports all its members as joined.
     pub(crate) fn on_events_lost(&mut self, quorate: bool) {
         let ring = std::mem::take(&mut self.ring);
         *self = Self { ring, quorate, reported_quorate: quorate, ..Self::default() };
@@ -109,19 +118,23 @@ impl RingChanges {
             return Vec::new();
         };
         if self.began_with(ring) {
+            // The ring continues, so only quorum may have changed.
             let is_due = self.quorate != self.reported_quorate;
-            return is_due.then(|| self.report_quorum()).into_iter().collect();
+            return if is_due { vec![self.report_quorum()] } else { Vec::new() };
         }
+
         let members: Vec<MemberId> = view.ids().collect();
         let without_stayed = |ids: &[MemberId]| -> Vec<NodeId> {
             let changed = ids.iter().filter(|id| !self.stayed.contains(id));
             changed.map(|id| id.node).collect()
         };
-        let (mut joined, left) = (without_stayed(&members), without_stayed(&self.members));
+        let mut joined = without_stayed(&members);
+        let left = without_stayed(&self.members);
         if self.ring.epoch == Epoch(0) {
-            // The node itself was there before.
+            // This node was already in ring 0, so it has not joined.
             joined.retain(|node| !self.ring.members.contains(node));
         }
+
         self.ring = ring_of(ring, view.nodes().collect());
         self.stayed.clone_from(&members);
         self.members = members;
@@ -147,7 +160,8 @@ mod tests {
     use crate::events::test_support::{id, view};
     use cman_node::Event;
 
-    /// Installs a view of these members, given as node and incarnation.
+    /// Installs a view of these members, given as node and incarnation. `stayed` lists the nodes
+    /// that come from the previous view together with node 1. Returns the notifications.
     fn install(
         changes: &mut RingChanges,
         epoch: u64,
@@ -160,11 +174,14 @@ mod tests {
         texts(changes.on_view(&event, true))
     }
 
-    fn sync(changes: &mut RingChanges, epoch: u64, coordinator: (u32, u64)) -> Vec<String> {
-        let coordinator = id(coordinator.0, coordinator.1);
+    /// Ends the state transfer of the view with this epoch. Returns the notifications.
+    fn sync(changes: &mut RingChanges, epoch: u64) -> Vec<String> {
+        let coordinator = id(1, 1);
         texts(changes.on_synced(ViewId { epoch: Epoch(epoch), coordinator }))
     }
 
+    /// Each event as text, with the epoch of its ring. `+` precedes the nodes that joined, and `-`
+    /// those that left.
     fn texts(events: Vec<CorosyncEvent>) -> Vec<String> {
         let list = |nodes: &[NodeId]| {
             nodes.iter().map(|node| node.to_string()).collect::<Vec<_>>().join(" ")
@@ -187,7 +204,7 @@ mod tests {
     fn ring_of_three() -> RingChanges {
         let mut changes = RingChanges::new(id(1, 1).node);
         install(&mut changes, 5, &[(1, 1), (2, 1), (3, 1)], &[1]);
-        sync(&mut changes, 5, (1, 1));
+        sync(&mut changes, 5);
         assert_eq!(texts(changes.on_quorum(true, 3)), ["quorum 5: true"]);
         changes
     }
@@ -199,14 +216,14 @@ mod tests {
         assert_eq!((&*ring.members, quorate), (&[id(1, 1).node][..], false));
         assert_eq!(install(&mut changes, 5, &[(1, 1), (2, 1)], &[1]), [""; 0]);
         let expected = ["ring 5: 1 2", "nodes 5: +2 -", "quorum 5: false"];
-        assert_eq!(sync(&mut changes, 5, (1, 1)), expected);
+        assert_eq!(sync(&mut changes, 5), expected);
     }
 
     /// After the loss of a node there is no state transfer: its end is reported before the view.
     #[test]
     fn view_and_end_of_the_transfer_may_come_in_either_order() {
         let mut changes = ring_of_three();
-        assert_eq!(sync(&mut changes, 6, (1, 1)), [""; 0]);
+        assert_eq!(sync(&mut changes, 6), [""; 0]);
         let expected = ["ring 6: 1 2", "nodes 6: + -3", "quorum 6: true"];
         assert_eq!(install(&mut changes, 6, &[(1, 1), (2, 1)], &[1, 2]), expected);
     }
@@ -218,7 +235,7 @@ mod tests {
         assert_eq!(install(&mut changes, 7, &[(1, 1), (2, 1), (3, 1)], &[1, 2]), [""; 0]);
         // Node 3 was in another view for a while.
         let expected = ["ring 7: 1 2 3", "nodes 7: +3 -3", "quorum 7: true"];
-        assert_eq!(sync(&mut changes, 7, (1, 1)), expected);
+        assert_eq!(sync(&mut changes, 7), expected);
     }
 
     /// Votes change in a view of their own.
@@ -229,12 +246,14 @@ mod tests {
         let Event::View(mut event) = view(6, &members, &[1, 2, 3]) else { panic!("no view") };
         event.ring.epoch = Epoch(5);
         assert_eq!(texts(changes.on_view(&event, true)), [""; 0]);
+
         assert_eq!(texts(changes.on_quorum(false, 9)), ["votes 9", "quorum 5: false"]);
         assert_eq!(texts(changes.on_quorum(true, 9)), [""; 0]);
-        assert_eq!(sync(&mut changes, 6, (1, 1)), ["quorum 5: true"]);
+        assert_eq!(sync(&mut changes, 6), ["quorum 5: true"]);
+
         install(&mut changes, 7, &[(1, 1), (2, 1)], &[1, 2]);
         let expected = ["ring 7: 1 2", "nodes 7: + -3", "quorum 7: true"];
-        assert_eq!(sync(&mut changes, 7, (1, 1)), expected);
+        assert_eq!(sync(&mut changes, 7), expected);
     }
 
     #[test]
@@ -242,7 +261,7 @@ mod tests {
         let mut changes = ring_of_three();
         install(&mut changes, 6, &[(1, 1), (2, 2), (3, 1)], &[1, 3]);
         let expected = ["ring 6: 1 2 3", "nodes 6: +2 -2", "quorum 6: true"];
-        assert_eq!(sync(&mut changes, 6, (1, 1)), expected);
+        assert_eq!(sync(&mut changes, 6), expected);
     }
 
     #[test]
@@ -253,18 +272,20 @@ mod tests {
         assert_eq!(texts(changes.on_quorum(false, 3)), [""; 0]);
         assert_eq!(texts(changes.on_quorum(true, 3)), [""; 0]);
         let expected = ["ring 6: 1 2 3", "nodes 6: +3 -3", "quorum 6: true"];
-        assert_eq!(sync(&mut changes, 6, (1, 1)), expected);
+        assert_eq!(sync(&mut changes, 6), expected);
+
         assert_eq!(texts(changes.on_quorum(false, 3)), ["quorum 6: false"]);
         assert_eq!(texts(changes.on_quorum(true, 3)), ["quorum 6: true"]);
     }
 
-    ///
+    /// A quorum device votes for only one ring at a time.
     #[test]
     fn device_votes_for_the_last_ring_that_was_proposed_or_installed() {
         let mut changes = ring_of_three();
         let old = changes.current().0.clone();
         let view = |epoch| ViewId { epoch: Epoch(epoch), coordinator: id(1, 1) };
         assert_eq!(changes.device_ballot(&old), Some(view(5)));
+
         let next = changes.on_device_asked(view(6), &[id(1, 1).node]);
         assert_eq!(
             (changes.device_ballot(&old), changes.device_ballot(&next)),
@@ -287,6 +308,6 @@ mod tests {
         assert_eq!(changes.current().0.epoch.0, 5);
         install(&mut changes, 6, &[(1, 1), (2, 1)], &[1, 2]);
         let expected = ["ring 6: 1 2", "nodes 6: +1 2 -", "quorum 6: true"];
-        assert_eq!(sync(&mut changes, 6, (1, 1)), expected);
+        assert_eq!(sync(&mut changes, 6), expected);
     }
 }

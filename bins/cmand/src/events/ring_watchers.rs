@@ -1,7 +1,16 @@
-//! Clients of the corosync interface that are notified of rings and quorum.
+//! Notifies clients of the corosync interface of rings (corosync's term for memberships) and of
+//! quorum. [`RingChanges`] decides what is reported when, and this module decides who receives it.
 //!
-//! The client thread sends these notifications between the events of groups, so each client
-//! receives them in the order of the node.
+//! There are two kinds of clients:
+//!
+//! - Those that *track votes*, such as the program of a quorum device, subscribe to the topics
+//!   `Voters` and `Votes`. They see all members. They also learn of a ring while it is only
+//!   proposed, so that the device can vote for it in time.
+//! - The others, such as Pacemaker, subscribe to `Nodes` and `Quorum`. They do not see nodes that
+//!   only vote and run no services, because Pacemaker would wait for its programs to start there.
+//!
+//! One thread sends these notifications and the events of process groups, so each client receives
+//! them in the order in which they happened.
 
 use super::{
     ring_changes::RingChanges,
@@ -22,26 +31,29 @@ pub(crate) struct RingWatchers(Lock<Inner>);
 struct Inner {
     subscribers: Subscribers,
     changes: RingChanges,
-    /// The ring that clients which track votes know from its ballot.
+    /// The last proposed ring of which the clients that track votes were told.
     proposed: Option<Ring>,
-    /// When the program of the quorum device was last told quorum again.
+    /// When [`RingWatchers::repeat_quorum`] last sent something.
     repeated_at: Instant,
-    /// Nodes that only vote. Pacemaker would wait for them until its programs run there, too.
+    /// The nodes that only vote.
     only_voting: NodeSet,
 }
 
 impl RingWatchers {
     /// For a node that has no view yet.
     pub(crate) fn new(own_node: NodeId, subscribers: Subscribers) -> Self {
-        let (changes, only_voting) = (RingChanges::new(own_node), NodeSet::default());
-        Self(
-            Inner { subscribers, changes, proposed: None, repeated_at: Instant::ZERO, only_voting }
-                .into(),
-        )
+        let inner = Inner {
+            subscribers,
+            changes: RingChanges::new(own_node),
+            proposed: None,
+            repeated_at: Instant::ZERO,
+            only_voting: NodeSet::default(),
+        };
+        Self(inner.into())
     }
 
-    /// Clients that do not track votes do not see the nodes that only vote. They learn at once when
-    /// that changes.
+    /// A configuration may change which nodes only vote. To clients that do not track votes, those
+    /// nodes then appear to join or leave at once.
     pub(crate) fn on_configuration(&self, config: &Config) {
         let only_voting = config.nodes.iter().filter(|node| node.votes_only);
         let only_voting: NodeSet = only_voting.map(|node| node.id).collect();
@@ -50,24 +62,36 @@ impl RingWatchers {
         if before == only_voting {
             return;
         }
+
         let (ring, quorate) = inner.changes.current();
-        let in_one = |one: &NodeSet, other: &NodeSet| -> Vec<NodeId> {
+        let members_only_in = |one: &NodeSet, other: &NodeSet| -> Vec<NodeId> {
             let members = ring.members.iter().copied();
             members.filter(|&node| one.contains(node) && !other.contains(node)).collect()
         };
-        let (joined, left) = (in_one(&before, &only_voting), in_one(&only_voting, &before));
-        inner.publish(Topic::Nodes, CorosyncEvent::Nodes { ring: inner.shown(ring), joined, left });
-        inner.publish(Topic::Quorum, CorosyncEvent::Quorum { quorate, ring: inner.shown(ring) });
+        let joined = members_only_in(&before, &only_voting);
+        let left = members_only_in(&only_voting, &before);
+        inner.publish(
+            Topic::Nodes,
+            CorosyncEvent::Nodes { ring: inner.visible_ring(ring), joined, left },
+        );
+        inner.publish(
+            Topic::Quorum,
+            CorosyncEvent::Quorum { quorate, ring: inner.visible_ring(ring) },
+        );
     }
 
     pub(crate) fn current_ring(&self) -> Ring {
         self.0.lock().changes.current().0.clone()
     }
 
-    /// Sends the current quorum to a client, and with `nodes` the members before that. With `votes`
-    /// the client sees the nodes that only vote.
-    pub(crate) fn send_current(&self, client: &ClientQueue, nodes: bool, votes: bool) {
-        self.0.lock().send_current(client, nodes, votes);
+    /// Sends the current quorum to a client, preceded by the members if `with_members` is set.
+    pub(crate) fn send_current(
+        &self,
+        client: &ClientQueue,
+        with_members: bool,
+        tracks_votes: bool,
+    ) {
+        self.0.lock().send_current(client, with_members, tracks_votes);
     }
 
     /// Sends the current quorum to the program of the quorum device, at most once per `pause`.
@@ -75,16 +99,18 @@ impl RingWatchers {
         let mut inner = self.0.lock();
         if now.since(inner.repeated_at) >= pause {
             inner.repeated_at = now;
-            inner.send_current(program, false, true);
+            let with_members = false;
+            let tracks_votes = true;
+            inner.send_current(program, with_members, tracks_votes);
         }
     }
 
-    /// Sends the notifications for an event of the node, which has quorum now or not.
+    /// Sends the notifications for an event of the node. `has_quorum` is the node's state now.
     pub(crate) fn on_event(&self, event: &Event, has_quorum: bool) {
         let mut inner = self.0.lock();
         let events = match event {
             Event::View(event) => {
-                inner.recall_failed_ballot(event.ring);
+                inner.retract_failed_proposal(event.ring);
                 inner.changes.on_view(event, has_quorum)
             }
             // One of the clients that track votes may be the program of the quorum device.
@@ -96,13 +122,17 @@ impl RingWatchers {
             Event::Quorum { quorate, expected, .. } => inner.changes.on_quorum(*quorate, *expected),
             _ => return,
         };
-        events.into_iter().for_each(|event| inner.notify(event));
+        for event in events {
+            inner.notify(event);
+        }
     }
 
     /// The state transfer of a view has ended.
     pub(crate) fn on_synced(&self, view: ViewId) {
         let mut inner = self.0.lock();
-        inner.changes.on_synced(view).into_iter().for_each(|event| inner.notify(event));
+        for event in inner.changes.on_synced(view) {
+            inner.notify(event);
+        }
     }
 
     /// The view with which a ring begins, if the quorum device may vote for that ring now.
@@ -117,35 +147,38 @@ impl RingWatchers {
 }
 
 impl Inner {
-    fn send_current(&self, client: &ClientQueue, nodes: bool, votes: bool) {
+    fn send_current(&self, client: &ClientQueue, with_members: bool, tracks_votes: bool) {
         let (ring, quorate) = self.changes.current();
-        let ring = if votes { ring.clone() } else { self.shown(ring) };
-        if nodes {
+        let ring = if tracks_votes { ring.clone() } else { self.visible_ring(ring) };
+        if with_members {
             client.send(&Message::Corosync(members_of(ring.clone())));
         }
         client.send(&Message::Corosync(CorosyncEvent::Quorum { quorate, ring }));
     }
 
-    /// If the last ring goes on, clients that know the ring of a failed ballot learn it again: the
-    /// quorum device could not vote otherwise.
-    fn recall_failed_ballot(&mut self, next: ViewId) {
+    /// A view of the ring `next` is being installed. If that continues the current ring, a proposal
+    /// of another ring has failed. The clients that were told of the proposal are then sent the
+    /// current ring again, because the quorum device would otherwise keep voting for the wrong one.
+    fn retract_failed_proposal(&mut self, next: ViewId) {
         let ring = self.changes.current().0.clone();
-        let goes_on = self.changes.began_with(next);
-        if goes_on && self.proposed.take().is_some_and(|proposed| proposed != ring) {
+        let ring_continues = self.changes.began_with(next);
+        if ring_continues && self.proposed.take().is_some_and(|proposed| proposed != ring) {
             self.publish(Topic::Voters, members_of(ring));
         }
     }
 
-    /// Sends an event to all clients, to each as it has requested it.
+    /// Sends an event to both kinds of clients, to each in the form that it may see.
     fn notify(&self, event: CorosyncEvent) {
         match &event {
             CorosyncEvent::Ring(_) => self.publish(Topic::Rings, event),
             CorosyncEvent::Nodes { ring, joined, left } => {
-                let (joined, left) = (self.working(joined), self.working(left));
+                let joined = self.visible_nodes(joined);
+                let left = self.visible_nodes(left);
                 self.publish(
                     Topic::Nodes,
-                    CorosyncEvent::Nodes { ring: self.shown(ring), joined, left },
+                    CorosyncEvent::Nodes { ring: self.visible_ring(ring), joined, left },
                 );
+                // The clients that track votes may know this ring from its proposal already.
                 if Some(ring) != self.proposed.as_ref() {
                     self.publish(Topic::Voters, event);
                 }
@@ -153,7 +186,7 @@ impl Inner {
             &CorosyncEvent::Quorum { quorate, ref ring } => {
                 self.publish(
                     Topic::Quorum,
-                    CorosyncEvent::Quorum { quorate, ring: self.shown(ring) },
+                    CorosyncEvent::Quorum { quorate, ring: self.visible_ring(ring) },
                 );
                 self.publish(Topic::Votes, event);
             }
@@ -166,15 +199,16 @@ impl Inner {
     }
 
     /// The ring without the nodes that only vote.
-    fn shown(&self, ring: &Ring) -> Ring {
-        Ring { members: self.working(&ring.members), ..*ring }
+    fn visible_ring(&self, ring: &Ring) -> Ring {
+        Ring { members: self.visible_nodes(&ring.members), ..*ring }
     }
 
-    fn working(&self, nodes: &[NodeId]) -> Vec<NodeId> {
+    fn visible_nodes(&self, nodes: &[NodeId]) -> Vec<NodeId> {
         nodes.iter().copied().filter(|&node| !self.only_voting.contains(node)).collect()
     }
 }
 
+/// An event that only lists the members of a ring.
 const fn members_of(ring: Ring) -> CorosyncEvent {
     CorosyncEvent::Nodes { ring, joined: Vec::new(), left: Vec::new() }
 }
@@ -184,7 +218,7 @@ mod tests {
     use super::*;
     use crate::events::test_support::{client, id, received, view};
 
-    /// A cluster of three nodes, the last of which only votes or does not.
+    /// A cluster of three nodes. If `votes_only` is 1, n3 only votes.
     fn config(votes_only: u8) -> Config {
         let text = format!(
             "<cluster name=\"a\" config_version=\"1\"><clusternodes>\
@@ -195,7 +229,7 @@ mod tests {
         cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config
     }
 
-    /// The members in each event since the last call.
+    /// The number of members in each event since the last call.
     fn members(queue: &ClientQueue) -> Vec<usize> {
         let count = |message| match message {
             Message::Corosync(CorosyncEvent::Nodes { ring, .. }) => ring.members.len(),
@@ -211,16 +245,20 @@ mod tests {
         let rings = RingWatchers::new(id(1, 1).node, subscribers.clone());
         let device = client("device");
         subscribers.set(Topic::Voters, &device, true);
+
         let nodes = [id(1, 1)];
         let first = ViewId { epoch: cman_types::Epoch(5), coordinator: nodes[0] };
         rings.on_event(&view(5, &nodes, &[1]), true);
         rings.on_synced(first);
+
+        // A view with a second node is proposed, but the next view continues the first ring.
         let ballot = ViewId { epoch: cman_types::Epoch(6), ..first };
         let joined = vec![id(1, 1).node, id(2, 1).node];
         rings.on_event(&Event::DeviceAsked { ballot, members: joined }, true);
         let Event::View(mut same) = view(7, &nodes, &[1]) else { panic!("no view") };
         same.ring = first;
         rings.on_event(&Event::View(same), true);
+
         assert_eq!(members(&device), [1, 2, 1]);
         assert_eq!(rings.device_ballot(&rings.current_ring()), Some(first));
     }
@@ -230,17 +268,21 @@ mod tests {
         let subscribers = Subscribers::default();
         let rings = RingWatchers::new(id(1, 1).node, subscribers.clone());
         rings.on_configuration(&config(1));
-        let (pacemaker, device) = (client("pacemaker"), client("device"));
-        for (shown, all) in [(Topic::Nodes, Topic::Voters), (Topic::Quorum, Topic::Votes)] {
-            subscribers.set(shown, &pacemaker, true);
+        let pacemaker = client("pacemaker");
+        let device = client("device");
+        for (filtered, all) in [(Topic::Nodes, Topic::Voters), (Topic::Quorum, Topic::Votes)] {
+            subscribers.set(filtered, &pacemaker, true);
             subscribers.set(all, &device, true);
         }
+
         let nodes = [1, 2, 3].map(|node| id(node, 1));
         rings.on_event(&view(5, &nodes, &[1]), true);
         rings.on_synced(ViewId { epoch: cman_types::Epoch(5), coordinator: nodes[0] });
         assert_eq!((members(&pacemaker), members(&device)), (vec![2, 2], vec![3, 3]));
+
         rings.on_configuration(&config(0));
         assert_eq!((members(&pacemaker), members(&device)), (vec![3, 3], vec![]));
+
         rings.on_configuration(&config(0));
         assert!(members(&pacemaker).is_empty());
     }

@@ -38,18 +38,20 @@ pub(crate) struct ShutdownVote {
 #[derive(Debug, Default)]
 struct State {
     open: Option<OpenVote>,
-    /// Whether the node is leaving: a vote was successful, or none was needed.
+    /// Whether it is decided that the node leaves, after a vote or without one.
     is_leaving: bool,
-    /// Whether a client has forced that.
+    /// Whether the departure is forced, so that it does not wait for other nodes.
     is_forced: bool,
-    /// Whether the node has begun to wait for other nodes (LK-17).
+    /// Whether the node has begun to wait for other nodes to stop their work, because its departure
+    /// will end their quorum (LK-17).
     awaits_others: bool,
 }
 
 #[derive(Debug)]
 struct OpenVote {
     request: LeaveRequest,
-    /// The name and the answer of each client that was asked and is still connected.
+    /// For each client that was asked and is still connected: its name, and whether it agrees, or
+    /// `None` until it answers.
     answers: BTreeMap<ClientId, (String, Option<bool>)>,
     deadline: Instant,
 }
@@ -81,12 +83,16 @@ pub(crate) struct Objections {
 
 impl ShutdownVote {
     pub(crate) fn new(subscribers: Subscribers) -> Self {
-        let (state, changed, last_reply) = Default::default();
-        Self { subscribers, state, changed, last_reply }
+        Self {
+            subscribers,
+            state: Lock::default(),
+            changed: Notify::new(),
+            last_reply: watch::Sender::default(),
+        }
     }
 
-    /// Whether a client takes part in later votes. A new voter joins an open vote, and a former one
-    /// remains in it.
+    /// Registers or unregisters a client as a voter. If a vote is open, a new voter is asked at
+    /// once, and a former voter still has to answer.
     pub(crate) fn set_voter(&self, client: &Arc<ClientQueue>, on: bool) {
         self.subscribers.set(Topic::ShutdownVote, client, on);
         if on && let Some(vote) = &mut self.state.lock().open {
@@ -94,11 +100,8 @@ impl ShutdownVote {
         }
     }
 
-    /// Asks the voters, which must answer within `limit`. Dropping the future cancels the vote. It
-    /// never completes if [`Self::decide_to_leave`] overrules the vote.
-    ///
-    /// # Errors
-    /// A vote is open, or the node is leaving already.
+    /// Asks the voters, which must answer within `limit`. Dropping the future cancels the vote. The
+    /// future never completes if [`Self::decide_to_leave`] overrules the vote.
     pub(crate) async fn hold(
         &self,
         request: LeaveRequest,
@@ -106,15 +109,21 @@ impl ShutdownVote {
     ) -> Result<Objections, VoteConflict> {
         let deadline = Instant::now() + limit;
         let _guard = self.open(OpenVote { request, answers: BTreeMap::new(), deadline })?;
+
         let is_waiting = || self.state.lock().open.as_ref().is_some_and(OpenVote::lacks_answers);
         while is_waiting() && timeout_at(deadline, self.changed.notified()).await.is_ok() {}
+
         let vote = self.state.lock().open.take();
         let Some(OpenVote { answers, .. }) = vote else { return pending().await };
-        let programs = |answer| {
+        let programs_with = |answer| {
             let voters = answers.values().filter(|(_, given)| *given == answer);
             voters.map(|(program, _)| program.clone()).collect()
         };
-        Ok(Objections { objected: programs(Some(false)), unanswered: programs(None), limit })
+        Ok(Objections {
+            objected: programs_with(Some(false)),
+            unanswered: programs_with(None),
+            limit,
+        })
     }
 
     fn open(&self, mut vote: OpenVote) -> Result<VoteGuard<'_>, VoteConflict> {
@@ -125,6 +134,7 @@ impl ShutdownVote {
         if state.open.is_some() {
             return Err(VoteConflict::VoteOpen);
         }
+
         self.subscribers.each(Topic::ShutdownVote, |client| vote.ask(client));
         state.open = Some(vote);
         Ok(VoteGuard(&self.state))
@@ -161,7 +171,7 @@ impl ShutdownVote {
         !std::mem::replace(&mut state.is_leaving, true)
     }
 
-    /// Records a request for a departure that is decided. It may force one that was not forced.
+    /// Marks the departure as forced if the node is already leaving and the request says `anyway`.
     pub(crate) fn note_request(&self, request: LeaveRequest) {
         let mut state = self.state.lock();
         state.is_forced |= state.is_leaving && request.anyway;
@@ -181,7 +191,7 @@ impl ShutdownVote {
         self.last_reply.send_replace(Some(reply));
     }
 
-    /// Waits for that reply.
+    /// Waits until [`Self::set_last_reply`] has been called, and returns that reply.
     pub(crate) async fn last_reply(&self) -> Option<Reply> {
         self.last_reply.subscribe().wait_for(Option::is_some).await.ok()?.clone()
     }

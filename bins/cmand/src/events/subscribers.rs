@@ -1,4 +1,7 @@
-//! Which client receives which events, for all interfaces.
+//! The table of which client has subscribed to which events.
+//!
+//! It serves all three client interfaces: cman's own, the *classic* one of `libcman`, and that of
+//! corosync's libraries, which calls a membership a *ring*.
 
 use crate::clients::queue::{ClientId, ClientQueue, encode_frame};
 use cman_io::lock::Lock;
@@ -22,7 +25,7 @@ pub(crate) enum Topic {
     Rings,
     /// Corosync interface: the members of each ring, without the nodes that only vote.
     Nodes,
-    /// Corosync interface: quorum, without these nodes.
+    /// Corosync interface: changes of quorum, without the nodes that only vote.
     Quorum,
     /// Corosync interface: all members of each ring, and of ballots that wait for a quorum device.
     Voters,
@@ -32,7 +35,7 @@ pub(crate) enum Topic {
 
 type Clients = BTreeMap<ClientId, Arc<ClientQueue>>;
 
-/// Clones are the same table.
+/// Clones share the same table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Subscribers(Arc<Lock<BTreeMap<Topic, Clients>>>);
 
@@ -50,7 +53,9 @@ impl Subscribers {
 
     /// Ends all subscriptions of a client.
     pub(crate) fn remove(&self, client: ClientId) {
-        self.0.lock().values_mut().for_each(|clients| drop(clients.remove(&client)));
+        for clients in self.0.lock().values_mut() {
+            clients.remove(&client);
+        }
     }
 
     /// Sends an event to the subscribers of a topic. Those whose queue is full are disconnected.
@@ -72,7 +77,9 @@ impl Subscribers {
     /// Calls `action` for each subscriber of a topic.
     pub(super) fn each(&self, topic: Topic, mut action: impl FnMut(&ClientQueue)) {
         let topics = self.0.lock();
-        topics.get(&topic).into_iter().flatten().for_each(|(_, client)| action(client));
+        for (_, client) in topics.get(&topic).into_iter().flatten() {
+            action(client);
+        }
     }
 }
 
@@ -87,16 +94,20 @@ mod tests {
     use cman_types::NodeId;
 
     fn event(bytes: usize) -> Message {
-        let (node, payload) = (NodeId::new(1).unwrap(), vec![7; bytes].into());
+        let node = NodeId::new(1).unwrap();
+        let payload = vec![7; bytes].into();
         Message::Notice(Notice::PortMessage { node, port: 1, payload })
     }
 
     #[test]
     fn only_the_slow_subscriber_is_disconnected() {
-        let (subscribers, slow, quick) = (Subscribers::default(), client("a"), client("b"));
+        let subscribers = Subscribers::default();
+        let slow = client("a");
+        let quick = client("b");
         for queue in [&slow, &quick, &quick] {
             subscribers.set(Topic::Cluster, queue, true);
         }
+
         let event = event(64 << 10);
         let mut published = 0;
         while slow.state() == ConnectionState::Open {
@@ -104,19 +115,29 @@ mod tests {
             published += 1;
             assert!(received(&quick) == [event.clone()], "once, also after two subscriptions");
         }
+
         assert!(published > 16);
         assert!(matches!(received(&slow)[..], [Message::Reply(_)]), "only the reason");
     }
 
     #[test]
     fn events_arrive_for_the_topics_of_a_client_while_it_is_connected() {
-        let (subscribers, client) = (Subscribers::default(), client("a"));
+        let subscribers = Subscribers::default();
+        let client = client("a");
         let topics = [Topic::State, Topic::Views, Topic::Rings];
-        let publish = || (1..).zip(topics).for_each(|(n, to)| subscribers.publish(to, &event(n)));
-        topics.into_iter().for_each(|topic| subscribers.set(topic, &client, true));
+        let publish = || {
+            for (size, topic) in (1..).zip(topics) {
+                subscribers.publish(topic, &event(size));
+            }
+        };
+
+        for topic in topics {
+            subscribers.set(topic, &client, true);
+        }
         subscribers.set(Topic::Views, &client, false);
         publish();
         assert_eq!(received(&client), [event(1), event(3)]);
+
         subscribers.remove(client.id());
         publish();
         assert_eq!(received(&client), []);
@@ -124,11 +145,14 @@ mod tests {
 
     #[test]
     fn lost_events_disconnect_clients_that_need_each_one() {
-        let (subscribers, cut, goes_on) = (Subscribers::default(), client("a"), client("b"));
-        subscribers.set(Topic::Views, &cut, true);
-        subscribers.set(Topic::State, &goes_on, true);
+        let subscribers = Subscribers::default();
+        let needs_each_view = client("a");
+        let needs_only_state = client("b");
+        subscribers.set(Topic::Views, &needs_each_view, true);
+        subscribers.set(Topic::State, &needs_only_state, true);
+
         subscribers.on_events_lost();
-        assert_eq!(cut.state(), ConnectionState::Overflowed);
-        assert_eq!(goes_on.state(), ConnectionState::Open);
+        assert_eq!(needs_each_view.state(), ConnectionState::Overflowed);
+        assert_eq!(needs_only_state.state(), ConnectionState::Open);
     }
 }

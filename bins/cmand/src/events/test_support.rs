@@ -9,11 +9,14 @@ use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Salt, Vi
 use std::sync::Arc;
 use std::time::Duration;
 
+/// A member. Its incarnation changes when its daemon restarts.
 pub(crate) fn id(node: u32, incarnation: u64) -> MemberId {
     let node = NodeId::new(node).unwrap();
     MemberId { node, incarnation: Incarnation(incarnation), salt: Salt::default() }
 }
 
+/// The event of a new view, whose first member is the coordinator. `stayed` lists the nodes that
+/// come from the previous view together with this node.
 pub(crate) fn view(epoch: u64, members: &[MemberId], stayed: &[u32]) -> node::Event {
     let address = "10.0.0.1:5405".parse().unwrap();
     let id = ViewId { epoch: Epoch(epoch), coordinator: members[0] };
@@ -35,7 +38,8 @@ pub(crate) fn view_of_one(epoch: u64) -> node::Event {
     view(epoch, &[id(1, 1)], &[1])
 }
 
-/// The status of a node in the view `epoch` with this number of votes.
+/// The status of node 1 of a cluster of three, alone in the view `epoch`, with this number of
+/// votes.
 pub(crate) fn status(epoch: u64, votes: u32) -> node::Status {
     let cluster = node::ClusterConfig::plain(3, Duration::from_secs(2));
     let config = node::NodeConfig { multicast: false, ..node::NodeConfig::plain(cluster) };
@@ -44,6 +48,7 @@ pub(crate) fn status(epoch: u64, votes: u32) -> node::Status {
     let node::Event::View(event) = view(epoch, &[id(1, 1)], &[1]) else {
         panic!("no view");
     };
+
     let why_quorate = format!("{votes} of 3");
     node::Status {
         witness_question: None,

@@ -1,4 +1,6 @@
-//! Handles the requests of the classic interface that are not for the node itself.
+//! Handles the requests of the *classic* interface, which is that of `libcman`. Requests that go
+//! straight to the protocol's state machine, such as those for ports and barriers, do not come
+//! here.
 
 use crate::{
     clients::queue::{
@@ -16,14 +18,15 @@ use cman_node::Command;
 use cman_types::VoteChange;
 use std::sync::Arc;
 
-/// Handles a request. This may take any time. `events` receives the client's notifications.
+/// Handles a request, which may take any amount of time. `client` is the queue for the requester's
+/// notifications.
 pub(crate) async fn handle(
     context: &Arc<Context>,
-    events: &Arc<ClientQueue>,
+    client: &Arc<ClientQueue>,
     request: ClassicRequest,
 ) -> Result<Reply, EngineError> {
     match request {
-        // BR-06: the node handles all other barriers.
+        // A registration only comes here if it asks for several steps, which is refused (BR-06).
         ClassicRequest::BarrierRegister { .. } => {
             let text = "barriers with several steps are not supported";
             Ok(error_reply(ErrorCode::Invalid, text, "register a barrier for each step"))
@@ -53,18 +56,19 @@ pub(crate) async fn handle(
         ClassicRequest::FenceState => {
             Ok(Reply::FenceState(fencing::state(context, context.engine.status().await?.status)))
         }
+        // The guard, which operates the watchdog, reports the protected programs that are running.
         ClassicRequest::GuardSees { state } => {
             super::replacement::on_guard_report(context, &state);
-            context.health.guard.set(state, events);
+            context.health.guard.set(state, client);
             Ok(Reply::Done)
         }
         ClassicRequest::Notify { on } => {
-            context.events.subscribers.set(Topic::State, events, on);
-            context.events.shutdown.set_voter(events, on);
+            context.events.subscribers.set(Topic::State, client, on);
+            context.events.shutdown.set_voter(client, on);
             Ok(Reply::Done)
         }
         ClassicRequest::NotifyViews { on } => {
-            context.events.subscribers.set(Topic::Views, events, on);
+            context.events.subscribers.set(Topic::Views, client, on);
             Ok(Reply::Done)
         }
         ClassicRequest::SetConfigVersion { version } => {
@@ -83,7 +87,7 @@ pub(crate) async fn handle(
             voting::change_votes(context, VoteChange::Votes { node, votes }).await
         }
         ClassicRequest::Shutdown { anyway, remove } => {
-            Ok(shutdown::request(context, events, LeaveRequest { anyway, remove }).await)
+            Ok(shutdown::request(context, client, LeaveRequest { anyway, remove }).await)
         }
         other => Ok(unsupported_request(Message::Request(Request::Classic(other)).kind())),
     }

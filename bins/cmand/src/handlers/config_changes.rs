@@ -1,4 +1,8 @@
-//! Proposes, stores and announces configurations.
+//! Changes the cluster's configuration while it runs.
+//!
+//! One node *proposes* a new version. Each member checks and *stores* it, and may refuse it. When
+//! all have stored it, they *switch* together, and the version is then *in force*. The protocol is
+//! in `cman_node`. This module does the parts that need files, and informs the clients.
 //!
 //! | module | contents |
 //! |---|---|
@@ -8,7 +12,7 @@
 //! | [`node_addresses`] | the addresses that no service may get |
 //! | [`key_rotation`] | the steps by which a new key replaces the present one |
 //! | [`replaced_key`] | this node proposes a key that a tool has written into the key file |
-//! | [`overruled`] | keeps a configuration that another part of the cluster has replaced |
+//! | [`overruled`] | saves a configuration that another partition has replaced |
 //! | [`written_files`] | writes the configuration in force to disk |
 
 mod acceptance;
@@ -51,20 +55,24 @@ use written_files::{lower_longest_token, write_files};
 /// How long a configuration that could not be written to disk waits for the next attempt.
 const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often the node checks whether earlier keys, tokens and a maintenance can be given up.
+/// How often the node checks whether an earlier key, a longer token timeout or a maintenance has
+/// expired.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the tasks of [`Configuration`](crate::configuration::Configuration) until it is aborted.
 pub(crate) async fn run(context: Arc<Context>) {
-    let (mut complete_since, mut written_at) = (None, Instant::now());
+    let mut all_present_since = None;
+    let mut written_at = Instant::now();
     let mut longest_token = LongestToken::new(context.startup.longest_token);
     context.key_map.set_key_file(context.keys.path().as_deref());
+
     loop {
         let task = match timeout(CHECK_INTERVAL, context.configuration.next_task()).await {
             Ok(Some(task)) => task,
             Ok(None) => return,
+            // No task has arrived, so there is time for the periodic checks.
             Err(_) => {
-                key_rotation::retire_earlier_keys(&context, &mut complete_since).await;
+                key_rotation::retire_earlier_keys(&context, &mut all_present_since).await;
                 lower_longest_token(&context, &mut longest_token).await;
                 overruled::check_deleted(&context).await;
                 let is_missing = context.configuration.state().is_missing_on_disk();
@@ -75,7 +83,8 @@ pub(crate) async fn run(context: Arc<Context>) {
                 continue;
             }
         };
-        complete_since = None;
+
+        all_present_since = None;
         match task {
             ConfigTask::Store { file, adopts, is_voter } => {
                 acceptance::store(&context, &mut longest_token, file, adopts, is_voter).await;
@@ -85,7 +94,8 @@ pub(crate) async fn run(context: Arc<Context>) {
             ConfigTask::Refused { id, by, reason } => on_refused(&context, id, by, &reason),
             ConfigTask::Agreed => {
                 if context.configuration.state().agree() {
-                    // The file of this node may be older.
+                    // The node has quorum with this configuration for the first time. Its files may
+                    // still have an older version.
                     write_files(&context, None).await;
                     tokio::spawn(proposal::propose_started_file(context.clone()));
                 }
@@ -94,10 +104,13 @@ pub(crate) async fn run(context: Arc<Context>) {
     }
 }
 
+/// Puts a stored configuration into force in the rest of the daemon. `agreed` says whether a
+/// cluster has agreed on it.
 async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
     let Some(active) = context.configuration.state().switch(id, agreed) else { return };
     let ActiveConfig { version, restart_free, ref earlier_content, ref text, .. } = active;
-    // An administrator of another node may have made the change.
+
+    // The changes are logged on every node, because they may have been made on another one.
     let changes = difference_text(earlier_content, context.configuration.state().content());
     let changes = if changes.is_empty() { changes } else { format!("; changes: {changes}") };
     if restart_free {
@@ -105,11 +118,13 @@ async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
     } else {
         tracing::warn!("{text}{changes}");
     }
-    let key = if key_rotation::switch_to_key(context, id).await { ", with a new key" } else { "" };
+
+    let has_new_key = key_rotation::switch_to_key(context, id).await;
     if active.overrules {
         overruled::keep(context, earlier_content.clone()).await;
     }
     write_files(context, Some(&active)).await;
+
     let config = context.configuration.config();
     context.key_map.on_configuration(&config, context.startup.own_node.id);
     context.events.rings.on_configuration(&config);
@@ -119,11 +134,13 @@ async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
     {
         tracing::warn!("cannot resolve the names of new nodes: {error}");
     }
+
     context.configuration.own_proposal.on_decision(id, Ok(()));
     context.events.subscribers.publish(Topic::State, &Message::Notice(Notice::Config { version }));
     // The event has the version in a field, so its text only needs to say what has changed.
     let summary = summary_text(earlier_content, context.configuration.state().content());
-    let text = format!("{}{key}", if restart_free { &summary } else { text });
+    let key_note = if has_new_key { ", with a new key" } else { "" };
+    let text = format!("{}{key_note}", if restart_free { &summary } else { text });
     let config_event = ConfigEvent { config_version: version, other: None, text };
     context.events.publish_now(Event::Config(config_event));
 }
@@ -137,10 +154,11 @@ fn on_refused(context: &Context, id: ConfigId, by: NodeId, reason: &str) {
     context.configuration.own_proposal.on_decision(id, Err(why));
 }
 
-/// What the command line overrides stays so until the daemon ends.
+/// Applies the overrides from the daemon's command line, which hold for every configuration until
+/// the daemon ends.
 fn overridden(context: &Context, config: Config) -> Result<Config, String> {
     let StartupInfo { configured_id, overrides, .. } = &context.startup;
-    // A node that is not configured any more will leave.
+    // If this node has been removed from the configuration, it is about to leave anyway.
     let Some(own_node) = config.node(*configured_id).cloned() else { return Ok(config) };
     let overridden = config.overridden(own_node, overrides);
     overridden.map(|(config, _)| config).map_err(|error| error.to_string())

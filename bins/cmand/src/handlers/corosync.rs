@@ -1,4 +1,6 @@
-//! Handles requests of the corosync interface: rings, quorum, and the key map.
+//! Handles the requests of programs that use corosync's libraries. They are about rings (corosync's
+//! term for memberships), quorum, the quorum device, and the key map (corosync's `cmap`). The
+//! requests of cman's witness program arrive here too, because it acts as a quorum device.
 
 use crate::{
     clients::queue::{
@@ -26,15 +28,17 @@ const EXPECTED_VOTES: &str = "quorum.expected_votes";
 /// A client ends the wait for all nodes by writing 1 to this key.
 const CANCEL_WAIT_FOR_ALL: &str = "quorum.cancel_wait_for_all";
 
-/// Handles a request. `events` receives the client's notifications.
+/// Handles a request. `client` is the queue for the requester's notifications.
 pub(crate) async fn handle(
     context: &Context,
-    events: &Arc<ClientQueue>,
+    client: &Arc<ClientQueue>,
     request: CorosyncRequest,
 ) -> Result<Reply, EngineError> {
-    let (keys, Events { subscribers, rings, shutdown, .. }) = (&context.key_map, &context.events);
-    if events.quota().party() == Party::Users
-        && let Err(reason) = keys.reserve_for_user(events.id(), &request)
+    let keys = &context.key_map;
+    let Events { subscribers, rings, shutdown, .. } = &context.events;
+    // Users other than root may only have a limited number of keys and trackers.
+    if client.quota().party() == Party::Users
+        && let Err(reason) = keys.reserve_for_user(client.id(), &request)
     {
         return Ok(error_reply(ErrorCode::Failed, reason, ""));
     }
@@ -44,40 +48,45 @@ pub(crate) async fn handle(
         CorosyncRequest::IsQuorate => Ok(Reply::Is(context.lease_is_valid())),
         CorosyncRequest::RingGet => Ok(Reply::Ring(rings.current_ring())),
         CorosyncRequest::WatchRings => {
-            subscribers.set(Topic::Rings, events, true);
+            subscribers.set(Topic::Rings, client, true);
             Ok(Reply::Ring(rings.current_ring()))
         }
         CorosyncRequest::TrackQuorum { nodes, votes, current, changes } => {
+            // `current` asks for the present state, and `changes` for later notifications. `nodes`
+            // adds the members to both, and `votes` selects the topics that show all voters.
             if current {
-                rings.send_current(events, nodes, votes);
+                rings.send_current(client, nodes, votes);
             }
-            subscribers.set(Topic::Nodes, events, changes && nodes && !votes);
-            subscribers.set(Topic::Quorum, events, changes && !votes);
-            subscribers.set(Topic::Voters, events, changes && nodes && votes);
-            subscribers.set(Topic::Votes, events, changes && votes);
+            subscribers.set(Topic::Nodes, client, changes && nodes && !votes);
+            subscribers.set(Topic::Quorum, client, changes && !votes);
+            subscribers.set(Topic::Voters, client, changes && nodes && votes);
+            subscribers.set(Topic::Votes, client, changes && votes);
             Ok(Reply::Done)
         }
         CorosyncRequest::VoteOnShutdown { on } => {
-            shutdown.set_voter(events, on);
+            shutdown.set_voter(client, on);
             if !on {
-                // A client that stops during a vote agrees.
-                shutdown.record_answer(events.id(), true);
+                // A client that unregisters during a vote counts as agreeing.
+                shutdown.record_answer(client.id(), true);
             }
             Ok(Reply::Done)
         }
         CorosyncRequest::PollDevice { ring, votes } => {
             let poll = |ring| Command::DevicePoll { available: votes, ring: Some(ring) };
-            return quorum_device::poll_for_ring(context, events, &ring, poll).await;
+            return quorum_device::poll_for_ring(context, client, &ring, poll).await;
         }
         CorosyncRequest::PollDeviceDated { ring, confirmed_at_ns } => {
             let confirmed_at = Instant::from_nanos(confirmed_at_ns);
             let poll = |ring| Command::DevicePollDated { ring, confirmed_at };
-            return quorum_device::poll_for_ring(context, events, &ring, poll).await;
+            return quorum_device::poll_for_ring(context, client, &ring, poll).await;
         }
         CorosyncRequest::WitnessAsk => return witness::question(context).await,
         CorosyncRequest::WitnessRegister => return witness::register(context).await,
         CorosyncRequest::WitnessVote { ring, confirmed_at_ns } => {
-            return witness::vote(context, ring.into(), confirmed_at_ns, 0, false).await;
+            let clear_at_ns = 0;
+            let is_sole = false;
+            return witness::vote(context, ring.into(), confirmed_at_ns, clear_at_ns, is_sole)
+                .await;
         }
         CorosyncRequest::WitnessVoteWithTerms { ring, confirmed_at_ns, clear_at_ns, is_sole } => {
             return witness::vote(context, ring.into(), confirmed_at_ns, clear_at_ns, is_sole)
@@ -93,16 +102,16 @@ pub(crate) async fn handle(
             keys.next(&prefix, &after).map(Reply::KeyEntry)
         }
         CorosyncRequest::KeyTrack { track, key, changes } => {
-            done(keys.track(events, track, &key, changes))
+            done(keys.track(client, track, &key, changes))
         }
         CorosyncRequest::KillBecause { node, reason } => return kill(context, node, reason).await,
-        CorosyncRequest::KeyUntrack { track } => done(keys.untrack(events.id(), track)),
+        CorosyncRequest::KeyUntrack { track } => done(keys.untrack(client.id(), track)),
         other => Ok(unsupported_request(Message::Request(Request::Corosync(other)).kind())),
     };
     Ok(result.unwrap_or_else(key_error_reply))
 }
 
-/// Some keys are commands.
+/// Sets a key. Writing some keys also acts as a command.
 async fn set_key(context: &Context, key: &str, value: KeyValue) -> Result<(), KeyError> {
     context.key_map.set(key, value)?;
     if key == EXPECTED_VOTES {
@@ -115,10 +124,11 @@ async fn set_key(context: &Context, key: &str, value: KeyValue) -> Result<(), Ke
     Ok(())
 }
 
-/// Requests the expected votes that a client has written. If the cluster refuses them, the key gets
-/// those in force.
+/// Requests the expected votes that a client has written. If the cluster refuses them, the key is
+/// reset to the value in force.
 fn change_expected_votes(context: &Context) {
-    let (engine, keys) = (context.engine.clone(), context.key_map.clone());
+    let engine = context.engine.clone();
+    let keys = context.key_map.clone();
     let Some(votes) = keys.number(EXPECTED_VOTES).and_then(|votes| u32::try_from(votes).ok())
     else {
         return;
@@ -126,9 +136,11 @@ fn change_expected_votes(context: &Context) {
     tokio::spawn(async move { request_expected_votes(&engine, &keys, votes).await });
 }
 
-/// The wait ends when an administrator sets the expected votes, here to the present number.
+/// With `wait_for_all`, a cluster first gets quorum when all nodes are present. That wait ends when
+/// an administrator sets the expected votes, so this sets them to their present value.
 fn end_wait_for_all(context: &Context) {
-    let (engine, keys) = (context.engine.clone(), context.key_map.clone());
+    let engine = context.engine.clone();
+    let keys = context.key_map.clone();
     if keys.number(CANCEL_WAIT_FOR_ALL).is_none_or(|number| number == 0) {
         return;
     }

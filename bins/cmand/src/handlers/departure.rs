@@ -1,5 +1,9 @@
-//! Leaves the cluster when this node stands in the way of a service, as [`DepartureFacts`] decides
-//! (LK-16).
+//! Takes this node out of the cluster when it keeps a service from running elsewhere (LK-16). That
+//! is the case if it cannot stop the service, or cannot write its state directory.
+//!
+//! Several nodes may have such a reason at once, and quorum could be lost if all of them left. So
+//! they take turns, which they coordinate through *notices* that all members see.
+//! [`DepartureFacts`] decides on each step, and this module carries it out.
 
 use super::shutdown;
 use crate::{context::Context, engine::Snapshot};
@@ -20,9 +24,13 @@ use tokio::{task::JoinHandle, time::sleep};
 /// The pause after an attempt that the programs on this node have refused.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
+/// The values for `is_given` in [`set_notice`].
+pub(super) const GIVE: bool = true;
+const WITHDRAW: bool = false;
+
 #[derive(Debug, Default)]
 pub(crate) struct DepartureWatch {
-    /// The task that carries out the last step.
+    /// The task that carries out the latest step.
     step: Option<JoinHandle<()>>,
 }
 
@@ -30,12 +38,13 @@ impl DepartureWatch {
     /// Begins the next step of a departure, if one is due.
     pub(crate) fn check(&mut self, context: &Arc<Context>, snapshot: &Snapshot) {
         publish_protected_work(context, snapshot);
+
         let is_busy = self.step.as_ref().is_some_and(|step| !step.is_finished());
         // A forced departure cannot be called off, so the node keeps its turn until it is gone.
         if is_busy || context.events.shutdown.is_forced() {
             return;
         }
-        if let Some(step) = if_in_question(context, snapshot, |facts| facts.next_step()) {
+        if let Some(step) = if_considering_departure(context, snapshot, |facts| facts.next_step()) {
             self.step = Some(tokio::spawn(take_step(Arc::clone(context), step)));
         }
     }
@@ -43,17 +52,17 @@ impl DepartureWatch {
 
 /// The alarm of a node that stays although it cannot stop a service.
 pub(super) fn alarm(context: &Context, snapshot: &Snapshot) -> Option<Problem> {
-    if_in_question(context, snapshot, |facts| facts.alarm())
-        .filter(|_| !context.events.shutdown.is_forced())
+    let alarm = if_considering_departure(context, snapshot, |facts| facts.alarm());
+    if context.events.shutdown.is_forced() { None } else { alarm }
 }
 
 async fn take_step(context: Arc<Context>, step: DepartureStep) {
     match step {
         DepartureStep::AskForTurn => {
-            set_notice(&context, DepartureNotice::WantsToLeave, true).await
+            set_notice(&context, DepartureNotice::WantsToLeave, GIVE).await
         }
         DepartureStep::GiveUpTurn => {
-            set_notice(&context, DepartureNotice::WantsToLeave, false).await
+            set_notice(&context, DepartureNotice::WantsToLeave, WITHDRAW).await
         }
         DepartureStep::Leave(Reason::FailedStop(service)) => {
             tracing::warn!(
@@ -73,25 +82,31 @@ async fn take_step(context: Arc<Context>, step: DepartureStep) {
                 format!("it cannot write its state directory {}", context.startup.state_dir);
             announce_reason(&context, Some(reason)).await;
             shutdown::give_way(Arc::clone(&context)).await;
+            // If the departure is not under way now, programs on this node have refused it.
             if !context.events.shutdown.is_forced() {
                 announce_reason(&context, None).await;
-                set_notice(&context, DepartureNotice::WantsToLeave, false).await;
+                set_notice(&context, DepartureNotice::WantsToLeave, WITHDRAW).await;
                 sleep(RETRY_INTERVAL).await;
             }
         }
     }
 }
 
-/// Without a reason, the other nodes would take the departure for the work of an operator.
+/// Tells the other nodes why this one leaves. They would otherwise assume that an operator stopped
+/// it.
 async fn announce_reason(context: &Context, reason: Option<String>) {
     let own = context.startup.own_node.id;
-    context.announcements.announce(own, &context.engine, |it| it.withdrawal = reason).await;
+    context
+        .announcements
+        .announce(own, &context.engine, |announcement| announcement.withdrawal = reason)
+        .await;
 }
 
-/// Lets a node that is shutting down know whether it has to wait for this one (LK-17).
+/// Tells the other nodes whether this one has DLM lockspaces or programs that its watchdog
+/// protects. A node whose shutdown would end the quorum waits until such work has stopped (LK-17).
 fn publish_protected_work(context: &Arc<Context>, snapshot: &Snapshot) {
     let mut programs = context.health.guard.get().into_iter().flat_map(|guard| guard.programs);
-    // The lock table shows the services already.
+    // Services are left out, because the other nodes see them in the lock table.
     let has_work = !snapshot.lockspaces.is_empty()
         || programs.any(|program| !program.starts_with(GUARDED_SERVICE_PREFIX));
     let status = &snapshot.status;
@@ -104,13 +119,13 @@ fn publish_protected_work(context: &Arc<Context>, snapshot: &Snapshot) {
 }
 
 pub(super) async fn set_notice(context: &Context, notice: DepartureNotice, is_given: bool) {
-    // If the engine is busy, the next check finds the same step still due.
+    // A failure is ignored, because the next check finds the same step still due.
     let command = Command::SetDepartureNotice { notice, is_given };
-    let _is_repeated = context.engine.run_command(command).await;
+    let _ignored = context.engine.run_command(command).await;
 }
 
 /// Calls `decide` with the present facts, unless this node has no reason to think about leaving.
-fn if_in_question<T>(
+fn if_considering_departure<T>(
     context: &Context,
     snapshot: &Snapshot,
     decide: impl FnOnce(&DepartureFacts<'_>) -> Option<T>,

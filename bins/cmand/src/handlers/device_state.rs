@@ -1,5 +1,6 @@
-//! What programs on every node see of the quorum device of each member: its name, its votes, its
-//! flags, and what its program has added. Each daemon announces this to all others (AN-01).
+//! Publishes the state of this node's quorum device, which is a voter that is not a node. The state
+//! consists of its name, its votes, its flags, and the extra info that its program has stored.
+//! Local programs read it from the key map, and the daemon announces it to all other nodes (AN-01).
 
 use crate::context::Context;
 use cman_diagnosis::announcement::DeviceState;
@@ -7,17 +8,20 @@ use cman_ipc::corosync::device_flag;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
-/// How often the state of a device is checked: its polls may have ended without a message.
+/// How often the state is refreshed. No event shows that the device's program has stopped polling.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Updates what programs see of the device of this node, here at once and on other nodes soon.
 pub(crate) async fn refresh(context: &Context) {
     let Ok(snapshot) = context.engine.status().await else { return };
     super::replacement::check_witness(context, &snapshot);
+
     let own = context.startup.own_node.id;
-    let (keys, device) = (&context.key_map, snapshot.status.device);
-    let state = device.map(|device| {
+    let keys = &context.key_map;
+    let state = snapshot.status.device.map(|device| {
         let extra_info = keys.device_extra_info(own);
+        // To the node, `alive` means that the device votes. To corosync's programs, `ALIVE` only
+        // means that it is being polled.
         let flags = [
             (device_flag::REGISTERED, true),
             (device_flag::ALIVE, device.alive || keys.is_device_polled()),
@@ -28,8 +32,12 @@ pub(crate) async fn refresh(context: &Context) {
         let flags = flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum();
         DeviceState { name: device.name, votes: device.votes, flags, extra_info }
     });
+
     keys.set_device(own, state.as_ref());
-    context.announcements.announce(own, &context.engine, |it| it.device = state).await;
+    context
+        .announcements
+        .announce(own, &context.engine, |announcement| announcement.device = state)
+        .await;
 }
 
 /// Runs until it is aborted.

@@ -1,4 +1,5 @@
-//! Collects what this daemon knows, for [`cman_diagnosis`].
+//! Collects what this daemon knows about the cluster and its own machine. [`cman_diagnosis`]
+//! derives the status and the alarms from these observations.
 
 use super::departure;
 use crate::{configuration::cluster_keys::ENCRYPTION_IS_OFF, context::Context, engine::Snapshot};
@@ -17,9 +18,11 @@ pub(crate) fn observe<T>(
     judge: impl FnOnce(&Observations<'_>) -> T,
 ) -> T {
     let Snapshot { at, status, service_holders, .. } = snapshot;
-    let (config, health) = (context.configuration.config(), &context.health);
+    let config = context.configuration.config();
+    let health = &context.health;
     let machine = machine(context, snapshot, &config);
     health.missing_requests.observe(&config, snapshot);
+
     let members = status.view.iter().flat_map(|view| view.nodes());
     let witness_report = |node| {
         let id = &config.witness.as_ref()?.id;
@@ -28,6 +31,7 @@ pub(crate) fn observe<T>(
     let nodes = status.nodes.iter().map(|node| node.id);
     let membership = |node: &_| context.events.membership_log().membership(*node);
     let fell_silent = |node: &_| membership(node).is_some_and(|last| last.ended_in_silence());
+
     let in_force = context.configuration.state();
     judge(&Observations {
         at: *at,
@@ -47,27 +51,34 @@ pub(crate) fn observe<T>(
     })
 }
 
+/// The state of this machine, with all its problems.
 fn machine(context: &Context, snapshot: &Snapshot, config: &Config) -> Machine {
-    let (health, at) = (&context.health, snapshot.at);
+    let health = &context.health;
+    let at = snapshot.at;
     let address = context.startup.interface.address;
     let first_link = health.first_link(address, context.multicast_group(), snapshot);
-    let local = of_machine(context, snapshot).into_iter().chain(health.alarms(at, &first_link));
-    let unencrypted = || Problem::new(ProblemCode::EncryptionOff, ENCRYPTION_IS_OFF);
-    let local = local.map(|problem| problem.on(snapshot.status.me.node));
+    let local =
+        hidden_problems(context, snapshot).into_iter().chain(health.alarms(at, &first_link));
+    let mut problems: Vec<_> = local.map(|problem| problem.on(snapshot.status.me.node)).collect();
+    if !config.encryption {
+        problems.push(Problem::new(ProblemCode::EncryptionOff, ENCRYPTION_IS_OFF));
+    }
+
     let log = context.overlaps.log();
     let mut overlaps = log.alarms(config);
     overlaps.extend(health.lock_conflicts.alarm(at, &log));
     Machine {
         overlaps,
-        problems: local.chain((!config.encryption).then(unencrypted)).collect(),
+        problems,
         is_resetting: health.guard.get().is_some_and(|guard| guard.resets),
     }
 }
 
 /// The problems that other members see only if this node announces them.
-fn of_machine(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
+fn hidden_problems(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
     let config = context.configuration.config();
     let failed_watchdog = context.health.failed_watchdog.lock().clone();
+
     let mut problems = context.health.machine_alarms(snapshot.at);
     problems
         .extend(failed_watchdog.and_then(|why| alarms::fencing::failed_watchdog(&why, &config)));
@@ -79,9 +90,10 @@ fn of_machine(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
     problems
 }
 
-/// AN-02
+/// The problems that this daemon announces to the other members (AN-02).
 pub(crate) fn to_announce(context: &Context, snapshot: &Snapshot) -> Vec<AnnouncedProblem> {
-    // This comes first, because an announcement has room for only a few problems.
+    // A missing vote of the witness comes first, because an announcement has room for only a few
+    // problems.
     let vote = alarms::witness::missing_vote(&snapshot.status, &context.configuration.config());
-    vote.into_iter().chain(of_machine(context, snapshot)).map(AnnouncedProblem::from).collect()
+    vote.into_iter().chain(hidden_problems(context, snapshot)).map(AnnouncedProblem::from).collect()
 }

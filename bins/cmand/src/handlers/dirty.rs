@@ -1,4 +1,5 @@
-//! Marks this node as dirty: its clients carry state that must not be merged.
+//! Marks this node as *dirty*, at a client's request. The clients of a dirty node hold state, such
+//! as locks, that must not be merged with the state of another partition.
 
 use crate::{clients::queue::error_replies::error_reply, context::Context, engine::EngineError};
 use cman_ipc::{ErrorCode, Reply};
@@ -20,15 +21,17 @@ pub(crate) async fn set_dirty(context: Arc<Context>) -> Result<Reply, EngineErro
     done.await.map_err(|_| EngineError::Ended)?
 }
 
-/// Writes the file first, so that the next daemon finds it even after a crash.
+/// Sets the flag in a file and then in the node. The file comes first, so that the next daemon
+/// finds it even after a crash.
 async fn write_flag(context: &Context) -> Result<Reply, EngineError> {
     let flag = &context.dirty_flag;
     if let Err(error) = flag.write() {
         let text = format!("cannot write {}: {error}", flag.path().display());
         return Ok(error_reply(ErrorCode::Failed, text, "make room in the run directory"));
     }
+
     let answer = context.engine.run_command(Command::SetDirty).await;
-    // A stalled engine thread executes the command later.
+    // A stalled engine thread will still execute the command, so that counts as success.
     if matches!(answer, Ok(Ok(())) | Err(EngineError::Stalled)) {
         if flag.confirm() {
             tracing::info!(
@@ -39,5 +42,9 @@ async fn write_flag(context: &Context) -> Result<Reply, EngineError> {
     } else {
         flag.undo_write();
     }
-    Ok(answer?.map_or_else(|why| error_reply(ErrorCode::NotMember, why, ""), |()| Reply::Done))
+
+    match answer? {
+        Ok(()) => Ok(Reply::Done),
+        Err(why) => Ok(error_reply(ErrorCode::NotMember, why, "")),
+    }
 }

@@ -1,4 +1,8 @@
-//! Returns what is known about the fencing of nodes.
+//! Builds the replies, events and status notes about fencing.
+//!
+//! A *lost* node has dropped out without leaving cleanly, and has to be fenced. An *unknown* node
+//! has not been a member since the cluster started. A node can be fenced by a device, or by its own
+//! *guard*, which is the program that lets the watchdog reset a machine without quorum.
 
 use crate::{clients::queue::error_replies::error_reply, context::Context, engine::FencingStep};
 use cman_config::Config;
@@ -16,7 +20,7 @@ use cman_ipc::{
 use cman_node::{FenceRecord, NodeStatus, Status};
 use cman_types::{FeatureLevel, NodeId};
 
-/// The reason for a loss if only the daemon of the node has ended.
+/// The reason with which a node leaves if its daemon has ended while its machine keeps running.
 const DAEMON_ENDED: &str = "ended";
 
 /// The reply to a request for the last fencing of a node.
@@ -30,30 +34,38 @@ pub(super) fn last_fencing(config: &Config, node: NodeId, record: Option<FenceRe
     }
 }
 
-/// The state of fencing, with what depends on the configuration and on past events.
+/// The node's fencing status, completed with what only the daemon knows: which nodes are
+/// restarting, how long their guards take, and for which nodes programs have to wait.
 pub(super) fn state(context: &Context, status: Status) -> FencingStatus {
     let Status { fencing: mut state, nodes, .. } = status;
     for node in &mut state.nodes {
         let past = context.events.membership_log().membership(node.node);
         node.is_restarting = past.and_then(|past| past.left_reason()) == Some(DAEMON_ENDED);
     }
+
     let config = context.configuration.config();
     let in_force = context.configuration.state();
     let fencing = in_force.fencing();
-    let fences_unknown = !state.is_settled && fencing.automatic.is_some_and(|it| it.fences_unknown);
+    // Unknown nodes matter only until the cluster has decided which of them to fence.
+    let fences_unknown =
+        !state.is_settled && fencing.automatic.is_some_and(|automatic| automatic.fences_unknown);
     for node in &mut state.nodes {
         let id = node.node;
         let Some(details) = nodes.iter().find(|details| details.id == id) else { continue };
         node.guard_ms = guard_ms(details, &config);
         node.is_awaited = match node.standing {
+            // A node that only votes runs no work, so nothing waits for it unless it can be fenced.
             Standing::Lost => {
-                in_force.can_fence(id) || config.node(id).is_some_and(|it| !it.votes_only)
+                in_force.can_fence(id) || config.node(id).is_some_and(|lost| !lost.votes_only)
             }
             Standing::Unknown => fences_unknown && in_force.can_fence(id),
+            // This node has to be *unfenced* when it starts, which restores its access to storage.
+            // Programs wait until its fence service reports that this is done.
             Standing::Member if id == state.node && fencing.is_unfenced_at_start(id) => {
                 let service = details.presence.service.as_ref();
                 node.is_awaited
-                    || service.is_none_or(|it| CheckResult::from_report(it).needs_unfencing())
+                    || service
+                        .is_none_or(|report| CheckResult::from_report(report).needs_unfencing())
             }
             _ => node.is_awaited,
         };
@@ -75,8 +87,8 @@ pub(super) fn open_fencings(status: &Status, config: &Config) -> Vec<OpenFencing
     status.nodes.iter().filter_map(open).collect()
 }
 
-/// The event for clients. `None` if a node has to be fenced for which the configuration has no
-/// method, or if that is not for this node to say.
+/// The event that tells clients of a step in the fencing of a node. A mere request for fencing has
+/// no event if this node may not fence, or if the configuration has no method for the victim.
 pub(crate) fn event(context: &Context, node: NodeId, step: FencingStep) -> Option<FencingEvent> {
     let config = context.configuration.config();
     let may_fence = context.lease_is_valid() || config.two_node;
@@ -109,29 +121,31 @@ fn fence_status(record: FenceRecord) -> FenceStatus {
     FenceStatus { at, fenced, agent: agent.to_vec() }
 }
 
-/// The advice to raise the feature level, where fenced services gain by it.
+/// Advises raising the feature level if services use fencing, and the level is too low for the
+/// nodes to store the state of fencing on disk.
 pub(super) fn level_note(config: &Config) -> Option<String> {
     let is_needed = config.services.iter().any(|service| service.fencing);
     (is_needed && config.feature_level < FeatureLevel::STORED_FENCING)
         .then(|| LEVEL_NOTE.to_owned())
 }
 
-/// What the guard of this node does, and what it cannot do.
+/// Says how soon the guard resets this machine without quorum, and in which cases it cannot.
 pub(super) fn guard_note(context: &Context, status: &Status, config: &Config) -> Option<String> {
     let device = config.guard.as_ref()?.watchdog.display();
     let own = status.nodes.iter().find(|node| node.id == status.me.node)?;
-    let within = f64::from(guard_ms(own, config)?) / 1e3;
+    let seconds = f64::from(guard_ms(own, config)?) / 1e3;
+
     let guard = context.health.guard.get();
     let driver = guard.as_ref().map_or("unknown driver", |guard| &guard.driver);
-    let hung = if driver == "Software Watchdog" { " or its kernel hangs" } else { "" };
+    let kernel_caveat = if driver == "Software Watchdog" { " or its kernel hangs" } else { "" };
     let programs = match guard.as_ref().map(|guard| guard.programs.as_slice()) {
         None => String::new(),
         Some([]) => "; no protected program runs".to_owned(),
         Some(programs) => format!("; protected programs that run: {}", programs.join(", ")),
     };
     Some(format!(
-        "{GUARD_NOTE} {device} ({driver}) within {within:.1} s without quorum, unless it is a \
-         paused virtual machine{hung}{programs}"
+        "{GUARD_NOTE} {device} ({driver}) within {seconds:.1} s without quorum, unless it is a \
+         paused virtual machine{kernel_caveat}{programs}"
     ))
 }
 
@@ -141,16 +155,21 @@ mod tests {
     use bytes::Bytes;
     use cman_diagnosis::replies::shown_fencing;
 
-    /// FR-04.
+    /// If a node has been lost again, its earlier fencing no longer says that it is fenced (FR-04).
     #[test]
     fn fencing_before_the_last_failure_is_hidden() {
         let agent = Bytes::from_static(b"fence_apc\xff");
         let record = FenceRecord { at: 1_000_000_000, agent, fenced: true };
         let shown = shown_fencing(&record).unwrap();
         assert_eq!((shown.at, &*shown.by), (1_000_000_000_000_000_000, "fence_apc\u{fffd}"));
+
         let before = FenceRecord { fenced: false, ..record };
         assert_eq!(shown_fencing(&before), None);
         let status = fence_status(before);
-        assert_eq!((status.at, status.fenced), (1_000_000_000, false), "but answered");
+        assert_eq!(
+            (status.at, status.fenced),
+            (1_000_000_000, false),
+            "a request still returns its time"
+        );
     }
 }

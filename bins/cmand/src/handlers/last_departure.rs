@@ -1,7 +1,11 @@
-//! Delays a departure that ends the quorum, until the other nodes have stopped their protected work
+//! Delays a departure that would end the quorum, until the other nodes have stopped their work
 //! (LK-17).
+//!
+//! A node that loses quorum has only seconds to stop its services and protected programs before its
+//! watchdog resets it. So the leaving node first gives the others a *notice*, which makes them stop
+//! that work in an orderly way while they still have quorum.
 
-use super::departure::{set_notice, with_facts};
+use super::departure::{GIVE, set_notice, with_facts};
 use crate::context::Context;
 use cman_diagnosis::last_departure::{LastStep, WAIT_MAX, next_step};
 use cman_ipc::paths::WAITING_FILE;
@@ -11,7 +15,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// A notice is usually delivered within milliseconds. systemd need not know of so short a wait.
+/// Most waits end within milliseconds, and systemd need not be told of those.
 const SHORT_WAIT: Duration = Duration::from_secs(1);
 
 /// Returns when this node may leave, or when its departure is forced.
@@ -34,8 +38,9 @@ pub(super) async fn wait_for_other_nodes(context: &Context) {
         }
         sleep(POLL_INTERVAL).await;
     }
-    // The notice ends with this node's membership. Withdrawing it earlier would let the services
-    // start again just before the quorum ends.
+
+    // The notice is not withdrawn, but ends with this node's membership. Otherwise the services
+    // would start again just before the quorum ends.
     if has_given_notice && began.elapsed() >= WAIT_MAX {
         tracing::info!("leaving after a wait of {} s", began.elapsed().as_secs());
     }
@@ -50,9 +55,10 @@ async fn announce_wait(context: &Context, nodes: &NodeSet) {
          programs on {} have stopped; `cman stop --force` leaves at once",
         names.join(", ")
     );
-    set_notice(context, DepartureNotice::EndsQuorum, true).await;
+    set_notice(context, DepartureNotice::EndsQuorum, GIVE).await;
 }
 
+/// Keeps systemd from ending the daemon during the wait. Only the first call has an effect.
 fn hold_systemd_back(context: &Context) {
     if context.events.shutdown.awaits_others() {
         return;

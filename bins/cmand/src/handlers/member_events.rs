@@ -1,4 +1,5 @@
-//! The events that all members recorded, and answers to daemons that request those of this node.
+//! Collects the event histories of all members for a client, and answers the daemons that request
+//! the history of this node.
 
 use crate::context::Context;
 use bytes::Bytes;
@@ -10,9 +11,11 @@ use std::sync::Arc;
 pub(crate) async fn collect(context: &Context) -> Vec<(NodeId, Option<Vec<Bytes>>)> {
     let own_node = context.startup.own_node.id;
     let status = context.engine.status().await.ok().map(|snapshot| snapshot.status);
-    // No message passes while the node waits for silent members.
+    // While the node waits for silent members to return, no message is delivered. The other
+    // members are then not asked.
     let view = status.filter(|status| status.awaited.is_empty()).and_then(|status| status.view);
     let others = view.iter().flat_map(|view| view.nodes()).filter(|node| *node != own_node);
+
     let others = context.clients.member_events.request(others.collect()).await;
     let own = context.events.history.latest();
     [(own_node, Some(own))].into_iter().chain(others).collect()

@@ -1,4 +1,5 @@
-//! Handles the requests of clients.
+//! Handles the requests of clients. This file has the requests of cman's own interface. Those of
+//! `libcman` are in [`classic`], and those of corosync's libraries are in [`corosync`].
 
 pub(crate) mod classic;
 pub(crate) mod config_changes;
@@ -35,27 +36,31 @@ use cman_types::{NodeId, text::one_line};
 use diagnosis::observe;
 use std::time::{Duration, Instant};
 
-/// In this time the other nodes answer the first probes of their paths.
-const FIRST_ANSWERS: Duration = Duration::from_millis(250);
-/// Clients wait for their reply, however long the token is.
-const ANSWERS_MAX: Duration = Duration::from_secs(3);
+/// How often to check whether the other nodes have answered the probes of the paths to them.
+const PROBE_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest wait for those answers. It is fixed, because a client is waiting for its reply.
+const PROBE_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// The state after the paths were measured. If there is only one link, this begins now.
+/// Returns a snapshot that has the latency of the network path to each member. With several links
+/// the paths are probed all the time. With one link they are probed now.
 async fn measured_paths(context: &Context) -> Result<Snapshot, EngineError> {
     let before = context.engine.status().await?;
     if before.status.nodes.iter().any(|node| node.paths.len() > 1) {
         return Ok(before);
     }
-    // It is possible in every state.
-    let _never = context.engine.run_command(Command::MeasurePaths).await?;
-    // A distant member needs longer, and `explain` has to see one that is too far for the token.
-    let borne = Timing::new(context.configuration.config().token).round_trip_max();
-    let end = Instant::now() + (borne * 3).clamp(FIRST_ANSWERS * 3, ANSWERS_MAX);
+
+    // The node accepts this command in every state.
+    let _cannot_fail = context.engine.run_command(Command::MeasurePaths).await?;
+
+    // Wait for three times the longest round trip that the token timeout tolerates, so that a
+    // member which is too far away is still measured and can be reported.
+    let round_trip_max = Timing::new(context.configuration.config().token).round_trip_max();
+    let end = Instant::now() + (round_trip_max * 3).clamp(PROBE_POLL_INTERVAL * 3, PROBE_WAIT_MAX);
     loop {
-        tokio::time::sleep(FIRST_ANSWERS).await;
+        tokio::time::sleep(PROBE_POLL_INTERVAL).await;
         let now = context.engine.status().await?;
         let mut paths = now.status.nodes.iter().flat_map(|node| &node.paths);
-        if paths.all(|it| it.latency.is_some()) || Instant::now() >= end {
+        if paths.all(|path| path.latency.is_some()) || Instant::now() >= end {
             return Ok(now);
         }
     }
@@ -82,9 +87,11 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
         Request::Logs => return Ok(log_chunks(context.log.recent())),
         Request::Recorder => {
             let chunks = engine.request(EngineCommand::ReadRecorder).await?;
-            // Questions to the keepers carry the parameters of agents, and checks (KP-39).
+            // The flight recorder has this node's recent inputs. Messages to the programs that run
+            // services may contain secret parameters, so they are removed (KP-39).
             let marker = cman_service::inquiry::PREFIX.as_bytes();
-            // Each thread of the pool would keep megabytes of locked memory from this work.
+            // This runs here and yields, because each thread of the blocking pool would keep
+            // megabytes of locked memory afterwards.
             let chunks =
                 cman_record::censor::without_marked(chunks, marker, tokio::task::yield_now).await;
             return Ok(file_chunks(chunks.iter().map(AsRef::as_ref), Reply::Recorder));
@@ -116,7 +123,8 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
         Request::Outages => Reply::Outages(context.outages.all()),
         Request::OutageReported { service, number } => {
             context.outages.mark_reported(&service, number);
-            // The other nodes have to know before this one can fail.
+            // Tell the other nodes at once, so that they do not report the outage again if this
+            // node fails.
             context.engine.control.services_changed.notify_one();
             Reply::Done
         }
@@ -169,7 +177,7 @@ fn file_chunks<'a>(
     chunks.chain([end]).map(reply).collect()
 }
 
-/// Splits log lines into chunks that fit into a reply.
+/// Splits log lines into chunks that fit into a reply. Very long lines are truncated.
 fn log_chunks(mut lines: Vec<String>) -> Vec<Reply> {
     for line in &mut lines {
         let limit = line.len().min(CHUNK_MAX / 2);
@@ -184,6 +192,7 @@ fn log_chunks(mut lines: Vec<String>) -> Vec<Reply> {
 mod tests {
     use super::*;
 
+    /// For each chunk: its number of lines, its number of bytes, and whether it is the last one.
     fn chunks(lines: Vec<String>) -> Vec<(usize, usize, bool)> {
         let measure = |reply: &Reply| match reply {
             Reply::Logs(LogsChunk { lines, last }) => {
@@ -197,11 +206,13 @@ mod tests {
     #[test]
     fn log_is_split_into_bounded_chunks() {
         assert_eq!(chunks(Vec::new()), [(0, 0, true)]);
+
         let got = chunks(vec!["x".repeat(1000); 100]);
         assert_eq!(got.iter().map(|chunk| chunk.0).sum::<usize>(), 100);
         assert!(got.iter().all(|chunk| chunk.1 <= CHUNK_MAX), "{got:?}");
         assert_eq!(got.iter().filter(|chunk| chunk.2).count(), 1);
         assert!(got.last().unwrap().2);
+
         assert_eq!(chunks(vec!["ä".repeat(CHUNK_MAX)]), [(1, CHUNK_MAX / 2, true)]);
     }
 }

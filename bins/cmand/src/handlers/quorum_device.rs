@@ -1,7 +1,10 @@
-//! The commands and polls of the quorum device.
+//! Handles the requests of a quorum device's program.
 //!
-//! A device that is polled through corosync's interface votes for one ring at a time. Its program
-//! learns the members of each ballot before their view is installed, so it can vote in time.
+//! A quorum device is a voter that is not a node. Its program on each node registers it, and then
+//! *polls* the daemon regularly to report whether the device votes for that node.
+//!
+//! Through corosync's interface, each poll names a *ring*, which is a list of members. The program
+//! learns of a ring as soon as it is proposed, so that the device can vote for it in time.
 
 use super::device_state;
 use crate::{
@@ -20,7 +23,8 @@ use cman_types::ViewId;
 
 const REGISTER_FIRST: &str = "register it first";
 
-/// W-10: only one thing may decide between two halves.
+/// Registers a device, unless the cluster has a witness. With two tie-breakers, each half of a
+/// split cluster could get one of them (W-10).
 pub(super) async fn register(
     context: &Context,
     name: &[u8],
@@ -33,7 +37,7 @@ pub(super) async fn register(
     name_device(context, name, |name| Command::DeviceRegister { name, votes }).await
 }
 
-/// Runs a command about the device.
+/// Runs a command about the device, and publishes the device's new state.
 pub(super) async fn run(context: &Context, command: Command) -> Result<Reply, EngineError> {
     Ok(match context.engine.run_command(command).await? {
         Ok(()) => {
@@ -92,8 +96,10 @@ pub(super) async fn poll_for_ring(
         let text = "the members have just changed";
         return Ok(error_reply(ErrorCode::Busy, text, "wait for the next ring"));
     };
-    // With `lms` the server decides only for the program that asks, and so never takes back a vote
-    // by itself. A notification of quorum makes the program ask, and poll again at once.
+
+    // With the algorithm `lms` (last man standing), the device's server reconsiders a vote only
+    // when the program asks, and never takes one back by itself. A quorum notification makes the
+    // program ask and poll again, so one is sent at regular intervals.
     if context.key_map.is_device_lms() {
         let pause = context.configuration.config().device_poll / 4;
         context.events.rings.repeat_quorum(program, clock::now(), pause);
@@ -101,7 +107,7 @@ pub(super) async fn poll_for_ring(
     run(context, poll(ballot)).await
 }
 
-/// The program of the device has ended, so no client receives the reply.
+/// Withdraws the device's votes after its program has ended.
 pub(crate) async fn withdraw_votes(context: &Context) {
     let _reply = run(context, Command::DevicePoll { available: false, ring: None }).await;
 }

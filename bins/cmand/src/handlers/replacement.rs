@@ -1,5 +1,11 @@
-//! Reacts when this node learns that the cluster has gone on without it, as [`Evidence`] decides
-//! (FR-22), and spreads the overlaps that it finds (OU-07).
+//! Reacts when this node learns that the cluster has counted it as fenced, although it kept
+//! running. That happens to a virtual machine that was paused, and whose work has been taken over
+//! meanwhile.
+//!
+//! The node learns this when it rejoins, or from the *witness*, which is a log on shared storage.
+//! [`Evidence`] then decides on two things. A *notice* in the run directory makes the local
+//! programs kill the work that is still running (FR-22). An *overlap* records that a service or
+//! program ran on two nodes, and is spread to all members as an alarm (OU-07).
 
 use crate::{context::Context, engine::Snapshot, log::rate_limit::RateLimitedLog};
 use cman_diagnosis::announcement::Announcement;
@@ -22,7 +28,7 @@ pub(crate) async fn spread_overlaps(context: Arc<Context>) {
     }
 }
 
-/// Shows the other members the next page of the overlaps, if any of them has a different log.
+/// Announces the next batch of overlaps, if any other member has a different log of them.
 pub(crate) async fn announce_overlaps(context: &Context) {
     let own = context.startup.own_node.id;
     let other_digests = context.announcements.overlap_digests(own);
@@ -31,7 +37,7 @@ pub(crate) async fn announce_overlaps(context: &Context) {
     context.announcements.announce(own, &context.engine, change).await;
 }
 
-/// This node has merged with members that have had quorum without it.
+/// Handles a merge with members that have had quorum without this node.
 pub(crate) fn on_return(context: &Context, news: &Return) {
     for conflict in &news.conflicts {
         let config = context.configuration.config();
@@ -41,7 +47,7 @@ pub(crate) fn on_return(context: &Context, news: &Return) {
     act_on(context, findings);
 }
 
-/// Reads the latest report of this node's witness program.
+/// Checks whether the witness names this node as fenced. Each fencing is handled once.
 pub(crate) fn check_witness(context: &Context, snapshot: &Snapshot) {
     let extra_info = context.key_map.device_extra_info(context.startup.own_node.id);
     let config = context.configuration.config();
@@ -57,18 +63,24 @@ pub(crate) fn check_witness(context: &Context, snapshot: &Snapshot) {
     let contact = snapshot.last_contact;
     let findings =
         with_evidence(context, |evidence| evidence.judge_witness(contact, &fenced, &members));
-    let follows_lease = findings.notice.is_some_and(|notice| notice.last_contact > Instant::ZERO);
+    let had_quorum_before =
+        findings.notice.is_some_and(|notice| notice.last_contact > Instant::ZERO);
     act_on(context, findings);
-    // A node cannot join a lockspace without quorum, so these are from before the fencing.
-    if follows_lease {
-        add_programs(context, snapshot.lockspaces.iter().map(String::as_str));
+    // A node cannot join a DLM lockspace without quorum. So its lockspaces date from before the
+    // fencing, and are overlaps too.
+    if had_quorum_before {
+        add_program_overlaps(context, snapshot.lockspaces.iter().map(String::as_str));
     }
 }
 
-/// The guard lists the protected programs that the last notice has caught still running.
+/// Records an overlap for each protected program that was still running when the notice was
+/// written. The guard, which supervises these programs, marks them with a prefix in its report.
 pub(crate) fn on_guard_report(context: &Context, report: &GuardState) {
     let entries = report.programs.iter();
-    add_programs(context, entries.filter_map(|entry| entry.strip_prefix(REPLACED_PROGRAM_PREFIX)));
+    add_program_overlaps(
+        context,
+        entries.filter_map(|entry| entry.strip_prefix(REPLACED_PROGRAM_PREFIX)),
+    );
 }
 
 fn with_evidence(context: &Context, judge: impl FnOnce(&Evidence<'_>) -> Findings) -> Findings {
@@ -83,6 +95,7 @@ fn with_evidence(context: &Context, judge: impl FnOnce(&Evidence<'_>) -> Finding
     })
 }
 
+/// Records the overlaps, and writes the notice if there is one.
 fn act_on(context: &Context, findings: Findings) {
     context.overlaps.add(findings.overlaps, &context.configuration.config());
 
@@ -97,8 +110,8 @@ fn act_on(context: &Context, findings: Findings) {
     }
 }
 
-fn add_programs<'a>(context: &Context, names: impl Iterator<Item = &'a str>) {
-    let Some(pattern) = context.overlaps.program_overlap.lock().clone() else { return };
-    let overlaps = names.map(|name| Overlap { name: name.to_owned(), ..pattern.clone() });
+fn add_program_overlaps<'a>(context: &Context, names: impl Iterator<Item = &'a str>) {
+    let Some(template) = context.overlaps.program_overlap.lock().clone() else { return };
+    let overlaps = names.map(|name| Overlap { name: name.to_owned(), ..template.clone() });
     context.overlaps.add(overlaps, &context.configuration.config());
 }

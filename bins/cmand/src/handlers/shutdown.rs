@@ -1,5 +1,18 @@
-//! Leaves the cluster after a vote of local clients ([`crate::events::shutdown_vote`]), because a
-//! client or a signal requests it.
+//! Takes this node out of the cluster, at the request of a client, a signal or the daemon itself.
+//!
+//! An orderly departure has these steps:
+//!
+//! 1. Check that nothing here still needs the cluster: no DLM lockspace, and no *protected
+//!    program*, for which the watchdog would reset a machine without quorum.
+//! 2. Let the local clients vote ([`crate::events::shutdown_vote`]).
+//! 3. Hand the services and locks over to other nodes.
+//! 4. If the departure ends the quorum, wait until the other nodes have stopped their work.
+//! 5. Leave, and end the daemon.
+//!
+//! A request with `anyway` forces the departure, whatever the first two steps would say.
+//!
+//! The setting `survivor_acts` marks a pair in which one node may only continue alone after it has
+//! fenced the other, or after the other has given up its vote.
 
 use super::last_departure::wait_for_other_nodes;
 use crate::{
@@ -21,17 +34,17 @@ use tokio::time::sleep;
 
 /// The pause before a busy engine thread receives the command to leave again.
 const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// How long leaving may take, in addition to twice the token.
+/// How long leaving may take, in addition to the time that the protocol allows for it.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The limit for a shutdown that a second signal forces. It does not depend on the token, because a
-/// machine that shuts down does not wait for ever.
+/// The limit for a departure that a second signal forces. It does not depend on the cluster's
+/// timeouts, because a machine that shuts down does not wait for ever.
 const SIGNAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before a vote is tried again that conflicts with another one.
 const VOTE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// How long the units of services have to stop without a keeper, or in a forced departure: a little
-/// more than the default of systemd.
+/// How long to wait for services to stop if their keeper (the program that runs them) is gone, or
+/// if the departure is forced. It is a little more than systemd's default.
 const SERVICE_STOP_TIMEOUT: Duration = Duration::from_secs(100);
-/// How long other holders of locks have.
+/// How long to wait for the release of locks that belong to no service.
 const HOLDER_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 const HAND_OVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const STAYS: &str = "this node stays in the cluster";
@@ -49,11 +62,16 @@ pub(crate) async fn request(
         tracing::info!("{} requested that this node leaves, but {in_use}", client.program());
         return stays_reply(&in_use, remedy);
     }
+
     context.events.shutdown.note_request(request);
+    // This future completes only if the node stays. If it leaves, the reply comes from `last_reply`
+    // when the daemon ends.
     let stays = async {
         match hold_vote(context, request).await {
             Err(conflict) => conflict_reply(conflict),
-            Ok(objections) if decide(context, client.program(), request, &objections) => {
+            Ok(objections)
+                if leave_if_permitted(context, client.program(), request, &objections) =>
+            {
                 pending().await
             }
             Ok(objections) => stays_reply(&objections, "stop the programs that need the cluster"),
@@ -65,14 +83,15 @@ pub(crate) async fn request(
     }
 }
 
-/// Programs of corosync can set the time for their answers in a key.
+/// Lets the clients vote. Programs written for corosync may set the time limit in the key map.
 async fn hold_vote(context: &Context, request: LeaveRequest) -> Result<Objections, VoteConflict> {
     let limit = context.key_map.number("cfg.shutdown_timeout").map(Duration::from_millis);
     let limit = limit.unwrap_or_else(|| context.configuration.config().shutdown_timeout);
     context.events.shutdown.hold(request, limit).await
 }
 
-/// What must not go on here without the cluster, and how to end it.
+/// If something on this node still needs the cluster, returns a clause that names it, and the
+/// advice on how to end it.
 async fn in_use(context: &Context) -> Option<(String, &'static str)> {
     if let Some(lockspaces) = lockspaces_in_use(context).await {
         return Some((lockspaces, "unmount the file systems that use them"));
@@ -99,19 +118,20 @@ async fn lockspaces_in_use(context: &Context) -> Option<String> {
     }
 }
 
-/// Asks the programs on this node before the cluster removes it.
-///
-/// # Errors
-/// A clause that names those which need the cluster.
+/// Asks the programs on this node before a new configuration removes it. The error is a clause that
+/// names what still needs the cluster.
 pub(crate) async fn ask_before_removal(context: &Context) -> Result<(), String> {
     if let Some((in_use, _)) = in_use(context).await {
         return Err(format!("{in_use} there"));
     }
-    // Nobody would fence the node any more.
-    let held = context.engine.status().await.map(|now| now.held_locks).unwrap_or_default();
+
+    // A removed node is no longer fenced, so it must not be running a service.
+    let held =
+        context.engine.status().await.map(|snapshot| snapshot.held_locks).unwrap_or_default();
     if let Some(service) = held.iter().find_map(|name| name.service()) {
         return Err(format!("the service {service} runs there: move it with `cman node drain`"));
     }
+
     match vote_for_daemon(context, LeaveRequest { anyway: false, remove: true }).await {
         Some(objections) if !objections.is_empty() => {
             log_objections("a new configuration", &objections);
@@ -121,18 +141,20 @@ pub(crate) async fn ask_before_removal(context: &Context) -> Result<(), String> 
     }
 }
 
-/// Hands the other services over, and then ends the daemon. It cannot leave cleanly while it holds
-/// the service that is stuck, so the other nodes fence this one (KP-06).
+/// Called when a service cannot be stopped. This hands the other services over, and ends the
+/// daemon. The node cannot leave cleanly while it holds the stuck service, so the other nodes will
+/// fence it (KP-06).
 pub(super) async fn drop_out(context: &Arc<Context>) {
     let request = LeaveRequest { anyway: true, remove: false };
     // If the node is leaving already, this ends its wait for that service.
     context.events.shutdown.note_request(request);
     if let Some(objections) = vote_for_daemon(context, request).await {
-        decide(context, "a failed stop", request, &objections);
+        leave_if_permitted(context, "a failed stop", request, &objections);
     }
 }
 
-/// Hands the locks over and leaves, unless programs on this node need the cluster (FR-20).
+/// Called when this node's broken state directory keeps other nodes from starting services. This
+/// hands the locks over and leaves, unless programs on this node need the cluster (FR-20).
 pub(super) async fn give_way(context: Arc<Context>) {
     if let Some((in_use, _)) = in_use(&context).await {
         return tracing::warn!("{STAYS}: {in_use}");
@@ -142,15 +164,19 @@ pub(super) async fn give_way(context: Arc<Context>) {
     if !objections.is_empty() {
         return tracing::warn!("{STAYS}: {objections}");
     }
+
+    // This keeps a restarted daemon out of the cluster until the directory works again.
     context.blockade_mark.set();
-    // Other nodes are waiting, so a service that does not stop must not keep this one for ever.
+    // Other nodes are waiting, so a service that does not stop must not delay the departure for
+    // ever.
     let request = LeaveRequest { anyway: true, ..request };
     if !context.configuration.config().survivor_acts {
-        decide(&context, "the check of the state directory", request, &objections);
+        leave_if_permitted(&context, "the check of the state directory", request, &objections);
         return;
     }
-    // One of such a pair has to store that it gives up its vote, which this node cannot do. Its
-    // partner would never get quorum after a clean departure, but it does after a fencing.
+
+    // In such a pair, a leaving node has to store that it gives up its vote, which this node cannot
+    // do. Its partner would never get quorum after a clean departure, but it does after a fencing.
     context.events.shutdown.decide_to_leave();
     context.events.shutdown.note_request(request);
     hand_over_locks(&context).await;
@@ -160,7 +186,8 @@ pub(super) async fn give_way(context: Arc<Context>) {
     context.engine.stop();
 }
 
-/// Holds a vote that no client has requested, after any other one. `None` if the node is leaving.
+/// Holds a vote that no client has requested. If another vote is open, this waits for its end.
+/// Returns `None` if the node is already leaving.
 async fn vote_for_daemon(context: &Context, request: LeaveRequest) -> Option<Objections> {
     loop {
         match hold_vote(context, request).await {
@@ -170,8 +197,9 @@ async fn vote_for_daemon(context: &Context, request: LeaveRequest) -> Option<Obj
     }
 }
 
-/// Begins to leave if the result of a vote permits it. Returns whether it does.
-fn decide(
+/// Starts the departure in the background if no client objects, or if it is forced. Returns whether
+/// it has started.
+fn leave_if_permitted(
     context: &Arc<Context>,
     requester: &str,
     request: LeaveRequest,
@@ -186,6 +214,7 @@ fn decide(
         log_objections(requester, objections);
         return false;
     }
+
     context.events.shutdown.decide_to_leave();
     context.events.shutdown.note_request(request);
     let limit =
@@ -194,7 +223,8 @@ fn decide(
     tokio::spawn(async move {
         // A node that gives up its vote does not end the quorum.
         let gives_up_vote = request.remove || context.configuration.config().survivor_acts;
-        // This has no time limit, so the services of other nodes must keep running meanwhile.
+        // The handover may take any amount of time. So it comes first, while the services of the
+        // other nodes keep running.
         hand_over_locks(&context).await;
         if !gives_up_vote {
             wait_for_other_nodes(&context).await;
@@ -210,7 +240,7 @@ fn log_objections(requester: &str, objections: &Objections) {
     );
 }
 
-/// The node stays for this reason, until the client does something first.
+/// The reply that the node stays. `first` is what the operator has to do before it can leave.
 fn stays_reply(why: &impl Display, first: &str) -> Reply {
     let advice = format!("{first} first, or leave anyway with `cman stop --force`");
     error_reply(ErrorCode::Busy, format!("{STAYS}: {why}"), &advice)
@@ -236,12 +266,14 @@ pub(crate) async fn on_stop_signal(context: Arc<Context>, signal: &str, again: b
             "{signal} again: leaving the cluster without the consent of the programs on this \
              node"
         );
-        return leave(context, false, SIGNAL_LEAVE_TIMEOUT).await;
+        let remove = false;
+        return leave(context, remove, SIGNAL_LEAVE_TIMEOUT).await;
     }
     if again {
         tracing::warn!("{signal} again: stopping at once");
         return context.engine.stop();
     }
+
     if let Some((in_use, _)) = in_use(&context).await {
         return tracing::warn!(
             "{signal}: {in_use}, so this daemon continues; send it again to leave"
@@ -251,13 +283,13 @@ pub(crate) async fn on_stop_signal(context: Arc<Context>, signal: &str, again: b
     let Some(objections) = vote_for_daemon(&context, request).await else {
         return tracing::info!("{signal}: already leaving; send it again to stop at once");
     };
-    if !decide(&context, signal, request, &objections) {
+    if !leave_if_permitted(&context, signal, request, &objections) {
         tracing::warn!("this daemon continues; send {signal} again to leave without their consent");
     }
 }
 
-/// The command to leave. Of two nodes whose fencing decides which of them acts alone, the other one
-/// would need the votes of both. So a node that leaves gives up its vote.
+/// The command to leave. With `remove`, the node gives up its vote. It always does so in a
+/// `survivor_acts` pair, because its partner would otherwise lose quorum.
 pub(crate) fn leave_command(context: &Context, remove: bool) -> Command {
     Command::Leave { remove: remove || context.configuration.config().survivor_acts }
 }
@@ -265,29 +297,39 @@ pub(crate) fn leave_command(context: &Context, remove: bool) -> Command {
 /// Waits until the programs of this node have ended their work and released their locks (LK-09).
 async fn hand_over_locks(context: &Context) {
     let began = Instant::now();
-    // It is possible in every state, and leaving repeats it.
-    let _repeated = context.engine.run_command(Command::HandOverLocks).await;
-    let (mut is_first, mut attended_at) = (true, began);
-    while let Ok(now) = context.engine.status().await {
-        // A program that uses the library may ignore the request. Its successor waits for it.
-        let has_service = now.held_locks.iter().any(LockName::is_service);
+    // The node accepts this command in every state. If the engine is busy, the command to leave has
+    // the same effect later.
+    let _ignored = context.engine.run_command(Command::HandOverLocks).await;
+
+    let mut has_logged = false;
+    let mut keeper_seen_at = began;
+    while let Ok(snapshot) = context.engine.status().await {
+        // A program that holds a lock through the library may ignore the request, so the wait has a
+        // limit. The next holder of that lock still waits for the program.
+        let has_service = snapshot.held_locks.iter().any(LockName::is_service);
         let limit = if has_service { SERVICE_STOP_TIMEOUT } else { HOLDER_STOP_TIMEOUT };
-        if now.has_attended_unit {
-            attended_at = Instant::now();
+        if snapshot.has_attended_unit {
+            keeper_seen_at = Instant::now();
         }
         let is_forced = context.events.shutdown.is_forced();
-        let since = if has_service && !is_forced { attended_at } else { began };
+        // As long as a keeper is stopping a service, the time does not run, unless the departure is
+        // forced.
+        let since = if has_service && !is_forced { keeper_seen_at } else { began };
+
         // A service that cannot be stopped forces the departure, to get this node fenced. Waiting
         // for that very service would only prolong its outage (KP-28).
-        let is_hopeless = |lock: &LockName| {
-            let reports = lock.service().map(|name| Reports::of(name, &now.service_holders.listed));
+        let is_stuck = |lock: &LockName| {
+            let reports =
+                lock.service().map(|name| Reports::of(name, &snapshot.service_holders.listed));
             is_forced
-                && reports.is_some_and(|reports| reports.awaits_fencing_of(now.status.me.node))
+                && reports.is_some_and(|reports| reports.awaits_fencing_of(snapshot.status.me.node))
         };
-        if now.held_locks.iter().all(is_hopeless) || since.elapsed() > limit {
+        if snapshot.held_locks.iter().all(is_stuck) || since.elapsed() > limit {
             return;
         }
-        if std::mem::take(&mut is_first) {
+
+        if !has_logged {
+            has_logged = true;
             tracing::info!("handing over the services and locks of this node");
         }
         sleep(HAND_OVER_POLL_INTERVAL).await;
@@ -308,6 +350,8 @@ async fn leave(context: Arc<Context>, remove: bool, limit: Duration) {
             Err(_) => sleep(LEAVE_RETRY_INTERVAL).await,
         }
     }
+
+    // The daemon ends as soon as the node has left, so this sleep only finishes if that fails.
     sleep(limit.saturating_sub(began.elapsed())).await;
     tracing::warn!(
         "leaving took too long; stopping without it, so the other nodes will detect a timeout"

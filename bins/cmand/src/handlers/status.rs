@@ -1,4 +1,7 @@
-//! Replies that show the state of the node.
+//! Builds the replies that show the state of the node and of the cluster.
+//!
+//! A *link* is a network that the cluster uses, and a *path* is the connection to one other node on
+//! one link.
 
 use crate::{
     blocking::in_thread,
@@ -25,15 +28,18 @@ use std::{
 pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
     let Snapshot { status, ports, .. } = snapshot;
     let config = context.configuration.config();
-    let (health, own) = (&context.health, context.startup.interface.address);
+    let health = &context.health;
+    let own = context.startup.interface.address;
     let first_link = health.first_link(own, context.multicast_group(), snapshot);
     let FurtherLinkReport { links: further_links, failed_paths, .. } = health.further_links.get();
+
     let mut reply = observe(context, snapshot, |seen| replies::status(seen, clock::now()));
     reply.path_troubles.extend(failed_paths);
     reply.path_troubles.extend(context.announcements.separated(status, &config));
     StatusReply {
         config_version: context.configuration.version(),
-        // A node that has been removed is no longer in the configuration.
+        // The name is taken from the start, because a removed node is no longer in the
+        // configuration.
         node_name: context.startup.own_node.name.clone(),
         node_votes: own_votes(context, status),
         flags: flags(context, status),
@@ -45,12 +51,13 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
     }
 }
 
-/// Probes show on which links multicasts arrive, if there are several and other members.
+/// The state of all links. With several links, probes show on which of them multicasts arrive. A
+/// link that was not probed gets the overall result, which `first` carries.
 fn links(first: LinkStatus, further: Vec<LinkStatus>, status: &node::Status) -> Vec<LinkStatus> {
-    let any = first.multicast_heard;
+    let heard_on_any_link = first.multicast_heard;
     let probed = multicast_by_link(status.nodes.iter().flat_map(|node| &node.paths));
     let heard = |link: &LinkStatus| {
-        let heard = probed.get(&link.id).copied().unwrap_or(any);
+        let heard = probed.get(&link.id).copied().unwrap_or(heard_on_any_link);
         heard && link.up && link.multicast.is_some()
     };
     let links = [first].into_iter().chain(further);
@@ -82,7 +89,8 @@ pub(crate) fn nodes(context: &Context, snapshot: &Snapshot) -> NodesReply {
 pub(crate) fn network_paths(snapshot: &Snapshot) -> NetworkPathsReply {
     let Snapshot { at, status, .. } = snapshot;
     let of_node = |node: &node::NodeStatus| {
-        let (id, headers) = (node.id, header_bytes(node));
+        let id = node.id;
+        let headers = header_bytes(node);
         let paths = node.paths.iter().map(move |path| NetworkPath {
             link: path.link,
             node: id,
@@ -101,11 +109,12 @@ pub(crate) fn network_paths(snapshot: &Snapshot) -> NetworkPathsReply {
     NetworkPathsReply { paths }
 }
 
-/// The messages of the present view; none without a view.
+/// The message counters of the present view, which are 0 without a view, and the age of the key.
 pub(crate) async fn daemon_metrics(context: &Context, snapshot: &Snapshot) -> DaemonMetrics {
     let key = context.keys.path();
     let stored_at = in_thread(|| fs::metadata(key?).ok()?.modified().ok()).await;
     let stored_at = stored_at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+
     let stats = snapshot.stream.unwrap_or_default();
     let bytes = |size| u64::try_from(size).unwrap_or(u64::MAX);
     DaemonMetrics {
@@ -120,7 +129,10 @@ pub(crate) async fn daemon_metrics(context: &Context, snapshot: &Snapshot) -> Da
 
 /// The bytes of the headers of IP and UDP.
 fn header_bytes(node: &node::NodeStatus) -> u16 {
-    if node.address.is_some_and(|address| address.is_ipv6()) { 48 } else { 28 }
+    const IPV4: u16 = 20;
+    const IPV6: u16 = 40;
+    const UDP: u16 = 8;
+    if node.address.is_some_and(|address| address.is_ipv6()) { IPV6 + UDP } else { IPV4 + UDP }
 }
 
 fn microseconds(duration: Duration) -> u64 {
@@ -135,7 +147,7 @@ pub(crate) fn version(context: &Context, snapshot: &Snapshot) -> VersionReply {
     }
 }
 
-/// In the order of the classic text output.
+/// The flags that are set, in the order in which `cman_tool status` prints them.
 fn flags(context: &Context, status: &node::Status) -> Vec<Flag> {
     let removed = status.removed.contains(&context.startup.own_node.id);
     [
@@ -153,7 +165,8 @@ fn flags(context: &Context, status: &node::Status) -> Vec<Flag> {
         (Flag::LastManStanding, context.configuration.config().last_man_standing.is_some()),
     ]
     .into_iter()
-    .filter_map(|(flag, is_set)| is_set.then_some(flag))
+    .filter(|(_, is_set)| *is_set)
+    .map(|(flag, _)| flag)
     .collect()
 }
 
@@ -169,11 +182,16 @@ fn link(context: &Context, link: &FirstLink) -> LinkStatus {
 }
 
 fn daemon(context: &Context, status: &node::Status) -> DaemonStatus {
-    let fences_on_request = context.configuration.state().fences_on_request();
-    let fencing = fences_on_request.then(|| FENCES_ON_REQUEST.to_owned());
-    let guard = fencing::guard_note(context, status, &context.configuration.config());
-    let level = fencing::level_note(&context.configuration.config());
-    let earlier_key = context.keys.accepts_others().then(|| EARLIER_KEY_NOTE.to_owned());
+    let mut notes = context.startup.warnings.clone();
+    if context.configuration.state().fences_on_request() {
+        notes.push(FENCES_ON_REQUEST.to_owned());
+    }
+    notes.extend(fencing::guard_note(context, status, &context.configuration.config()));
+    notes.extend(fencing::level_note(&context.configuration.config()));
+    if context.keys.accepts_others() {
+        notes.push(EARLIER_KEY_NOTE.to_owned());
+    }
+
     DaemonStatus {
         pid: std::process::id(),
         release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -181,16 +199,7 @@ fn daemon(context: &Context, status: &node::Status) -> DaemonStatus {
         stalls: status.stalls,
         memory_locked: context.health.memory_locked,
         realtime: context.health.realtime,
-        notes: context
-            .startup
-            .warnings
-            .iter()
-            .cloned()
-            .chain(fencing)
-            .chain(guard)
-            .chain(level)
-            .chain(earlier_key)
-            .collect(),
+        notes,
         config_file: context.startup.config_file.clone(),
         state_dir: context.startup.state_dir.clone(),
     }
@@ -222,12 +231,16 @@ mod tests {
     fn a_node_is_a_member_of_its_last_view_until_the_next_one() {
         let mut status = status(5, 3);
         assert_eq!(state(&status), State::Member);
+
         // After a pause the node searches for the others again.
         status.state = node::State::Joining;
         assert_eq!(state(&status), State::Member);
+
         status.state = node::State::Leaving;
         assert_eq!(state(&status), State::Leaving);
-        (status.state, status.view) = (node::State::Joining, None);
+
+        status.state = node::State::Joining;
+        status.view = None;
         assert_eq!(state(&status), State::Joining);
     }
 }

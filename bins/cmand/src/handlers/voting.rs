@@ -1,4 +1,5 @@
-//! Requests that change the votes of nodes, or the expected votes.
+//! Handles the requests that change the votes of a node or the expected votes, whether they come
+//! from a client or from the daemon's command line.
 
 use crate::{
     clients::queue::error_replies::error_reply,
@@ -14,7 +15,7 @@ use tokio::time::sleep;
 /// The pause before a request that failed during the start is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// When the reply confirms a change, the change is in force on this node.
+/// Changes votes for a client. When the reply confirms the change, it is in force on this node.
 pub(super) async fn change_votes(
     context: &Context,
     change: VoteChange,
@@ -23,44 +24,49 @@ pub(super) async fn change_votes(
     if let Err(error) = context.engine.change_votes(change).await? {
         return Ok(vote_error_reply(error));
     }
-    // A client may repeat its request for as long as quorum is delayed.
+    // A client may repeat its request for as long as quorum is delayed. So without quorum, the
+    // request is logged only if it has changed something.
     if before.quorate || context.engine.status().await?.status.view_votes != before.view_votes {
         tracing::info!("votes changed on request of a client: {}", describe(context, change));
     }
     Ok(Reply::Done)
 }
 
-/// Ends the wait for silent members, and replies after the next view (R-260).
+/// A node that would lose quorum without some silent members waits for them, instead of forming a
+/// view without them (R-260). This ends that wait, and replies once the next view is installed.
 pub(super) async fn remove_silent(context: &Context) -> Result<Reply, EngineError> {
     let began = context.engine.status().await?.at;
     loop {
         let Snapshot { at, status, .. } = context.engine.status().await?;
-        // The lease ends a little before the node gives up its view.
+        // Lack of quorum alone does not show that the new view is installed, because quorum ends a
+        // little before the node gives up its old view. So the view must also have too few votes.
         let is_settled = status.quorate || (status.working && !status.view_votes.eligible);
         let is_late = at.since(began) > status.timing.vote_change_timeout();
         if is_settled || is_late || status.view.is_none() {
             return Ok(Reply::Done);
         }
-        // It is possible in every state.
-        let _never = context.engine.run_command(Command::RemoveSilent).await?;
+        // The node accepts this command in every state.
+        let _cannot_fail = context.engine.run_command(Command::RemoveSilent).await?;
         sleep(status.timing.resend()).await;
     }
 }
 
-/// Requests the changes of votes from the command line, until each is done or refused permanently.
-/// Changes after a pending one are requested again, because the expected votes follow the votes of
-/// nodes.
+/// Requests the changes of votes from the command line, until each is done or refused for good.
+/// Each round starts again at the first change that is still pending, and repeats all later ones.
+/// That is necessary because a change of a node's votes also changes the expected votes.
 pub(crate) async fn request_startup_votes(context: Arc<Context>) {
-    let mut left = context.startup.requested_votes.as_slice();
+    let mut remaining_changes = context.startup.requested_votes.as_slice();
     loop {
-        let mut first = None;
-        for (at, &change) in left.iter().enumerate() {
-            if !request_once(&context, change, first.is_some()).await {
-                first.get_or_insert(at);
+        let mut first_pending = None;
+        for (index, &change) in remaining_changes.iter().enumerate() {
+            let is_finished = request_once(&context, change, first_pending.is_some()).await;
+            if !is_finished {
+                first_pending.get_or_insert(index);
             }
         }
-        let Some(first) = first else { return };
-        left = left.get(first..).unwrap_or_default();
+
+        let Some(first_pending) = first_pending else { return };
+        remaining_changes = remaining_changes.get(first_pending..).unwrap_or_default();
         sleep(RETRY_INTERVAL).await;
     }
 }
@@ -71,6 +77,7 @@ async fn request_once(context: &Context, change: VoteChange, earlier_pending: bo
     if waits_for_quorum(context, change).await {
         return false;
     }
+
     let description = describe(context, change);
     match context.engine.change_votes(change).await {
         Ok(Ok(())) => {
@@ -95,12 +102,13 @@ async fn request_once(context: &Context, change: VoteChange, earlier_pending: bo
     true
 }
 
-/// Without quorum, setting the expected votes declares that the absent nodes are off (R-209). An
-/// option that expects the votes of all nodes does not mean that.
+/// Whether a change has to wait until the node has quorum. Without quorum, setting the expected
+/// votes declares that the absent nodes are off (R-209). An operator who expects at least the votes
+/// of all nodes does not mean to declare that.
 async fn waits_for_quorum(context: &Context, change: VoteChange) -> bool {
     let config = context.configuration.config();
-    let of_nodes = config.nodes.iter().fold(0, |sum: u32, node| sum.saturating_add(node.votes));
-    matches!(change, VoteChange::Expected { votes } if votes >= of_nodes)
+    let all_votes = config.nodes.iter().fold(0, |sum: u32, node| sum.saturating_add(node.votes));
+    matches!(change, VoteChange::Expected { votes } if votes >= all_votes)
         && context.engine.status().await.is_ok_and(|snapshot| !snapshot.status.quorate)
 }
 
@@ -130,7 +138,7 @@ fn describe(context: &Context, change: VoteChange) -> String {
 }
 
 fn vote_error_reply(error: VoteChangeError) -> Reply {
-    let remaining;
+    let formatted_advice;
     let (code, advice) = match error {
         VoteChangeError::NotConfigured(_) => (ErrorCode::NotFound, "see `cman node list`"),
         VoteChangeError::NotMember(_) => (ErrorCode::NotMember, "see `cman node list`"),
@@ -144,11 +152,11 @@ fn vote_error_reply(error: VoteChangeError) -> Reply {
              then lower the expected votes",
         ),
         VoteChangeError::TooLow { present, .. } => {
-            remaining = format!(
+            formatted_advice = format!(
                 "if all absent nodes are off, `cman quorum expect {present}` expects the votes \
                  that are here"
             );
-            (ErrorCode::Invalid, &*remaining)
+            (ErrorCode::Invalid, &*formatted_advice)
         }
         _ => (ErrorCode::Invalid, "see `cman node list` for the votes"),
     };

@@ -1,4 +1,11 @@
-//! The requests of `cman-witness`.
+//! Handles the requests of the program `cman-witness`.
+//!
+//! The *witness* is a tie-breaker that needs no server: a log on shared storage, whose last record
+//! names the nodes that have its vote. The program asks the daemon for the *question*, which says
+//! for which members a vote is wanted. It then consults the log, and reports the vote.
+//!
+//! A vote is *sole* if the last record names only this node. No other node may then write the next
+//! record, so the vote lasts without the storage, and even without the program (W-11).
 
 use super::quorum_device;
 use crate::{clients::queue::error_replies::error_reply, context::Context, engine::EngineError};
@@ -6,10 +13,12 @@ use cman_ipc::{ErrorCode, Reply, corosync::device_key};
 use cman_node::Command;
 use cman_types::{Instant, witness::ViewName};
 
-/// W-02: the program reads the configuration next, so that must be the one of the question.
+/// Returns the question (W-02). The program reads the configuration next, so the question is
+/// withheld until the daemon has the configuration to which it refers.
 pub(super) async fn question(context: &Context) -> Result<Reply, EngineError> {
     let question = context.engine.status().await?.status.witness_question;
-    let question = question.filter(|it| it.config.version == context.configuration.version());
+    let question =
+        question.filter(|question| question.config.version == context.configuration.version());
     Ok(question.map_or_else(
         || error_reply(ErrorCode::Busy, "this node has not joined the cluster yet", "ask again"),
         |question| Reply::WitnessQuestion(Box::new(question.into())),
@@ -20,10 +29,13 @@ pub(super) async fn register(context: &Context) -> Result<Reply, EngineError> {
     quorum_device::run(context, Command::WitnessRegister).await
 }
 
+/// Turns a sole vote into an ordinary one, before the program names another node in the log.
 pub(super) async fn share(context: &Context) -> Result<Reply, EngineError> {
     quorum_device::run(context, Command::WitnessShare).await
 }
 
+/// Reports the id of the current *streak*: the series of records in which no node has gained the
+/// vote.
 pub(super) async fn streak(context: &Context, streak: Option<u64>) -> Result<Reply, EngineError> {
     quorum_device::run(context, Command::WitnessStreak { streak }).await
 }
@@ -41,9 +53,9 @@ pub(super) async fn vote(
         .await
 }
 
-/// The program has ended, so no client receives the replies.
+/// Cleans up after the program has ended.
 pub(crate) async fn unregister(context: &Context) {
-    // A sole vote outlasts the program (W-11), but its report must not.
+    // A sole vote outlasts the program, but the program's status report in the key map must not.
     let _had_none = context.key_map.delete(&device_key::extra_info(context.startup.own_node.id));
     let _reply = quorum_device::run(context, Command::WitnessDetach).await;
 }

@@ -1,11 +1,12 @@
-//! What the fence service of this machine is waiting for.
+//! Keeps the *forecasts* of this machine's fence service, which say for each absent node what the
+//! service expects to do about fencing it. The daemon uses them to explain a pending failover.
 
 use cman_io::{clock, lock::Lock};
 use cman_ipc::fencing::FenceForecast;
 use cman_types::Instant;
 use std::time::Duration;
 
-/// A fence service that has not reported for this long has ended, so its plans are void.
+/// A fence service that has not reported for this long has ended, so its forecasts no longer apply.
 const REPORT_LIFETIME: Duration = Duration::from_secs(5);
 
 /// The latest report of this machine's fence service, and when it arrived.

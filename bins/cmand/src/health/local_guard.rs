@@ -1,4 +1,6 @@
-//! What the guard of this machine has reported last.
+//! Keeps the last report of this machine's *guard*. The guard is the program that ends the
+//! protected programs when the node loses quorum, or else lets the watchdog reset the machine. Its
+//! reports list the protected programs that are running.
 
 use crate::clients::queue::{ClientQueue, ConnectionState};
 use cman_io::{clock, lock::Lock};
@@ -10,7 +12,7 @@ use std::{
 };
 use tokio::time::{sleep, timeout};
 
-/// A guard reports once in a second, and connects again within that time if a request fails.
+/// A guard reports once a second, and reconnects within a second if a request fails.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -44,8 +46,8 @@ impl LocalGuard {
         report.map(|report| report.state.clone())
     }
 
-    /// The protected programs that run. This waits for the next report, because they may have
-    /// started or ended just now. If that is late, the last report counts.
+    /// The protected programs that are running. This waits for the next report, because a program
+    /// may have started or ended just now. If that report is late, the previous one is used.
     pub(crate) async fn programs(&self) -> Vec<String> {
         let asked_ns = clock::now().as_nanos();
         let next_report = async {

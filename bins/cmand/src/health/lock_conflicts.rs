@@ -1,4 +1,5 @@
-//! Tells the operator that two nodes have held one lock (LK-11, LK-18).
+//! Raises an alarm when two nodes have held the same lock while the cluster was split (LK-11,
+//! LK-18).
 
 use cman_config::Config;
 use cman_diagnosis::overlaps::OverlapLog;
@@ -13,12 +14,11 @@ const ALARM_TIME: Duration = Duration::from_secs(3600);
 
 const ADVICE: &str = "check the data that both have written";
 
-/// The last conflict.
 #[derive(Debug, Default)]
-pub(crate) struct LockConflicts(Lock<Option<Recent>>);
+pub(crate) struct LockConflicts(Lock<Option<LastConflict>>);
 
 #[derive(Debug)]
-struct Recent {
+struct LastConflict {
     conflict: LockConflict,
     text: String,
     /// The number of earlier conflicts in this alarm.
@@ -40,14 +40,18 @@ impl LockConflicts {
 
     fn raise(&self, now: Instant, conflict: LockConflict, text: String) {
         let mut last = self.0.lock();
-        let earlier = last.as_ref().filter(|it| now < it.until).map_or(0, |it| it.earlier + 1);
-        *last = Some(Recent { conflict, text, earlier, until: now + ALARM_TIME });
+        let earlier = match &*last {
+            Some(last) if now < last.until => last.earlier + 1,
+            _ => 0,
+        };
+        *last = Some(LastConflict { conflict, text, earlier, until: now + ALARM_TIME });
     }
 
-    /// Forgets a conflict that is also an open overlap, because the overlap has a better alarm.
+    /// The current alarm, if any. If the lock belongs to a service that is known to have run on two
+    /// nodes (an overlap), the conflict is forgotten, because the overlap has a more precise alarm.
     pub(crate) fn alarm(&self, now: Instant, overlaps: &OverlapLog) -> Option<Problem> {
         let mut last = self.0.lock();
-        let Recent { conflict, text, earlier, until } = last.as_ref()?;
+        let LastConflict { conflict, text, earlier, until } = last.as_ref()?;
         if now >= *until {
             return None;
         }
@@ -72,7 +76,7 @@ mod tests {
     #[test]
     fn the_alarm_counts_conflicts_and_ends_after_the_last_one() {
         let conflicts = LockConflicts::default();
-        let at = |halves| Instant::ZERO + ALARM_TIME / 2 * halves;
+        let at = |half_hours| Instant::ZERO + ALARM_TIME / 2 * half_hours;
         let name = LockName::new("job").unwrap();
         let conflict = LockConflict { name, loser: NodeId::MIN, rival: NodeId::MIN };
         let raise = |now, text: &str| conflicts.raise(now, conflict.clone(), text.to_owned());

@@ -1,7 +1,8 @@
-//! Tells a keeper that does not run from one that is between two requests.
+//! Tracks for how long members have not requested the locks of their services.
 //!
-//! A member has no request for a moment when a service is added or moves, and when its machine
-//! starts or shuts down. Only a lasting gap is a problem.
+//! On each member, a program called the *keeper* requests the lock of every service that may run
+//! there. A request is missing for a moment when a service is added or moves, and when the machine
+//! starts or shuts down. Only a lasting gap shows that the keeper is not running.
 
 use crate::engine::Snapshot;
 use cman_config::Config;
@@ -10,9 +11,15 @@ use cman_service::{reports, status::Place, times::REQUEST_TIME_MAX};
 use cman_types::Instant;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Since when each request is missing, and whether it is overdue.
+/// The missing requests, by service and node.
 #[derive(Debug, Default)]
-pub(crate) struct MissingRequests(Lock<BTreeMap<Place, (Instant, bool)>>);
+pub(crate) struct MissingRequests(Lock<BTreeMap<Place, Gap>>);
+
+#[derive(Debug)]
+struct Gap {
+    since: Instant,
+    is_overdue: bool,
+}
 
 impl MissingRequests {
     /// Notes which requests are missing now.
@@ -20,9 +27,13 @@ impl MissingRequests {
         let reports = reports::all(&snapshot.service_holders.listed);
         let present: BTreeSet<_> =
             reports.map(|report| (report.service(), report.node())).collect();
+
         let members = snapshot.status.view.iter().flat_map(|view| view.nodes());
         let due = members.filter_map(|id| config.node(id)).flat_map(|node| {
-            let services = config.services.iter().filter(|it| it.enabled && it.is_meant_for(node));
+            let services = config
+                .services
+                .iter()
+                .filter(|service| service.enabled && service.is_meant_for(node));
             services.map(|service| (service.name.as_str(), node.id))
         });
         let missing = due.filter(|place| !present.contains(place));
@@ -32,8 +43,8 @@ impl MissingRequests {
     fn update(&self, now: Instant, missing: impl IntoIterator<Item = Place>) {
         let mut known = self.0.lock();
         let entry = |place| {
-            let since = known.get(&place).map_or(now, |(since, _)| *since);
-            (place, (since, now.since(since) >= REQUEST_TIME_MAX))
+            let since = known.get(&place).map_or(now, |gap| gap.since);
+            (place, Gap { since, is_overdue: now.since(since) >= REQUEST_TIME_MAX })
         };
         *known = missing.into_iter().map(entry).collect();
     }
@@ -41,7 +52,7 @@ impl MissingRequests {
     /// The missing requests that may still come.
     pub(crate) fn expected(&self) -> BTreeSet<Place> {
         let known = self.0.lock();
-        let recent = known.iter().filter(|(_, (_, is_overdue))| !is_overdue);
+        let recent = known.iter().filter(|(_, gap)| !gap.is_overdue);
         recent.map(|(place, _)| place.clone()).collect()
     }
 }
@@ -52,14 +63,20 @@ mod tests {
     use cman_types::NodeId;
 
     #[test]
-    fn a_request_is_expected_for_a_while_after_each_end() {
+    fn a_missing_request_is_expected_until_it_is_overdue() {
         let requests = MissingRequests::default();
-        let is_expected = |halves, is_missing: bool| {
-            let missing = is_missing.then(|| ("web".to_owned(), NodeId::MIN));
-            requests.update(Instant::ZERO + REQUEST_TIME_MAX / 2 * halves, missing);
+        let is_expected = |half_limits, missing: Option<Place>| {
+            requests.update(Instant::ZERO + REQUEST_TIME_MAX / 2 * half_limits, missing);
             !requests.expected().is_empty()
         };
-        assert!(is_expected(0, true) && is_expected(1, true) && !is_expected(2, true));
-        assert!(!is_expected(3, false) && is_expected(4, true));
+        let web = || Some(("web".to_owned(), NodeId::MIN));
+
+        assert!(is_expected(0, web()));
+        assert!(is_expected(1, web()));
+        assert!(!is_expected(2, web()));
+
+        // The request arrives. When it is missing again, the time starts anew.
+        assert!(!is_expected(3, None));
+        assert!(is_expected(4, web()));
     }
 }

@@ -1,4 +1,8 @@
-//! Problems of the network and the state directory, and the alarms that `status` shows.
+//! Collects the problems of this machine, and turns them into the alarms that `cman status` shows.
+//!
+//! A *link* is a network that the cluster uses. The *first link* always exists, and is checked on
+//! demand. *Further links* are optional, and a background task reports their state here. A *path*
+//! is the connection to one other node on one link.
 
 pub(crate) mod fence_forecasts;
 pub(crate) mod local_guard;
@@ -26,33 +30,37 @@ use cman_node as node;
 use cman_types::Instant;
 use std::{collections::BTreeMap, fmt::Display, net::IpAddr, sync::Arc, time::Duration};
 
-/// How long a lookup is cached: there may be thousands of interfaces, and many requests for the
-/// status.
+/// How long the lookup of an interface is cached. There may be thousands of interfaces, and many
+/// requests for the status.
 const CACHE_TIME: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     /// The last lookup of the interface that has this node's address.
     interface: Lock<Option<(Instant, Lookup)>>,
+    /// Datagrams arrive from a node that uses the other IP version.
     pub(crate) other_family: RecentProblem,
+    /// Datagrams arrive that cannot be authenticated.
     pub(crate) wrong_key: RecentProblem,
     pub(crate) client_limit: RecentProblem,
     pub(crate) slow_receiver: RecentProblem,
     pub(crate) missing_requests: MissingRequests,
-    /// The conflicts that every member sees in a merge.
+    /// Two nodes held the same lock when their partitions merged. Every member sees these
+    /// conflicts.
     pub(crate) lock_conflicts: LockConflicts,
-    /// Those that had ended before the merge, and that only this node knows of.
+    /// The conflicts that had ended before the merge, and that only this node knows of.
     pub(crate) past_lock_conflicts: LockConflicts,
     /// What the last check of the key file found.
     pub(crate) key_file: Lock<Option<String>>,
     /// What the last check of the free space found.
     pub(crate) full_disk: Lock<Option<String>>,
-    /// What the last look at GFS2 found.
+    /// What the last check of the GFS2 file systems found.
     pub(crate) gfs2: Lock<Vec<Problem>>,
     /// How the watchdog has failed its last test.
     pub(crate) failed_watchdog: Lock<Option<String>>,
     state_dir: Arc<StateDirStatus>,
-    /// The privileges that this daemon needs to react in time, as far as the system granted them.
+    /// Whether the system has let the daemon lock its memory. This and real-time priority are
+    /// needed to react in time.
     pub(crate) memory_locked: bool,
     pub(crate) realtime: bool,
     pub(crate) guard: LocalGuard,
@@ -84,7 +92,7 @@ impl Health {
         last.get_or_insert_with(|| (now, interface_of(own).ok())).1.clone()
     }
 
-    /// Problems of the disks, the key file and the sockets, which other members cannot see.
+    /// Problems of the disks, the key file and the clients, which other members cannot see.
     pub(crate) fn machine_alarms(&self, now: Instant) -> Vec<Problem> {
         let disk = self.state_dir.get().or_else(|| self.full_disk.lock().clone()).map(|what| {
             format!(
@@ -92,7 +100,7 @@ impl Health {
                      changes may be delayed"
             )
         });
-        let mut alarms = present([
+        let mut alarms = problems_with_text([
             (ProblemCode::StateNotStored, disk),
             (ProblemCode::KeyFileChanged, self.key_file.lock().clone()),
             (ProblemCode::ClientLimit, self.client_limit.get(now)),
@@ -114,15 +122,10 @@ impl Health {
              swaps; see the notes in `cman node show`"
                 .to_owned()
         });
-        let further = self.further_links.get().links.into_iter().filter(|link| !link.up);
-        let further = further.map(|LinkStatus { id, address, .. }| match address {
-            _ if address.is_unspecified() => format!(
-                "link {id} is down: the `altname` of this node there does not resolve; add it to \
-                 /etc/hosts or the DNS"
-            ),
-            _ => link_down(id, address),
-        });
-        let mut alarms = present([
+
+        let further_down = self.further_links.get().links.into_iter().filter(|link| !link.up);
+
+        let mut alarms = problems_with_text([
             (ProblemCode::LinkDown, first_link.problem.clone()),
             (ProblemCode::MulticastBlocked, first_link.multicast_problem()),
             (ProblemCode::NoRealtime, priority),
@@ -131,13 +134,13 @@ impl Health {
             (ProblemCode::WrongKey, self.wrong_key.get(now)),
         ]);
         let down = |text| Problem::new(ProblemCode::LinkDown, text).advising("; see", "cman links");
-        alarms.extend(further.map(down));
+        alarms.extend(further_down.map(further_link_problem).map(down));
         alarms
     }
 }
 
-/// The problems that have a text.
-fn present<const N: usize>(checks: [(ProblemCode, Option<String>); N]) -> Vec<Problem> {
+/// Makes a problem of each check that has found something.
+fn problems_with_text<const N: usize>(checks: [(ProblemCode, Option<String>); N]) -> Vec<Problem> {
     checks.into_iter().filter_map(|(code, text)| Some(Problem::new(code, text?))).collect()
 }
 
@@ -222,21 +225,32 @@ pub(crate) struct FirstLink {
     /// none although unicast does (`false`). `None` if that is not known, for instance after a view
     /// change.
     pub(crate) multicast: Option<bool>,
-    /// Then `multicast` is about all of them.
+    /// If there are further links, `multicast` describes all links together.
     pub(crate) has_further_links: bool,
 }
 
 impl FirstLink {
     fn assess(own: IpAddr, group: Option<IpAddr>, found: Lookup, status: &node::Status) -> Self {
         // The coordinator monitors all members. Other nodes monitor only the coordinator.
-        let any = |passes| {
-            status.nodes.iter().any(|node| node.member.is_some() && node.multicast == Some(passes))
+        let has_member_with = |multicast_works| {
+            status
+                .nodes
+                .iter()
+                .any(|node| node.member.is_some() && node.multicast == Some(multicast_works))
         };
+        let multicast = if has_member_with(true) {
+            Some(true)
+        } else if has_member_with(false) {
+            Some(false)
+        } else {
+            None
+        };
+
         Self {
             problem: found.as_ref().and_then(|interface| link_problem(own, interface.as_ref())),
             interface: found.flatten(),
             group,
-            multicast: [true, false].into_iter().find(|&passes| any(passes)),
+            multicast,
             has_further_links: status.nodes.iter().any(|node| node.paths.len() > 1),
         }
     }
@@ -247,7 +261,10 @@ impl FirstLink {
 
     /// The text for an operator if multicast reaches no member.
     pub(crate) fn multicast_problem(&self) -> Option<String> {
-        let group = self.group.filter(|_| self.multicast == Some(false))?;
+        if self.multicast != Some(false) {
+            return None;
+        }
+        let group = self.group?;
         let what = if self.has_further_links {
             "multicast does not work on any active link".to_owned()
         } else {
@@ -273,7 +290,17 @@ fn link_problem(own: IpAddr, interface: Option<&Interface>) -> Option<String> {
     }
 }
 
-/// The problem of a further link that is down. `address`: its address, or whose it is.
+fn further_link_problem(LinkStatus { id, address, .. }: LinkStatus) -> String {
+    if !address.is_unspecified() {
+        return link_down(id, address);
+    }
+    format!(
+        "link {id} is down: the `altname` of this node there does not resolve; add it to \
+         /etc/hosts or the DNS"
+    )
+}
+
+/// The text for a further link that is down. `address` is its address, or words that describe it.
 pub(crate) fn link_down(link: u8, address: impl Display) -> String {
     let state = LinkState { link, is_up: false };
     format!(
@@ -301,34 +328,37 @@ mod tests {
         }
     }
 
-    /// A node that monitors node 2.
-    fn watching(multicast_blocked: bool) -> node::Status {
+    const MULTICAST_WORKS: bool = true;
+    const MULTICAST_FAILS: bool = false;
+
+    /// The status of a node that monitors node 2.
+    fn monitoring(multicast_works: bool) -> node::Status {
         let mut status = status(5, 2);
-        let multicast = Some(!multicast_blocked);
+        let multicast = Some(multicast_works);
         let other = node::NodeStatus { multicast, ..peer(&status, 2) };
         status.nodes.push(other);
         status
     }
 
-    fn assess(interface: Option<Option<&Interface>>, status: &node::Status) -> FirstLink {
+    fn first_link(lookup: Lookup, multicast_works: bool) -> FirstLink {
         let group = "239.192.12.97".parse().ok();
-        FirstLink::assess(OWN, group, interface.map(Option::<&Interface>::cloned), status)
+        FirstLink::assess(OWN, group, lookup, &monitoring(multicast_works))
     }
 
     #[test]
     fn link_is_up_while_its_interface_is_up() {
-        let (recent, net0) = (watching(false), interface());
-        let fine = assess(Some(Some(&net0)), &recent);
-        assert_eq!((fine.problem, fine.multicast), (None, Some(true)));
-        let link_problem =
-            |interface, status| assess(interface, status).problem.unwrap_or_default();
-        assert!(link_problem(Some(None), &recent).contains("10.0.0.1"));
+        let healthy = first_link(Some(Some(interface())), MULTICAST_WORKS);
+        assert_eq!((healthy.problem, healthy.multicast), (None, Some(true)));
+
+        let problem = |interface| first_link(Some(interface), MULTICAST_WORKS).problem.unwrap();
+        assert!(problem(None).contains("10.0.0.1"));
         let off = Interface { up: false, running: false, ..interface() };
-        assert!(link_problem(Some(Some(&off)), &recent).contains("net0 is down"));
+        assert!(problem(Some(off)).contains("net0 is down"));
         let unplugged = Interface { running: false, ..interface() };
-        assert!(link_problem(Some(Some(&unplugged)), &recent).contains("carrier"));
-        // An unknown state is not a problem.
-        assert_eq!(assess(None, &watching(false)).problem, None);
+        assert!(problem(Some(unplugged)).contains("carrier"));
+
+        // A failed lookup is not a problem.
+        assert_eq!(first_link(None, MULTICAST_WORKS).problem, None);
     }
 
     #[test]
@@ -336,6 +366,7 @@ mod tests {
         let health = Health::default();
         let nowhere = "192.0.2.77".parse().unwrap();
         assert_eq!(health.look_up(nowhere, NOW), Some(None));
+
         // Only a new lookup replaces this entry.
         *health.interface.lock() = Some((NOW, Some(Some(interface()))));
         let soon = NOW + CACHE_TIME / 2;
@@ -355,24 +386,36 @@ mod tests {
 
     #[test]
     fn alarms_contain_only_current_problems() {
-        let (net0, disk) = (interface(), Arc::<StateDirStatus>::default());
-        let rights = |memory_locked, realtime| Health::new(disk.clone(), memory_locked, realtime);
-        let network = |dead: bool| assess(Some(Some(&net0)), &watching(dead));
-        assert_eq!(rights(true, true).alarms(NOW, &network(false)), []);
-        let current = |link: FirstLink, health: Health| {
-            let all = [health.machine_alarms(NOW), health.alarms(NOW, &link)].concat();
-            all.into_iter().map(|it| it.text).collect::<String>()
+        let disk = Arc::<StateDirStatus>::default();
+        let healthy = || Health {
+            state_dir: disk.clone(),
+            memory_locked: true,
+            realtime: true,
+            ..Health::default()
         };
-        assert!(current(network(true), rights(true, true)).contains("239.192.12.97 does not work"));
-        assert!(current(network(true), rights(true, true)).contains("a router is between"));
-        assert!(current(network(false), rights(true, false)).contains("real-time"));
-        assert!(current(network(false), rights(false, true)).contains("not locked"));
+        let link = |multicast_works| first_link(Some(Some(interface())), multicast_works);
+        let alarm_texts = |health: Health, multicast_works| {
+            let all =
+                [health.machine_alarms(NOW), health.alarms(NOW, &link(multicast_works))].concat();
+            all.into_iter().map(|problem| problem.text).collect::<String>()
+        };
+        assert_eq!(healthy().alarms(NOW, &link(MULTICAST_WORKS)), []);
+
+        assert!(alarm_texts(healthy(), MULTICAST_FAILS).contains("239.192.12.97 does not work"));
+        assert!(alarm_texts(healthy(), MULTICAST_FAILS).contains("a router is between"));
+
+        let no_priority = Health { realtime: false, ..healthy() };
+        assert!(alarm_texts(no_priority, MULTICAST_WORKS).contains("real-time"));
+        let not_locked = Health { memory_locked: false, ..healthy() };
+        assert!(alarm_texts(not_locked, MULTICAST_WORKS).contains("not locked"));
+
+        // `set` returns whether the disk has begun or ceased to fail.
         assert!(disk.set(Some("cannot write /x/state: full".to_owned())));
         assert!(!disk.set(Some("cannot write /x/state: still full".to_owned())));
         assert!(
-            current(network(false), rights(true, true)).starts_with("cannot write /x/state: still")
+            alarm_texts(healthy(), MULTICAST_WORKS).starts_with("cannot write /x/state: still")
         );
         assert!(disk.set(None));
-        assert_eq!(current(network(false), rights(true, true)), "");
+        assert_eq!(alarm_texts(healthy(), MULTICAST_WORKS), "");
     }
 }

@@ -1,11 +1,12 @@
-//! The keys that describe the configuration and the members, with the names and types that programs
-//! expect. There is no key for what cman does not have.
+//! The keys of the key map that describe the configuration and the members. They have the same
+//! names and types as in corosync, because programs such as Pacemaker and the kernel's lock manager
+//! (DLM) depend on those. Settings that cman does not have get no key.
 
 use super::statistics::Change;
 use cman_config::{Config, Transport};
 use cman_keymap::{KeyMap, Value};
 use cman_types::{NodeId, View};
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 /// The version of corosync's configuration that has these keys.
 const TOTEM_VERSION: u32 = 2;
@@ -21,40 +22,43 @@ const RELOADS: &str = "config.reload_in_progress";
 /// status from this key, and not from the reply.
 pub(super) const RELOAD_ERROR: &str = "config.reload_error_message";
 
-/// The changes before those of a new configuration.
+/// The changes that tell programs that a reload has begun.
 pub(super) fn reload_begins() -> Vec<Change> {
     [TOTEM_RELOADS, RELOADS].map(|key| (key.to_owned(), Some(1_u8.into()))).into()
 }
 
-/// The changes after them. `CS_OK` is 1.
+/// The changes that tell programs that a reload has succeeded.
 pub(super) fn reload_ends() -> Vec<Change> {
-    let status = ("config.reload_status".to_owned(), Some(1_i32.into()));
+    const CS_OK: i32 = 1;
+    let status = ("config.reload_status".to_owned(), Some(CS_OK.into()));
     let ended = [TOTEM_RELOADS, RELOADS].map(|key| (key.to_owned(), Some(0_u8.into())));
     [status].into_iter().chain(ended).collect()
 }
 
-/// The keys of a configuration. Nodes have positions in ascending order of their ids.
+/// The keys of a configuration. In the keys `nodelist.node.N`, the nodes are numbered from 0 in
+/// ascending order of their ids.
 pub(super) fn configuration(config: &Config, own_node: NodeId) -> Vec<(String, Value)> {
     let transport = match config.transport {
         Transport::Multicast => "udp",
         Transport::Unicast => "udpu",
     };
-    // Programs read the second one to learn how long a silent node stays a member.
-    let [token_ms, effective_token_ms] =
-        [config.token, cman_node_config::timing(config).usual_token]
-            .map(|token| u32::try_from(token.as_millis()).unwrap_or(u32::MAX));
-    // With `lms` and this key, `corosync-qdevice` would keep its vote when it loses the server,
-    // while the server gives it to another part.
+    // Programs read this to learn how long a silent node stays a member.
+    let effective_token = cman_node_config::timing(config).usual_token;
+
+    // With the algorithm `lms` (last man standing), `quorum.wait_for_all` is shown as off.
+    // Otherwise `corosync-qdevice` would keep its vote when it loses its server, while the server
+    // gives the vote to another partition.
     let mut device = config.quorum_device.iter().flat_map(|device| &device.net);
     let is_lms = device.any(|(name, value)| (*name, &**value) == ("algorithm", "lms"));
     let waits_for_all = config.wait_for_all && !is_lms;
+
     let mut keys = vec![
         ("totem.version", TOTEM_VERSION.into()),
         ("totem.cluster_name", config.cluster_name.as_str().into()),
         ("totem.config_version", config.config_version.into()),
         ("totem.transport", transport.into()),
-        ("totem.token", token_ms.into()),
-        ("runtime.config.totem.token", effective_token_ms.into()),
+        ("totem.token", milliseconds(config.token).into()),
+        ("runtime.config.totem.token", milliseconds(effective_token).into()),
         ("quorum.provider", "corosync_votequorum".into()),
         ("quorum.expected_votes", expected_votes(config).into()),
         ("quorum.two_node", u8::from(config.two_node).into()),
@@ -62,9 +66,10 @@ pub(super) fn configuration(config: &Config, own_node: NodeId) -> Vec<(String, V
         ("runtime.votequorum.this_node_id", own_node.get().into()),
         ("runtime.votequorum.two_node", u8::from(config.two_node).into()),
     ];
+
     if config.further_links.is_empty() {
-        // With several networks there is no such key. Its other values make the lock manager use
-        // SCTP from its next start on, and machines with different protocols do not reach each
+        // With several links, this key is left out. Any value other than `none` would make DLM use
+        // SCTP from its next start on, and machines with different protocols cannot reach each
         // other.
         keys.push(("totem.rrp_mode", "none".into()));
     }
@@ -73,56 +78,65 @@ pub(super) fn configuration(config: &Config, own_node: NodeId) -> Vec<(String, V
         keys.push(("quorum.auto_tie_breaker_node", tie_breaker.to_string().as_str().into()));
     }
     if let Some(window) = config.last_man_standing {
-        let window_ms = u32::try_from(window.as_millis()).unwrap_or(u32::MAX);
         keys.push(("quorum.last_man_standing", 1_u8.into()));
-        keys.push(("quorum.last_man_standing_window", window_ms.into()));
+        keys.push(("quorum.last_man_standing_window", milliseconds(window).into()));
     }
     if config.expected_votes_tracking {
         keys.push(("quorum.expected_votes_tracking", 1_u8.into()));
     }
     if let Some(device) = &config.quorum_device {
-        let poll_ms = u32::try_from(config.device_poll.as_millis()).unwrap_or(u32::MAX);
         keys.push(("quorum.device.model", "net".into()));
         keys.push(("quorum.device.votes", device.votes.into()));
-        keys.push(("quorum.device.timeout", poll_ms.into()));
+        keys.push(("quorum.device.timeout", milliseconds(config.device_poll).into()));
     }
+
     let positions = (0_u32..).zip(config.working_nodes());
     let own_position = positions.clone().find(|(_, node)| node.id == own_node);
-    keys.extend(own_position.map(|(at, _)| ("nodelist.local_node_pos", at.into())));
+    keys.extend(own_position.map(|(position, _)| ("nodelist.local_node_pos", position.into())));
+
     let mut keys: Vec<_> = keys.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
     let device = config.quorum_device.iter().flat_map(|device| &device.net);
     keys.extend(
         device.map(|(name, value)| (format!("quorum.device.net.{name}"), (**value).into())),
     );
-    for (at, node) in positions {
-        let key = |name: &str| format!("nodelist.node.{at}.{name}");
+
+    for (position, node) in positions {
+        let key = |name: &str| format!("nodelist.node.{position}.{name}");
         keys.extend([
             (key("nodeid"), node.id.get().into()),
             (key("ring0_addr"), node.host().into()),
             (key("quorum_votes"), node.votes.into()),
         ]);
-        // Otherwise Pacemaker would use the address as the name of the node.
+        // Without this key, Pacemaker uses the address as the name of the node.
         if node.address.as_ref() != Some(&node.name) {
             keys.push((key("name"), node.name.as_str().into()));
         }
-        let further = (1..).zip(&node.further_names);
-        let further = further.filter_map(|(link, name)| Some((link, name.as_deref()?)));
-        keys.extend(further.map(|(link, name)| (key(&format!("ring{link}_addr")), name.into())));
+        let further_links = (1..).zip(&node.further_names);
+        let further_links = further_links.filter_map(|(link, name)| Some((link, name.as_deref()?)));
+        keys.extend(
+            further_links.map(|(link, name)| (key(&format!("ring{link}_addr")), name.into())),
+        );
     }
     keys
 }
 
-/// Two nodes of which one may continue alone are both expected, as programs see it.
+fn milliseconds(time: Duration) -> u32 {
+    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
+}
+
+/// In a `two_node` cluster, cman expects one vote, but programs have to see the votes of both
+/// nodes.
 fn expected_votes(config: &Config) -> u32 {
     let votes = config.nodes.iter().map(|node| node.votes);
     if config.two_node { votes.sum() } else { config.expected_votes }
 }
 
-/// The keys that change with a new view: the state of its members, and of nodes that left.
+/// The keys that change with a new view: the state of its members, and of nodes that have left.
+/// `further_links` maps a node's address on the first link to its addresses on the other links.
 pub(super) fn members(
     map: &KeyMap,
     view: &View,
-    further: impl Fn(IpAddr) -> Vec<IpAddr>,
+    further_links: impl Fn(IpAddr) -> Vec<IpAddr>,
 ) -> Vec<(String, Value)> {
     const PREFIX: &str = "runtime.members.";
     let mut keys = Vec::new();
@@ -133,12 +147,15 @@ pub(super) fn members(
             let joins = map.get(&key("join_count")).and_then(|joins| joins.add(1).ok());
             keys.push((key("join_count"), joins.unwrap_or_else(|| 1_u32.into())));
         }
+
         let first = member.address.ip();
-        let addresses = [first].into_iter().chain(further(first)).enumerate();
+        let addresses = [first].into_iter().chain(further_links(first)).enumerate();
         let text: String = addresses.map(|(link, ip)| format!("r({link}) ip({ip}) ")).collect();
         keys.push((key("ip"), text.as_str().into()));
         keys.push((key("status"), joined));
     }
+
+    // Each node that has a status in the map and is not in the view has left.
     let mut last = String::new();
     while let Some((key, _)) = map.next(PREFIX, &last) {
         key.clone_into(&mut last);
@@ -171,6 +188,7 @@ mod tests {
         for (key, value) in configuration(&config, NodeId::new(9).unwrap()) {
             map.set(&key, value);
         }
+
         assert_eq!(text(&map, "totem.cluster_name"), "alpha");
         assert_eq!(map.get("totem.config_version"), Some(&7_u64.into()));
         assert_eq!(text(&map, "totem.rrp_mode"), "none");
@@ -197,11 +215,13 @@ mod tests {
             }
             map
         };
+
         assert_eq!(keys("").get("quorum.auto_tie_breaker"), None);
         let map = keys("auto_tie_breaker=\"1\" last_man_standing=\"1\"");
         assert_eq!(map.get("quorum.last_man_standing_window"), Some(&10_000_u32.into()));
         assert_eq!(map.get("quorum.auto_tie_breaker"), Some(&1_u8.into()));
         assert_eq!(text(&map, "quorum.auto_tie_breaker_node"), "lowest");
+
         for (algorithm, shown) in [("ffsplit", 1_u8), ("lms", 0)] {
             let device = format!("<quorumd model=\"net\" host=\"q\" algorithm=\"{algorithm}\"");
             let map = keys(&format!("wait_for_all=\"1\"/>{device}"));
@@ -212,17 +232,20 @@ mod tests {
     #[test]
     fn members_join_and_leave() {
         let mut map = KeyMap::default();
+        // Installs a view of these nodes, and returns the status, addresses and join count of node
+        // 2.
         let mut install = |members: &[u32]| {
             let members: Vec<_> = members.iter().map(|node| id(*node, 1)).collect();
             let cman_node::Event::View(event) = view(5, &members, &[1]) else { panic!("no view") };
-            for (key, value) in members_of(&map, &event.view, |_| vec!["10.1.0.1".parse().unwrap()])
+            for (key, value) in
+                super::members(&map, &event.view, |_| vec!["10.1.0.1".parse().unwrap()])
             {
                 map.set(&key, value);
             }
             let state = |name: &str| text(&map, &format!("runtime.members.2.{name}"));
             (state("status"), state("ip"), map.get("runtime.members.2.join_count").cloned())
         };
-        use super::members as members_of;
+
         let address = || "r(0) ip(10.0.0.1) r(1) ip(10.1.0.1) ".to_owned();
         assert_eq!(install(&[1]), (String::new(), String::new(), None));
         assert_eq!(install(&[1, 2]), ("joined".to_owned(), address(), Some(1_u32.into())));

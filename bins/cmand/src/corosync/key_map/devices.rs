@@ -1,5 +1,9 @@
-//! The keys about quorum devices. Only programs of corosync have such keys; the node itself knows
-//! the name of its device, its votes, and whether they count.
+//! The keys that describe the quorum device of each node.
+//!
+//! A quorum device is a voter that is not a node. A program on each node, such as
+//! `corosync-qdevice`, *polls* the daemon to report whether the device votes for that node. The
+//! program may also store *extra info*, which is opaque bytes that the daemon announces to the
+//! other nodes.
 
 use super::SharedKeyMap;
 use cman_diagnosis::announcement::DeviceState;
@@ -13,25 +17,32 @@ use std::time::Duration;
 /// would make this node's announcement too long, and the other nodes would no longer get any of it.
 const EXTRA_INFO_BYTES_MAX: usize = 4096;
 
+/// How long a poll counts if the key map has no `quorum.device.timeout`.
+const DEFAULT_TIMEOUT_MS: u64 = 10_000;
+
 impl SharedKeyMap {
     /// Whether the device was polled in time through corosync's interface, with or without a vote.
     pub(crate) fn is_device_polled(&self) -> bool {
         let Some(polled) = self.number(device_key::POLLED) else { return false };
         let since = clock::now().since(Instant::from_nanos(polled));
-        since <= Duration::from_millis(self.number("quorum.device.timeout").unwrap_or(10_000))
+        since
+            <= Duration::from_millis(
+                self.number("quorum.device.timeout").unwrap_or(DEFAULT_TIMEOUT_MS),
+            )
     }
 
-    /// Whether the device uses the algorithm `lms`.
+    /// Whether the device uses the algorithm `lms` (last man standing).
     pub(crate) fn is_device_lms(&self) -> bool {
         self.get("quorum.device.net.algorithm").is_ok_and(|value| value.bytes.starts_with(b"lms"))
     }
 
-    /// Whether a node with the vote of the device has quorum in any case.
+    /// Whether the program has set corosync's option `master_wins`, by which a node with the
+    /// device's vote always has quorum.
     pub(crate) fn device_master_wins(&self) -> bool {
         self.number(device_key::MASTER_WINS) == Some(1)
     }
 
-    /// What the program of a device has added to its state.
+    /// The extra info of a node's device, cut to the maximum length. It is empty if there is none.
     pub(crate) fn device_extra_info(&self, node: NodeId) -> Vec<u8> {
         let value = self.get(&device_key::extra_info(node));
         let mut bytes = value.map(|value| value.bytes).unwrap_or_default();
@@ -44,7 +55,7 @@ impl SharedKeyMap {
         self.get(&device_key::flags(node)).is_ok()
     }
 
-    /// Shows the device of a node, or that it has none.
+    /// Sets the keys for the device of a node, or deletes them if it has none.
     pub(crate) fn set_device(&self, node: NodeId, device: Option<&DeviceState>) {
         let bytes = |kind: Kind, bytes: &[u8]| Value::new(kind.number(), bytes.to_vec()).ok();
         let extra_info = device.map(|device| &*device.extra_info).filter(|info| !info.is_empty());
@@ -72,16 +83,17 @@ mod tests {
     }
 
     #[test]
-    fn state_reaches_other_nodes_whole() {
+    fn device_state_survives_encoding_and_truncated_state_is_rejected() {
         let state = DeviceState {
             name: b"disk".to_vec(),
             votes: 2,
-            flags: 64 + 256,
+            flags: device_flag::REGISTERED | device_flag::CAST_VOTE,
             extra_info: vec![0, 1, 255],
         };
         let bytes = state.encode();
         assert_eq!(DeviceState::decode(&bytes), Some(state));
-        assert_eq!((DeviceState::decode(b""), DeviceState::decode(&bytes[..10])), (None, None));
+        assert_eq!(DeviceState::decode(b""), None);
+        assert_eq!(DeviceState::decode(&bytes[..10]), None);
     }
 
     #[test]
@@ -94,10 +106,12 @@ mod tests {
         let flags = device_flag::REGISTERED | device_flag::CAST_VOTE;
         let extra_info = b"disk 7".to_vec();
         let device = DeviceState { name: b"disk".to_vec(), votes: 3, flags, extra_info };
+
         map.set_device(node, Some(&device));
         assert_eq!(map.number(&device_key::flags(node)), Some(flags.into()));
         assert_eq!(map.get(&device_key::name(node)).unwrap().bytes, b"disk\0");
         assert_eq!(map.device_extra_info(node), b"disk 7");
+
         map.set_device(node, None);
         assert!(!map.has_device(node) && map.device_extra_info(node).is_empty());
         assert!(!map.is_device_polled());

@@ -1,4 +1,6 @@
-//! The key map of this node, for clients of the corosync interface.
+//! The *key map* is cman's version of corosync's `cmap`: a store of typed values with names such as
+//! `totem.token`, which is local to this node. The daemon shows its configuration and state there.
+//! Clients read and write keys, and may register *trackers*, which notify them of changes.
 //!
 //! | module | contents |
 //! |---|---|
@@ -62,8 +64,8 @@ impl SharedKeyMap {
         Self(Arc::new(inner.into()))
     }
 
-    /// Stores the keys of a new configuration, and removes those of the last one. Programs ignore
-    /// single changes meanwhile.
+    /// Replaces the keys of the previous configuration. The changes are enclosed in the keys that
+    /// mark a reload, so that programs can wait until the new configuration is complete.
     pub(crate) fn on_configuration(&self, config: &Config, own_node: NodeId) {
         let mut inner = self.0.lock();
         inner.apply(content::reload_begins());
@@ -92,13 +94,13 @@ impl SharedKeyMap {
         inner.apply(links);
     }
 
-    /// The addresses on further links have changed.
+    /// Updates the members' keys after their addresses on the further links have changed.
     pub(crate) fn on_links(&self, further: impl Fn(IpAddr) -> Vec<IpAddr>) {
         self.0.lock().set_members(further);
     }
 
-    /// A client has connected. `client` is what it calls itself. Returns the beginning of the names
-    /// of its statistics, if it has any.
+    /// Adds the statistics of a new connection. `client` is the name that the client has given.
+    /// Returns the prefix of the new keys, or `None` if the client does not use a corosync library.
     pub(crate) fn connect(&self, client: &str, pid: i32, traffic: &Arc<Traffic>) -> Option<String> {
         let mut inner = self.0.lock();
         let (connection, changes) = inner.statistics.connect(client, pid, traffic)?;
@@ -117,7 +119,7 @@ impl SharedKeyMap {
         inner.apply(changes.unwrap_or_default());
     }
 
-    /// Notifies clients of numbers that have changed, if any client tracks statistics.
+    /// Writes the current message counters to the map, if any client tracks statistics.
     pub(crate) fn refresh_statistics(&self) {
         let mut inner = self.0.lock();
         if inner.map.tracks_statistics() {
@@ -126,7 +128,8 @@ impl SharedKeyMap {
         }
     }
 
-    /// The node has quorum, so it has seen all other nodes if it had to.
+    /// Shows that the wait for all nodes (`wait_for_all`) is over, as it must be once there is
+    /// quorum.
     pub(crate) fn on_quorum_gained(&self) {
         self.set_by_daemon(content::WAITS_FOR_ALL, 0_u8.into());
     }
@@ -136,7 +139,7 @@ impl SharedKeyMap {
         self.0.lock().map.get(key).and_then(Value::as_number)
     }
 
-    /// Changes a key for the daemon.
+    /// Sets a key, even one that is read-only for clients.
     pub(crate) fn set_by_daemon(&self, key: &str, value: Value) {
         self.0.lock().apply(vec![(key.to_owned(), Some(value))]);
     }
@@ -163,21 +166,15 @@ impl SharedKeyMap {
         keys.iter().any(|key| inner.map.get(key) == Some(&1_u8.into()))
     }
 
-    /// The value of a key.
-    ///
-    /// # Errors
-    /// There is no such key.
+    /// The value of a key. If it is a message counter, it is brought up to date first.
     pub(crate) fn get(&self, key: &str) -> Result<KeyValue, KeyError> {
         let mut inner = self.0.lock();
         let traffic = inner.statistics.traffic(key);
         inner.apply(traffic);
-        inner.map.get(key).map(plain).ok_or(KeyError::NotFound)
+        inner.map.get(key).map(to_ipc_value).ok_or(KeyError::NotFound)
     }
 
     /// The next key after `after` that begins with `prefix`.
-    ///
-    /// # Errors
-    /// There is none.
     pub(crate) fn next(&self, prefix: &str, after: &str) -> Result<KeyEntry, KeyError> {
         let inner = self.0.lock();
         let (key, value) = inner.map.next(prefix, after).ok_or(KeyError::NotFound)?;
@@ -185,10 +182,7 @@ impl SharedKeyMap {
         Ok(KeyEntry { key: key.to_owned(), kind: value.kind().number(), size })
     }
 
-    /// Creates or changes a key for a client.
-    ///
-    /// # Errors
-    /// The map refuses the change.
+    /// Creates or changes a key for a client. Writing `stats.clear.NAME` resets statistics instead.
     pub(crate) fn set(&self, key: &str, value: KeyValue) -> Result<(), KeyError> {
         if let Some(what) = key.strip_prefix(statistics::CLEAR) {
             let mut inner = self.0.lock();
@@ -196,31 +190,24 @@ impl SharedKeyMap {
             inner.apply(cleared);
             return Ok(());
         }
+
         // A key that is read-only is refused whatever the value is.
         check_writable(key)?;
         self.change(|map| map.set_as_client(key, Value::new(value.kind, value.bytes)?))
     }
 
     /// Deletes a key for a client.
-    ///
-    /// # Errors
-    /// The map refuses the change.
     pub(crate) fn delete(&self, key: &str) -> Result<(), KeyError> {
         self.change(|map| map.delete_as_client(key))
     }
 
-    /// Adds a number to an integer for a client.
-    ///
-    /// # Errors
-    /// The map refuses the change.
+    /// Adds a number to an integer key for a client.
     pub(crate) fn add(&self, key: &str, number: i8) -> Result<(), KeyError> {
         self.change(|map| map.add_as_client(key, number))
     }
 
-    /// Notifies a client of later changes. `track` is its number for this request.
-    ///
-    /// # Errors
-    /// `changes` has an unknown bit.
+    /// Registers a tracker. `track` is the client's id for it, and `changes` is a set of [`change`]
+    /// bits. With `change::CURRENT`, the client is also notified of the keys that exist already.
     pub(crate) fn track(
         &self,
         queue: &Arc<ClientQueue>,
@@ -240,10 +227,7 @@ impl SharedKeyMap {
         Ok(())
     }
 
-    /// Ends such a request.
-    ///
-    /// # Errors
-    /// The client has no request with this number.
+    /// Removes a tracker.
     pub(crate) fn untrack(&self, ClientId(client): ClientId, track: u64) -> Result<(), KeyError> {
         let tracker = Tracker { client, track };
         let mut inner = self.0.lock();
@@ -251,6 +235,7 @@ impl SharedKeyMap {
         inner.map.untrack(tracker)
     }
 
+    /// Makes a change, and notifies the trackers while the map is still locked.
     fn change(
         &self,
         change: impl FnOnce(&mut KeyMap) -> Result<Vec<Notification>, KeyError>,
@@ -282,7 +267,7 @@ impl Inner {
         }
     }
 
-    /// Changes keys for the daemon.
+    /// Makes changes on behalf of the daemon, and notifies the trackers.
     fn apply(&mut self, changes: Vec<Change>) {
         for (key, value) in changes {
             let changed = match value {
@@ -295,9 +280,9 @@ impl Inner {
 
     fn notify(&mut self, changed: Vec<Notification>) {
         for Notification { tracker, change, key, new, old } in changed {
-            let value = |value: Option<Value>| value.as_ref().map(plain).unwrap_or_default();
-            let (new, old) = (value(new), value(old));
-            let event = KeyChange { track: tracker.track, change, key, new, old };
+            let value = |value: Option<Value>| value.as_ref().map(to_ipc_value).unwrap_or_default();
+            let event =
+                KeyChange { track: tracker.track, change, key, new: value(new), old: value(old) };
             if let Some(queue) = self.clients.get(&tracker.client) {
                 queue.send(&Message::Corosync(CorosyncEvent::KeyChanged(event)));
             }
@@ -305,7 +290,7 @@ impl Inner {
     }
 }
 
-fn plain(value: &Value) -> KeyValue {
+fn to_ipc_value(value: &Value) -> KeyValue {
     KeyValue { kind: value.kind().number(), bytes: value.bytes().to_vec() }
 }
 
@@ -313,6 +298,9 @@ fn plain(value: &Value) -> KeyValue {
 mod tests {
     use super::*;
     use cman_ipc::{Decoder, corosync::change};
+
+    /// The `kind` of a value that is a `u8`.
+    const U8_KIND: u8 = 2;
 
     fn map() -> SharedKeyMap {
         let text = "<cluster name=\"alpha\" config_version=\"1\"><clusternodes>\
@@ -335,12 +323,12 @@ mod tests {
     fn users_are_permitted_by_keys_that_may_change_at_any_time() {
         let map = map();
         assert!(!map.permits(108, 107));
-        let set = |key, kind, value| map.set(key, KeyValue { kind, bytes: vec![value] });
-        set("uidgid.gid.107", 2, 0).unwrap();
+        let set = |key, value| map.set(key, KeyValue { kind: U8_KIND, bytes: vec![value] });
+        set("uidgid.gid.107", 0).unwrap();
         assert!(!map.permits(108, 107));
-        set("uidgid.gid.107", 2, 1).unwrap();
+        set("uidgid.gid.107", 1).unwrap();
         assert!(map.permits(108, 107) && !map.permits(107, 108));
-        assert_eq!(set("uidgid.config.uid.0", 2, 1), Err(KeyError::ReadOnly));
+        assert_eq!(set("uidgid.config.uid.0", 1), Err(KeyError::ReadOnly));
     }
 
     #[test]
@@ -364,10 +352,11 @@ mod tests {
             let config = cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config;
             map.on_configuration(&config, config.nodes[0].id);
         }
+
         let changes = received(&queue);
         let shown = changes.iter().map(|change| (&*change.key, change.new.bytes[0]));
-        let (totem, reload) =
-            ("config.totemconfig_reload_in_progress", "config.reload_in_progress");
+        let totem = "config.totemconfig_reload_in_progress";
+        let reload = "config.reload_in_progress";
         let expected =
             [(totem, 1), (reload, 1), ("config.reload_status", 1), (totem, 0), (reload, 0)];
         assert_eq!(shown.collect::<Vec<_>>(), expected);
@@ -386,9 +375,11 @@ mod tests {
         let map = SharedKeyMap::new(&before, before.nodes[0].id);
         let has = |key: &str, value: u8| map.get(key).is_ok_and(|found| found.bytes == [value]);
         assert!(has(content::WAITS_FOR_ALL, 1) && has("quorum.last_man_standing", 1));
+
         map.on_quorum_gained();
-        map.set("quorum.own", KeyValue { kind: 2, bytes: vec![5] }).unwrap();
+        map.set("quorum.own", KeyValue { kind: U8_KIND, bytes: vec![5] }).unwrap();
         map.on_configuration(&config("wait_for_all=\"1\""), before.nodes[0].id);
+
         assert!(has(content::WAITS_FOR_ALL, 0), "it does not wait again");
         assert_eq!(map.get("quorum.last_man_standing"), Err(KeyError::NotFound));
         assert!(has("quorum.own", 5), "a program made it");
@@ -405,6 +396,7 @@ mod tests {
                 .map(|change| (change.change, change.key))
                 .collect::<Vec<_>>()
         };
+
         let name = "totem.cluster_name".to_owned();
         assert_eq!(present("totem.cluster_name", 0), [(change::ADD, name)]);
         assert_eq!(present("totem.cluster_", 0), []);
@@ -414,25 +406,27 @@ mod tests {
     #[test]
     fn a_client_is_notified_until_it_disconnects() {
         let map = map();
-        let (one, other) = (ClientQueue::new(&Arc::default()), ClientQueue::new(&Arc::default()));
+        let staying = ClientQueue::new(&Arc::default());
+        let leaving = ClientQueue::new(&Arc::default());
         let all = change::ADD | change::MODIFY | change::DELETE | change::PREFIX;
-        for queue in [&one, &other] {
+        for queue in [&staying, &leaving] {
             map.track(queue, 7, "test.", all).unwrap();
         }
-        let value = KeyValue { kind: 2, bytes: vec![5] };
+
+        let value = KeyValue { kind: U8_KIND, bytes: vec![5] };
         map.set("test.a", value.clone()).unwrap();
-        map.disconnect(other.id(), None);
+        map.disconnect(leaving.id(), None);
         map.add("test.a", 1).unwrap();
         map.delete("test.a").unwrap();
-        let changes = received(&one);
+
+        let changes = received(&staying);
         let kinds: Vec<_> = changes.iter().map(|change| (change.track, change.change)).collect();
         assert_eq!(kinds, [(7, change::ADD), (7, change::MODIFY), (7, change::DELETE)]);
         assert_eq!((&changes[0].new, &changes[0].old), (&value, &KeyValue::default()));
-        assert_eq!(received(&other).len(), 1);
-        assert_eq!(
-            (map.untrack(one.id(), 7), map.untrack(one.id(), 7)),
-            (Ok(()), Err(KeyError::NotFound))
-        );
-        assert_eq!(map.untrack(other.id(), 7), Err(KeyError::NotFound));
+        assert_eq!(received(&leaving).len(), 1);
+
+        assert_eq!(map.untrack(staying.id(), 7), Ok(()));
+        assert_eq!(map.untrack(staying.id(), 7), Err(KeyError::NotFound));
+        assert_eq!(map.untrack(leaving.id(), 7), Err(KeyError::NotFound));
     }
 }

@@ -1,7 +1,9 @@
-//! Statistics of connections and links, with the names that programs expect.
+//! The `stats.*` keys of the key map, which describe client connections and the links to other
+//! nodes. They have the same names as in corosync.
 //!
-//! Keys appear and disappear with their connection or link. Numbers that change often are written
-//! to the map when a client reads them.
+//! The methods return the changes that the caller has to make in the map. The keys of a connection
+//! share a prefix, and exist as long as the connection does. Its message counters change too often
+//! to be written each time, so they are written when a client reads them.
 
 use cman_keymap::Value;
 use cman_types::{NodeId, View};
@@ -13,7 +15,8 @@ use std::{
     },
 };
 
-/// The libraries through which programs connect, with their numbers in the names of keys.
+/// The corosync libraries through which programs connect, each with corosync's number for its
+/// service.
 const LIBRARIES: &[(&str, u8)] =
     &[("libcmap", 0), ("libcfg", 1), ("libcpg", 2), ("libquorum", 3), ("libvotequorum", 5)];
 
@@ -32,15 +35,18 @@ pub(crate) struct Traffic {
 
 #[derive(Debug, Default)]
 pub(super) struct Statistics {
+    /// The serial number of the latest connection.
     last_connection: u64,
-    /// By the beginning of the names of their keys.
+    /// The open connections, by the prefix of their keys.
     connections: BTreeMap<String, Arc<Traffic>>,
+    /// How many connections have been closed.
     closed: u64,
     links: BTreeMap<NodeId, Link>,
+    /// How many views this node has installed. corosync calls them rings.
     rings: u64,
 }
 
-/// The link to a node.
+/// The link to another node. It counts as connected while that node is a member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Link {
     is_connected: bool,
@@ -61,7 +67,7 @@ impl Link {
 }
 
 impl Statistics {
-    /// Those of a daemon that has just started, in a cluster of these nodes.
+    /// The statistics of a daemon that has just started, in a cluster of these nodes.
     pub(super) fn new(nodes: impl Iterator<Item = NodeId>) -> Self {
         let links = nodes.map(|node| (node, Link::default())).collect();
         Self { links, ..Self::default() }
@@ -72,8 +78,8 @@ impl Statistics {
         self.totals().into_iter().chain(self.link_changes()).collect()
     }
 
-    /// A program has connected through a library. `client` is what it calls itself. Returns the
-    /// beginning of the names of its keys; `None` if it uses another interface.
+    /// Adds a connection. The corosync libraries name their client `PROGRAM by LIBRARY`. Returns
+    /// the prefix of the new keys and the changes, or `None` if `client` is not such a name.
     pub(super) fn connect(
         &mut self,
         client: &str,
@@ -82,6 +88,7 @@ impl Statistics {
     ) -> Option<(String, Vec<Change>)> {
         let (program, library) = client.rsplit_once(" by ")?;
         let (_, service) = LIBRARIES.iter().find(|(name, _)| *name == library)?;
+
         self.last_connection += 1;
         let connection = format!("stats.ipcs.service{service}.{pid}.{}.", self.last_connection);
         self.connections.insert(connection.clone(), traffic.clone());
@@ -103,7 +110,7 @@ impl Statistics {
             .map(|(name, number)| (format!("stats.ipcs.global.{name}"), Some(number.into())))
     }
 
-    /// The numbers of messages that belong to a key.
+    /// The current message counters of the connection to which `key` belongs, if any.
     pub(super) fn traffic(&self, key: &str) -> Vec<Change> {
         let connection = key.rfind('.').and_then(|end| key.get(..=end)).unwrap_or_default();
         let Some(traffic) = self.connections.get(connection) else { return Vec::new() };
@@ -113,7 +120,7 @@ impl Statistics {
         vec![change("requests", &traffic.requests), change("responses", &traffic.responses)]
     }
 
-    /// The numbers of messages of all connections.
+    /// The current message counters of all connections.
     pub(super) fn all_traffic(&self) -> Vec<Change> {
         self.connections.keys().flat_map(|connection| self.traffic(connection)).collect()
     }
@@ -144,17 +151,21 @@ impl Statistics {
         if !["all", "ipc", "knet", "schedmiss", "totem"].contains(&what) {
             return None;
         }
-        let is_meant = |name| what == name || what == "all";
-        if is_meant("ipc") {
+
+        let is_selected = |name| what == name || what == "all";
+        if is_selected("ipc") {
             for traffic in self.connections.values() {
                 traffic.requests.store(0, Ordering::Relaxed);
                 traffic.responses.store(0, Ordering::Relaxed);
             }
         }
-        if is_meant("knet") {
-            self.links.values_mut().for_each(|link| (link.ups, link.downs) = (0, 0));
+        if is_selected("knet") {
+            for link in self.links.values_mut() {
+                link.ups = 0;
+                link.downs = 0;
+            }
         }
-        if is_meant("totem") {
+        if is_selected("totem") {
             self.rings = 0;
         }
         Some(self.all_traffic().into_iter().chain(self.link_changes()).collect())
@@ -167,7 +178,6 @@ mod tests {
     use crate::events::test_support::{id, view};
     use cman_keymap::KeyMap;
 
-    /// Makes the changes.
     fn apply(map: &mut KeyMap, changes: Vec<Change>) {
         for (key, value) in changes {
             match value {
@@ -179,19 +189,25 @@ mod tests {
 
     #[test]
     fn connections_have_keys_while_they_exist() {
-        let (mut statistics, mut map) = (Statistics::default(), KeyMap::default());
+        let mut statistics = Statistics::default();
+        let mut map = KeyMap::default();
         let traffic = Arc::<Traffic>::default();
         assert!(statistics.connect("cman_tool", 7, &traffic).is_none());
+
         let (cpg, changes) = statistics.connect("a by b by libcpg", 7, &traffic).unwrap();
         apply(&mut map, changes);
         assert_eq!(map.get("stats.ipcs.service2.7.1.procname"), Some(&"a by b".into()));
         assert_eq!(map.get("stats.ipcs.global.active"), Some(&1_u64.into()));
+
         traffic.requests.store(5, Ordering::Relaxed);
         let key = "stats.ipcs.service2.7.1.requests";
         apply(&mut map, statistics.traffic(key));
         assert_eq!(map.get(key), Some(&5_u64.into()));
+
         apply(&mut map, statistics.clear("ipc").unwrap());
-        assert_eq!((map.get(key), statistics.clear("none")), (Some(&0_u64.into()), None));
+        assert_eq!(map.get(key), Some(&0_u64.into()));
+        assert_eq!(statistics.clear("none"), None);
+
         apply(&mut map, statistics.disconnect(&cpg));
         assert_eq!(map.next("stats.ipcs.service", ""), None);
         assert_eq!(map.get("stats.ipcs.global.closed"), Some(&1_u64.into()));
@@ -200,7 +216,8 @@ mod tests {
     #[test]
     fn links_are_connected_to_members() {
         let nodes = [1, 2].map(|node| NodeId::new(node).unwrap());
-        let (mut statistics, mut map) = (Statistics::new(nodes.into_iter()), KeyMap::default());
+        let mut statistics = Statistics::new(nodes.into_iter());
+        let mut map = KeyMap::default();
         let mut install = |members: &[u32]| {
             let members: Vec<_> = members.iter().map(|node| id(*node, 1)).collect();
             let cman_node::Event::View(event) = view(5, &members, &[1]) else { panic!("no view") };
@@ -208,6 +225,7 @@ mod tests {
             ["connected", "up_count", "down_count"]
                 .map(|name| map.get(&format!("stats.knet.node2.link0.{name}")).cloned().unwrap())
         };
+
         assert_eq!(install(&[1]), [0_u8.into(), 0_u32.into(), 0_u32.into()]);
         assert_eq!(install(&[1, 2]), [1_u8.into(), 1_u32.into(), 0_u32.into()]);
         assert_eq!(install(&[1]), [0_u8.into(), 1_u32.into(), 1_u32.into()]);

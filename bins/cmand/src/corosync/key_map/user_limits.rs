@@ -1,5 +1,5 @@
-//! Limits the keys and trackers of users other than root, who could otherwise fill the daemon's
-//! memory.
+//! Limits how many keys and trackers (subscriptions to changes of keys) users other than root may
+//! have in the key map. They could otherwise fill the daemon's memory.
 
 use super::{Inner, SharedKeyMap};
 use crate::clients::queue::ClientId;
@@ -30,17 +30,15 @@ impl UserEntries {
 }
 
 impl SharedKeyMap {
-    /// Counts the key or the tracker that a user's request creates.
-    ///
-    /// # Errors
-    /// The reason why there is no room for it.
+    /// Counts the key or the tracker that a user's request would create. Fails with the reason if
+    /// that exceeds a limit.
     pub(crate) fn reserve_for_user(
         &self,
         ClientId(client): ClientId,
         request: &CorosyncRequest,
     ) -> Result<(), String> {
         match request {
-            // The map refuses a longer name.
+            // A longer name need not be counted, because the map refuses it.
             CorosyncRequest::KeySet { key, .. } if key.len() <= names::SIZE_MAX => {
                 self.0.lock().reserve_key(key)
             }
@@ -59,6 +57,7 @@ impl Inner {
     fn reserve_key(&mut self, key: &str) -> Result<(), String> {
         let keys = &mut self.user_entries.keys;
         if keys.len() >= KEYS_MAX && !keys.contains(key) {
+            // Keys that have been deleted since no longer count.
             keys.retain(|written| self.map.get(written).is_some());
             if keys.len() >= KEYS_MAX {
                 return Err(format!("users other than root have written {KEYS_MAX} keys already"));
@@ -91,7 +90,8 @@ mod tests {
         let map = SharedKeyMap(Arc::default());
         let write = |number: usize| {
             let key = format!("test.{number}");
-            let value = KeyValue { kind: 2, bytes: vec![1] };
+            let value =
+                KeyValue { kind: cman_keymap::Value::from(1_u8).kind().number(), bytes: vec![1] };
             let request = CorosyncRequest::KeySet { key: key.clone(), value: value.clone() };
             map.reserve_for_user(CLIENT, &request).is_ok() && map.set(&key, value).is_ok()
         };

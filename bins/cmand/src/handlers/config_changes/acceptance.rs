@@ -1,4 +1,8 @@
-//! Checks and stores a configuration that this node may switch to.
+//! Checks and stores a configuration before this node switches to it (CF-03).
+//!
+//! A configuration arrives in one of two ways. Usually a member *proposes* it, and any member may
+//! refuse. A node that has been away instead *adopts* the configuration that is already in force in
+//! the cluster. It then checks less, because a refusal would only keep it out of the cluster.
 
 use super::{key_rotation::accept_key, node_addresses, overridden};
 use crate::{
@@ -19,7 +23,8 @@ use cman_node::{Command, ConfigFile, NodeConfig};
 use cman_node_config::{Arrival, check_change, node_config};
 use cman_types::{ConfigId, FeatureLevel};
 
-/// CF-03: checks and stores a configuration.
+/// Checks and stores a configuration, and tells the node whether it is accepted. With `is_voter`,
+/// the node adopts a configuration even if that no longer names it.
 pub(super) async fn store(
     context: &Context,
     longest_token: &mut LongestToken,
@@ -44,6 +49,7 @@ pub(super) async fn store(
     }
 }
 
+/// Returns the settings for the protocol, or the reason for a refusal.
 async fn try_store(
     context: &Context,
     longest_token: &mut LongestToken,
@@ -60,18 +66,25 @@ async fn try_store(
     let (mut parsed, content) = parsed.map_err(|error| error.refusal())?;
     parsed.config = overridden(context, parsed.config)?;
     check(context, &parsed.config, adopts).await?;
+
     let lineage = Lineage::of(&parsed, lineage);
-    // CF-15: the side that acts keeps its changes. Only from this level on all nodes have CF-14.
-    let is_rival = lineage.overrules(context.configuration.state().lineage());
-    if is_rival && !adopts && context.configuration.config().feature_level >= FeatureLevel::LINEAGE
-    {
+    // The lineage lists the versions that led to a configuration. If it bypasses the version in
+    // force here, the proposal would undo changes, so it is refused (CF-15). That needs a feature
+    // level at which the proposer can fall back to this node's configuration (CF-14).
+    let undoes_changes = lineage.overrules(context.configuration.state().lineage());
+    let proposer_can_fall_back =
+        || context.configuration.config().feature_level >= FeatureLevel::LINEAGE;
+    if undoes_changes && !adopts && proposer_can_fall_back() {
         return Err("it lacks changes that are in force here".to_owned());
     }
     if !adopts {
-        let (old, new) = (context.configuration.state().content().to_vec(), content.clone());
+        // Secrets are shown as `***`. A file that was edited from such output must not replace
+        // them.
+        let old = context.configuration.state().content().to_vec();
+        let new = content.clone();
         in_thread(move || cman_edit::refuse_masks(&old, &new))
             .await
-            .map_err(|it| it.to_string())?;
+            .map_err(|error| error.to_string())?;
     }
     if key.identify(&parsed) != id {
         return Err(format!(
@@ -80,17 +93,23 @@ async fn try_store(
             env!("CARGO_PKG_VERSION")
         ));
     }
+
     let own_id = context.startup.own_node.id;
     let is_removed = parsed.config.node(own_id).is_none();
     if is_removed && !(adopts && is_voter) {
         check_removal(context, adopts).await?;
     }
+
     prepare_network(context, id, &parsed.config).await?;
     let key = accept_key(context, &parsed.config, id, key).await?;
     let own = context.startup.interface.address;
     let config = node_config(&parsed, id, key, own_id, own);
+
+    // The longest token timeout goes to the disk first, because after a reboot the node has to wait
+    // for promises that it has made with that timeout.
     let storage = context.configuration.storage().clone();
-    let (next, token) = (content.clone(), longest_token.raise(token_of(&parsed.config)));
+    let next = content.clone();
+    let token = longest_token.raise(token_of(&parsed.config));
     let store = move || storage.store_longest_token(token).and_then(|()| storage.store_next(&next));
     let stored = in_thread(store).await;
     if let Err(error) = stored {
@@ -101,25 +120,32 @@ async fn try_store(
         // The node continues with what the cluster agreed on.
         tracing::warn!("version {} of the configuration is taken over, but {reason}", id.version);
     }
+
     context.configuration.state().store(StoredConfig { id, parsed, content, lineage });
     Ok(config)
 }
 
-/// CF-12
+/// Checks whether the change is permitted at all, for example that it keeps the cluster's name and
+/// gives no service the address of a node (CF-12).
 async fn check(context: &Context, new: &Config, adopts: bool) -> Result<(), String> {
     let old = context.configuration.config();
     let checked = if adopts {
         check_change(&old, new, Arrival::Adopted)
     } else {
-        let now = patiently(|| context.engine.status()).await?;
-        let node_addresses = &node_addresses::find(context, &now, &old, new).await;
-        check_change(&old, new, Arrival::Proposed { holders: &now.service_holders, node_addresses })
+        let snapshot = retry_while_busy(|| context.engine.status()).await?;
+        let node_addresses = &node_addresses::find(context, &snapshot, &old, new).await;
+        check_change(
+            &old,
+            new,
+            Arrival::Proposed { holders: &snapshot.service_holders, node_addresses },
+        )
     };
     checked.map_err(|refusal| refusal.to_string())
 }
 
-/// Repeats a request to the engine. A refusal may be final, so an overload must not cause one.
-async fn patiently<T, F>(request: impl Fn() -> F) -> Result<T, String>
+/// Repeats a request to the engine thread until it is answered. The refusal of a configuration may
+/// be final, so a mere overload must not cause one.
+async fn retry_while_busy<T, F>(request: impl Fn() -> F) -> Result<T, String>
 where
     F: Future<Output = Result<T, EngineError>>,
 {
@@ -135,7 +161,7 @@ where
     }
 }
 
-/// A configuration does not name this node.
+/// Decides whether this node accepts a configuration that no longer names it.
 async fn check_removal(context: &Context, adopts: bool) -> Result<(), String> {
     let name = &context.startup.own_node.name;
     if adopts {
@@ -152,13 +178,14 @@ async fn check_removal(context: &Context, adopts: bool) -> Result<(), String> {
     })
 }
 
-/// CF-09: opens new sockets if a configuration changes the port or the way of multicasts.
+/// Opens new sockets in advance if the configuration changes the port or the multicast settings
+/// (CF-09).
 async fn prepare_network(context: &Context, id: ConfigId, config: &Config) -> Result<(), String> {
     let prepare = || {
         let config = udp_config(config, &context.startup.interface);
         context.engine.request(move |answer| EngineCommand::PrepareNetwork { id, config, answer })
     };
-    let prepared = patiently(prepare).await?;
+    let prepared = retry_while_busy(prepare).await?;
     for warning in prepared.map_err(|error| error.to_string())? {
         tracing::warn!("{warning}");
     }

@@ -1,8 +1,9 @@
-//! What happens in the daemon when the key rotates.
+//! Replaces the key that encrypts the cluster's datagrams, without an interruption.
 //!
-//! A new key travels with a configuration. Each member [accepts](accept_key) it before it stores
-//! that configuration, and [seals with it](switch_to_key) when the members switch. It
-//! [refuses the earlier keys](retire_earlier_keys) when no node needs them any more.
+//! A new key travels with a configuration. Each member [accepts](accept_key) datagrams with that
+//! key before it stores the configuration, and [encrypts with it](switch_to_key) once the members
+//! switch to the configuration. It [refuses the earlier keys](retire_earlier_keys) when no node
+//! needs them any more.
 
 use super::run_command;
 use crate::{
@@ -21,21 +22,24 @@ pub(super) async fn accept_key(
     id: ConfigId,
     key: CarriedKey,
 ) -> Result<Option<u8>, String> {
-    let (keys, config) = (Arc::clone(&context.keys), config.clone());
+    let keys = Arc::clone(&context.keys);
+    let config = config.clone();
     in_thread(move || keys.prepare(&config, id, key)).await
 }
 
-/// The members have switched to this configuration. Returns whether another key replaces the last
-/// one.
+/// Starts to use the key of the configuration to which the members have switched. Returns whether
+/// that replaces an earlier key.
 pub(super) async fn switch_to_key(context: &Context, id: ConfigId) -> bool {
-    let (keys, before) = (Arc::clone(&context.keys), context.keys.path());
+    let keys = Arc::clone(&context.keys);
+    let old_key_file = context.keys.path();
     let switched = in_thread(move || keys.switch(id)).await;
-    match (&before, context.keys.path()) {
+    match (&old_key_file, context.keys.path()) {
         (Some(_), None) => tracing::warn!("datagrams are NOT encrypted from now on"),
         (None, Some(_)) => tracing::info!("datagrams are encrypted from now on"),
         _ => {}
     }
-    let is_replaced = matches!(switched, Ok(true)) && before.is_some();
+
+    let is_replaced = matches!(switched, Ok(true)) && old_key_file.is_some();
     if let Err(error) = switched {
         let version = id.version;
         tracing::warn!("the key of version {version} cannot be written to the key file: {error}");
@@ -46,24 +50,33 @@ pub(super) async fn switch_to_key(context: &Context, id: ConfigId) -> bool {
     is_replaced
 }
 
-/// Refuses earlier keys when all configured nodes were members for a while. `since`: when
-/// this was the case first.
-pub(super) async fn retire_earlier_keys(context: &Context, since: &mut Option<Instant>) {
+/// Stops accepting earlier keys once all configured nodes have been members for a while. This is
+/// called periodically, and keeps the start of that time in `all_present_since`.
+pub(super) async fn retire_earlier_keys(
+    context: &Context,
+    all_present_since: &mut Option<Instant>,
+) {
     if !context.keys.accepts_others() {
         return;
     }
+
     let Ok(Snapshot { status, .. }) = context.engine.status().await else { return };
     let config = context.configuration.config();
     let is_member = |node: &cman_config::NodeConfig| {
         status.view.as_ref().is_some_and(|view| view.member_of_node(node.id).is_some())
     };
     if !status.working || !config.nodes.iter().all(is_member) {
-        *since = None;
+        *all_present_since = None;
         return;
     }
-    if since.get_or_insert_with(Instant::now).elapsed() < status.timing.earlier_keys_kept() {
+    if all_present_since.get_or_insert_with(Instant::now).elapsed()
+        < status.timing.earlier_keys_kept()
+    {
         return;
     }
+
+    // The node offers its configuration to other nodes in encrypted form, so it needs a copy that
+    // is encrypted for the present key.
     let content = {
         let state = context.configuration.state();
         state.lineage().attached_to(state.content(), config.feature_level)
@@ -71,10 +84,12 @@ pub(super) async fn retire_earlier_keys(context: &Context, since: &mut Option<In
     let Ok(sealed) = context.keys.seal_for_present_key(&content) else { return };
     let retire =
         Command::RetireKeys { version: config.config_version, config_content: sealed.into() };
-    // The node refuses if it has just switched. Then the wait begins again.
+    // The node refuses if it has just switched to another configuration. The wait then begins
+    // again.
     if run_command(context, retire).await.is_err() {
         return;
     }
+
     let keys = Arc::clone(&context.keys);
     if let Err(error) = in_thread(move || keys.retire_others()).await {
         tracing::warn!("earlier keys stay in the key file, which cannot be written: {error}");

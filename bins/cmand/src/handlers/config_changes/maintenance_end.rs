@@ -1,4 +1,8 @@
-//! Ends a maintenance whose time is over (MT-03).
+//! Ends a maintenance when its announced time is over (MT-03).
+//!
+//! During a maintenance the cluster tolerates longer outages, so a forgotten one would leave it
+//! with slow failovers. A maintenance is an element of the configuration, and ends when a node
+//! proposes the configuration without that element.
 
 use super::{
     CHECK_INTERVAL,
@@ -18,10 +22,14 @@ pub(crate) async fn run(context: Arc<Context>) {
         if context.configuration.config().maintenance.is_none() {
             continue;
         }
-        let Ok(now) = context.engine.status().await else { continue };
-        if end.is_due(now.at, clock::wall().as_secs(), &context.configuration.config(), &now.status)
-            && let Err(why) = propose_end(&context).await
-        {
+        let Ok(snapshot) = context.engine.status().await else { continue };
+        let is_due = end.is_due(
+            snapshot.at,
+            clock::wall().as_secs(),
+            &context.configuration.config(),
+            &snapshot.status,
+        );
+        if is_due && let Err(why) = propose_end(&context).await {
             tracing::warn!("cannot end the maintenance yet, and will try again in a minute: {why}");
         }
     }
@@ -29,12 +37,14 @@ pub(crate) async fn run(context: Arc<Context>) {
 
 async fn propose_end(context: &Context) -> Result<(), String> {
     tracing::info!("the maintenance has expired, so this node is ending it");
-    // This precedes each wait, so a maintenance that begins meanwhile outdates the proposal.
+    // The configuration is read before the first `await`. If a new maintenance begins after that,
+    // this proposal has an outdated version, and cannot end the new maintenance by mistake.
     let present = context.configuration.state().content().to_vec();
     let path = context.configuration.path().to_owned();
     let ended = in_thread(move || {
-        let present = EditableFile::read("cluster.conf", &present).map_err(|it| it.to_string())?;
-        let ended = cman_edit::end_maintenance(&present).map_err(|it| it.to_string())?;
+        let present =
+            EditableFile::read("cluster.conf", &present).map_err(|error| error.to_string())?;
+        let ended = cman_edit::end_maintenance(&present).map_err(|error| error.to_string())?;
         parse_content(&path, ended.bytes).map_err(|error| error.refusal())
     });
     let (parsed, content) = ended.await?;

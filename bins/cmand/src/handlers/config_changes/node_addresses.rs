@@ -1,4 +1,5 @@
-//! Finds the addresses of nodes, which no service may get.
+//! Finds the IP addresses of the nodes, so that a new configuration can be refused if it gives one
+//! of them to a service.
 
 use crate::{blocking::in_thread, context::Context, engine::Snapshot, handlers::status};
 use cman_config::{Config, NodeConfig};
@@ -6,29 +7,33 @@ use cman_io::{interface::interfaces, resolve::addresses_of_all};
 use cman_node_config::NodeAddresses;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Leaves out a conflict that is in force already, so that it blocks no other change.
+/// Maps each address to the name of its node. An address that a service already has in the `old`
+/// configuration is left out, so that an existing conflict does not block unrelated changes.
 pub(super) async fn find(
     context: &Context,
-    now: &Snapshot,
+    snapshot: &Snapshot,
     old: &Config,
     new: &Config,
 ) -> NodeAddresses {
     if new.services.iter().all(|service| service.addresses.is_empty()) {
         return NodeAddresses::new();
     }
-    let mut owners = in_use(context, now);
-    owners.retain(|address, _| old.services.iter().all(|it| it.ips().all(|ip| ip != *address)));
+
+    let mut owners = in_use(context, snapshot);
+    owners.retain(|address, _| {
+        old.services.iter().all(|service| service.ips().all(|ip| ip != *address))
+    });
     owners.extend(of_new_hosts(old, new).await);
     owners
 }
 
 /// The addresses of all nodes on the links of the cluster, and all others of this machine.
-fn in_use(context: &Context, now: &Snapshot) -> NodeAddresses {
+fn in_use(context: &Context, snapshot: &Snapshot) -> NodeAddresses {
     let own = &context.startup.own_node.name;
     let local = interfaces().into_iter().flatten();
     let mut owners: NodeAddresses =
         local.map(|interface| (interface.address, own.clone())).collect();
-    for node in status::nodes(context, now).nodes {
+    for node in status::nodes(context, snapshot).nodes {
         owners.extend(node.addresses.iter().map(|address| (*address, node.name.clone())));
     }
     owners
@@ -42,17 +47,21 @@ async fn of_new_hosts(old: &Config, new: &Config) -> NodeAddresses {
         let added = hosts(node).filter(|host| !known.contains(host));
         nodes.extend(added.map(|host| (host.to_owned(), node.name.clone())));
     }
+
     in_thread(move || {
         let resolved = addresses_of_all(&nodes.keys().map(String::as_str).collect::<Vec<_>>());
         let mut owners = NodeAddresses::new();
         for (host, node) in &nodes {
-            owners.extend(resolved.get(host).into_iter().flatten().map(|it| (*it, node.clone())));
+            owners.extend(
+                resolved.get(host).into_iter().flatten().map(|address| (*address, node.clone())),
+            );
         }
         owners
     })
     .await
 }
 
+/// The host names of a node on all links.
 fn hosts(node: &NodeConfig) -> impl Iterator<Item = &str> {
     node.further_names.iter().flatten().map(String::as_str).chain([node.host()])
 }

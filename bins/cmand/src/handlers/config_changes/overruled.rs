@@ -1,9 +1,14 @@
-//! Keeps a configuration that another part of the cluster has replaced with its own (CF-15).
+//! Saves a configuration that has been *overruled* (CF-15).
+//!
+//! Two partitions may each change the configuration while they are apart. When they merge, one
+//! configuration replaces the other, whose changes are lost. So that this does not go unnoticed,
+//! the losing nodes save theirs as `cluster.conf.overruled`, and show an alarm until the operator
+//! deletes that file.
 
 use crate::{blocking::in_thread, context::Context};
 use cman_config::mark;
 
-/// Keeps the configuration that was in force until now, if members had agreed on it.
+/// Saves `content`, which was in force until now, provided that members had agreed on it.
 pub(super) async fn keep(context: &Context, content: Vec<u8>) {
     let configuration = &context.configuration;
     let storage = configuration.storage().clone();
@@ -12,13 +17,17 @@ pub(super) async fn keep(context: &Context, content: Vec<u8>) {
         agreed.map(|agreed| storage.store_overruled(&agreed))
     });
     let Some(kept) = kept.await else { return };
-    // A proposal of that file would undo the changes of the other part.
+
+    // Discard the file that the daemon started with, if it is still waiting to be proposed. It
+    // would undo the changes of the other partition.
     configuration.take_started_file();
     if let Err(error) = kept {
         return tracing::warn!("the overruled configuration of this node cannot be kept: {error}");
     }
     *configuration.has_overruled.lock() = true;
-    configuration.overruled_alarm().inspect(|alarm| tracing::warn!("{}", alarm.text));
+    if let Some(alarm) = configuration.overruled_alarm() {
+        tracing::warn!("{}", alarm.text);
+    }
 }
 
 /// Ends the alarm when the operator has deleted the file.

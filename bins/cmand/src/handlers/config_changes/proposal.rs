@@ -1,4 +1,6 @@
-//! Proposes the operator's file to the cluster (CF-02).
+//! Proposes a new configuration to the cluster, and waits until the members have switched to it or
+//! refused it (CF-02). It usually comes from the *operator's file*, which is this node's
+//! `cluster.conf`.
 
 use super::{overridden, run_command};
 use crate::{
@@ -15,20 +17,23 @@ use tokio::time::{sleep, timeout};
 /// How long a refused file of the operator waits for the next attempt.
 const PROPOSE_AGAIN_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The node reports the end of a proposal earlier. Then the disk may be slow.
+/// How long to wait for the decision. The protocol normally gives up much earlier, but a slow disk
+/// may delay the news.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The largest configuration that the cluster distributes, in bytes.
 const CONTENT_MAX: usize = 1_000_000;
 
-/// With its first quorum, the node proposes the operator's file if that is newer (CF-07), and again
-/// while the members refuse it: one may still be starting.
+/// Called when the node first has quorum. If the daemon started with a file that is newer than the
+/// configuration in force, this proposes it (CF-07). A refused proposal is repeated, because the
+/// refusing member may still be starting.
 pub(super) async fn propose_started_file(context: Arc<Context>) {
     let Some((parsed, content)) = context.configuration.take_started_file() else { return };
     let version = parsed.config.config_version;
     let path = context.configuration.path().display();
     let changes = difference_text(context.configuration.state().content(), &content);
     tracing::warn!("this node proposes version {version} of {path} to the cluster: {changes}");
+
     let mut reported = None;
     while version > context.configuration.version() {
         let Err(reply) = propose(&context, parsed.clone(), content.clone()).await else { return };
@@ -37,10 +42,11 @@ pub(super) async fn propose_started_file(context: Arc<Context>) {
             tracing::warn!("version {version} of {path} is proposed again later: {why}");
             reported = Some(why);
         }
+
         sleep(PROPOSE_AGAIN_INTERVAL).await;
-        let is_same = |(_, found): ReadFile| found == content;
+        let is_same = |(_, on_disk): ReadFile| on_disk == content;
         if !context.configuration.read_file().await.is_ok_and(is_same) {
-            return; // The operator has another plan by now.
+            return; // The operator has changed the file meanwhile.
         }
     }
 }
@@ -60,18 +66,20 @@ pub(crate) async fn set_version(context: &Context, requested_version: u64) -> Re
 
 async fn request_version(context: &Context, requested_version: u64) -> Result<(), Reply> {
     let in_force = context.configuration.version();
-    let found = context.configuration.read_file().await;
+    let on_disk = context.configuration.read_file().await;
     if requested_version == in_force {
         // The version in force may be requested again without a readable file.
-        return found.map_or(Ok(()), |found| check_for_new_version(context, &found));
+        return on_disk.map_or(Ok(()), |on_disk| check_for_new_version(context, &on_disk));
     }
-    let found = found.map_err(|error| {
+
+    let on_disk = on_disk.map_err(|error| {
         let (problem, advice) = error.first_problem();
         let text = format!("version {in_force} stays in force: {problem}");
         error_reply(ErrorCode::Invalid, text, advice)
     })?;
-    check_for_new_version(context, &found)?;
-    let (parsed, content) = found;
+    check_for_new_version(context, &on_disk)?;
+
+    let (parsed, content) = on_disk;
     let file_version = parsed.config.config_version;
     let requested = if requested_version == 0 { file_version } else { requested_version };
     let oldest = requested.min(file_version);
@@ -85,10 +93,13 @@ async fn request_version(context: &Context, requested_version: u64) -> Result<()
     if file_version == in_force {
         return Ok(());
     }
+
     tracing::info!("a client requested version {file_version} of the configuration");
     propose(context, parsed, content).await
 }
 
+/// Proposes a configuration, and returns once it is in force. The error is the reply for the
+/// client.
 pub(super) async fn propose(
     context: &Context,
     mut parsed: Parsed,
@@ -100,15 +111,19 @@ pub(super) async fn propose(
     }
     let failed = |why| error_reply(ErrorCode::Failed, why, "");
     parsed.config = overridden(context, parsed.config).map_err(failed)?;
-    let _others_wait = context.configuration.own_proposal.wait_for_turn().await;
+
+    // This node makes one proposal at a time.
+    let _exclusive = context.configuration.own_proposal.wait_for_turn().await;
+    // The lineage lists the versions that led to this one, so that members can detect lost changes.
     let lineage = context.configuration.state().lineage().followed_by(&parsed);
-    let by = context.startup.own_node.id;
-    let file = context.keys.seal_proposal(&parsed, &content, &lineage, by).map_err(failed)?;
+    let proposer = context.startup.own_node.id;
+    let file = context.keys.seal_proposal(&parsed, &content, &lineage, proposer).map_err(failed)?;
     let decision = context.configuration.own_proposal.next_decision(file.id);
     run_command(context, Command::ProposeConfig(file)).await?;
     let Ok(Ok(decision)) = timeout(PROPOSAL_TIMEOUT, decision).await else {
         return Err(failed("the members did not decide in time".to_owned()));
     };
+
     let Err(why) = decision else { return Ok(()) };
     let (why, advice) = match late_member(context).await {
         Some(late) => (
@@ -122,7 +137,8 @@ pub(super) async fn propose(
     Err(error_reply(ErrorCode::Refused, text, advice))
 }
 
-/// MT-06
+/// Describes a member that has stopped answering but has not been removed yet, as can happen for a
+/// long time during a maintenance (MT-06). Such a member makes every proposal fail.
 async fn late_member(context: &Context) -> Option<String> {
     let waits = cman_diagnosis::LongWaits::of(
         &context.engine.status().await.ok()?.status,
@@ -132,17 +148,17 @@ async fn late_member(context: &Context) -> Option<String> {
 }
 
 /// Refuses a file that was changed but has the version in force: no node would use the change.
-fn check_for_new_version(context: &Context, (found, _): &ReadFile) -> Result<(), Reply> {
-    if !context.configuration.state().lacks_new_version(found) {
+fn check_for_new_version(context: &Context, (on_disk, _): &ReadFile) -> Result<(), Reply> {
+    if !context.configuration.state().lacks_new_version(on_disk) {
         return Ok(());
     }
-    let (file, version) = (context.configuration.path().display(), found.config.config_version);
+    let (file, version) = (context.configuration.path().display(), on_disk.config.config_version);
     let text = format!("{file} was changed, but it still has version {version}, which is in force");
     Err(stale_file(context, text))
 }
 
-/// The advice is careful: an old file with a higher version would revert what the cluster changed
-/// since.
+/// The reply for an out-of-date file. It does not simply advise raising the version, because the
+/// file would then revert whatever the cluster has changed since.
 fn stale_file(context: &Context, text: String) -> Reply {
     let file = context.configuration.path().display();
     let advice = format!(

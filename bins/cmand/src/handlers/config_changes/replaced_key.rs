@@ -1,9 +1,10 @@
-//! Proposes a key that a tool has written into the key file, as `pcs cluster authkey corosync` does
-//! on all nodes before it requests a reload on one of them.
+//! Proposes a cluster key that a tool has written into the key file. `pcs cluster authkey corosync`
+//! writes the file on all nodes, and then requests a reload on one of them.
 //!
-//! The key comes into force by a rotation, which also rewrites the key file of each member. If that
-//! fails, this node gets its earlier file back, because it could not rejoin with the new one. pcs
-//! then requests the reload on the next node, which does the same.
+//! The new key comes into force through a key rotation, which travels with a new version of the
+//! configuration and rewrites the key file of each member. If that fails, this node restores its
+//! earlier key file, because it could not rejoin with the new one. pcs then requests the reload on
+//! the next node, which does the same.
 
 use super::proposal::{propose, refusal_text};
 use crate::{
@@ -18,12 +19,14 @@ use std::fs;
 /// Runs `reload`, and then proposes the key in the key file if the cluster uses another one.
 pub(crate) async fn propose_after(context: &Context, reload: impl Future<Output = Reply>) -> Reply {
     // A new configuration rewrites the key file, so the key is read first.
-    let (keys, path) = (context.keys.clone(), context.keys.path());
+    let keys = context.keys.clone();
+    let path = context.keys.path();
     let key = match in_thread(move || keys.replacement()).await {
         Ok(Some(key)) => key,
         Ok(None) => return reload.await,
         Err(error) => return refuse(context, &error.to_string()).await,
     };
+
     let proposed = match reload.await {
         Reply::Error(error) => Err(error.text),
         // The new configuration has another key file, or none.
@@ -36,40 +39,45 @@ pub(crate) async fn propose_after(context: &Context, reload: impl Future<Output 
     }
 }
 
+/// Proposes the present configuration with the next version number and the new key.
 async fn propose_key(context: &Context, key: ClusterKey) -> Result<(), String> {
     check_all_are_members(context).await?;
     tracing::info!("the key file has another key, so this node proposes it");
+
     let present = context.configuration.state().content().to_vec();
-    let (keys, path) = (context.keys.clone(), context.configuration.path().to_owned());
+    let keys = context.keys.clone();
+    let path = context.configuration.path().to_owned();
     let staged = in_thread(move || {
-        let present = EditableFile::read("cluster.conf", &present).map_err(|it| it.to_string())?;
-        let raised = cman_edit::raise_version(&present).map_err(|it| it.to_string())?;
-        let (parsed, content) = parse_content(&path, raised.bytes).map_err(|it| it.refusal())?;
-        let waiting = keys.stage(key, &content);
-        let waiting = waiting.map_err(|error| format!("the new key cannot be stored: {error}"))?;
-        Ok::<_, String>((parsed, content, waiting))
+        let present =
+            EditableFile::read("cluster.conf", &present).map_err(|error| error.to_string())?;
+        let raised = cman_edit::raise_version(&present).map_err(|error| error.to_string())?;
+        let (parsed, content) =
+            parse_content(&path, raised.bytes).map_err(|error| error.refusal())?;
+        let staged_file = keys.stage(key, &content);
+        let staged_file =
+            staged_file.map_err(|error| format!("the new key cannot be stored: {error}"))?;
+        Ok::<_, String>((parsed, content, staged_file))
     });
-    let (parsed, content, waiting) = staged.await?;
+    let (parsed, content, staged_file) = staged.await?;
+
     let proposed = propose(context, parsed, content).await;
-    // A switch to a new key has removed the file already.
-    let _gone = in_thread(move || waiting.map(fs::remove_file)).await;
+    // Remove the file in which the key was staged. After a successful switch it is gone already.
+    let _gone = in_thread(move || staged_file.map(fs::remove_file)).await;
     proposed.map_err(refusal_text)
 }
 
-/// A rotation gives the key an id, which the file of the tool lacks. So an absent node that
-/// has received this file could not rejoin, and the operator would not notice that.
+/// A rotation gives the key an id, which the tool's key file lacks. An absent node would be
+/// left with the tool's file, and could not rejoin. The operator would not notice that, so the key
+/// is changed only while all nodes are members.
 async fn check_all_are_members(context: &Context) -> Result<(), String> {
     let view = context.engine.status().await.map_err(|error| error.to_string())?.status.view;
     let config = context.configuration.config();
     let is_absent = |id| view.as_ref().is_none_or(|view| view.member_of_node(id).is_none());
-    config.nodes.iter().find(|node| is_absent(node.id)).map_or(Ok(()), |node| {
-        Err(format!(
-            "a reload changes it only while all nodes are members, but {} is not",
-            node.name
-        ))
-    })
+    let Some(node) = config.nodes.iter().find(|node| is_absent(node.id)) else { return Ok(()) };
+    Err(format!("a reload changes it only while all nodes are members, but {} is not", node.name))
 }
 
+/// Restores the key file, and returns the error for the client.
 async fn refuse(context: &Context, why: &str) -> Reply {
     let keys = context.keys.clone();
     let state = match in_thread(move || keys.restore_file()).await {

@@ -1,5 +1,10 @@
-//! Writes the configuration in force to the state directory, and to the files that other programs
-//! read.
+//! Writes the configuration in force to three places:
+//!
+//! - the state directory, from which the daemon reads it after a restart;
+//! - the *operator's file* `cluster.conf`, which operators edit and other programs read;
+//! - `corosync.conf`, for tools that only know corosync.
+//!
+//! A configuration is *agreed* if the cluster has switched to it, or has had quorum with it.
 
 use crate::{
     blocking::in_thread,
@@ -14,38 +19,43 @@ use cman_config::mark;
 use cman_io::{regular_file, replace_file};
 use std::{io, path::Path};
 
-/// The configuration in force survives a restart from now on, and other programs read it. `switch`:
-/// what changed, if this is the first attempt. A removed node keeps the files that name it: a
-/// quorum may need its votes after a restart.
+/// Writes all three files. `switch` describes the change if the node has just switched, and is
+/// `None` for any later attempt.
 pub(super) async fn write_files(context: &Context, switch: Option<&ActiveConfig>) {
+    // A node that has been removed keeps the files that still name it, because a quorum may need
+    // its votes after a restart.
     if context.configuration.config().node(context.startup.own_node.id).is_none() {
         return;
     }
-    // Without agreement it is a file that was copied, and stays one.
+
+    // A configuration that was merely copied to this node must not count as agreed after a restart.
     if context.configuration.state().is_agreed() {
         store_agreed(context, switch.map(|active| active.earlier)).await;
     }
-    // What the cluster never agreed on may contain a change that an operator wants to repeat.
-    let known = switch.filter(|active| active.earlier_agreed);
-    write_operators_file(context, known.map(|active| active.earlier_content.clone())).await;
+    // The previous text may be overwritten without a backup only if the cluster had agreed on it.
+    let from_agreed = switch.filter(|active| active.earlier_agreed);
+    write_operators_file(context, from_agreed.map(|active| active.earlier_content.clone())).await;
     context.write_corosync_file().await;
 }
 
-/// The next start need not wait for promises by an earlier token that have ended.
+/// The state directory keeps the longest token timeout with which this node may have made promises
+/// to other nodes, because it has to wait that long after a reboot. This lowers the stored value
+/// once the promises with an earlier, longer timeout have expired.
 pub(super) async fn lower_longest_token(context: &Context, longest_token: &mut LongestToken) {
     if longest_token.get() == token_of(&context.configuration.config()) {
         return;
     }
     let Ok(snapshot) = context.engine.status().await else { return };
-    let (in_use, promised_for) =
-        (snapshot.status.token_in_use, snapshot.status.patience.promised_for);
+    let in_use = snapshot.status.token_in_use;
+    let promised_for = snapshot.status.patience.promised_for;
     let Some(token) = longest_token.lower(in_use, promised_for) else { return };
     let storage = context.configuration.storage().clone();
-    // A longer token on disk costs time at the next start, but is safe.
-    let _stays = in_thread(move || storage.store_longest_token(token)).await;
+    // A failure is ignored. The longer timeout then costs time at the next start, but is safe.
+    let _ignored = in_thread(move || storage.store_longest_token(token)).await;
 }
 
-/// `earlier`: the version before it.
+/// Writes the configuration to the state directory. `earlier` is the previous version, if the node
+/// has just switched.
 async fn store_agreed(context: &Context, earlier: Option<u64>) {
     let storage = context.configuration.storage().clone();
     let content = context.configuration.state().file_content();
@@ -54,6 +64,7 @@ async fn store_agreed(context: &Context, earlier: Option<u64>) {
         None if storage.agreed().as_ref() == Some(&content) => Ok(()),
         _ => storage.store_agreed(&content, earlier).and_then(|()| storage.store_lineage(&lineage)),
     });
+
     let problem = stored.await.err().map(|error| {
         let version = context.configuration.version();
         format!(
@@ -66,13 +77,14 @@ async fn store_agreed(context: &Context, earlier: Option<u64>) {
     context.configuration.state().set_disk_problem(problem);
 }
 
-/// A newer file stays: it waits to be proposed. `earlier`: what the cluster agreed on before.
+/// Writes `cluster.conf`. `earlier` is the text on which the cluster had agreed before.
 async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
     let path = context.configuration.path().to_owned();
     let version = context.configuration.version();
     let content = context.configuration.state().file_content();
     let written = in_thread({
-        let (path, storage) = (path.clone(), context.configuration.storage().clone());
+        let path = path.clone();
+        let storage = context.configuration.storage().clone();
         move || {
             write_unless_newer(
                 &path,
@@ -83,6 +95,7 @@ async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
             )
         }
     });
+
     let problem = written.await.err().map(|error| {
         format!(
             "version {version} of the configuration is in force, but cannot be written to {}, \
@@ -94,6 +107,10 @@ async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
     context.configuration.state().set_file_problem(problem);
 }
 
+/// Replaces the file at `path` with `content`, which has this `version`. A file with a higher
+/// version stays, because it is waiting to be proposed. The exception is the `overruled` text,
+/// which has lost against the configuration of another partition. Any text other than the `earlier`
+/// one is backed up first.
 fn write_unless_newer(
     path: &Path,
     version: u64,
@@ -105,7 +122,8 @@ fn write_unless_newer(
         return replace_file::replace(path, None, content);
     };
     if mark::is_same_file(&found, content) {
-        // A file that is read-only is still right without the mark, so that is no alarm.
+        // The texts differ at most in the mark, a comment which shows that a running cluster wrote
+        // the file. A read-only file is still correct without it, so a failure raises no alarm.
         if mark::is_marked(content)
             && found != content
             && let Err(error) = replace_file::replace(path, Some(&found), content)
@@ -114,23 +132,27 @@ fn write_unless_newer(
         }
         return Ok(());
     }
+
     let found_version = cman_config::parse("", &found).map(|found| found.config.config_version);
-    let is_found = |file: Option<&[u8]>| file.is_some_and(|it| mark::is_same_file(it, &found));
-    if found_version.as_ref().is_ok_and(|found| *found > version) && !is_found(overruled) {
+    let file_equals =
+        |text: Option<&[u8]>| text.is_some_and(|text| mark::is_same_file(text, &found));
+    if found_version.as_ref().is_ok_and(|found| *found > version) && !file_equals(overruled) {
         return Ok(());
     }
-    if !is_found(earlier) {
-        keep_replaced(path, version, &found, content)?;
+    if !file_equals(earlier) {
+        back_up(path, version, &found, content)?;
     }
     replace_file::replace_config(path, Some(&found), content, cman_config::has_secrets(content))
 }
 
-/// This node never ran with the file: it may contain a change that an operator wants to repeat.
-fn keep_replaced(path: &Path, version: u64, found: &[u8], content: &[u8]) -> io::Result<()> {
+/// Backs up a file that was never in force, because it may contain a change that the operator wants
+/// to make again.
+fn back_up(path: &Path, version: u64, found: &[u8], content: &[u8]) -> io::Result<()> {
     let differences = difference_text(found, content);
     if differences.is_empty() {
         return Ok(());
     }
+
     let kept = replace_file::keep(path)?;
     tracing::warn!(
         "{} is replaced by version {version}, which is in force; the former text is kept in {}; \
