@@ -783,7 +783,7 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
         world.fail(Violation::new("one view for a crash", &nodes, what));
     }
 
-    let must_keep_quorum = had_quorum && is_majority && !cluster.two_node;
+    let must_keep_quorum = had_quorum && is_majority;
     if must_keep_quorum && !world.lost_quorum.is_empty() {
         let what = format!("quorum lost at {:?}", world.lost_quorum);
         world.fail(Violation::new("a majority keeps quorum", &nodes, what));
