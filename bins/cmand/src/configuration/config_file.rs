@@ -1,6 +1,6 @@
 //! Reads the configuration file.
 
-use crate::configuration::selection::ReadFile;
+use super::selection::ReadFile;
 use cman_config::{Code, Diagnostics, Severity};
 use cman_io::regular_file;
 use std::{
@@ -15,7 +15,8 @@ pub(crate) enum ConfigFileError {
     Read { path: PathBuf, source: io::Error },
     #[error("the configuration cannot be used:\n{0}")]
     Invalid(Diagnostics),
-    /// The file may be what the cluster agreed on, so no other file can stand in for it (CF-10).
+    /// The file needs a feature level that this release does not know. The cluster may have agreed
+    /// on that file, so the node must not fall back on an older one (CF-10).
     #[error("{}: {problem}; {LEVEL_ADVICE}", .path.display())]
     LevelUnknown { path: PathBuf, problem: String },
 }
@@ -37,7 +38,7 @@ fn advice(error: &io::Error) -> &'static str {
 }
 
 impl ConfigFileError {
-    /// The first problem with its position in one sentence, and the advice for it.
+    /// Returns the first error with its position, as one sentence, and the advice for that error.
     pub(crate) fn first_problem(&self) -> (String, &str) {
         let Self::Invalid(problems) = self else { return (self.to_string(), "") };
         let first = problems.iter().find(|problem| problem.severity == Severity::Error);
@@ -60,27 +61,24 @@ impl ConfigFileError {
 
     fn of_problems(path: &Path, problems: Diagnostics) -> Self {
         match problems.iter().find(|problem| problem.code == Code::LevelUnknown) {
-            Some(it) => Self::LevelUnknown { path: path.to_owned(), problem: it.message.clone() },
+            Some(problem) => {
+                Self::LevelUnknown { path: path.to_owned(), problem: problem.message.clone() }
+            }
             None => Self::Invalid(problems),
         }
     }
 }
 
 /// Reads a configuration file.
-///
-/// # Errors
-/// The file cannot be read or used.
 pub(crate) fn read_config_file(path: &Path) -> Result<ReadFile, ConfigFileError> {
+    // One byte more than is allowed lets the parser notice that the file is too large.
     let limit = u64::try_from(cman_config::FILE_SIZE_MAX).unwrap_or(u64::MAX).saturating_add(1);
     let bytes = regular_file::read(path, limit)
         .map_err(|source| ConfigFileError::Read { path: path.to_owned(), source })?;
     parse_content(path, bytes)
 }
 
-/// Reads the content of such a file.
-///
-/// # Errors
-/// It cannot be used.
+/// Parses the content of a configuration file. `path` is used only in messages.
 pub(crate) fn parse_content(path: &Path, content: Vec<u8>) -> Result<ReadFile, ConfigFileError> {
     let parsed = cman_config::parse(&path.to_string_lossy(), &content);
     Ok((parsed.map_err(|problems| ConfigFileError::of_problems(path, problems))?, content))
@@ -100,7 +98,7 @@ mod tests {
         assert!(text.contains("it is a pipe, not a file; choose another with --config"), "{text}");
     }
 
-    /// CF-10
+    /// An operator whose upgrade is incomplete must learn what to do (CF-10).
     #[test]
     fn the_refusal_of_an_unknown_level_names_the_level_the_release_and_the_remedy() {
         let text = b"<cluster name=\"a\" config_version=\"2\" feature_level=\"999\"/>";

@@ -1,14 +1,15 @@
-//! What is different in two configurations, for the log and for events.
+//! Describes the differences between two configuration files, for the log and for events.
 
 use cman_edit::{Difference, EditableFile, for_each_difference};
 
-/// More are only counted.
+/// How many differences are listed. The rest are only counted.
 const LISTED_MAX: usize = 8;
 
-/// The changes that make `new` of `old`, without those of the version.
+/// Lists the changes from `old` to `new`, leaving out the version number.
 pub(crate) fn difference_text(old: &[u8], new: &[u8]) -> String {
     let read = |bytes| EditableFile::read("cluster.conf", bytes);
-    let (mut listed, mut more) = (Vec::new(), 0_usize);
+    let mut listed = Vec::new();
+    let mut more = 0_usize;
     let list = |difference: Difference| match difference.path.as_str() {
         "/cluster/@config_version" => {}
         _ if listed.len() < LISTED_MAX => listed.push(clause(&difference)),
@@ -17,6 +18,7 @@ pub(crate) fn difference_text(old: &[u8], new: &[u8]) -> String {
     if let Err(error) = read(old).and_then(|old| for_each_difference(&old, &read(new)?, list)) {
         return format!("they cannot be compared: {error}");
     }
+
     if more > 0 {
         listed.push(format!("and {more} more"));
     }

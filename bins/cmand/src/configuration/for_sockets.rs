@@ -1,4 +1,4 @@
-//! What the sockets need of a configuration.
+//! Derives the settings of the UDP sockets from a configuration.
 
 use cman_config::Config;
 use cman_io::{
@@ -6,7 +6,6 @@ use cman_io::{
     udp::{NETWORK_CONTROL, UdpConfig},
 };
 
-/// The sockets that a configuration needs.
 pub(crate) fn udp_config(config: &Config, interface: &Interface) -> UdpConfig {
     UdpConfig {
         interface: interface.clone(),

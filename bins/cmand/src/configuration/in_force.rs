@@ -1,6 +1,11 @@
-//! The configuration in force, and the one that this node may switch to.
+//! The configuration that this node uses now, and the next one that it may switch to.
+//!
+//! A change has two steps: each member first stores the new version, and later switches to it. A
+//! version is *agreed* once the cluster has switched to it, or has had quorum with it. The
+//! *operator's file* is the `cluster.conf` that people edit; the state directory has a copy of its
+//! own.
 
-use super::{lineage::Lineage, restart_reasons::differences};
+use super::{lineage::Lineage, restart_reasons::restart_reasons};
 use cman_config::{Config, Fencing, Parsed, mark};
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_types::{ConfigId, NodeId};
@@ -13,21 +18,22 @@ pub(crate) struct ConfigState {
     own_node: NodeId,
     /// The address that the node uses on the first link.
     own_address: IpAddr,
-    /// What the node runs with since its start.
+    /// The configuration with which the daemon started.
     started_with: Config,
-    /// What the node runs with now.
+    /// The configuration in force. The next five fields also describe this version.
     config: Arc<Config>,
     content_hash: u64,
     fencing: Fencing,
     content: Vec<u8>,
+    /// The versions from which it descends.
     lineage: Lineage,
-    /// Whether the cluster agreed on it.
+    /// Whether the cluster has agreed on it.
     agreed: bool,
-    /// Stored, and not in force.
+    /// A version that is stored, but not yet in force.
     next: Option<StoredConfig>,
-    /// Changes that need a restart.
+    /// The changes since the start that take effect only after a restart, one clause each.
     restart_reasons: Vec<String>,
-    /// Why the configuration in force could not be written to disk.
+    /// Why the configuration in force could not be written to the state directory.
     disk_problem: Option<String>,
     /// Why the operator's file could not be written.
     file_problem: Option<String>,
@@ -42,17 +48,19 @@ pub(crate) struct StoredConfig {
     pub(crate) lineage: Lineage,
 }
 
-/// A version that came into force.
+/// The result of a switch to a new version.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ActiveConfig {
     pub(crate) version: u64,
     /// The version before.
     pub(crate) earlier: u64,
+    /// Whether the whole version is in effect without a restart.
     pub(crate) restart_free: bool,
-    /// The text before, and whether the cluster had agreed on it.
+    /// The file of the earlier version, and whether the cluster had agreed on that version.
     pub(crate) earlier_content: Vec<u8>,
     pub(crate) earlier_agreed: bool,
-    /// Whether it does not descend from the version before (CF-15).
+    /// Whether the new version does not descend from the earlier one, whose changes are then lost.
+    /// This happens if two partitions have each changed the configuration (CF-15).
     pub(crate) overrules: bool,
     /// One sentence for the log and for clients.
     pub(crate) text: String,
@@ -95,8 +103,9 @@ impl ConfigState {
         &self.content
     }
 
-    /// What the node writes to its files. From the first quorum on it has the mark of a cluster
-    /// (R-208).
+    /// The content that the node writes to its files. Once it is agreed, it gets a marker that
+    /// tells it from a hand-written file. A node that finds the marker but no stored state then
+    /// knows that it has lost its state, and must not vote (R-208).
     pub(crate) fn file_content(&self) -> Vec<u8> {
         if self.agreed { mark::marked(&self.content) } else { self.content.clone() }
     }
@@ -109,12 +118,12 @@ impl ConfigState {
         &self.fencing
     }
 
-    /// Whether the configuration in force has a method to fence this node.
+    /// Whether the configuration in force has a method to fence `node`.
     pub(crate) fn can_fence(&self, node: NodeId) -> bool {
         !self.fencing.methods(node).is_empty()
     }
 
-    /// Whether there are methods to fence nodes, which the cluster does not use by itself.
+    /// Whether fence methods are configured, but automatic fencing is off.
     pub(crate) fn fences_on_request(&self) -> bool {
         let mut nodes = self.config.nodes.iter();
         self.fencing.automatic.is_none() && nodes.any(|node| self.can_fence(node.id))
@@ -125,7 +134,8 @@ impl ConfigState {
         self.agreed
     }
 
-    /// The cluster agreed on the configuration in force. Returns whether that is new.
+    /// Records that the cluster has agreed on the configuration in force. Returns true the first
+    /// time.
     pub(crate) const fn agree(&mut self) -> bool {
         !std::mem::replace(&mut self.agreed, true)
     }
@@ -136,27 +146,30 @@ impl ConfigState {
             && found.content_hash != self.content_hash
     }
 
-    /// A problem that needs an operator.
+    /// The most urgent problem with the configuration, if any needs an operator.
     pub(super) fn alarm(&self) -> Option<Problem> {
         if let Some(text) = self.disk_problem.as_ref().or(self.file_problem.as_ref()) {
             return Some(Problem::new(ProblemCode::ConfigNotStored, text));
         }
         if !self.restart_reasons.is_empty() {
-            return Some(Problem::new(ProblemCode::ConfigNeedsRestart, self.needs_restart()));
+            return Some(Problem::new(ProblemCode::ConfigNeedsRestart, self.restart_text()));
         }
         self.outdated_address()
     }
 
-    /// The alarm of a node that has started with the address of its name instead of the one in the
-    /// configuration (CF-17).
+    /// If the machine no longer has its configured address, the node starts with the address that
+    /// its name resolves to. This is the alarm that asks to correct the configuration (CF-17).
     fn outdated_address(&self) -> Option<Problem> {
         let own = self.config.node(self.own_node)?;
         let written = own.written_address()?;
-        // A newer file may have corrected the address before the cluster has agreed on it.
+
+        // If the node started with another configured address, that came from a newer file, which
+        // the cluster has yet to agree on. The operator has then made the correction already.
         let at_start = self.started_with.node(self.own_node)?.written_address();
         if written == self.own_address || at_start != Some(written) {
             return None;
         }
+
         let text = format!(
             "{} has moved from {written} to {}, and its next start depends on resolving its name",
             own.name, self.own_address
@@ -182,14 +195,14 @@ impl ConfigState {
         self.next = Some(next);
     }
 
-    /// The node switched to this configuration, which it has stored.
+    /// Puts the stored configuration `id` into force. Returns `None` if no such version is stored.
     pub(crate) fn switch(&mut self, id: ConfigId, agreed: bool) -> Option<ActiveConfig> {
         let StoredConfig { parsed, content, lineage, .. } =
             self.next.take_if(|next| next.id == id)?;
         let version = id.version;
         let earlier = self.config.config_version;
         self.restart_reasons =
-            differences(self.own_node, self.own_address, &self.started_with, &parsed.config);
+            restart_reasons(self.own_node, self.own_address, &self.started_with, &parsed.config);
         self.config = Arc::new(parsed.config);
         self.content_hash = parsed.content_hash;
         self.fencing = parsed.fencing;
@@ -197,11 +210,12 @@ impl ConfigState {
         self.lineage = lineage;
         let earlier_content = std::mem::replace(&mut self.content, content);
         let earlier_agreed = std::mem::replace(&mut self.agreed, agreed);
+
         let restart_free = self.restart_reasons.is_empty();
         let text = if restart_free {
             format!("version {version} of {} is in force", self.file)
         } else {
-            self.needs_restart()
+            self.restart_text()
         };
         Some(ActiveConfig {
             version,
@@ -214,7 +228,7 @@ impl ConfigState {
         })
     }
 
-    fn needs_restart(&self) -> String {
+    fn restart_text(&self) -> String {
         format!(
             "version {} of {} is in force, except for changes that need a restart: {}; restart the \
              daemon of this node when services may stop",
@@ -229,6 +243,8 @@ impl ConfigState {
 mod tests {
     use super::*;
 
+    const AGREED: bool = true;
+
     fn config(version: u64, inside: &str) -> Parsed {
         let text = format!(
             "<cluster name=\"alpha\" config_version=\"{version}\">{inside}<clusternodes>\
@@ -237,6 +253,7 @@ mod tests {
         cman_config::parse("cluster.conf", text.as_bytes()).unwrap()
     }
 
+    /// A node on which version 5 is in force.
     fn state() -> ConfigState {
         let in_force = config(5, "");
         ConfigState::new(
@@ -264,17 +281,18 @@ mod tests {
         }
     }
 
-    /// CF-04
+    /// A node switches only to the version that it has stored (CF-04).
     #[test]
     fn a_stored_version_comes_into_force_once() {
         let mut state = state();
         state.store(stored(6, "<totem token=\"700\"/>"));
-        assert_eq!(state.switch(id(7), true), None);
-        let active = state.switch(id(6), true).unwrap();
+        assert_eq!(state.switch(id(7), AGREED), None);
+
+        let active = state.switch(id(6), AGREED).unwrap();
         assert_eq!((active.version, active.earlier, active.restart_free), (6, 5, true));
         assert_eq!(active.text, "version 6 of cluster.conf is in force");
         assert_eq!(state.config().token.as_millis(), 700);
-        assert_eq!((state.alarm(), state.switch(id(6), true)), (None, None));
+        assert_eq!((state.alarm(), state.switch(id(6), AGREED)), (None, None));
     }
 
     #[test]
@@ -283,12 +301,13 @@ mod tests {
         let mut renamed = stored(6, "");
         renamed.parsed.config.nodes[0].name = "m1".into();
         state.store(renamed);
-        let active = state.switch(id(6), true).unwrap();
+        let active = state.switch(id(6), AGREED).unwrap();
         assert!(active.text.contains("the name of this node is m1, was n1"), "{}", active.text);
-        assert_eq!(state.alarm().map(|it| it.text), Some(active.text));
+        assert_eq!(state.alarm().map(|alarm| alarm.text), Some(active.text));
+
         state.store(stored(7, ""));
-        state.switch(id(7), true);
-        assert_eq!(state.alarm(), None, "relative to the start");
+        state.switch(id(7), AGREED);
+        assert_eq!(state.alarm(), None, "version 7 restores the name that the node started with");
     }
 
     #[test]

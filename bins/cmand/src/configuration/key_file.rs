@@ -10,6 +10,8 @@ use std::{
 };
 
 const MODE: u32 = 0o600;
+const PERMISSION_BITS: u32 = 0o777;
+const GROUP_AND_OTHERS: u32 = 0o077;
 /// Far longer than any key file.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
@@ -47,7 +49,7 @@ fn advice(error: &io::Error) -> &'static str {
     }
 }
 
-/// The file that the command line names, or else the configuration.
+/// The path of the key file: from the command line, else from the configuration, else the default.
 pub(super) fn path_of(overridden: Option<&Path>, config: &Config) -> PathBuf {
     overridden.or(config.keyfile.as_deref()).unwrap_or(cman_config::KEY_FILE.as_ref()).to_owned()
 }
@@ -55,10 +57,12 @@ pub(super) fn path_of(overridden: Option<&Path>, config: &Config) -> PathBuf {
 pub(super) fn read(path: &Path) -> Result<KeyFile, KeyFileError> {
     let unreadable = |source| KeyFileError::Read { path: path.to_owned(), source };
     let file = regular_file::open(path).map_err(unreadable)?;
-    let mode = file.metadata().map_err(unreadable)?.permissions().mode() & 0o777;
-    if mode & 0o077 != 0 {
+    let mode = file.metadata().map_err(unreadable)?.permissions().mode() & PERMISSION_BITS;
+    if mode & GROUP_AND_OTHERS != 0 {
         return Err(KeyFileError::Exposed { path: path.to_owned(), mode });
     }
+
+    // A buffer that grows would leave copies of the keys in freed memory, so it starts large.
     let mut text = zeroize::Zeroizing::new(Vec::with_capacity(1 << 10));
     file.take(FILE_BYTES_MAX).read_to_end(&mut text).map_err(unreadable)?;
     KeyFile::parse(&text).map_err(|source| KeyFileError::Invalid { path: path.to_owned(), source })
@@ -81,15 +85,15 @@ pub(super) fn write(path: &Path, file: &KeyFile) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    fn key(kind: io::ErrorKind) -> String {
+    fn read_error_text(kind: io::ErrorKind) -> String {
         KeyFileError::Read { path: "/k".into(), source: kind.into() }.to_string()
     }
 
     #[test]
-    fn unreadable_key_needs_no_new_key() {
-        let denied = key(io::ErrorKind::PermissionDenied);
+    fn a_new_key_is_advised_only_if_the_file_is_missing() {
+        let denied = read_error_text(io::ErrorKind::PermissionDenied);
         assert!(denied.contains("start as root") && denied.contains("chown"), "{denied}");
         assert!(!denied.contains("key create") && !denied.contains("encryption"), "{denied}");
-        assert!(key(io::ErrorKind::NotFound).contains("cman key create"));
+        assert!(read_error_text(io::ErrorKind::NotFound).contains("cman key create"));
     }
 }

@@ -1,5 +1,8 @@
-//! The versions from which a configuration descends. They show whether it continues the one that it
-//! replaces, or whether two parts of the cluster have changed it apart (CF-15).
+//! The *lineage* of a configuration: the list of versions that led to it.
+//!
+//! Two partitions of a cluster may each change the configuration. When they meet, one configuration
+//! replaces the other, whose changes are lost. The lineage lets a node tell this case from an
+//! ordinary update, so that it can warn the operator (CF-15).
 
 use cman_config::Parsed;
 use cman_types::FeatureLevel;
@@ -7,31 +10,38 @@ use core::fmt;
 
 /// How many versions are remembered.
 const LENGTH_MAX: usize = 256;
-/// A lineage travels as a comment, so that earlier releases can still name the level as their
-/// reason against the file.
+/// On the network, the lineage is appended to the file as an XML comment. An older release can then
+/// still parse the file, and report the unknown feature level instead of a syntax error.
 const OPENING: &str = "<!-- cman-lineage ";
 const CLOSING: &str = "-->";
 
-/// Each version with the hash of its content, the oldest first. The last is the configuration.
+/// The versions, oldest first. The last entry is the configuration itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Lineage(Vec<(u64, u64)>);
+pub(crate) struct Lineage(Vec<Entry>);
 
-const fn entry(parsed: &Parsed) -> (u64, u64) {
-    (parsed.config.config_version, parsed.content_hash)
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Entry {
+    version: u64,
+    content_hash: u64,
+}
+
+const fn entry(parsed: &Parsed) -> Entry {
+    Entry { version: parsed.config.config_version, content_hash: parsed.content_hash }
 }
 
 impl Lineage {
-    /// Reads the text of a lineage. If that is damaged or belongs to another configuration, no
-    /// earlier version is known.
+    /// Parses `text` as the lineage of `parsed`. If the text is damaged or belongs to another
+    /// configuration, the result contains only `parsed` itself.
     pub(crate) fn of(parsed: &Parsed, text: &[u8]) -> Self {
         let read = |word: &str| {
             let (version, hash) = word.split_once(':')?;
-            Some((version.parse().ok()?, u64::from_str_radix(hash, 16).ok()?))
+            let content_hash = u64::from_str_radix(hash, 16).ok()?;
+            Some(Entry { version: version.parse().ok()?, content_hash })
         };
         let found: Option<Vec<_>> =
             String::from_utf8_lossy(text).split_whitespace().map(read).collect();
         let own = entry(parsed);
-        Self(found.filter(|it| it.last() == Some(&own)).unwrap_or_else(|| vec![own]))
+        Self(found.filter(|entries| entries.last() == Some(&own)).unwrap_or_else(|| vec![own]))
     }
 
     /// The lineage of a successor.
@@ -40,13 +50,15 @@ impl Lineage {
         Self(self.0.iter().copied().skip(forgotten).chain([entry(next)]).collect())
     }
 
-    /// Whether it is certain that this configuration does not descend from the other one.
+    /// Whether this configuration certainly does not descend from `other`. That is certain only if
+    /// this lineage reaches back to the version of `other`.
     pub(crate) fn overrules(&self, other: &Self) -> bool {
-        let ends = self.0.first().zip(other.0.last());
-        ends.is_some_and(|(oldest, other)| oldest.0 <= other.0 && !self.0.contains(other))
+        let (Some(oldest), Some(replaced)) = (self.0.first(), other.0.last()) else { return false };
+        oldest.version <= replaced.version && !self.0.contains(replaced)
     }
 
-    /// The file as it travels. Nodes of a lower level would take the lineage for a part of it.
+    /// Appends the lineage to a file that is sent to other nodes. At a lower feature level nothing
+    /// is appended, because older releases would store the comment as a part of the file.
     pub(crate) fn attached_to(&self, file: &[u8], level: FeatureLevel) -> Vec<u8> {
         if level < FeatureLevel::LINEAGE {
             return file.to_vec();
@@ -57,11 +69,14 @@ impl Lineage {
 
 impl fmt::Display for Lineage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|(version, hash)| writeln!(f, "{version}:{hash:x}"))
+        for Entry { version, content_hash } in &self.0 {
+            writeln!(f, "{version}:{content_hash:x}")?;
+        }
+        Ok(())
     }
 }
 
-/// Splits what has travelled into the file and the text of its lineage.
+/// Splits received content into the file and the text of its lineage, which may be empty.
 pub(crate) fn detach(content: &[u8]) -> (&[u8], &[u8]) {
     let split = || {
         let (file, comment) = content.split_at(content.iter().rposition(|byte| *byte == b'<')?);
@@ -82,15 +97,18 @@ mod tests {
         cman_config::parse("cluster.conf", text.as_bytes()).unwrap()
     }
 
-    /// CF-15
+    /// An alarm about lost changes needs proof that the lineages have diverged (CF-15).
     #[test]
-    fn only_a_certain_rival_overrules() {
+    fn a_lineage_overrules_only_if_it_has_certainly_diverged() {
         let common = Lineage::of(&config(1, "a"), b"");
         let ours = common.followed_by(&config(2, "a"));
         let theirs = common.followed_by(&config(2, "b")).followed_by(&config(3, "b"));
+
         assert!(theirs.overrules(&ours) && ours.overrules(&theirs) && common.overrules(&ours));
         assert!(!theirs.overrules(&common) && !ours.overrules(&ours));
-        let late = (4..400).fold(theirs, |it, version| it.followed_by(&config(version, "b")));
+
+        let late =
+            (4..400).fold(theirs, |lineage, version| lineage.followed_by(&config(version, "b")));
         assert_eq!(late.0.len(), LENGTH_MAX);
         assert!(!late.overrules(&common), "it has forgotten that version");
     }
@@ -98,7 +116,7 @@ mod tests {
     #[test]
     fn the_lineage_of_release_0_4_0_is_read_and_written_alike() {
         let stored = include_str!("../../../../testing/releases/0.4.0/lineage");
-        let (first, second) = (config(1, "a"), config(2, "a"));
+        let [first, second] = [1, 2].map(|version| config(version, "a"));
         let lineage = Lineage::of(&first, b"").followed_by(&second);
         let sent = lineage.attached_to(b"", FeatureLevel::LINEAGE);
         assert_eq!(String::from_utf8(sent).unwrap(), format!("<!-- cman-lineage {stored}-->"));
@@ -106,14 +124,21 @@ mod tests {
     }
 
     #[test]
-    fn it_travels_from_the_third_level_on_and_leaves_the_file_as_it_is() {
-        let (first, second, file) = (config(1, "a"), config(2, "a"), b"<cluster/><!-- own -->");
+    fn a_lineage_is_attached_from_level_3_on_and_detached_without_changing_the_file() {
+        let [first, second] = [1, 2].map(|version| config(version, "a"));
+        let file = b"<cluster/><!-- own -->";
         let lineage = Lineage::of(&first, b"damaged").followed_by(&second);
+
         assert_eq!(lineage.attached_to(file, FeatureLevel(2)), file);
         assert_eq!(detach(file).0, file);
+
         let sent = lineage.attached_to(file, FeatureLevel::LINEAGE);
         let (received, text) = detach(&sent);
         assert_eq!((received, Lineage::of(&second, text)), (&file[..], lineage));
-        assert_eq!(Lineage::of(&first, text).0.len(), 1, "it is that of another version");
+        assert_eq!(
+            Lineage::of(&first, text).0.len(),
+            1,
+            "the lineage of another version is ignored"
+        );
     }
 }

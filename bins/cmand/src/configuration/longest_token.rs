@@ -1,14 +1,18 @@
-//! The longest token by which a promise of this node may still hold.
+//! Tracks the longest token timeout under which this node may have a promise outstanding.
 //!
-//! A boot erases what the last daemon published about its promises, and the configuration on disk
-//! may have a shorter token than they had. So the state directory keeps the longest one. It is
-//! raised before the node can use a longer token, and lowered when the promises by it have ended.
+//! A node helps to renew the leases of other nodes by promising not to support a rival majority for
+//! a time, which is derived from the *token timeout* ("token" for short). A daemon that restarts
+//! has forgotten its promises, so it must wait until they have expired.
+//!
+//! After a reboot, the configuration on disk may have a shorter token than those promises had. So
+//! the state directory stores the longest token. The stored value is raised before the node uses a
+//! longer token, and lowered only when a shorter wait covers all remaining promises.
 
 use cman_config::Config;
 use cman_node::Timing;
 use std::time::Duration;
 
-/// Decides what the state directory has to keep.
+/// The value that the state directory has to store. The caller does the writing.
 #[derive(Debug)]
 pub(crate) struct LongestToken {
     token: Duration,
@@ -29,8 +33,9 @@ impl LongestToken {
         self.token
     }
 
-    /// Returns the token `in_use`, once, when it may replace the one on disk: when a wait by it
-    /// outlasts all promises, which end after `promised_for`.
+    /// Lowers the value to the token `in_use` if that is safe, and then returns the value to store.
+    /// `promised_for` is the time until the last promise expires. A restarted daemon waits for one
+    /// lease of the stored token, so that lease must be at least as long.
     pub(crate) fn lower(&mut self, in_use: Duration, promised_for: Duration) -> Option<Duration> {
         if in_use >= self.token || promised_for > Timing::new(in_use).lease {
             return None;
@@ -49,17 +54,19 @@ pub(crate) fn token_of(config: &Config) -> Duration {
 mod tests {
     use super::*;
 
-    ///
+    /// A restarted daemon must outwait all earlier promises.
     #[test]
     fn a_token_stays_until_a_shorter_one_covers_the_promises() {
         let seconds = Duration::from_secs;
         let mut longest = LongestToken::new(seconds(30));
         assert_eq!(longest.raise(seconds(20)), seconds(30));
-        for (in_use, promised, lowered) in
-            [(30, 0, None), (4, 4, None), (4, 3, Some(4)), (4, 0, None)]
-        {
-            assert_eq!(longest.lower(seconds(in_use), seconds(promised)), lowered.map(seconds));
-        }
+
+        assert_eq!(longest.lower(seconds(30), seconds(0)), None, "the token is not shorter");
+        // A token of 4 s has a lease of 3 s.
+        assert_eq!(longest.lower(seconds(4), seconds(4)), None, "a promise outlasts the lease");
+        assert_eq!(longest.lower(seconds(4), seconds(3)), Some(seconds(4)));
+        assert_eq!(longest.lower(seconds(4), seconds(0)), None, "it is lowered only once");
+
         assert_eq!(longest.raise(seconds(40)), seconds(40));
     }
 }

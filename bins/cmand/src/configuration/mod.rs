@@ -1,17 +1,21 @@
 //! The configuration in force, and its successors (`docs/spec/configuration.md`).
 //!
+//! The *operator's file* is the `cluster.conf` that people edit. The *agreed* configuration is the
+//! version that the cluster has accepted, of which the state directory has a copy. To change it,
+//! one node proposes a new version, all members store that version, and then all switch to it.
+//!
 //! | module | contents |
 //! |---|---|
 //! | [`config_file`] | reading the operator's file |
-//! | [`for_sockets`] | what the sockets need of a configuration |
+//! | [`for_sockets`] | the settings of the UDP sockets |
 //! | [`restart_reasons`] | changes that need a restart |
 //! | [`difference_text`] | what is different in two configurations, for the log |
 //! | [`cluster_keys`], [`key_file`] | the cluster's keys on this node, and their file |
-//! | [`envelope`] | the sealed form in which a configuration travels |
+//! | [`envelope`] | the encrypted form in which a configuration is sent |
 //! | [`lineage`] | the versions from which a configuration descends |
 //! | [`selection`] | the configuration with which a node starts |
 //! | [`own_proposal`] | the configuration that this node proposes |
-//! | [`longest_token`] | the longest token by which a promise may still hold |
+//! | [`longest_token`] | the token timeout that decides how long a restarted node waits |
 //! | [`storage`] | configurations in the state directory |
 //! | [`in_force`] | the configuration in force, and the one that may follow |
 
@@ -55,24 +59,33 @@ pub(crate) struct Configuration {
     path: PathBuf,
     storage: ConfigStorage,
     state: Lock<ConfigState>,
+    /// The two ends of the queue of tasks.
     tasks: mpsc::UnboundedSender<ConfigTask>,
     next_tasks: tokio::sync::Mutex<mpsc::UnboundedReceiver<ConfigTask>>,
     /// The operator's file at the start, until the node proposes it.
     started_file: Lock<Option<ReadFile>>,
-    /// Whether the state directory has an overruled configuration (CF-15).
+    /// Whether the state directory keeps a configuration of this node that was overruled, which
+    /// means that a version from another partition has replaced it (CF-15).
     pub(crate) has_overruled: Lock<bool>,
     pub(crate) own_proposal: OwnProposal,
 }
 
-/// What the node reports about configurations.
+/// Work for the client thread, which results from the protocol's decisions on configurations.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum ConfigTask {
-    /// Check and store a configuration. `adopts`: the node uses it also if its disk is full.
-    /// `is_voter`: also if it does not name the node.
-    Store { file: ConfigFile, adopts: bool, is_voter: bool },
+    /// Check and store a configuration that this node may switch to.
+    Store {
+        file: ConfigFile,
+        /// The other nodes already use this configuration, and this node needs it to join them. So
+        /// it accepts the file even if it cannot store it.
+        adopts: bool,
+        /// A quorum may still need the votes of this node. So it adopts the configuration even if
+        /// that no longer lists the node.
+        is_voter: bool,
+    },
     /// The node runs on this configuration now, whether or not a cluster agreed on it.
     Switched { id: ConfigId, agreed: bool },
-    /// The members do not switch.
+    /// The member `by` has refused this configuration, so no member switches to it.
     Refused { id: ConfigId, by: NodeId, reason: String },
     /// The node has quorum with the configuration in force.
     Agreed,
@@ -81,7 +94,7 @@ pub(crate) enum ConfigTask {
 }
 
 impl Configuration {
-    /// `started_with`: what the node runs with.
+    /// `started_with` is the selected configuration with the overrides of the command line.
     pub(crate) fn new(
         path: &Path,
         state_dir: &Path,
@@ -123,7 +136,7 @@ impl Configuration {
         &self.storage
     }
 
-    /// What the node runs with.
+    /// The configuration in force.
     pub(crate) fn config(&self) -> Arc<Config> {
         self.state().config()
     }
@@ -149,23 +162,23 @@ impl Configuration {
         self.state().alarm()
     }
 
-    /// CF-15
+    /// The alarm that tells the operator that changes of this node were lost (CF-15).
     pub(crate) fn overruled_alarm(&self) -> Option<Problem> {
-        let has_overruled = *self.has_overruled.lock();
-        has_overruled.then(|| {
-            let path = self.storage.overruled_path().display().to_string();
-            let text = format!(
-                "two parts of the cluster had different configurations, and that of this node was \
-                 overruled: repeat the changes that you need, and delete {path}"
-            );
-            Problem::new(ProblemCode::ConfigOverruled, text)
-                .advising("; see", format!("cman config diff {path}"))
-        })
+        if !*self.has_overruled.lock() {
+            return None;
+        }
+        let path = self.storage.overruled_path().display().to_string();
+        let text = format!(
+            "two parts of the cluster had different configurations, and that of this node was \
+             overruled: repeat the changes that you need, and delete {path}"
+        );
+        let problem = Problem::new(ProblemCode::ConfigOverruled, text);
+        Some(problem.advising("; see", format!("cman config diff {path}")))
     }
 
     /// Adds a task. The client thread runs one after the other.
     pub(crate) fn add_task(&self, task: ConfigTask) {
-        // The receiver lives as long.
+        // Sending cannot fail, because `self` also owns the receiver.
         let _never = self.tasks.send(task);
     }
 
@@ -174,9 +187,6 @@ impl Configuration {
     }
 
     /// Reads the operator's file. This has no effect on the configuration in force.
-    ///
-    /// # Errors
-    /// The file cannot be read or used.
     pub(crate) async fn read_file(&self) -> Result<ReadFile, ConfigFileError> {
         let path = self.path.clone();
         in_thread(move || config_file::read_config_file(&path)).await

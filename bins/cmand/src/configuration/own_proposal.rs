@@ -1,25 +1,29 @@
-//! The configuration that this node proposes, until the members have decided on it.
+//! Lets a task that proposes a configuration wait until the members have accepted or refused it.
+//! This node makes one proposal at a time.
 
 use cman_io::lock::Lock;
 use cman_types::ConfigId;
 use tokio::sync::{Mutex, MutexGuard, oneshot};
 
-/// The members have switched, or why they do not.
+/// `Ok` if the members have switched to the configuration, or else the reason for the refusal.
 type Decision = Result<(), String>;
 
 #[derive(Debug, Default)]
 pub(crate) struct OwnProposal {
-    turn: Mutex<()>,
+    /// Held by the task that is proposing.
+    proposing: Mutex<()>,
+    /// The undecided proposal, and where to send the decision.
     open: Lock<Option<(ConfigId, oneshot::Sender<Decision>)>>,
 }
 
 impl OwnProposal {
     /// Waits until no other proposal of this node is open.
     pub(crate) async fn wait_for_turn(&self) -> MutexGuard<'_, ()> {
-        self.turn.lock().await
+        self.proposing.lock().await
     }
 
-    /// Returns the next decision on this configuration. It must be called before the node proposes.
+    /// Subscribes to the next decision on this configuration. Call it before proposing, or the
+    /// decision may be missed.
     pub(crate) fn next_decision(&self, id: ConfigId) -> oneshot::Receiver<Decision> {
         let (sender, decision) = oneshot::channel();
         *self.open.lock() = Some((id, sender));
@@ -40,11 +44,14 @@ mod tests {
 
     #[test]
     fn only_a_later_decision_on_the_same_configuration_counts() {
-        let (proposal, id) = (OwnProposal::default(), ConfigId { version: 6, hash: 1 });
+        let proposal = OwnProposal::default();
+        let id = ConfigId { version: 6, hash: 1 };
         proposal.on_decision(id, Err("earlier".into()));
+
         let mut decision = proposal.next_decision(id);
         proposal.on_decision(ConfigId { hash: 2, ..id }, Ok(()));
         assert!(decision.try_recv().is_err());
+
         proposal.on_decision(id, Err("no".into()));
         assert_eq!(decision.try_recv(), Ok(Err("no".into())));
     }

@@ -1,13 +1,15 @@
-//! Lists differences between two configurations that need a restart.
+//! Finds the changes of a configuration that take effect only when this node restarts.
+//!
+//! A daemon keeps the name and the address with which it started. Everything else can change while
+//! it runs, including the names and addresses of other nodes.
 
 use cman_config::Config;
 use cman_types::NodeId;
 use std::net::IpAddr;
 
-/// Returns one clause for each difference that concerns this node. A node uses the name and the
-/// address that it had when it started. The others find a new one. `own_address` is the address in
-/// use, which the file may state without causing a restart.
-pub(super) fn differences(
+/// Returns one clause for each such change from `old` to `new`. `own_address` is the address that
+/// this node is using.
+pub(super) fn restart_reasons(
     own_node: NodeId,
     own_address: IpAddr,
     old: &Config,
@@ -19,9 +21,11 @@ pub(super) fn differences(
         clauses.push(format!("the name of this node is {}, was {}", new.name, old.name));
     }
 
-    let is_named = old.address.is_none() && new.address.is_none();
+    // Without an `address`, the host of a node is its name, whose change is reported above. And
+    // writing the address in use into the file changes nothing.
+    let host_is_name = old.address.is_none() && new.address.is_none();
     let is_in_use = new.written_address() == Some(own_address);
-    if old.host() != new.host() && !is_named && !is_in_use {
+    if old.host() != new.host() && !host_is_name && !is_in_use {
         clauses.push(format!(
             "this node uses {own_address}, but its `address` is {} (correct that if the machine \
              is not to get it)",
@@ -35,6 +39,8 @@ pub(super) fn differences(
 mod tests {
     use super::*;
 
+    /// `cluster` has attributes of `<cluster>`, and `inside` has further elements. Each node is
+    /// given by its id, name and votes.
     fn config(cluster: &str, inside: &str, nodes: &[(u32, &str, u32)]) -> Config {
         let nodes: String = nodes
             .iter()
@@ -50,19 +56,20 @@ mod tests {
     }
 
     const OWN_ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
-    const THREE: [(u32, &str, u32); 3] = [(1, "n1", 1), (2, "n2", 1), (3, "n3", 1)];
+    const THREE_NODES: [(u32, &str, u32); 3] = [(1, "n1", 1), (2, "n2", 1), (3, "n3", 1)];
 
     #[test]
-    fn nodes_votes_times_and_ports_need_no_restart() {
-        let old = config("config_version=\"1\"", "", &THREE);
+    fn only_the_renamed_node_needs_a_restart_after_many_changes() {
+        let old = config("config_version=\"1\"", "", &THREE_NODES);
         let inside = "<cman shutdown_timeout=\"9\" wait_for_all=\"1\" port=\"6809\" \
              transport=\"udpu\" cluster_id=\"7\"/><totem token=\"700\"/>";
         let new = [(1, "n1", 2), (2, "m2", 3), (4, "n4", 1)];
         let new = config("config_version=\"2\"", inside, &new);
+
         let [one, two] = [1, 2].map(|id| NodeId::new(id).unwrap());
-        assert_eq!(differences(one, OWN_ADDRESS, &old, &new), [""; 0]);
+        assert_eq!(restart_reasons(one, OWN_ADDRESS, &old, &new), [""; 0]);
         assert_eq!(
-            differences(two, OWN_ADDRESS, &old, &new),
+            restart_reasons(two, OWN_ADDRESS, &old, &new),
             ["the name of this node is m2, was n2"]
         );
     }

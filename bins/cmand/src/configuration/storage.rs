@@ -6,8 +6,8 @@
 //! | `cluster.conf.next` | a configuration that this node may switch to |
 //! | `cluster.conf.N` | version N, which was in force before |
 //! | `cluster.conf.overruled` | a configuration that another part of the cluster has replaced |
-//! | `lineage` | the [lineage](super::lineage) of `cluster.conf` |
-//! | `token` | the [longest token](super::longest_token), in milliseconds |
+//! | `lineage` | the versions that led to `cluster.conf` ([lineage](super::lineage)) |
+//! | `token` | the [longest token timeout](super::longest_token) of recent times, in milliseconds |
 
 use super::lineage::Lineage;
 use crate::state_dir::file_format::FileFormat;
@@ -83,7 +83,8 @@ impl ConfigStorage {
         replace_file::write(&self.0.join(LINEAGE), lineage.to_string().as_bytes(), MODE)
     }
 
-    /// The longest token by which a promise of this node may hold, if it is known.
+    /// The stored token timeout, from which a restarted daemon derives how long it must wait for
+    /// the leases that it has helped to renew. `None` if the file is missing or unusable.
     pub(crate) fn longest_token(&self) -> Option<Duration> {
         let content = self.read(TOKEN_FILE)?;
         let path = self.0.join(TOKEN_FILE);
@@ -98,7 +99,8 @@ impl ConfigStorage {
         TOKEN_FORMAT.write(&self.0.join(TOKEN_FILE), &format!("{}\n", token.as_millis()))
     }
 
-    /// This configuration is in force. `earlier`: the version before it.
+    /// Stores the configuration that has come into force. If `earlier` gives the version of the
+    /// file that it replaces, that file is kept under this number.
     pub(crate) fn store_agreed(&self, content: &[u8], earlier: Option<u64>) -> io::Result<()> {
         let path = self.agreed_path();
         if let Some(version) = earlier {
@@ -146,9 +148,11 @@ mod tests {
         let storage = ConfigStorage::new(dir.path());
         assert_eq!((storage.agreed(), storage.read(NEXT)), (None, None));
         storage.store_agreed(b"one", None).unwrap();
+
         storage.store_next(b"two").unwrap();
         assert_eq!(storage.read(NEXT), Some(b"two".to_vec()));
         assert_eq!(storage.agreed(), Some(b"one".to_vec()));
+
         storage.store_agreed(b"two", Some(1)).unwrap();
         assert_eq!((storage.agreed(), storage.read(NEXT)), (Some(b"two".to_vec()), None));
         assert_eq!(fs::read(dir.path().join("cluster.conf.1")).unwrap(), b"one");
@@ -161,6 +165,8 @@ mod tests {
         assert_eq!(storage.longest_token(), None);
         storage.store_longest_token(Duration::from_millis(1800)).unwrap();
         assert_eq!(storage.longest_token(), Some(Duration::from_millis(1800)));
+
+        // A value that is too large is limited to the longest possible token timeout, 1500 s.
         for (content, expected) in [("", None), ("-1", None), ("999999999", Some(1500))] {
             fs::write(dir.path().join(TOKEN_FILE), content).unwrap();
             assert_eq!(storage.longest_token(), expected.map(Duration::from_secs), "{content}");
@@ -170,13 +176,15 @@ mod tests {
     #[test]
     fn the_token_files_of_all_releases_are_read_and_a_later_one_is_kept() {
         let dir = tempfile::tempdir().unwrap();
-        let (storage, path) = (ConfigStorage::new(dir.path()), dir.path().join(TOKEN_FILE));
+        let storage = ConfigStorage::new(dir.path());
+        let path = dir.path().join(TOKEN_FILE);
         let token = Duration::from_millis(700);
         let present = include_str!("../../../../testing/releases/0.2.0/token");
         for stored in [include_str!("../../../../testing/releases/0.1.0/token"), present] {
             fs::write(&path, stored).unwrap();
             assert_eq!(storage.longest_token(), Some(token));
         }
+
         fs::write(&path, "cman-token-3\n9\n").unwrap();
         assert_eq!(storage.longest_token(), None);
         storage.store_longest_token(token).unwrap();
@@ -184,7 +192,7 @@ mod tests {
         assert_eq!(storage.read("token.unreadable").unwrap(), b"cman-token-3\n9\n");
     }
 
-    /// What the daemon does for each new version, until it is killed.
+    /// Stores one version after the other as the daemon does, until the process is killed.
     fn store_versions(dir: &Path) -> ! {
         let storage = ConfigStorage::new(dir);
         for version in 1.. {
@@ -198,7 +206,7 @@ mod tests {
         format!("{version} ").repeat(5000).into_bytes()
     }
 
-    /// The version of a whole file.
+    /// Returns the version of a file, and asserts that the file is complete.
     fn version_of(bytes: &[u8]) -> u64 {
         let text = core::str::from_utf8(bytes).unwrap();
         let version = text.split(' ').next().unwrap().parse().unwrap();
@@ -206,27 +214,32 @@ mod tests {
         version
     }
 
-    const KILLED_IN: &str = "CMAN_TEST_KILLED_IN";
+    /// The variable that makes the test below act as its own child process. It names the directory.
+    const CHILD_DIR_VARIABLE: &str = "CMAN_TEST_KILLED_IN";
 
     #[test]
-    fn a_kill_at_any_moment_leaves_whole_files() {
-        if let Some(dir) = std::env::var_os(KILLED_IN) {
+    fn a_kill_at_any_moment_leaves_complete_files() {
+        if let Some(dir) = std::env::var_os(CHILD_DIR_VARIABLE) {
             store_versions(Path::new(&dir));
         }
-        let name = "configuration::storage::tests::a_kill_at_any_moment_leaves_whole_files";
+
+        let name = "configuration::storage::tests::a_kill_at_any_moment_leaves_complete_files";
         let mut reached = 0;
         for round in 0..40 {
             let dir = tempfile::tempdir().unwrap();
             let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-            command.args(["--exact", name]).env(KILLED_IN, dir.path());
+            command.args(["--exact", name]).env(CHILD_DIR_VARIABLE, dir.path());
             let mut child = command.stdout(std::process::Stdio::null()).spawn().unwrap();
             let storage = ConfigStorage::new(dir.path());
             while storage.agreed().is_none() {
                 assert!(child.try_wait().unwrap().is_none(), "it ended by itself");
             }
+
+            // Each round kills the child at another moment.
             std::thread::sleep(Duration::from_micros(round * 1_970));
             child.kill().unwrap();
             child.wait().unwrap();
+
             let agreed = version_of(&storage.agreed().unwrap());
             let next = storage.read(NEXT).map(|next| version_of(&next));
             assert!(next.is_none_or(|next| next == agreed || next == agreed + 1), "{next:?}");
