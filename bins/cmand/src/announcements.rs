@@ -1,6 +1,9 @@
-//! What each daemon makes known to the others (AN-01): its release, its quorum device, which
-//! nodes it cannot reach on which links, and the problems of its machine. So every node can show
-//! them.
+//! The *announcements* in which each daemon tells the others about itself (AN-01): its release, its
+//! quorum device, the nodes that it cannot reach, and the problems of its machine. With them, every
+//! node can show the state of the whole cluster.
+//!
+//! A cluster may use several networks, called *links*. A *path* is the connection to one node over
+//! one link. If all paths between two members fail, a third member relays their traffic.
 
 use crate::engine::EngineHandle;
 use cman_config::Config;
@@ -18,14 +21,16 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Default)]
 pub(crate) struct Announcements {
     latest: Lock<BTreeMap<NodeId, Announcement>>,
-    /// These reasons outlast the membership, and end with the node's next announcement.
+    /// Why nodes have left of their own accord. An entry is kept when its node is no longer a
+    /// member, until that node announces something again.
     withdrawals: Lock<BTreeMap<NodeId, String>>,
 }
 
 impl Announcements {
-    /// Another node has announced this.
+    /// Stores the announcement of another node.
     pub(crate) fn set(&self, node: NodeId, announcement: Announcement) {
-        // The announcement of a lost node is empty.
+        // When a node is lost, its announcement becomes empty, and so has no release. That must not
+        // erase the reason why it left.
         if announcement.release.is_some() {
             self.note_withdrawal(node, &announcement);
         }
@@ -72,7 +77,8 @@ impl Announcements {
         self.latest.lock().iter().filter_map(release).collect()
     }
 
-    /// The digest of the overlaps of each other member. It is `None` if the member knows of none.
+    /// For each other member, the digest of its list of overlaps, or `None` if it knows of none. An
+    /// overlap is a time in which a service ran on two nodes.
     pub(crate) fn overlap_digests(&self, own: NodeId) -> Vec<Option<u32>> {
         let mut digests = Vec::new();
         for (node, announcement) in &*self.latest.lock() {
@@ -85,7 +91,9 @@ impl Announcements {
     }
 
     pub(crate) fn for_diagnosis(&self) -> BTreeMap<NodeId, Announced> {
-        let problem = |it: &AnnouncedProblem| Problem::new(it.code.clone().into(), &it.text);
+        let problem = |AnnouncedProblem { code, text }: &AnnouncedProblem| {
+            Problem::new(code.clone().into(), text)
+        };
         let announced = |announcement: &Announcement| Announced {
             problems: announcement.problems.iter().map(problem).collect(),
             prepared_for: announcement.prepared_for,
@@ -99,49 +107,70 @@ impl Announcements {
             .collect()
     }
 
-    /// The members that cannot reach each other. Of the paths of this node only those are included
-    /// of which its status says nothing else.
+    /// Describes each pair of members that cannot reach each other on some or all links. The text
+    /// of an entry calls the first node of the pair "it".
     pub(crate) fn separated(&self, status: &node::Status, config: &Config) -> Vec<PathTrouble> {
-        let mut links: BTreeMap<(NodeId, NodeId), BTreeSet<u8>> = BTreeMap::new();
-        for (&from, announcement) in &*self.latest.lock() {
-            for &FailedPath { node: to, link } in &announcement.failed_paths {
-                links.entry((from.min(to), from.max(to))).or_default().insert(link);
+        // A silent member may be kept in the view because there is no quorum without it.
+        // Nobody relays for it, so it does not count here.
+        let member = |id| {
+            if status.awaited.contains(&id) {
+                return None;
             }
-        }
-        let member = |id| status.nodes.iter().find(|node| node.id == id && node.member.is_some());
-        // No member relays for one that is silent.
-        let member = |id| member(id).filter(|_| !status.awaited.contains(&id));
-        links.retain(|&(one, other), links| {
-            let Some((one, other)) = member(one).zip(member(other)) else { return false };
-            let is_own = [one.id, other.id].contains(&status.me.node);
-            !is_own || (links.len() > config.further_links.len() && !one.relayed && !other.relayed)
-        });
+            status.nodes.iter().find(|node| node.id == id && node.member.is_some())
+        };
         let has_relays = status.nodes.iter().filter(|node| node.member.is_some()).count() > 2;
-        let trouble = |((one, other), links): ((NodeId, NodeId), BTreeSet<u8>)| {
-            let other = config.node(other).map_or_else(|| other.to_string(), |n| n.name.clone());
-            let text = if links.len() > config.further_links.len() {
+
+        let mut troubles = Vec::new();
+        for ((one, other), links) in self.failed_links_by_pair() {
+            let (Some(first), Some(second)) = (member(one), member(other)) else { continue };
+            let all_links_failed = links.len() > config.further_links.len();
+
+            // The status of this node already reports its own failed links, and the nodes that it
+            // reaches through a relay. Such problems must not be listed twice.
+            let involves_this_node = [one, other].contains(&status.me.node);
+            if involves_this_node && (!all_links_failed || first.relayed || second.relayed) {
+                continue;
+            }
+
+            let other =
+                config.node(other).map_or_else(|| other.to_string(), |node| node.name.clone());
+            let text = if all_links_failed {
                 let relay = if has_relays { "; other members relay for them" } else { "" };
                 format!("it and {other} cannot reach each other{relay}")
             } else {
                 let links: Vec<String> = links.iter().map(u8::to_string).collect();
                 format!("it and {other} cannot reach each other on link {}", links.join(", "))
             };
-            PathTrouble { node: one, text }
-        };
-        links.into_iter().map(trouble).collect()
+            troubles.push(PathTrouble { node: one, text });
+        }
+        troubles
+    }
+
+    /// The links that either node of a pair has announced as failed. The lower id comes first.
+    fn failed_links_by_pair(&self) -> BTreeMap<(NodeId, NodeId), BTreeSet<u8>> {
+        let mut links: BTreeMap<_, BTreeSet<u8>> = BTreeMap::new();
+        for (&from, announcement) in &*self.latest.lock() {
+            for &FailedPath { node: to, link } in &announcement.failed_paths {
+                links.entry((from.min(to), from.max(to))).or_default().insert(link);
+            }
+        }
+        links
     }
 }
 
-/// The paths to members that carry nothing.
+/// The paths from this node to other members that are down.
 pub(crate) fn failed_paths(status: &node::Status) -> BTreeSet<FailedPath> {
-    let others = status.nodes.iter().filter(|node| node.member.is_some());
-    let failed = others.flat_map(|node| {
-        let down = node.paths.iter().filter(|path| path.is_down()).map(|path| path.link);
-        // The paths of the only link are not probed.
-        let only = (node.relayed && node.paths.is_empty()).then_some(0);
-        down.chain(only).map(|link| FailedPath { node: node.id, link })
-    });
-    failed.collect()
+    let mut failed = BTreeSet::new();
+    for node in status.nodes.iter().filter(|node| node.member.is_some()) {
+        for path in node.paths.iter().filter(|path| path.is_down()) {
+            failed.insert(FailedPath { node: node.id, link: path.link });
+        }
+        // With a single link, paths are not probed. The use of a relay then shows the failure.
+        if node.relayed && node.paths.is_empty() {
+            failed.insert(FailedPath { node: node.id, link: 0 });
+        }
+    }
+    failed
 }
 
 #[cfg(test)]
@@ -158,11 +187,13 @@ mod tests {
         NodeId::new(node).unwrap()
     }
 
+    /// An announcement of failed paths, each given by its node and its link.
     fn failed(paths: &[(u32, u8)]) -> Announcement {
         let paths = paths.iter().map(|&(node, link)| FailedPath { node: id(node), link });
         Announcement { failed_paths: paths.collect(), ..Announcement::default() }
     }
 
+    /// An announcement with all fields that release 0.2.0 has.
     fn full() -> Announcement {
         let device =
             DeviceState { name: b"disk".to_vec(), votes: 2, flags: 1, extra_info: vec![7] };
@@ -170,6 +201,8 @@ mod tests {
         Announcement { release: Some("0.2.0".into()), device: Some(device), ..paths }
     }
 
+    /// Asserts that `sample` is encoded as the hex dump `stored` of an earlier release, and is
+    /// decoded from it. Different releases share a cluster during an upgrade (AN-02).
     fn assert_alike(sample: &Announcement, stored: &str) {
         let digits: String = stored.lines().filter(|line| !line.starts_with('#')).collect();
         let bytes = sample.encode();
@@ -177,13 +210,11 @@ mod tests {
         assert_eq!(&Announcement::decode(&bytes), sample);
     }
 
-    /// AN-02
     #[test]
     fn the_announcement_of_release_0_2_0_is_read_and_written_alike() {
         assert_alike(&full(), include_str!("../../../testing/releases/0.2.0/announcement.txt"));
     }
 
-    /// AN-02
     #[test]
     fn the_announcement_of_release_0_4_0_is_read_and_written_alike() {
         let [normal_in, grants_in, witness_in, removal_in] = [1, 2, 3, 4].map(Duration::from_secs);
@@ -197,7 +228,6 @@ mod tests {
         assert_alike(&sample, include_str!("../../../testing/releases/0.4.0/announcement.txt"));
     }
 
-    /// AN-02
     #[test]
     fn the_announcement_of_release_0_6_0_is_read_and_written_alike() {
         let sample = Announcement {
@@ -208,13 +238,16 @@ mod tests {
         assert_alike(&sample, include_str!("../../../testing/releases/0.6.0/announcement.txt"));
     }
 
-    /// AN-02
+    /// A later release may add fields (AN-02). Each field has a tag byte, a 32-bit length and a
+    /// value.
     #[test]
-    fn unknown_and_damaged_values_cost_only_themselves() {
+    fn unknown_and_damaged_fields_are_skipped() {
         let later = [&*full().encode(), b"\x7f\0\0\0\x05later"].concat();
         assert_eq!(Announcement::decode(&later), full());
+
         let damaged = [b"\x02\0\0\0\x01x", &*failed(&[(2, 0)]).encode()].concat();
         assert_eq!(Announcement::decode(&damaged), failed(&[(2, 0)]));
+
         for nothing in [&[][..], &[9, 9, 1]] {
             assert_eq!(Announcement::decode(nothing), Announcement::default());
         }
@@ -240,6 +273,8 @@ mod tests {
         let all = Announcements::default();
         all.set(id(2), failed(&[(1, 0), (3, 1)]));
         all.set(id(3), failed(&[(2, 1)]));
+
+        // What the node `own` shows. Each line begins with the id of the node that is called "it".
         let texts = |own| {
             let mut status = status(1, 3);
             status.nodes = (1..=3).map(|node| peer(&status, node)).collect();
@@ -247,12 +282,15 @@ mod tests {
             let troubles = all.separated(&status, &config).into_iter();
             troubles.map(|trouble| format!("{} {}", trouble.node, trouble.text)).collect::<Vec<_>>()
         };
+
         assert_eq!(texts(1), ["2 it and n3 cannot reach each other on link 1"]);
         assert_eq!(texts(3), ["1 it and n2 cannot reach each other on link 0"]);
+
         all.set(id(3), failed(&[(2, 0)]));
         let relayed = "2 it and n3 cannot reach each other; other members relay for them";
         assert_eq!(texts(1), [relayed]);
-        assert_eq!(texts(2), [relayed], "also at its ends");
+        assert_eq!(texts(2), [relayed], "a node of the pair shows it too");
+
         all.set(id(3), Announcement::default());
         all.set(id(2), Announcement::default());
         assert_eq!(texts(1), [""; 0]);

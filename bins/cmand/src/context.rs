@@ -73,31 +73,33 @@ impl Clients {
 pub(crate) struct StartupInfo {
     /// What the node started with. `Context::configuration` has what is in force now.
     pub(crate) config: Config,
-    /// The longest token by which a promise of this node could hold at the start.
+    /// The longest token timeout that this or an earlier daemon may have used. It determines how
+    /// long a restarted node waits before it votes.
     pub(crate) longest_token: Duration,
     pub(crate) config_file: String,
     pub(crate) state_dir: String,
     pub(crate) run_dir: std::path::PathBuf,
-    /// For tools such as pcs, if the command line names it.
+    /// The `corosync.conf` that the daemon maintains for tools such as pcs, if one was requested.
     pub(crate) corosync_file: Option<CorosyncFile>,
     pub(crate) own_node: NodeConfig,
     pub(crate) interface: Interface,
-    /// What the command line overrides, and the configured id of this node.
+    /// The settings that the command line overrides.
     pub(crate) overrides: Overrides,
+    /// The id of this node in the configuration, before any override.
     pub(crate) configured_id: NodeId,
     /// Changes of votes that the command line requests from the cluster.
     pub(crate) requested_votes: Vec<VoteChange>,
-    /// Resources that the system refused: one sentence each, for `status`.
+    /// Problems that did not prevent the start, one sentence each, for `cman status`.
     pub(crate) warnings: Vec<String>,
 }
 
 impl Context {
-    /// Whether the published lease has not expired.
+    /// Whether this node may still act for the cluster, by the lease that it shows to its clients.
     pub(crate) fn lease_is_valid(&self) -> bool {
         self.lease.deadline().is_some_and(|deadline| clock::now() < deadline)
     }
 
-    /// Writes the `corosync.conf` of the configuration in force, if this node has to.
+    /// Writes the `corosync.conf` of the configuration in force, if one was requested.
     pub(crate) async fn write_corosync_file(&self) {
         let Some(file) = self.startup.corosync_file.clone() else { return };
         let content = self.configuration.state().content().to_vec();
@@ -107,7 +109,8 @@ impl Context {
         }
     }
 
-    /// Admits the users and groups that the files beside `corosync.conf` name now.
+    /// Reloads the users and groups that may connect as corosync clients, from the files beside
+    /// `corosync.conf`.
     pub(crate) async fn read_corosync_users(&self) {
         let Some(file) = &self.startup.corosync_file else { return };
         let directory = file.users_dir();

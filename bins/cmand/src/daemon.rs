@@ -1,4 +1,7 @@
 //! Starts all parts of the daemon, and stops them.
+//!
+//! The *node* is the state machine of the cluster protocol, and runs in the *engine* thread. The
+//! calling thread becomes the *client* thread, which serves local programs until the node ends.
 
 use crate::{
     client_thread::{ClientListeners, ClientThread, Signals, systemd::Systemd},
@@ -40,14 +43,14 @@ use std::{
     thread::JoinHandle,
 };
 
-/// Commands that may wait for the engine thread.
+/// The capacity of the queue of commands for the engine thread.
 const COMMANDS_MAX: usize = 64;
 
 /// Runs a daemon until it has left the cluster or must stop.
 ///
-/// # Errors
-/// The daemon could not start. Everything that the start created is removed again. Existing files
-/// are unchanged, except for sockets and the process id of a daemon that was killed.
+/// An error means that the daemon could not start. Everything that the start created is then
+/// removed again. Existing files are unchanged, except for the sockets and the process id of a
+/// killed daemon.
 pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outcome, StartError> {
     // Everyone may read the lease page and the process id. Other files set a stricter mode.
     rustix::process::umask(Mode::WGRP | Mode::WOTH);
@@ -55,14 +58,16 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
     if let Some(file) = args.corosync_file() {
         file.take_over_at_start(&args.config)?;
     }
+
     let on_wait = |reason: &str| {
         Systemd::new(args.foreground).status(&format!("Cannot start yet: {reason}"));
     };
-    // The directories are unlocked after everything else has ended.
+    // The directories are declared first, so that they are unlocked last if a later step fails.
     let (mut run_dir, mut state_dir, mut prepared) = prepare(args, parent, on_wait)?;
     let memory_locked = log_and_keep(&mut prepared.startup.warnings, sched::lock_memory());
+
     let systemd = Systemd::new(args.foreground);
-    // Its thread must not take a signal that arrives while the handlers are being installed.
+    // The runtime starts a thread, which must not receive signals: no handlers are installed yet.
     let runtime = cman_io::signals::while_blocked(crate::blocking::runtime)?;
     let removal_mark = RemovalMark::cleared(&args.run_dir);
     let listeners = {
@@ -74,16 +79,18 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
         run_dir.write_pid()?;
         ClientListeners::open(signals, sockets)?
     };
-    // Other clients find the daemon without these links.
+    // Only programs with the old C library need these links, so a failure is just a warning.
     let legacy_links = legacy_socket_links::create(&args.run_dir);
     log_and_keep(&mut prepared.startup.warnings, legacy_links.as_ref().map(drop));
-    // The last check before other nodes notice this one.
+
+    // This is the last chance to cancel the start before other nodes notice this one.
     parent.check_waiting()?;
-    let Started { running, outbox, context, record_thread } =
+    let Started { engine_thread, outbox, context, record_thread } =
         start(args, log, prepared, &mut state_dir, memory_locked)?;
+
     let mut tool_stderr = None;
     let outcome = runtime.block_on(async {
-        announce(&context);
+        report_start(&context);
         context.write_corosync_file().await;
         context.read_corosync_users().await;
         systemd.ready();
@@ -93,17 +100,18 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
         run_dir.commit();
         pipe.succeeded(std::process::id());
         let client_thread = ClientThread::new(context.clone(), systemd, listeners, removal_mark);
-        Ok(client_thread.run(outbox, running.outcome).await)
+        Ok(client_thread.run(outbox, engine_thread.outcome).await)
     });
+
     if outcome.is_err() {
         context.engine.stop();
     }
     if let (Some(mut stderr), Ok(Outcome::Fatal(text))) = (tool_stderr, &outcome) {
-        // The tool has usually ended long ago.
+        // `cman_tool` may still be waiting for the join. If it has ended, the write fails.
         let _closed = writeln!(stderr, "ended: {text}");
     }
-    // A panic in the thread would have ended the process.
-    let _ended = running.thread.join();
+    // Joining cannot fail, because a panic aborts the process.
+    let _ended = engine_thread.thread.join();
     if let Some(thread) = record_thread {
         let _ended = thread.join();
     }
@@ -116,9 +124,9 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
     outcome
 }
 
-/// The running parts.
+/// The parts of a daemon whose node is running.
 struct Started {
-    running: EngineThread,
+    engine_thread: EngineThread,
     outbox: Outbox,
     context: Arc<Context>,
     record_thread: Option<JoinHandle<()>>,
@@ -134,9 +142,11 @@ fn start(
 ) -> Result<Started, StartError> {
     let (commands, queue) = command_queue::bounded(COMMANDS_MAX);
     let engine = EngineHandle { commands, waker: Waker::new()?, control: Arc::default() };
-    let (inbox, outbox) = (Inbox::new(engine.waker.clone()), Outbox::default());
+    let inbox = Inbox::new(engine.waker.clone());
+    let outbox = Outbox::default();
     let disk = disk::start(state_dir, prepared.state.cluster, engine.clone())?;
     resolve_peers(&prepared, &engine)?;
+
     let local_addresses = interfaces()?.into_iter().map(|interface| interface.address).collect();
     let history = History::new(state_dir.locked_path());
     let (recorder, record_thread, node) = create_node(args, &prepared, &history)?;
@@ -165,20 +175,27 @@ fn start(
         control: engine.control.clone(),
         progress: Default::default(),
     };
-    let note = |realtime| log_and_keep(&mut prepared.startup.warnings, realtime);
-    let running = EngineThread::spawn(driver, !args.no_realtime, note)
-        .inspect_err(|_| args.record.iter().for_each(|path| record_file::remove_recording(path)))?;
-    // Other nodes know this incarnation now, so its state file must remain.
+
+    let warn_without_realtime = |result| log_and_keep(&mut prepared.startup.warnings, result);
+    let engine_thread = EngineThread::spawn(driver, !args.no_realtime, warn_without_realtime)
+        .inspect_err(|_| {
+            if let Some(path) = &args.record {
+                record_file::remove_recording(path);
+            }
+        })?;
+    // Other nodes may know this run of the daemon now, so its state file must remain.
     state_dir.commit();
-    state_dir.locked_path().into_iter().for_each(record_file::remove_old_crash_recordings);
+    if let Some(path) = state_dir.locked_path() {
+        record_file::remove_old_crash_recordings(path);
+    }
     let Prepared { startup, selection, keys, dirty_flag, .. } = prepared;
     let own_node = startup.own_node.id;
     let outages = Outages::new(state_dir.locked_path(), &history);
     let context = Arc::new(Context {
         engine,
-        clients: Clients::new(inbox.with_shortcut(running.driver.clone())),
+        clients: Clients::new(inbox.with_shortcut(engine_thread.driver.clone())),
         events: Events::new(own_node, history),
-        health: Health::new(state_dir.status(), memory_locked, running.realtime),
+        health: Health::new(state_dir.status(), memory_locked, engine_thread.realtime),
         outages,
         overlaps: Overlaps::new(state_dir.locked_path()),
         announcements: Default::default(),
@@ -199,17 +216,21 @@ fn start(
         log: log.clone(),
     });
     context.events.rings.on_configuration(&context.startup.config);
-    Ok(Started { running, outbox, context, record_thread })
+    Ok(Started { engine_thread, outbox, context, record_thread })
 }
 
-/// The others may have the addresses of the newest file, or still the earlier ones.
+/// Starts to resolve the addresses of the other nodes. These nodes may be using a newer or an older
+/// version of the configuration, so the addresses of all known versions are tried.
 fn resolve_peers(prepared: &Prepared, engine: &EngineHandle) -> io::Result<()> {
     let StartupInfo { config, own_node, interface, .. } = &prepared.startup;
     let others = prepared.selection.earlier.iter().chain(&prepared.sockets.other_configs);
-    let resolve = |config| peers::resolve(config, own_node.id, interface.address, engine.clone());
-    [config].into_iter().chain(others).try_for_each(resolve)
+    for config in [config].into_iter().chain(others) {
+        peers::resolve(config, own_node.id, interface.address, engine.clone())?;
+    }
+    Ok(())
 }
 
+/// The recorder, the thread that writes the file of `--record`, and the node.
 type NodeParts = (Arc<Mutex<Recorder>>, Option<JoinHandle<()>>, Node);
 
 /// Creates the node, with a recorder of its inputs.
@@ -227,31 +248,34 @@ fn create_node(
             (Some(queue), Some(thread))
         }
     };
+
     let now = clock::now();
-    let described = RecordingHeader {
+    let header = RecordingHeader {
         release: env!("CARGO_PKG_VERSION").to_owned(),
         // Outputs double the size of a recording, so they are recorded only for `--record`.
         outputs: to_file.is_some(),
         setup: setup.clone(),
     };
-    let recorder = Arc::new(Mutex::new(Recorder::new(now, &described, to_file)));
+    let recorder = Arc::new(Mutex::new(Recorder::new(now, &header, to_file)));
     record_file::write_on_panic(Arc::clone(&recorder), args.state_dir.clone());
     let cipher = RecordingCipher::new(Box::new(prepared.keys.cipher()), Arc::clone(&recorder));
     Ok((recorder, thread, Node::new(now, setup, Box::new(cipher))))
 }
 
 /// Logs the identity of this node, and publishes the first event: the configuration in force.
-fn announce(context: &Context) {
+fn report_start(context: &Context) {
     let StartupInfo { config, own_node, interface, config_file, .. } = &context.startup;
     let config_version = config.config_version;
     let text = format!("cman started with {config_file}");
     context.events.publish_now(Event::Config(ConfigEvent { config_version, other: None, text }));
+
     let group = context.multicast_group();
-    let by = group.map_or("by unicast only".to_owned(), |group| format!("multicast {group}"));
+    let transport =
+        group.map_or("by unicast only".to_owned(), |group| format!("multicast {group}"));
     let encrypted = if config.encryption { "encrypted" } else { "not encrypted" };
     tracing::info!(
         "cmand {} is node {} ({}) of cluster {}, configuration version {}, at {} on {}, ports {} \
-         and {}, {by}, {encrypted}",
+         and {}, {transport}, {encrypted}",
         env!("CARGO_PKG_VERSION"),
         own_node.id,
         own_node.name,

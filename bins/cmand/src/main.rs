@@ -62,6 +62,8 @@ use start::{args::Args, daemonize, startup_pipe::StartupPipe};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    // A daemon runs this program a second time as its companion, which lets the other nodes notice
+    // a crash of the daemon at once.
     if let Some(code) = companion::run_if_requested() {
         return code;
     }
@@ -73,10 +75,12 @@ fn main() -> ExitCode {
             return if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
         }
     };
+
     let mut pipe = StartupPipe::inherited();
     if !args.foreground && !args.detached {
         return daemonize::run_in_background(args.tied, &mut pipe);
     }
+
     panics::install_hook();
     let log = match Log::start() {
         Ok(log) => log,
@@ -103,17 +107,19 @@ fn run(args: Args, log: &Log, pipe: &mut StartupPipe) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    // `systemctl status` shows it until the next start.
-    let explain = |text: &str| Systemd::new(args.foreground).status(&text.replace('\n', " "));
+
+    // `systemctl status` shows this text until the next start.
+    let set_status = |text: &str| Systemd::new(args.foreground).status(&text.replace('\n', " "));
     match daemon::run(&args, log, pipe) {
-        // Only a failure makes systemd start the daemon again (FR-20).
+        // This node shall return when its state directory is repaired, and systemd restarts the
+        // daemon only after a failure (FR-20).
         Ok(Outcome::Left | Outcome::LeftWithVotes(_) | Outcome::Stopped)
             if BlockadeMark::in_run_dir(&args.run_dir).is_set() =>
         {
             tracing::error!("this node has left the cluster: it cannot write its state directory");
             ExitCode::FAILURE
         }
-        // The node has logged its warning about the votes.
+        // `LeftWithVotes` needs no message of its own, because the node has logged a warning.
         Ok(Outcome::Left | Outcome::LeftWithVotes(_)) => {
             tracing::info!("this node has left the cluster");
             ExitCode::SUCCESS
@@ -124,12 +130,12 @@ fn run(args: Args, log: &Log, pipe: &mut StartupPipe) -> ExitCode {
         }
         Ok(Outcome::Fatal(text)) => {
             tracing::error!("this node was removed from the cluster: {text}");
-            explain(&format!("Removed from the cluster: {text}"));
+            set_status(&format!("Removed from the cluster: {text}"));
             ExitCode::from(args.refused_status)
         }
         Err(error) => {
             tracing::error!("cannot start: {error}");
-            explain(&format!("Cannot start: {error}"));
+            set_status(&format!("Cannot start: {error}"));
             pipe.failed(&error.to_string());
             if error.must_not_join() {
                 ExitCode::from(args.refused_status)

@@ -47,7 +47,7 @@ pub(crate) enum StartError {
     KeyFile(#[from] KeyFileError),
     #[error(
         "cannot create the run directory {}: {}choose another with --run-dir",
-        .path.display(), make_advice(.source)
+        .path.display(), create_advice(.source)
     )]
     RunDir { path: PathBuf, source: io::Error },
     #[error(
@@ -58,7 +58,7 @@ pub(crate) enum StartError {
     #[error(
         "a daemon for the run directory {} is already starting{} and still resolves its name; wait \
          for it, or {}",
-        .path.display(), process(*.pid), stop_advice(*.pid)
+        .path.display(), pid_suffix(*.pid), stop_advice(*.pid)
     )]
     Starting { path: PathBuf, pid: Option<u32> },
     #[error(
@@ -130,15 +130,17 @@ pub(crate) enum StartError {
 }
 
 impl StartError {
-    /// Whether the node must not join, or has no cluster, so that another start would fail as well.
+    /// Whether another attempt would fail too until an operator acts. The daemon then exits with
+    /// the status of a refused node.
     pub(crate) const fn must_not_join(&self) -> bool {
         matches!(self, Self::Dirty { .. } | Self::DirtyDamaged { .. } | Self::CorosyncFile { .. })
             || matches!(self, Self::ConfigFile(ConfigFileError::LevelUnknown { .. }))
     }
 }
 
-/// The text is followed by another piece of advice.
-fn make_advice(error: &io::Error) -> String {
+/// Explains why the run directory cannot be created. The text ends with a separator, because the
+/// caller appends a last piece of advice.
+fn create_advice(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::AlreadyExists => "it is not a directory; move it away, or ".to_owned(),
         io::ErrorKind::NotADirectory => {
@@ -148,7 +150,7 @@ fn make_advice(error: &io::Error) -> String {
     }
 }
 
-/// The same for a file in that directory.
+/// Like [`create_advice`], for the lock file in that directory.
 fn lock_advice(error: &io::Error) -> String {
     let first = match error.kind() {
         io::ErrorKind::PermissionDenied => "start as root, or ",
@@ -158,7 +160,8 @@ fn lock_advice(error: &io::Error) -> String {
     format!("{error}; {first}")
 }
 
-fn process(pid: Option<u32>) -> String {
+/// The pid is unknown if the process runs in another container.
+fn pid_suffix(pid: Option<u32>) -> String {
     pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default()
 }
 
@@ -174,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_daemon_in_a_container_has_no_number_here() {
+    fn a_daemon_in_another_container_is_reported_without_a_pid() {
         let starting = |pid| StartError::Starting { path: "/x".into(), pid }.to_string();
         assert!(starting(Some(7)).contains("(pid 7)") && starting(Some(7)).contains("`kill 7`"));
         let contained = starting(None);
@@ -186,13 +189,15 @@ mod tests {
 
     #[test]
     fn run_directory_errors_are_one_sentence() {
-        let (path, read_only) = (PathBuf::from("/x"), || io::ErrorKind::ReadOnlyFilesystem.into());
+        let path = PathBuf::from("/x");
+        let read_only = || io::ErrorKind::ReadOnlyFilesystem.into();
         let make = StartError::RunDir { path: path.clone(), source: read_only() };
         assert_eq!(
             make.to_string(),
             "cannot create the run directory /x: read-only filesystem or storage medium; choose \
              another with --run-dir"
         );
+
         let lock = |source| StartError::RunDirLock { path: path.clone(), source }.to_string();
         assert_eq!(
             lock(read_only()),

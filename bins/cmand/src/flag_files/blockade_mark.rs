@@ -1,8 +1,13 @@
-//! The file that keeps a node out of the cluster until its state directory works again (FR-20).
+//! The flag file that keeps a node out of the cluster until its state directory works again
+//! (FR-20).
 //!
-//! A daemon that has left for this reason ends with a failure, so systemd starts it again every few
-//! seconds. Each start fails while the directory cannot be written, because the node would block
-//! the others again. So the node returns by itself after the repair.
+//! Before a service with fencing starts, other members must record that on their disks. So a member
+//! that cannot write blocks services on healthy nodes. It then sets this flag and leaves the
+//! cluster.
+//!
+//! The daemon exits with a failure, so systemd restarts it every few seconds. While the flag is
+//! set, each start fails unless it can write the state. So the node returns by itself after the
+//! repair.
 
 use crate::start_error::StartError;
 use cman_io::regular_file;
@@ -11,7 +16,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The name of the file in the run directory, so a reboot removes it.
+/// The file is in the run directory, so a reboot removes it.
 const FILE: &str = "state-unwritable";
 
 #[derive(Clone, Debug)]
@@ -33,19 +38,18 @@ impl BlockadeMark {
         }
     }
 
-    /// Removes the mark if the start could write the state, and otherwise refuses the start.
+    /// Refuses the start if the flag is set and the start has failed to write the state, with
+    /// `write_error`. Otherwise removes the flag.
     pub(crate) fn check(&self, write_error: Option<String>) -> Result<(), StartError> {
-        match write_error {
-            Some(problem) if self.is_set() => {
-                Err(StartError::StillBlocking { problem, mark: self.0.clone() })
-            }
-            _ => {
-                if let Err(error) = regular_file::if_exists(fs::remove_file(&self.0)) {
-                    let path = self.0.display();
-                    tracing::warn!("cannot delete {path}: {error}; delete it by hand");
-                }
-                Ok(())
-            }
+        if let Some(problem) = write_error
+            && self.is_set()
+        {
+            return Err(StartError::StillBlocking { problem, mark: self.0.clone() });
         }
+        if let Err(error) = regular_file::if_exists(fs::remove_file(&self.0)) {
+            let path = self.0.display();
+            tracing::warn!("cannot delete {path}: {error}; delete it by hand");
+        }
+        Ok(())
     }
 }

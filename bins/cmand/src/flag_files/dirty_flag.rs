@@ -1,8 +1,9 @@
-//! A file in the run directory which marks this node as dirty: its clients carry state that must
-//! not be merged (R-80m).
+//! A file in the run directory that marks this node as *dirty*: programs on it carry cluster state,
+//! such as locks or a mounted cluster file system, that must not be merged with the state of
+//! another partition (R-80m).
 //!
-//! A file system stays mounted when the daemon dies, so the file must survive the daemon. It
-//! contains the id of the boot, because a reboot removes the state. A daemon that finds a file of
+//! A file system stays mounted when the daemon dies, so the flag must survive the daemon. A reboot
+//! does remove that state, so the file contains the id of the boot. A daemon that finds a file of
 //! the current boot must not join.
 
 use crate::start_error::StartError;
@@ -36,9 +37,6 @@ struct FlagState {
 impl DirtyFlag {
     /// Checks for the file of a former daemon. A file of another boot is removed. With
     /// `force_clean`, a file of this boot or an invalid one is removed as well.
-    ///
-    /// # Errors
-    /// A former daemon of this boot was dirty, or the file is invalid.
     pub(crate) fn check(run_dir: &Path, force_clean: bool) -> Result<Self, StartError> {
         let boot = clock::boot_id()?;
         Self::check_in(run_dir, boot, force_clean)
@@ -65,7 +63,7 @@ impl DirtyFlag {
         Ok(Self { path, boot, state: Lock::default() })
     }
 
-    /// All clients approved the shutdown of this node.
+    /// Records that all clients have approved the shutdown of this node.
     pub(crate) fn allow_removal(&self) {
         self.state.lock().removable = true;
     }
@@ -85,22 +83,20 @@ impl DirtyFlag {
         &self.path
     }
 
-    /// Writes the file. The node has not confirmed the state yet.
-    ///
-    /// # Errors
-    /// The file cannot be written.
+    /// Writes the file, which is the first step of becoming dirty. The caller then asks the
+    /// protocol, and calls [`Self::confirm`] or [`Self::undo_write`] according to the answer.
     pub(crate) fn write(&self) -> io::Result<()> {
         regular_file::write(&self.path, format!("{HEAD} {}\n", self.boot).as_bytes())
     }
 
-    /// The node has confirmed that it is dirty. Returns true the first time.
+    /// Records that the node is dirty now. Returns true the first time.
     pub(crate) fn confirm(&self) -> bool {
         let mut state = self.state.lock();
         !std::mem::replace(&mut state.set, true)
     }
 
-    /// The node refused to become dirty. The file is removed, unless the node was dirty before,
-    /// because it would keep the next daemon from starting.
+    /// Removes the file after the protocol has refused the request, because the file would keep the
+    /// next daemon from starting. It stays if the node was dirty before.
     pub(crate) fn undo_write(&self) {
         if !self.state.lock().set {
             let _gone = fs::remove_file(&self.path);
@@ -126,12 +122,12 @@ fn inspect(path: &Path, boot: &str) -> FileContent {
     let fields: Vec<&str> = text.split_whitespace().collect();
     match fields.as_slice() {
         [HEAD, id] if *id == boot => FileContent::ThisBoot,
-        // The kernel writes 32 digits in five groups.
         [HEAD, id] if is_boot_id(id) => FileContent::OtherBoot,
         _ => FileContent::Damaged(format!("it does not contain `{HEAD} ` and the id of a boot")),
     }
 }
 
+/// A boot id is a UUID: 32 hexadecimal digits and 4 hyphens.
 fn is_boot_id(id: &str) -> bool {
     let digits = id.chars().filter(char::is_ascii_hexdigit).count();
     id.len() == 36 && digits == 32
@@ -150,10 +146,13 @@ fn remove(path: &Path) -> Result<(), StartError> {
 mod tests {
     use super::*;
 
-    const THIS: &str = "0f5b2a3c-0000-4000-8000-00000000000a";
-    const OTHER: &str = "0f5b2a3c-0000-4000-8000-00000000000b";
+    const THIS_BOOT: &str = "0f5b2a3c-0000-4000-8000-00000000000a";
+    const OTHER_BOOT: &str = "0f5b2a3c-0000-4000-8000-00000000000b";
 
-    /// Starts a daemon in boot `THIS` with a file of this content. Returns the result, and whether
+    const FORCED: bool = true;
+    const NOT_FORCED: bool = false;
+
+    /// Starts a daemon in `THIS_BOOT` with a file of this content. Returns the result, and whether
     /// the file remains.
     fn start(content: Option<&str>, force_clean: bool) -> (Result<DirtyFlag, StartError>, bool) {
         let dir = tempfile::tempdir().unwrap();
@@ -161,36 +160,37 @@ mod tests {
         if let Some(content) = content {
             fs::write(&path, content).unwrap();
         }
-        let flag = DirtyFlag::check_in(dir.path(), THIS.to_owned(), force_clean);
+        let flag = DirtyFlag::check_in(dir.path(), THIS_BOOT.to_owned(), force_clean);
         (flag, path.exists())
     }
 
     #[test]
     fn flag_of_this_boot_prevents_a_start() {
-        let marked = format!("cman-dirty-1 {THIS}\n");
-        let (error, stays) = start(Some(&marked), false);
+        let marked = format!("cman-dirty-1 {THIS_BOOT}\n");
+        let (error, stays) = start(Some(&marked), NOT_FORCED);
         let reason = error.unwrap_err();
         assert!(stays && reason.must_not_join(), "{reason}");
         assert!(reason.to_string().contains("reboot or fence this node"), "{reason}");
-        let (forced, stays) = start(Some(&marked), true);
+
+        let (forced, stays) = start(Some(&marked), FORCED);
         assert!(forced.is_ok() && !stays);
     }
 
     #[test]
     fn flag_of_another_boot_is_ignored() {
-        assert!(matches!(start(None, false), (Ok(_), false)));
-        let (flag, stays) = start(Some(&format!("cman-dirty-1 {OTHER}\n")), false);
+        assert!(matches!(start(None, NOT_FORCED), (Ok(_), false)));
+        let (flag, stays) = start(Some(&format!("cman-dirty-1 {OTHER_BOOT}\n")), NOT_FORCED);
         assert!(flag.is_ok() && !stays);
     }
 
     #[test]
     fn unreadable_flag_prevents_a_start() {
         for content in ["", "cman-dirty-1", "cman-dirty-1 xyz", "cman-dirty-2 a", "\u{0}\u{0}"] {
-            let (error, stays) = start(Some(content), false);
+            let (error, stays) = start(Some(content), NOT_FORCED);
             let reason = error.unwrap_err();
             assert!(stays && reason.must_not_join(), "{content:?}: {reason}");
             assert!(reason.to_string().contains("--force-clean"), "{reason}");
-            assert!(matches!(start(Some(content), true), (Ok(_), false)));
+            assert!(matches!(start(Some(content), FORCED), (Ok(_), false)));
         }
     }
 
@@ -198,12 +198,14 @@ mod tests {
     fn flag_is_removed_after_an_approved_leave() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(DIRTY_FILE);
-        let flag = DirtyFlag::check_in(dir.path(), THIS.to_owned(), false).unwrap();
+        let flag = DirtyFlag::check_in(dir.path(), THIS_BOOT.to_owned(), NOT_FORCED).unwrap();
         flag.write().unwrap();
-        assert_eq!(inspect(&path, THIS), FileContent::ThisBoot);
+        assert_eq!(inspect(&path, THIS_BOOT), FileContent::ThisBoot);
         assert!(flag.confirm() && !flag.confirm());
+
         flag.on_clean_leave();
-        assert!(path.exists(), "no program agreed");
+        assert!(path.exists(), "the clients have not approved the shutdown");
+
         flag.allow_removal();
         flag.on_clean_leave();
         assert!(!path.exists());

@@ -1,4 +1,6 @@
-//! The file by which the keeper of services learns that the cluster has removed this node.
+//! The flag file that tells `cman-services` that this node was removed from the cluster's
+//! configuration. That program blocks the systemd units of services on all nodes but the one that
+//! runs them, and lifts these blocks on a removed node.
 
 use cman_io::regular_file;
 use cman_ipc::paths::REMOVED_FILE;
@@ -13,7 +15,7 @@ use std::{
 pub(crate) struct RemovalMark(PathBuf);
 
 impl RemovalMark {
-    /// Deletes the mark of a former daemon.
+    /// Deletes the flag that a former daemon may have left, and returns the handle for setting it.
     pub(crate) fn cleared(run_dir: &Path) -> Self {
         let path = run_dir.join(REMOVED_FILE);
         if let Err(error) = regular_file::if_exists(fs::remove_file(&path)) {
@@ -30,8 +32,11 @@ impl RemovalMark {
     }
 }
 
-/// Whether a final rejection proves the removal. It is authentic, and comes from a node with
-/// quorum. A cluster with an older version than this node's may be about to add it.
+/// Whether a final rejection proves that this node was removed. Such a rejection is authenticated,
+/// and comes from a node with quorum. But if that node has an older configuration than
+/// `own_version`, the cluster may simply not have added this node yet.
 pub(crate) fn proves_removal(rejection: &Rejection, own_version: u64) -> bool {
-    rejection.reason == RejectReason::NotConfigured && rejection.ours >= own_version
+    // A rejection is written from the view of its sender.
+    let senders_version = rejection.ours;
+    rejection.reason == RejectReason::NotConfigured && senders_version >= own_version
 }

@@ -1,5 +1,7 @@
-//! Debug messages of single parts of the daemon. They are logged in addition to the log level of
-//! the start.
+//! Debug messages that can be switched on for single parts of the daemon, whatever the log level.
+//!
+//! A bit mask selects the parts, as in `cman_tool debug`. Each message is assigned to a part by its
+//! `tracing` target, which is its module unless the message names one of the targets below.
 
 use cman_ipc::{ClassicRequest, classic::debug};
 use cman_node::{self as node, Event};
@@ -15,8 +17,8 @@ pub(crate) const MEMBERSHIP: &str = "cmand::membership";
 /// Target of messages about the order of messages.
 pub(crate) const ORDER: &str = "cmand::order";
 
-/// Modules whose messages belong to the start, including their submodules.
-const STARTUP: [&str; 6] = [
+/// The modules of the part [`debug::STARTUP`], including their submodules.
+const STARTUP_MODULES: [&str; 6] = [
     "handlers::config_changes",
     "configuration",
     "daemon",
@@ -24,8 +26,9 @@ const STARTUP: [&str; 6] = [
     "client_thread::systemd",
     "start",
 ];
-/// Modules whose messages belong to views.
-const VIEWS: [&str; 3] = ["engine::thread", "events::membership_log", "client_thread::monitor"];
+/// The modules of the part [`debug::MEMBERSHIP`].
+const MEMBERSHIP_MODULES: [&str; 3] =
+    ["engine::thread", "events::membership_log", "client_thread::monitor"];
 
 const ALL: u32 = debug::BARRIER | debug::MEMBERSHIP | debug::DAEMON | debug::AIS | debug::STARTUP;
 
@@ -104,24 +107,25 @@ pub(crate) fn is_ours(target: &str) -> bool {
     target.starts_with("cman")
 }
 
-/// The part to which a target belongs. Targets without a part of their own belong to that of their
-/// module.
+/// The bit of the part to which a target belongs.
 fn part_of(target: &str) -> u32 {
     match target {
         BARRIER => return debug::BARRIER,
         MEMBERSHIP => return debug::MEMBERSHIP,
+        // The bit is named after OpenAIS, which ordered the messages in the original cman.
         ORDER => return debug::AIS,
         // The decisions of the protocol, with their reasons.
         _ if target.starts_with("cman_proto") => return debug::MEMBERSHIP,
         _ => {}
     }
+
     let is_in = |module: &&str| {
         let inside = target.strip_prefix("cmand::").and_then(|path| path.strip_prefix(*module));
         inside.is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
     };
-    if STARTUP.iter().any(&is_in) {
+    if STARTUP_MODULES.iter().any(&is_in) {
         debug::STARTUP
-    } else if VIEWS.iter().any(&is_in) {
+    } else if MEMBERSHIP_MODULES.iter().any(&is_in) {
         debug::MEMBERSHIP
     } else {
         debug::DAEMON
@@ -133,7 +137,7 @@ mod tests {
     use super::*;
     use std::path::Path;
 
-    /// The enabled ones of some targets.
+    /// Which targets of a fixed sample the filter enables.
     fn enabled(debug_filter: &DebugFilter) -> Vec<&'static str> {
         let targets = [
             BARRIER,
@@ -152,7 +156,8 @@ mod tests {
     fn each_part_enables_its_own_messages() {
         let debug_filter = DebugFilter::default();
         assert_eq!((enabled(&debug_filter), debug_filter.is_enabled()), (vec![], false));
-        for (mask, lines) in [
+
+        for (mask, targets) in [
             (debug::BARRIER, &[BARRIER][..]),
             (
                 debug::MEMBERSHIP,
@@ -165,12 +170,14 @@ mod tests {
             assert_eq!(debug_filter.set(mask), mask);
             assert_eq!(
                 (enabled(&debug_filter), debug_filter.is_enabled()),
-                (lines.to_vec(), true),
+                (targets.to_vec(), true),
                 "{mask}"
             );
         }
+
         assert_eq!(debug_filter.set(u32::MAX), ALL);
-        assert_eq!(enabled(&debug_filter).len(), 7);
+        assert_eq!(enabled(&debug_filter).len(), 7, "all but the library");
+
         debug_filter.set(0);
         assert_eq!((enabled(&debug_filter), debug_filter.is_enabled()), (vec![], false));
     }
@@ -179,7 +186,7 @@ mod tests {
     #[test]
     fn listed_modules_exist() {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        for module in STARTUP.iter().chain(&VIEWS) {
+        for module in STARTUP_MODULES.iter().chain(&MEMBERSHIP_MODULES) {
             let path = sources.join(module.replace("::", "/"));
             assert!(path.is_dir() || path.with_extension("rs").is_file(), "{module}");
         }

@@ -29,6 +29,7 @@ use std::{
 };
 use tracing::Level;
 
+/// How many of the latest lines are kept.
 const RECENT_MAX: usize = 500;
 const QUEUE_MAX: usize = 1024;
 /// Enough to format one line.
@@ -38,7 +39,10 @@ const FLUSH_LIMIT: Duration = Duration::from_secs(1);
 /// The socket of the system logger: syslog(3).
 const SYSLOG_PATH: &str = "/dev/log";
 
-/// Clones share everything.
+/// The syslog facility "daemon", which is encoded above the three bits of the priority.
+const FACILITY_DAEMON: u8 = 3 << 3;
+
+/// A handle on the log. All clones write to the same queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
     queue: SyncSender<Entry>,
@@ -63,13 +67,14 @@ enum Entry {
 impl Log {
     /// Starts the thread. It writes to stderr: with the time if stderr is a terminal, or with the
     /// level in systemd's notation if it is the journal.
-    ///
-    /// # Errors
-    /// The thread cannot be started.
     pub(crate) fn start() -> io::Result<Self> {
         let (queue, entries) = sync_channel(QUEUE_MAX);
-        let (lost, recent, debug_filter) = (Arc::default(), Arc::default(), DebugFilter::default());
-        let log = Self { queue, lost, recent, debug_filter };
+        let log = Self {
+            queue,
+            lost: Arc::default(),
+            recent: Arc::default(),
+            debug_filter: DebugFilter::default(),
+        };
         let output = if stderr_is_journal() { Output::Journal } else { Output::Terminal };
         let writer = Writer { output, recent: log.recent.clone(), lost: log.lost.clone() };
         let thread = thread::Builder::new().name("cman-log".into()).stack_size(STACK_BYTES);
@@ -105,7 +110,7 @@ impl Log {
     pub(crate) fn flush(&self) {
         let (done, written) = sync_channel(1);
         if self.queue.try_send(Entry::Flush(done)).is_ok() {
-            // A reader that does not read must not keep the program from ending.
+            // A blocked pipe or terminal must not keep the program from ending.
             let _late = written.recv_timeout(FLUSH_LIMIT);
         }
     }
@@ -157,9 +162,11 @@ impl Writer {
     }
 
     fn write(&mut self, at: Duration, level: Level, text: &str) {
-        let (time, text) = (wall_time::format(at), &printable(text));
+        let time = wall_time::format(at);
+        let text = &printable(text);
         let stamped = format!("{time} {}: {text}", level_name(level));
         self.output.write(level, text, &stamped);
+
         let mut recent = self.recent.lock();
         if recent.len() == RECENT_MAX {
             recent.pop_front();
@@ -168,8 +175,8 @@ impl Writer {
     }
 }
 
-/// Programs and files choose parts of a message. They must not control the terminal, or begin a
-/// line that looks like a message of its own.
+/// Escapes control characters and indents continuation lines. Parts of a message come from clients
+/// and files, which must not be able to control the terminal or to forge a line of the log.
 fn printable(text: &str) -> String {
     escape_control(text.trim_end()).replace('\n', "\n  ")
 }
@@ -196,9 +203,10 @@ impl SyslogSocket {
     }
 
     fn send_lines(&mut self, priority: u8, text: &str) {
-        // The facility "daemon" is 3, in the bits above the priority.
-        let head = format!("<{}>cmand[{}]: ", 3 << 3 | priority, std::process::id());
-        text.lines().for_each(|line| self.send(format!("{head}{line}").as_bytes()));
+        let head = format!("<{}>cmand[{}]: ", FACILITY_DAEMON | priority, std::process::id());
+        for line in text.lines() {
+            self.send(format!("{head}{line}").as_bytes());
+        }
     }
 
     /// Connects again if the system logger was restarted or was not running before.
@@ -294,7 +302,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         let listener = std::os::unix::net::UnixListener::bind(&path).unwrap();
-        SyslogSocket::at(&path).send_lines(6, "one\ntwo");
+        SyslogSocket::at(&path).send_lines(priority(Level::INFO), "one\ntwo");
         let mut received = String::new();
         io::Read::read_to_string(&mut listener.accept().unwrap().0, &mut received).unwrap();
         let lines: Vec<_> = received.split_terminator('\0').collect();
@@ -306,10 +314,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         let mut syslog = SyslogSocket::at(&path);
-        syslog.send_lines(6, "to nobody");
+        syslog.send_lines(priority(Level::INFO), "to nobody");
         for text in ["first", "second"] {
             let listener = UnixDatagram::bind(&path).unwrap();
-            syslog.send_lines(6, text);
+            syslog.send_lines(priority(Level::INFO), text);
             let mut line = [0; 100];
             let size = listener.recv(&mut line).unwrap();
             assert!(line[..size].ends_with(text.as_bytes()));
@@ -321,12 +329,18 @@ mod tests {
     #[test]
     fn full_queue_drops_lines_and_reports_it() {
         let (queue, entries) = sync_channel(1);
-        let (lost, recent, debug_filter) = (Arc::default(), Arc::default(), DebugFilter::default());
-        let log = Log { queue, lost, recent, debug_filter };
+        let log = Log {
+            queue,
+            lost: Arc::default(),
+            recent: Arc::default(),
+            debug_filter: DebugFilter::default(),
+        };
         for number in 0..3 {
             log.line(Level::INFO, format!("line {number}"));
         }
-        let (recent, lost) = (log.recent.clone(), log.lost.clone());
+
+        let recent = log.recent.clone();
+        let lost = log.lost.clone();
         drop(log.queue);
         let output = Output::Syslog(SyslogSocket::at("/nowhere"));
         Writer { output, recent: recent.clone(), lost }.run(&entries);

@@ -1,5 +1,6 @@
-//! A panic in any thread ends the whole process, however this program was built. The other nodes
-//! and the service manager notice a dead daemon, but not one that lacks a thread.
+//! Makes a panic in any thread abort the whole process, even in a build that unwinds. The other
+//! nodes and systemd notice a dead daemon, but they would not notice a daemon that has lost a
+//! thread.
 
 use std::{panic, process, sync::OnceLock};
 
@@ -31,7 +32,8 @@ mod tests {
     use super::*;
     use std::{env, fs, os::unix::process::ExitStatusExt, process::Command, thread};
 
-    /// Set in the process that panics: the file that it writes.
+    /// The test runs itself as a child process, which panics. This variable is set only in the
+    /// child, and names the file that the panic action writes.
     const OUTPUT_FILE: &str = "CMAN_TEST_PANIC_MARK";
 
     #[test]
@@ -41,13 +43,14 @@ mod tests {
                 let file = file.clone();
                 move || fs::write(&file, text).unwrap()
             };
-            on_panic(action("last act"));
-            on_panic(action("another one"));
+            on_panic(action("first action"));
+            on_panic(action("second action"));
             install_hook();
             let panics = thread::spawn(|| panic!("a bug"));
             let _never = panics.join();
             return;
         }
+
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("mark");
         let name = "log::panics::tests::panic_in_any_thread_ends_the_process_after_its_action";
@@ -56,9 +59,15 @@ mod tests {
             .env(OUTPUT_FILE, &file)
             .output()
             .unwrap();
+
         let stderr = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.signal(), Some(6), "{:?}: {stderr}", output.status);
+        assert_eq!(
+            output.status.signal(),
+            Some(rustix::process::Signal::ABORT.as_raw()),
+            "{:?}: {stderr}",
+            output.status
+        );
         assert!(stderr.contains("a bug"), "{stderr}");
-        assert_eq!(fs::read(&file).unwrap(), b"last act");
+        assert_eq!(fs::read(&file).unwrap(), b"first action");
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 /// The shortest time between two lines of the same kind.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Lines of the same kind.
+/// The rate limit for one kind of message.
 #[derive(Debug, Default)]
 pub(crate) struct RateLimitedLog {
     logged_at: Option<Instant>,
@@ -40,6 +40,7 @@ impl RateLimitedLog {
         })
     }
 
+    /// Counts an occurrence. If a line is due, returns the occurrences since the last line.
     fn count_if_due(&mut self, now: Instant) -> Option<u64> {
         self.count += 1;
         if self.has_logged_recently(now) {

@@ -14,30 +14,31 @@ use tracing::{
 };
 
 /// Sends all messages up to `level`, and enabled debug messages, from all threads to `log`.
-///
-/// # Errors
-/// This function was called before.
 pub(crate) fn install(log: Log, level: Level) -> Result<(), SetGlobalDefaultError> {
-    set_global_default(Lines { log, level })
+    set_global_default(LogSubscriber { log, level })
 }
 
-struct Lines {
+struct LogSubscriber {
     log: Log,
     level: Level,
 }
 
-impl Subscriber for Lines {
+impl Subscriber for LogSubscriber {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let (level, target) = (*metadata.level(), metadata.target());
         // Only warnings and errors of libraries are logged.
-        let most = if debug::is_ours(target) { self.level } else { self.level.min(Level::WARN) };
-        level <= most || (level <= Level::DEBUG && self.log.debug_filter().enables(target))
+        let most_verbose =
+            if debug::is_ours(target) { self.level } else { self.level.min(Level::WARN) };
+        // In `tracing`, a more verbose level is greater.
+        level <= most_verbose || (level <= Level::DEBUG && self.log.debug_filter().enables(target))
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        // Debug messages may be enabled for some parts.
-        let debug_filter = self.log.debug_filter().is_enabled().then_some(Level::DEBUG);
-        Some(debug_filter.map_or(self.level, |debug| self.level.max(debug)).into())
+        if self.log.debug_filter().is_enabled() {
+            Some(self.level.max(Level::DEBUG).into())
+        } else {
+            Some(self.level.into())
+        }
     }
 
     fn event(&self, event: &Event<'_>) {
@@ -80,7 +81,7 @@ mod tests {
 
     fn logged(level: Level, action: impl FnOnce(&Log)) -> Vec<String> {
         let log = Log::start().unwrap();
-        with_default(Lines { log: log.clone(), level }, || action(&log));
+        with_default(LogSubscriber { log: log.clone(), level }, || action(&log));
         log.flush();
         log.recent()
     }
@@ -89,7 +90,7 @@ mod tests {
     fn fields_follow_the_message_and_lower_levels_are_dropped() {
         let recent = logged(Level::INFO, |_| {
             tracing::info!(target: "cman_test", node = 3, "heard by multicast");
-            tracing::debug!(target: "cman_test", "too small");
+            tracing::debug!(target: "cman_test", "too verbose");
             tracing::info!(target: "library", "not ours");
         });
         assert_eq!(recent.len(), 1, "{recent:?}");

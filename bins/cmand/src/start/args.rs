@@ -114,11 +114,8 @@ impl From<LogLevel> for tracing::Level {
 }
 
 impl Args {
-    /// Reads the command line and the environment. Empty variables are ignored, because scripts set
-    /// all of them.
-    ///
-    /// # Errors
-    /// The arguments are invalid, or help was requested.
+    /// Reads the command line and the environment. Empty variables count as unset, because start
+    /// scripts export all variables, even those without a value.
     pub(crate) fn read() -> Result<Self, clap::Error> {
         let command = Self::command().mut_args(|arg| {
             let value = arg.get_env().and_then(std::env::var_os);
@@ -137,9 +134,6 @@ impl Args {
     }
 
     /// Makes all paths absolute, because a daemon leaves the directory in which it was started.
-    ///
-    /// # Errors
-    /// A path is empty, or the current directory no longer exists.
     pub(crate) fn with_absolute_paths(mut self) -> io::Result<Self> {
         let required = [&mut self.config, &mut self.run_dir, &mut self.state_dir];
         let optional = [self.keyfile.as_mut(), self.record.as_mut(), self.corosync_conf.as_mut()];
@@ -155,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn declaration_is_consistent() {
+    fn clap_accepts_the_definition_of_the_options() {
         Args::command().debug_assert();
     }
 

@@ -1,8 +1,12 @@
-//! Starts the daemon in the background: a new process does all the work. The first one, its parent,
-//! waits until the sockets of the daemon accept clients or the start has failed.
+//! Starts the daemon in the background.
 //!
-//! If the parent is killed before, or the `cman_tool` that waits for the parent, the start is
-//! cancelled and everything that it created is removed.
+//! The process that the user has started, the *parent*, runs this program again with `--detached`.
+//! That child becomes the daemon. Its stdout is a pipe to the parent, on which it reports when its
+//! sockets accept clients. The parent exits then, or when the start has failed.
+//!
+//! If the parent is killed earlier, the start is cancelled, and everything that it created is
+//! removed. With the option `--tied`, the same happens if the parent's caller, `cman_tool`, is
+//! killed.
 
 use crate::{
     log::{Log, print_error},
@@ -38,7 +42,7 @@ pub(crate) fn run_in_background(tied: bool, pipe: &mut StartupPipe) -> ExitCode 
 }
 
 fn spawn_daemon(tied: bool, pipe: &mut StartupPipe) -> io::Result<ExitCode> {
-    // On an old kernel the daemon inherits our descriptors, which is harmless.
+    // This fails on an old kernel. The daemon then inherits our descriptors, which is harmless.
     let _old_kernel = cman_io::inherited_fds::keep_from_children();
     let mut daemon = Command::new(env::current_exe()?)
         .args(env::args_os().skip(1))
@@ -47,14 +51,16 @@ fn spawn_daemon(tied: bool, pipe: &mut StartupPipe) -> io::Result<ExitCode> {
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()?;
+
     let mut report = Vec::new();
     if let Some(stdout) = daemon.stdout.take() {
         if tied && is_cancelled(&stdout)? {
-            // The daemon ends with this process.
+            // The kernel kills the daemon when this process exits, see `ParentProcess`.
             return Ok(ExitCode::FAILURE);
         }
         stdout.take(REPORT_BYTES_MAX).read_to_end(&mut report)?;
     }
+
     if report == READY {
         pipe.succeeded(daemon.id());
         return Ok(ExitCode::SUCCESS);
@@ -64,8 +70,8 @@ fn spawn_daemon(tied: bool, pipe: &mut StartupPipe) -> io::Result<ExitCode> {
     Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
 }
 
-/// Waits for the report of the daemon or for the end of stdin. Data on stdin means that the start
-/// continues without the caller.
+/// Waits until the daemon reports, or something happens on stdin. The start is cancelled if stdin
+/// is closed without data. A caller that stops waiting but wants the start to go on writes a byte.
 fn is_cancelled(report: &ChildStdout) -> io::Result<bool> {
     let stdin = io::stdin();
     let mut fds = [PollFd::new(report, PollFlags::IN), PollFd::new(&stdin, PollFlags::IN)];
@@ -74,18 +80,16 @@ fn is_cancelled(report: &ChildStdout) -> io::Result<bool> {
     Ok(!has_report && rustix::io::read(&stdin, &mut [0; 1])? == 0)
 }
 
-/// The process that started this one and waits for it. There is none in the foreground.
+/// The daemon's handle on the parent that waits for the start.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ParentProcess {
+    /// False in the foreground, where there is no such parent.
     waits: bool,
 }
 
 impl ParentProcess {
-    /// Makes the system kill this process when the parent ends. This is safe while nothing is
-    /// created, and necessary because resolving names may take long.
-    ///
-    /// # Errors
-    /// The parent has ended.
+    /// Makes the kernel kill this process when the parent ends. That is safe as long as no file has
+    /// been created. It is needed because the start may block for a long time on resolving names.
     pub(crate) fn bind_lifetime(detached: bool) -> Result<Self, StartError> {
         if detached {
             set_parent_process_death_signal(Some(Signal::KILL)).map_err(io::Error::from)?;
@@ -94,11 +98,8 @@ impl ParentProcess {
         parent.check_waiting().map(|()| parent)
     }
 
-    /// From now on files are created that must be removed after a failure. So this process checks
-    /// for itself whether the parent still waits.
-    ///
-    /// # Errors
-    /// The parent has ended.
+    /// Undoes [`Self::bind_lifetime`], before the start creates files that a killed process would
+    /// leave behind. From now on, the start has to call [`Self::check_waiting`].
     pub(crate) fn release_lifetime(self) -> Result<(), StartError> {
         if self.waits {
             set_parent_process_death_signal(None).map_err(io::Error::from)?;
@@ -106,10 +107,8 @@ impl ParentProcess {
         self.check_waiting()
     }
 
-    /// Checks whether the parent still waits.
-    ///
-    /// # Errors
-    /// The parent has ended.
+    /// Fails if the parent has ended. Our stdout is then a pipe without a reader, for which `poll`
+    /// reports an error.
     pub(crate) fn check_waiting(self) -> Result<(), StartError> {
         let stdout = rustix::stdio::stdout();
         let mut fds = [PollFd::from_borrowed_fd(stdout, PollFlags::empty())];
@@ -124,17 +123,18 @@ impl ParentProcess {
     }
 }
 
-/// Detaches the daemon from the terminal, the directory and the parent, after its sockets accept
-/// clients. With `tied`, returns the stderr on which `cman_tool` reads why the daemon ends at once.
-///
-/// # Errors
-/// The parent has ended, or the system refuses a step.
+/// Detaches the daemon from the terminal, the working directory and the parent, once its sockets
+/// accept clients. With `tied`, returns the original stderr, so that the daemon can still tell
+/// `cman_tool` why it ends, for example if the cluster rejects the node.
 pub(crate) fn detach(log: &Log, tied: bool) -> Result<Option<File>, StartError> {
+    // Write the queued lines to the terminal, and wait until the log has switched to syslog.
     log.flush();
     log.detach();
     log.flush();
+
     rustix::process::setsid().map_err(io::Error::from)?;
     env::set_current_dir("/")?;
+
     let null = File::options().write(true).open("/dev/null")?;
     let stderr = if tied { Some(io::stderr().as_fd().try_clone_to_owned()?.into()) } else { None };
     rustix::stdio::dup2_stderr(&null).map_err(io::Error::from)?;

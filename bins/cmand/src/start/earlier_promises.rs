@@ -1,4 +1,8 @@
-//! Until when promises of former incarnations of this node may hold.
+//! Calculates how long a starting daemon must wait for the promises of its predecessors.
+//!
+//! A node helps to renew the leases of other nodes by promising not to support a rival majority for
+//! the length of a lease. Each run of the daemon is an *incarnation*, and a new one has forgotten
+//! these promises. So it must not vote until they have certainly expired.
 
 use cman_config::MAINTENANCE_TOKEN_MAX;
 use cman_io::state_file::StoredState;
@@ -8,26 +12,34 @@ use core::time::Duration;
 /// What is known about former incarnations.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FormerIncarnations<'a> {
-    /// What the last daemon of this boot published about its promises.
+    /// When the promises end, if the last daemon has left that time behind. A reboot erases it.
     pub(crate) published: Option<Instant>,
     /// The state file; `None` if no daemon ever ran here, or if its state was lost.
     pub(crate) state: Option<&'a StoredState>,
-    /// This boot of the machine.
+    /// The id of the current boot.
     pub(crate) boot_id: &'a str,
     /// The start of this machine or container, if it is known.
     pub(crate) system_start: Option<Instant>,
 }
 
 impl FormerIncarnations<'_> {
-    /// Until when their promises may hold. `lease`: how long the longest promise lasts.
+    /// The time at which all their promises have expired. `lease` is the length of the longest
+    /// possible promise.
     pub(crate) fn promised_until(self, now: Instant, lease: Duration) -> Instant {
         let is_other_boot =
             |state: &StoredState| !state.boot_id.is_empty() && state.boot_id != self.boot_id;
-        // A missing state does not prove that the node never ran: it may have ended a moment ago,
-        // in a container without a volume or on another machine.
-        let ended_by = self.system_start.filter(|_| self.state.is_some_and(is_other_boot));
-        let until = self.published.unwrap_or_else(|| ended_by.unwrap_or(now) + lease);
-        // The last daemon may have had a longer token.
+
+        // If the state was written in another boot, the last daemon ended before this system
+        // started. Otherwise it may have ended a moment ago. That also holds if there is no state:
+        // the node may have run in a container without a volume, or on another machine.
+        let ended_by = match self.system_start {
+            Some(system_start) if self.state.is_some_and(is_other_boot) => system_start,
+            _ => now,
+        };
+        let until = self.published.unwrap_or_else(|| ended_by + lease);
+
+        // The published time may be more than `lease` away, because the last daemon may have had a
+        // longer token timeout. So it is limited only by the longest timeout that is possible.
         until.min(now + MAINTENANCE_TOKEN_MAX)
     }
 }
@@ -42,15 +54,18 @@ mod tests {
         Instant::ZERO + Duration::from_secs(seconds)
     }
 
+    /// The result at second 100, in the boot "b", which began at second 3. `boot_of_state` is the
+    /// boot in which the state file was written, if there is one.
     fn promised_until(published: Option<Instant>, boot_of_state: Option<&str>) -> Instant {
         let state = boot_of_state
             .map(|boot| StoredState { boot_id: boot.to_owned(), ..StoredState::default() });
-        let (state, system_start) = (state.as_ref(), Some(at(3)));
+        let state = state.as_ref();
+        let system_start = Some(at(3));
         let former = FormerIncarnations { published, state, boot_id: "b", system_start };
         former.promised_until(at(100), LEASE)
     }
 
-    ///
+    /// A wait that is too short could give two partitions quorum.
     #[test]
     fn a_node_waits_only_while_a_promise_may_hold() {
         assert_eq!(promised_until(None, None), at(120), "it never ran, or its state was lost");
@@ -72,6 +87,6 @@ mod tests {
             former.promised_until(at(100), LEASE)
         };
         assert_eq!(promised_until(Some(at(99))), at(119));
-        assert_eq!(promised_until(None), at(120), "its first process is hidden");
+        assert_eq!(promised_until(None), at(120), "the start of the container is unknown");
     }
 }

@@ -1,5 +1,8 @@
-//! The sockets with which a node starts: those of its configuration, and those by which members
-//! with another one may look for it (CF-07, CF-09).
+//! Opens the UDP sockets with which a node starts.
+//!
+//! A new version of the configuration may change the port or the multicast group, and this node or
+//! others may have missed that change. So the node also listens with the settings of the other
+//! versions that it knows, to let such nodes find it (CF-07, CF-09).
 
 use crate::{
     configuration::{for_sockets::udp_config, selection::use_network_of},
@@ -15,39 +18,38 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A new address of this machine is usable after this time at the latest.
-const ADDRESS_CHECKED_AFTER: Duration = Duration::from_secs(5);
-const ADDRESS_AGAIN_AFTER: Duration = Duration::from_millis(200);
+/// How long to wait for a new address of this machine to become usable.
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(5);
+const ADDRESS_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The sockets, and for which nodes they are.
 #[derive(Debug)]
 pub(crate) struct FirstSockets {
     pub(crate) network: Network,
-    /// The configurations with another network, by which members may look for this node.
+    /// The other versions of the configuration whose network settings differ from those in use.
     pub(crate) other_configs: Vec<Config>,
 }
 
-/// Opens the sockets. `newer`: the operator's file, if the cluster may have agreed on it meanwhile.
-/// `earlier`: versions that absent nodes may still have. If another program has the port by now,
-/// the node uses that of the newer file. Returns problems that do not prevent the start.
+/// Opens the sockets, and returns them with the problems that do not prevent the start.
 ///
-/// # Errors
-/// The node could reach nobody.
+/// `newer` is the operator's file, if it is newer than `config`. `earlier` has the versions before
+/// `config`. If another program has taken the port of `config`, the node falls back on the network
+/// settings of `newer`, and copies them into `config`.
 pub(super) fn open(
     config: &mut Config,
     newer: Option<Config>,
     earlier: Vec<Config>,
     interface: &Interface,
 ) -> Result<(FirstSockets, Vec<UdpError>), UdpError> {
-    let (current, problems) = match (open_patiently(&udp_config(config, interface)), &newer) {
+    let (current, problems) = match (open_with_retries(&udp_config(config, interface)), &newer) {
         (Err(error @ UdpError::PortInUse { .. }), Some(newer)) => {
             use_network_of(newer, config);
-            let (sockets, mut problems) = open_patiently(&udp_config(newer, interface))?;
+            let (sockets, mut problems) = open_with_retries(&udp_config(newer, interface))?;
             problems.push(error);
             (sockets, problems)
         }
         (result, _) => result?,
     };
+
     let is_other = |other: &Config| !udp_config(other, interface).is_same_network(current.config());
     let other_configs: Vec<_> = newer.into_iter().chain(earlier).filter(is_other).collect();
     let mut network = Network::new(current);
@@ -59,13 +61,14 @@ pub(super) fn open(
     Ok((FirstSockets { network, other_configs }, problems))
 }
 
-/// The system checks a new IPv6 address for a second or two before it can be used.
-fn open_patiently(config: &UdpConfig) -> Result<(UdpSockets, Vec<UdpError>), UdpError> {
-    let deadline = Instant::now() + ADDRESS_CHECKED_AFTER;
+/// Retries while the address cannot be bound. The kernel checks a new IPv6 address for duplicates
+/// for a second or two before it can be used.
+fn open_with_retries(config: &UdpConfig) -> Result<(UdpSockets, Vec<UdpError>), UdpError> {
+    let deadline = Instant::now() + ADDRESS_TIMEOUT;
     loop {
         match UdpSockets::open(config) {
             Err(UdpError::NotOurAddress { .. }) if Instant::now() < deadline => {
-                thread::sleep(ADDRESS_AGAIN_AFTER);
+                thread::sleep(ADDRESS_RETRY_INTERVAL);
             }
             result => return result,
         }

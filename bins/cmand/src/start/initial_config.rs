@@ -1,5 +1,8 @@
 //! Reads the configurations and the keys that a node has, and chooses those with which it starts
 //! (CF-07).
+//!
+//! The *operator's file* is the `cluster.conf` that people edit. The state directory has the
+//! *agreed* configuration, which the cluster last accepted, and some earlier versions.
 
 use crate::{
     configuration::{
@@ -23,7 +26,8 @@ pub(super) struct InitialConfig {
     pub(super) selection: Selection,
     /// What the node runs with: that file with the overrides of the command line.
     pub(super) config: Config,
-    /// The operator's file, if the cluster may have agreed on it while this node was off.
+    /// The operator's file, if it is newer than the agreed configuration. The cluster may have
+    /// switched to it while this node was off.
     pub(super) newer: Option<Config>,
     /// Earlier versions, which absent nodes may still have, the newest first.
     pub(super) earlier: Vec<Config>,
@@ -31,27 +35,27 @@ pub(super) struct InitialConfig {
     /// The id of this node in the configuration, which the command line may override.
     pub(super) configured_id: NodeId,
     pub(super) keys: ClusterKeys,
-    /// The agreed configuration, if it exists and cannot be used.
+    /// The path of the agreed configuration, if that file exists but cannot be used.
     pub(super) unreadable: Option<PathBuf>,
 }
 
-/// Reads the files. It changes none.
-///
-/// # Errors
-/// The first problem. For the configuration, all problems at once.
+/// Reads the files, without changing any.
 pub(super) fn read(args: &Args) -> Result<InitialConfig, StartError> {
     if requests_no_configuration() {
         return Err(StartError::NoConfiguration);
     }
+
     let storage = ConfigStorage::new(&args.state_dir);
     let agreed = read_agreed(&storage)?;
     let unreadable = Some(storage.agreed_path()).filter(|path| agreed.is_none() && path.exists());
-    let file = read_config(args, &storage, agreed.as_ref())?;
+    let file = read_operators_file(args, &storage, agreed.as_ref())?;
+
     let own_node = find_own_node(args, &file, agreed.as_ref())?;
     let selection = select(file, agreed, |config| config.node(own_node.id).is_some());
-    // Its votes may differ.
+    // The node may have been found in another version than the selected one, with other votes.
     let own_node = selection.config.config.node(own_node.id).cloned().unwrap_or(own_node);
     let configured_id = own_node.id;
+
     let overrides: Overrides = args.overrides.clone().into();
     if overrides != Overrides::default() {
         tracing::warn!(
@@ -63,9 +67,11 @@ pub(super) fn read(args: &Args) -> Result<InitialConfig, StartError> {
     let overridden = |config: &Config| config.clone().overridden(own_node.clone(), &overrides);
     let newer = selection.newer().and_then(|newer| Some(overridden(newer).ok()?.0));
     let (config, own_node) = overridden(&selection.config.config)?;
+
     let earlier = storage.earlier().into_iter();
     let earlier = earlier.filter_map(|content| Some(cman_config::parse("", &content).ok()?.config));
     let earlier: Vec<_> = earlier.filter(|old| old.cluster_name == config.cluster_name).collect();
+
     if !config.encryption {
         tracing::warn!("{ENCRYPTION_IS_OFF}");
     }
@@ -82,8 +88,9 @@ pub(super) fn read(args: &Args) -> Result<InitialConfig, StartError> {
     })
 }
 
-/// Reads what the cluster agreed on. The node starts without it if it is damaged, but not if it has
-/// an unknown feature level: an older file may count votes in another way (CF-10).
+/// Reads the agreed configuration. If it is damaged, the node starts without it. But an unknown
+/// feature level is an error, because falling back on an older file could count votes in an
+/// outdated way (CF-10).
 fn read_agreed(storage: &ConfigStorage) -> Result<Option<ReadFile>, ConfigFileError> {
     let Some(content) = storage.agreed() else { return Ok(None) };
     match parse_content(&storage.agreed_path(), content) {
@@ -95,9 +102,10 @@ fn read_agreed(storage: &ConfigStorage) -> Result<Option<ReadFile>, ConfigFileEr
     }
 }
 
-/// Reads the operator's file. If it cannot be used, the node begins with what its cluster agreed
-/// on, which also replaces the file later. It does not join if the operator removed the file.
-fn read_config(
+/// Reads the operator's file. If it is invalid, the agreed configuration is returned instead, and
+/// will later overwrite the file. A missing file is an error, because the operator may have removed
+/// it on purpose.
+fn read_operators_file(
     args: &Args,
     storage: &ConfigStorage,
     agreed: Option<&ReadFile>,
@@ -124,18 +132,18 @@ fn read_config(
     Ok((parsed, content))
 }
 
-/// Who this node is: by what the cluster agreed on, unless the file is newer. Another file may give
-/// it another id, or not name it.
+/// Finds the entry of this node. The agreed configuration decides, unless the operator's file is
+/// newer: an outdated file may give the node another id, or not list it at all.
 fn find_own_node(
     args: &Args,
     (file, _): &ReadFile,
     agreed: Option<&ReadFile>,
 ) -> Result<NodeConfig, StartError> {
-    let is_older = |(agreed, _): &&ReadFile| {
+    let is_up_to_date = |(agreed, _): &&ReadFile| {
         agreed.config.cluster_name == file.config.cluster_name
             && agreed.config.config_version >= file.config.config_version
     };
-    let agreed = agreed.filter(is_older);
+    let agreed = agreed.filter(is_up_to_date);
     let found = agreed.and_then(|(agreed, _)| own_node::find(args, &agreed.config).ok());
     found.map_or_else(|| own_node::find(args, &file.config), Ok)
 }

@@ -1,5 +1,7 @@
-//! CL-12: the old C library looks for the daemon's sockets in a directory of its own. Links there
-//! lead to the sockets in the default run directory.
+//! Symbolic links that let programs with the old C library find the daemon.
+//!
+//! That library looks for the sockets in a fixed directory of its own. So the daemon creates links
+//! there, which point to its sockets in the default run directory (CL-12).
 
 use crate::state_dir::locked_directory::TemporaryFiles;
 use cman_ipc::paths::{OLD_ADMIN_SOCKET, OLD_CLIENT_SOCKET, OLD_DIR, RUN_DIR};
@@ -19,11 +21,8 @@ pub(crate) struct LinkError {
     source: io::Error,
 }
 
-/// Creates the links if `run_dir` is the default run directory. Returns those that are new: older
-/// links to the same sockets remain after the daemon.
-///
-/// # Errors
-/// A link cannot be created.
+/// Creates the links if `run_dir` is the default run directory. The new links are removed when the
+/// result is dropped. Correct links that existed before are left alone.
 pub(crate) fn create(run_dir: &Path) -> Result<TemporaryFiles, LinkError> {
     if is_same_file(run_dir, Path::new(RUN_DIR)) {
         create_in(Path::new(OLD_DIR), run_dir)
@@ -35,7 +34,8 @@ pub(crate) fn create(run_dir: &Path) -> Result<TemporaryFiles, LinkError> {
 fn create_in(links_dir: &Path, run_dir: &Path) -> Result<TemporaryFiles, LinkError> {
     let mut created = TemporaryFiles::default();
     for name in [OLD_CLIENT_SOCKET, OLD_ADMIN_SOCKET] {
-        let (link, socket) = (links_dir.join(name), run_dir.join(name));
+        let link = links_dir.join(name);
+        let socket = run_dir.join(name);
         if !is_same_file(&link, &socket) {
             create_link(&socket, &link)
                 .map_err(|source| LinkError { link: link.clone(), source })?;
@@ -75,13 +75,14 @@ mod tests {
 
     /// A run directory with sockets, and a directory for links.
     fn directories() -> (TempDir, TempDir, [UnixListener; 2]) {
-        let (run_dir, links_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let run_dir = tempfile::tempdir().unwrap();
+        let links_dir = tempfile::tempdir().unwrap();
         let sockets = [OLD_CLIENT_SOCKET, OLD_ADMIN_SOCKET]
             .map(|name| UnixListener::bind(run_dir.path().join(name)).unwrap());
         (run_dir, links_dir, sockets)
     }
 
-    fn answers(links_dir: &Path) -> bool {
+    fn links_accept_connections(links_dir: &Path) -> bool {
         let names = [OLD_CLIENT_SOCKET, OLD_ADMIN_SOCKET];
         names.iter().all(|name| UnixStream::connect(links_dir.join(name)).is_ok())
     }
@@ -92,10 +93,13 @@ mod tests {
         // An unused socket and a broken link.
         drop(UnixListener::bind(links_dir.path().join(OLD_CLIENT_SOCKET)).unwrap());
         symlink("/nowhere/at/all", links_dir.path().join(OLD_ADMIN_SOCKET)).unwrap();
+
         let links = create_in(links_dir.path(), run_dir.path()).unwrap();
-        assert!(answers(links_dir.path()));
+        assert!(links_accept_connections(links_dir.path()));
+
         drop(create_in(links_dir.path(), run_dir.path()).unwrap());
-        assert!(answers(links_dir.path()), "those that were there before stay");
+        assert!(links_accept_connections(links_dir.path()), "existing links are not removed");
+
         drop(links);
         assert_eq!(fs::read_dir(links_dir.path()).unwrap().count(), 0);
     }
@@ -107,7 +111,8 @@ mod tests {
         let _other = UnixListener::bind(&other).unwrap();
         let text = create_in(links_dir.path(), run_dir.path()).unwrap_err().to_string();
         assert!(text.contains("cman_admin is the socket of another daemon"), "{text}");
-        assert_eq!(fs::read_dir(links_dir.path()).unwrap().count(), 1, "no half of it");
+        assert_eq!(fs::read_dir(links_dir.path()).unwrap().count(), 1, "the first link is removed");
+
         fs::remove_file(&other).unwrap();
         fs::write(&other, "precious").unwrap();
         let text = create_in(links_dir.path(), run_dir.path()).unwrap_err().to_string();
@@ -117,7 +122,7 @@ mod tests {
 
     #[test]
     fn links_are_created_only_for_the_default_run_directory() {
-        let (run_dir, _place, _sockets) = directories();
+        let (run_dir, _links_dir, _sockets) = directories();
         assert!(create(run_dir.path()).unwrap().0.is_empty());
     }
 }

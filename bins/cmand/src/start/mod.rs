@@ -10,10 +10,10 @@
 //! | [`startup_lock`] | prevents a second start while the first one resolves names |
 //! | [`run_dir`] | the locked directory with the sockets for clients |
 //! | [`inherited_state`] | the state of the last daemon, and whether the node may vote by it |
-//! | [`earlier_promises`] | until when promises of former incarnations hold |
+//! | [`earlier_promises`] | how long a restarted node must wait before it votes |
 //! | [`legacy_socket_links`] | how the old C library finds the sockets |
 //! | [`first_sockets`] | the UDP sockets with which a node starts |
-//! | [`node_setup`] | the input for the node |
+//! | [`node_setup`] | the parameters of the protocol's state machine |
 
 pub(crate) mod args;
 pub(crate) mod daemonize;

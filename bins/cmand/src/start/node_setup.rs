@@ -1,4 +1,5 @@
-//! Builds the setup of the node.
+//! Builds the [`Setup`] of the node. The node is a state machine without I/O, so everything that it
+//! needs from files, clocks and the random number generator is collected here.
 
 use crate::{
     configuration::storage::ConfigStorage,
@@ -19,10 +20,7 @@ use cman_replicated::fencing::author_of_memory;
 use cman_types::{Epoch, Salt, hash::fnv_1a, lock::LockName};
 use std::{fs, net::SocketAddr, path::Path};
 
-/// Adds fresh random numbers to the configuration.
-///
-/// # Errors
-/// The system has no random numbers.
+/// Combines the prepared configuration and state with fresh random numbers.
 pub(crate) fn setup(
     prepared: &Prepared,
     run_dir: &Path,
@@ -33,7 +31,7 @@ pub(crate) fn setup(
     let StartupInfo { config, own_node, interface, longest_token, .. } = startup;
     let mut salt = [0; 16];
     getrandom::fill(&mut salt).map_err(StartError::Random)?;
-    let own = SocketAddr::new(interface.address, config.port);
+    let own_address = SocketAddr::new(interface.address, config.port);
     let former = FormerIncarnations {
         published: prepared.lease.promised_before(),
         state: Some(state),
@@ -41,20 +39,23 @@ pub(crate) fn setup(
         system_start: clock::system_start(),
     };
     let last_seen = history.last_seen();
+
     let keys = prepared.keys.ids();
+    let current_key = keys.first().copied().flatten();
     let parsed = Parsed { config: config.clone(), ..selection.config.clone() };
     let id = prepared.keys.identify(&parsed);
     let lineage = ConfigStorage::new(state_dir).lineage(&parsed);
     let content = lineage.attached_to(&selection.content, config.feature_level);
+
     Ok(Setup {
         me: own_node.id,
         incarnation: *incarnation,
         salt: Salt(salt),
         seed: getrandom::u64().map_err(StartError::Random)?,
-        address: own,
+        address: own_address,
         cluster_name: config.cluster_name.clone(),
         cluster_id: config.cluster_id,
-        config: node_config(&parsed, id, keys.first().copied().flatten(), own_node.id, own.ip()),
+        config: node_config(&parsed, id, current_key, own_node.id, own_address.ip()),
         wire_versions: WIRE_VERSIONS,
         keys,
         epoch_ceiling: Some(state.epoch_ceiling).filter(|ceiling| *ceiling != Epoch(0)),
@@ -65,27 +66,33 @@ pub(crate) fn setup(
         config_content: prepared.keys.seal(&content).map_err(StartError::Random)?.into(),
         config_agreed: selection.agreed,
         inherited_locks: inherited_locks(run_dir),
-        last_seen: last_seen.into_iter().filter(|it| config.node(it.node).is_some()).collect(),
-        machine: machine(),
-        memory: memory(state_dir, state.cluster).into(),
+        last_seen: last_seen.into_iter().filter(|seen| config.node(seen.node).is_some()).collect(),
+        machine: machine_id_hash(),
+        memory: fencing_memory(state_dir, state.cluster).into(),
         observe: false,
     })
 }
 
-/// The locks of the units that may run on this machine. The former lease has ended by now, and a
-/// keeper checks it after it has created the file of a unit, so none is missed (LK-07).
+/// The locks of the services whose systemd units may still be running from the time of the last
+/// daemon. The new daemon must treat these locks as held (LK-07).
+///
+/// The program that runs services creates a file for a service, then checks the lease, and only
+/// then starts the unit. The lease of the last daemon has ended by now, so no unit can start whose
+/// file is missed here.
 fn inherited_locks(run_dir: &Path) -> Vec<LockName> {
     let files = fs::read_dir(run_dir.join(SERVICES_DIR)).into_iter().flatten().flatten();
     files.filter_map(|file| LockName::of_service(file.file_name().to_str()?).ok()).collect()
 }
 
-/// Machines without an id count as one (FR-16).
-fn machine() -> u64 {
+/// Identifies this machine in the cluster's records of who may be writing to shared storage. All
+/// machines without `/etc/machine-id` get the same value (FR-16).
+fn machine_id_hash() -> u64 {
     fnv_1a(fs::read("/etc/machine-id").unwrap_or_default().trim_ascii())
 }
 
-/// What the last daemon has stored about fencing; empty if that is lost (FR-19).
-fn memory(state_dir: &Path, cluster: u64) -> Vec<u8> {
+/// Reads what the last daemon has stored about fencing, such as which nodes were fenced. The result
+/// is empty if the file is lost (FR-19).
+fn fencing_memory(state_dir: &Path, cluster: u64) -> Vec<u8> {
     let memory = memory_file::load(state_dir, cluster).unwrap_or_else(|error| {
         tracing::warn!(
             "cannot use {}: {error}; this node learns from the others which nodes were fenced",
@@ -93,7 +100,7 @@ fn memory(state_dir: &Path, cluster: u64) -> Vec<u8> {
         );
         Vec::new()
     });
-    if author_of_memory(&memory).is_some_and(|author| author != machine()) {
+    if author_of_memory(&memory).is_some_and(|author| author != machine_id_hash()) {
         tracing::warn!(
             "/etc/machine-id has changed since {} was written, so the file may come from a backup \
              or a clone. This node does not rely on it, and absent nodes may be fenced again",

@@ -53,8 +53,8 @@ pub(crate) struct RequestedVotes {
 }
 
 impl RequestedVotes {
-    /// Converts the options into changes of votes for the node `me`. The expected votes come last,
-    /// because they follow the votes of nodes.
+    /// Converts the options into changes of votes. The expected votes come last, because their
+    /// effect depends on the votes of the nodes.
     pub(crate) fn vote_changes(&self, own_node: NodeId) -> Vec<VoteChange> {
         let own = self.votes.map(|votes| VoteChange::Votes { node: own_node, votes });
         let expected = self.expected_votes.map(|votes| VoteChange::Expected { votes });
@@ -67,7 +67,7 @@ fn node_id(text: &str) -> Result<NodeId, String> {
     id.ok_or_else(|| "expected a number from 1 to 4294967295".to_owned())
 }
 
-/// Requests a cluster without a configuration.
+/// The variable with which `cman_tool` of 2009 requests a cluster without a configuration.
 const NO_CONFIGURATION: &str = "CMAN_NOCONFIG";
 
 /// Whether the environment requests a cluster without a configuration, which is no longer
@@ -87,12 +87,12 @@ impl From<ConfigOverrides> for Overrides {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::start::args::Args as All;
+    use crate::start::args::Args as CommandLine;
     use clap::Parser;
 
     fn parsed(options: &[&str]) -> Result<Overrides, clap::Error> {
-        let all = All::try_parse_from(["cmand"].iter().chain(options))?;
-        Ok(all.overrides.into())
+        let args = CommandLine::try_parse_from(["cmand"].iter().chain(options))?;
+        Ok(args.overrides.into())
     }
 
     #[test]
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn each_option_overrides_its_value() {
-        let text = parsed(&[
+        let overrides = parsed(&[
             "--cluster=beta",
             "--port=6809",
             "--multicast=239.1.2.3",
@@ -118,18 +118,19 @@ mod tests {
             node_id: NodeId::new(7),
             node_name: Some("n1-heart".into()),
         };
-        assert_eq!(text.unwrap(), expected);
+        assert_eq!(overrides.unwrap(), expected);
     }
 
     #[test]
     fn votes_are_requested_as_changes() {
-        let all = All::try_parse_from(["cmand", "--votes=3", "--expected-votes=5"]).unwrap();
+        let args =
+            CommandLine::try_parse_from(["cmand", "--votes=3", "--expected-votes=5"]).unwrap();
         let own_node = NodeId::new(7).unwrap();
-        let (own, expected) =
-            (VoteChange::Votes { node: own_node, votes: 3 }, VoteChange::Expected { votes: 5 });
-        assert_eq!(all.requested_votes.vote_changes(own_node), [own, expected]);
-        let all = All::try_parse_from(["cmand"]).unwrap();
-        assert!(all.requested_votes.vote_changes(own_node).is_empty());
+        let own = VoteChange::Votes { node: own_node, votes: 3 };
+        let expected = VoteChange::Expected { votes: 5 };
+        assert_eq!(args.requested_votes.vote_changes(own_node), [own, expected]);
+        let args = CommandLine::try_parse_from(["cmand"]).unwrap();
+        assert!(args.requested_votes.vote_changes(own_node).is_empty());
     }
 
     #[test]

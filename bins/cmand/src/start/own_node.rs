@@ -1,4 +1,8 @@
-//! Finds out which configured node this machine is, and the interface with its address.
+//! Finds out which configured node this machine is, and which interface has its address.
+//!
+//! A node has a name, and optionally an `address` attribute. [`NodeConfig::host`] is that address,
+//! or else the name. A cluster may use several networks, called *links*; this file deals with the
+//! first.
 
 use crate::{start::args::Args, start_error::StartError};
 use cman_config::{Config, Family, NodeConfig, OwnNode};
@@ -16,16 +20,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// With several links, the first one may be dead for this time before the node starts without it.
+/// How long a node with several links waits for the first link before it starts without it.
 const FIRST_LINK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two checks whether the machine has an address.
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Finds the node by the host name, or by the name that the command line gives. If no host name
-/// fits, the addresses of this machine decide.
-///
-/// # Errors
-/// No node fits, or several fit equally well.
+/// Finds the node by the name on the command line, or else by the host name. If the host name
+/// matches no node or several, the addresses of this machine decide.
 pub(super) fn find(args: &Args, config: &Config) -> Result<NodeConfig, StartError> {
     let host = || rustix::system::uname().nodename().to_string_lossy().into_owned();
     let name = args.name.clone().unwrap_or_else(host);
@@ -35,6 +36,7 @@ pub(super) fn find(args: &Args, config: &Config) -> Result<NodeConfig, StartErro
         _ if args.name.is_some() => OwnNode::Unknown,
         OwnNode::OneOf(_) | OwnNode::Unknown => node_of_addresses(config),
     };
+
     let path = args.config.clone();
     match (by_address, by_name) {
         (OwnNode::Is(node), _) => {
@@ -47,20 +49,23 @@ pub(super) fn find(args: &Args, config: &Config) -> Result<NodeConfig, StartErro
             Ok(node.clone())
         }
         (OwnNode::OneOf(nodes), _) | (OwnNode::Unknown, OwnNode::OneOf(nodes)) => {
-            Err(StartError::SeveralNodes { path, name, nodes: list(nodes) })
+            Err(StartError::SeveralNodes { path, name, nodes: join_names(nodes) })
         }
-        (OwnNode::Unknown, _) => {
-            Err(StartError::NotANode { path, name, nodes: list(config.nodes.iter().collect()) })
-        }
+        (OwnNode::Unknown, _) => Err(StartError::NotANode {
+            path,
+            name,
+            nodes: join_names(config.nodes.iter().collect()),
+        }),
     }
 }
 
-fn list(nodes: Vec<&NodeConfig>) -> String {
+fn join_names(nodes: Vec<&NodeConfig>) -> String {
     nodes.into_iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-/// Compares the addresses of this machine with those of the nodes. The name service is queried only
-/// if no node is named by an address of this machine.
+/// Finds the node that has an address of this machine. It tries the addresses in the file first,
+/// which needs no name service, and then resolves the hosts. At last it resolves the names of the
+/// nodes, in case this machine has moved to a new address.
 fn node_of_addresses(config: &Config) -> OwnNode<'_> {
     let own = own_addresses();
     let mut found = config.node_of_addresses(&own, &[]);
@@ -73,7 +78,7 @@ fn node_of_addresses(config: &Config) -> OwnNode<'_> {
     found
 }
 
-/// The addresses of this machine. A machine that boots may have none for some time.
+/// The addresses of this machine. During a boot, this waits for one that is not a loopback address.
 fn own_addresses() -> Vec<IpAddr> {
     let deadline = Instant::now() + OWN_NAME_TIMEOUT;
     loop {
@@ -93,17 +98,14 @@ fn resolve_nodes(config: &Config) -> Vec<(NodeId, Vec<IpAddr>)> {
     config.nodes.iter().filter_map(of_node).collect()
 }
 
-/// Finds the interface with the address of the own node. If its name has addresses of both
-/// families, the node uses the one that all nodes can use. `on_wait` is told why it takes long.
-///
-/// # Errors
-/// The name does not resolve, or no interface has its address.
+/// Finds the interface with the address of this node, and waits for it if necessary. `on_wait` is
+/// called once, with the reason for such a wait.
 pub(super) fn interface(
     config: &Config,
     own: &NodeConfig,
     on_wait: impl Fn(&str),
 ) -> Result<Interface, StartError> {
-    if let Some(interface) = after_move(config, own) {
+    if let Some(interface) = interface_after_move(config, own) {
         tracing::warn!(
             "this machine no longer has the address {}, so it uses {}, the address of its name",
             own.host(),
@@ -112,11 +114,12 @@ pub(super) fn interface(
         return Ok(interface);
     }
 
-    let has_others = own.further_names.iter().any(Option::is_some);
-    let timeout = if has_others { FIRST_LINK_TIMEOUT } else { OWN_NAME_TIMEOUT };
+    let has_further_links = own.further_names.iter().any(Option::is_some);
+    let timeout = if has_further_links { FIRST_LINK_TIMEOUT } else { OWN_NAME_TIMEOUT };
     let mut warned = false;
-    let mut find = |like| {
-        own_interface(own.host(), like, timeout, |error: &ResolveError| {
+    // The argument, if any, is an address of the preferred family: IPv4 or IPv6.
+    let mut find_interface = |same_family_as| {
+        own_interface(own.host(), same_family_as, timeout, |error: &ResolveError| {
             if !std::mem::replace(&mut warned, true) {
                 let limit = timeout.as_secs();
                 let reason = explain(own, error);
@@ -125,19 +128,24 @@ pub(super) fn interface(
             }
         })
     };
-    let found = match find(config.multicast) {
-        Err(ResolveError::NotHere { addresses, .. }) if has_others && !addresses.is_empty() => {
+    let found = match find_interface(config.multicast) {
+        Err(ResolveError::NotHere { addresses, .. })
+            if has_further_links && !addresses.is_empty() =>
+        {
             tracing::warn!("the first link is down; this node starts with the others");
             return Ok(Interface::absent(addresses[0]));
         }
         found => found.map_err(|error| StartError::NoAddress(explain(own, &error)))?,
     };
+
+    // A configured multicast address fixes the family. Otherwise, if the name has addresses of both
+    // families, the node must choose the family that all nodes have.
     if config.multicast.is_some() || !has_other_family(own, &found) {
         return Ok(found);
     }
     let names = resolve_nodes(config);
     let addresses: Vec<_> = names.into_iter().map(|(_, addresses)| addresses).collect();
-    let like: IpAddr = match Family::of_all(&addresses) {
+    let of_common_family: IpAddr = match Family::of_all(&addresses) {
         Some(family) if family == Family::of(found.address) => return Ok(found),
         Some(Family::V4) => Ipv4Addr::UNSPECIFIED.into(),
         Some(Family::V6) => Ipv6Addr::UNSPECIFIED.into(),
@@ -149,12 +157,12 @@ pub(super) fn interface(
             return Ok(found);
         }
     };
-    Ok(find(Some(like))?)
+    Ok(find_interface(Some(of_common_family))?)
 }
 
-/// The interface with the new address of a machine that no longer has the one in the configuration,
-/// if the name of its node leads there (CF-17).
-fn after_move(config: &Config, own: &NodeConfig) -> Option<Interface> {
+/// If this machine no longer has its configured `address`, returns the interface with the address
+/// that the node's name resolves to (CF-17).
+fn interface_after_move(config: &Config, own: &NodeConfig) -> Option<Interface> {
     let written = own.written_address()?;
     let find_now = |name| own_interface(name, Some(written), Duration::ZERO, |_| ()).ok();
     if find_now(own.host()).is_some() {
@@ -162,11 +170,12 @@ fn after_move(config: &Config, own: &NodeConfig) -> Option<Interface> {
     }
     let moved = find_now(&own.name)?;
 
-    // If the cluster has a network of its own, its interface may merely be late. A daemon that
-    // started on another one would never find the other nodes.
+    // The addresses may instead put the cluster on a network of its own, whose interface is merely
+    // late. A daemon that started on another network would never find the other nodes. So the name
+    // is trusted only if some node's name resolves to that node's configured address.
     let is_alone = config.nodes.len() == 1;
     let may_move = is_alone || config.follows_names(&addresses_of_all(&config.names_of_nodes()));
-    (may_move && Family::of(moved.address) == Family::of(written)).then_some(moved)
+    if may_move && Family::of(moved.address) == Family::of(written) { Some(moved) } else { None }
 }
 
 /// Says why the machine has no address for its node, and what to do.
@@ -187,9 +196,13 @@ fn explain(own: &NodeConfig, error: &ResolveError) -> String {
 
 /// Whether the name of the node also has an address of the other family on this machine.
 fn has_other_family(own: &NodeConfig, found: &Interface) -> bool {
-    let others = |address: &IpAddr| address.is_ipv4() != found.address.is_ipv4();
-    let here = || interfaces().unwrap_or_default();
-    let is_here = |address: &IpAddr| here().iter().any(|i| i.up && i.address == *address);
+    let is_other_family = |address: &IpAddr| address.is_ipv4() != found.address.is_ipv4();
+    let is_local = |address: &IpAddr| {
+        let local = interfaces().unwrap_or_default();
+        local.iter().any(|interface| interface.up && interface.address == *address)
+    };
     let addresses = addresses_of(own.host(), NAMES_TIMEOUT).unwrap_or_default();
-    addresses.iter().any(|address| others(address) && !address.is_loopback() && is_here(address))
+    addresses
+        .iter()
+        .any(|address| is_other_family(address) && !address.is_loopback() && is_local(address))
 }

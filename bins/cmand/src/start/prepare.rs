@@ -1,10 +1,13 @@
 //! Collects everything that a daemon needs, or returns the reason why it cannot start.
 //!
-//! The order of the steps keeps a failed start from changing more than necessary. Files are read
-//! and names resolved, which may take long, before directories are created. Directories are locked
-//! before files in them change. The new incarnation is written to disk last, and the published
-//! lease is cleared before the first datagram is sent. If a step fails, everything created before
-//! is removed ([`crate::state_dir::locked_directory`]).
+//! The steps are ordered so that a failed start changes as little as possible:
+//!
+//! 1. Read the files and resolve names, which may take long. Nothing is created yet.
+//! 2. Create and lock the directories, before any file in them changes.
+//! 3. Clear the lease that the last daemon has published to its clients, and open the sockets.
+//! 4. Store the new *incarnation*, the number that distinguishes this run of the daemon.
+//!
+//! If a step fails, everything created before is removed ([`crate::state_dir::locked_directory`]).
 
 use crate::{
     clients::access::client_limits::DESCRIPTORS_WANTED,
@@ -50,20 +53,17 @@ pub(crate) struct Prepared {
     /// The state of the last incarnation; empty if there is none that can be used.
     pub(crate) state: StoredState,
     pub(crate) incarnation: Incarnation,
-    /// This boot of the machine.
+    /// The id of the current boot.
     pub(crate) boot_id: String,
 }
 
 /// Runs all steps up to the creation of the node. `on_wait` is told what the start waits for.
-///
-/// # Errors
-/// The first problem. For the configuration, all problems at once.
 pub(crate) fn prepare(
     args: &Args,
     parent: ParentProcess,
     on_wait: impl Fn(&str),
 ) -> Result<(RunDir, StateDir, Prepared), StartError> {
-    allow_descriptors()?;
+    raise_descriptor_limit()?;
     let InitialConfig {
         selection,
         config,
@@ -74,6 +74,7 @@ pub(crate) fn prepare(
         keys,
         unreadable,
     } = initial_config::read(args)?;
+
     RunDir::check(&args.run_dir)?;
     let startup_lock = startup_lock::acquire(&args.run_dir)?;
     let mut startup = StartupInfo {
@@ -90,11 +91,13 @@ pub(crate) fn prepare(
         own_node,
         warnings: Vec::new(),
     };
+
     parent.release_lifetime()?;
     let mut run_dir = RunDir::acquire(&args.run_dir)?;
     drop(startup_lock);
     let dirty_flag = DirtyFlag::check(&args.run_dir, args.force_clean)?;
     let mut state_dir = StateDir::acquire(&args.state_dir)?;
+
     let lease = LeaseWriter::create(run_dir.lease_page_dir(), startup.own_node.id)?;
     let earlier_token = earlier.iter().map(token_of).max().unwrap_or_default();
     let (sockets, problems) =
@@ -102,13 +105,16 @@ pub(crate) fn prepare(
     for problem in problems {
         log_and_keep(&mut startup.warnings, Err(problem));
     }
+
     let boot_id = clock::boot_id()?;
     startup.longest_token =
         raise_longest_token(args, &mut state_dir, token_of(&startup.config), earlier_token);
     let state =
         inherited_state::read(&args.state_dir, &selection, unreadable.as_deref(), &mut startup);
     let incarnation = state_dir.start_incarnation(&state, &boot_id);
+    // A node that has left because it could not write its state stays out while that still fails.
     BlockadeMark::in_run_dir(&args.run_dir).check(state_dir.status().get())?;
+
     let prepared = Prepared {
         startup,
         selection,
@@ -123,9 +129,12 @@ pub(crate) fn prepare(
     Ok((run_dir, state_dir, prepared))
 }
 
-/// Stores that this node may promise by `token`. Returns the longest token by which a promise may
-/// hold, also one of a former incarnation. `earlier`: the longest token of the versions
-/// that are kept; it stands in for a file that is damaged, or that a former release did not write.
+/// Returns the longest token timeout that this daemon or an earlier one may have used, and stores
+/// it for the next daemon.
+///
+/// A restarted node must not vote until the leases that it has helped to renew have expired, and
+/// their length follows from that timeout. `token` is the timeout of this daemon. If no
+/// value is stored, `earlier` takes its place: the longest timeout of the earlier configurations.
 fn raise_longest_token(
     args: &Args,
     state_dir: &mut StateDir,
@@ -147,7 +156,7 @@ fn raise_longest_token(
 
 /// Raises the limit of descriptors as far as needed and allowed. If there are too few, this is the
 /// place for a clear error: libraries panic when they run out of descriptors.
-fn allow_descriptors() -> Result<(), StartError> {
+fn raise_descriptor_limit() -> Result<(), StartError> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     // `None` means unlimited.
     let limit = DESCRIPTORS_WANTED.min(maximum.unwrap_or(u64::MAX));
@@ -161,7 +170,8 @@ fn allow_descriptors() -> Result<(), StartError> {
     Ok(())
 }
 
-/// Logs an error and keeps it for `status`. Returns whether there was none.
+/// Logs an error as a warning, and adds it to the `warnings` that `cman status` shows. Returns true
+/// if `result` is `Ok`.
 pub(crate) fn log_and_keep(warnings: &mut Vec<String>, result: Result<(), impl Display>) -> bool {
     let Err(error) = result else { return true };
     tracing::warn!("{error}");

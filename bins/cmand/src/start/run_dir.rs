@@ -18,20 +18,21 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// All users may enter the directory. Each socket has permissions of its own.
+const MODE: u32 = 0o755;
+
 /// The locked run directory.
 #[derive(Debug)]
 pub(crate) struct RunDir {
     /// Files that are removed when the daemon ends.
     created: TemporaryFiles,
-    /// Unlocked after the files are removed.
+    /// This field comes last, so that the files are removed before the directory is unlocked.
     directory: Directory,
 }
 
 impl RunDir {
-    /// Checks the length of the path.
-    ///
-    /// # Errors
-    /// The path is too long for a socket.
+    /// Fails if the path is too long for the sockets, of which [`OLD_CLIENT_SOCKET`] has the
+    /// longest name.
     pub(crate) fn check(path: &Path) -> Result<(), StartError> {
         let longest = path.join(OLD_CLIENT_SOCKET).as_os_str().as_bytes().len();
         if longest > SOCKET_PATH_MAX {
@@ -41,33 +42,27 @@ impl RunDir {
     }
 
     /// Creates the directory if it does not exist, and locks it.
-    ///
-    /// # Errors
-    /// The directory cannot be created, its path is too long for a socket, or another daemon has
-    /// locked it.
     pub(crate) fn acquire(path: &Path) -> Result<Self, StartError> {
         Self::check(path)?;
-        let directory =
-            Directory::acquire(path, 0o755, LOCK_FILE).map_err(|error| match error {
-                DirectoryError::Create(source) => {
-                    StartError::RunDir { path: path.to_owned(), source }
-                }
-                DirectoryError::Lock(LockError::Io { path, source }) => {
-                    StartError::RunDirLock { path, source }
-                }
-                DirectoryError::Lock(error) => error.into(),
-            })?;
+        let directory = Directory::acquire(path, MODE, LOCK_FILE).map_err(|error| match error {
+            DirectoryError::Create(source) => StartError::RunDir { path: path.to_owned(), source },
+            DirectoryError::Lock(LockError::Io { path, source }) => {
+                StartError::RunDirLock { path, source }
+            }
+            DirectoryError::Lock(error) => error.into(),
+        })?;
         Ok(Self { created: TemporaryFiles::default(), directory })
     }
 
-    /// The directory for the lease page. The page remains when the daemon ends, but not if the
-    /// start fails.
+    /// Returns the directory in which to create the lease page, the shared memory that shows
+    /// clients the node's lease. The page remains when the daemon ends, but is removed if the start
+    /// fails.
     pub(crate) fn lease_page_dir(&mut self) -> &Path {
         self.directory.track_new_file(LEASE_PAGE);
         self.directory.path()
     }
 
-    /// The start has succeeded.
+    /// Keeps the directory, its lock file and the lease page, because the start has succeeded.
     pub(crate) fn commit(&mut self) {
         self.directory.commit();
     }
@@ -101,10 +96,12 @@ impl RunDir {
 /// Listens at `path`, and adds it to `created` as soon as the socket exists.
 fn listen(path: &Path, mode: u32, created: &mut Vec<PathBuf>) -> io::Result<UnixListener> {
     regular_file::if_exists(fs::remove_file(path))?;
+
     // Other users must not connect before the permissions are set.
     let before = rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     let listener = UnixListener::bind(path);
     rustix::process::umask(before);
+
     let listener = listener?;
     created.push(path.to_owned());
     fs::set_permissions(path, Permissions::from_mode(mode))?;
@@ -140,6 +137,7 @@ mod tests {
         let path = dir.path().join("run/cman");
         let (mut run_dir, _listeners) = started(&path);
         run_dir.commit();
+
         let mode = |name| fs::metadata(path.join(name)).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(PUBLIC_SOCKET), mode(ADMIN_SOCKET)), (0o660, 0o600));
         assert_eq!(mode(USERS_SOCKET), 0o666);
@@ -184,7 +182,8 @@ mod tests {
         let text = RunDir::acquire(&path).unwrap_err().to_string();
         assert!(text.contains("107 bytes") && text.contains("--run-dir"), "{text}");
         assert_eq!(names(dir.path()), [""; 0]);
-        // The longest allowed path works.
+
+        // The longest allowed path works. Two of its bytes are slashes.
         let room = SOCKET_PATH_MAX - dir.path().as_os_str().len() - OLD_CLIENT_SOCKET.len() - 2;
         RunDir::acquire(&dir.path().join("x".repeat(room))).unwrap().listen().unwrap();
     }

@@ -24,10 +24,8 @@ use std::{
     path::Path,
 };
 
-/// Takes the lock for a run directory. It is held until the socket is dropped.
-///
-/// # Errors
-/// Another process holds it.
+/// Takes the lock for a run directory, and holds it until the socket is dropped. Fails only if
+/// another start holds it. After any other problem it returns `None`, and the start goes on.
 pub(super) fn acquire(run_dir: &Path) -> Result<Option<UnixListener>, StartError> {
     let name = [b"cman-start ", run_dir.as_os_str().as_bytes()].concat();
     let bound =

@@ -16,7 +16,7 @@ pub(crate) const VARIABLE: &str = "CMAN_PIPE";
 /// by connecting to the sockets every second.
 const FAILURES_ONLY: &str = "OPENAIS_DEFAULT_CONFIG_IFACE";
 
-/// `None` if no program waits.
+/// The writing end of the pipe. It is `None` if no program waits, or the result has been sent.
 #[derive(Debug)]
 pub(crate) struct StartupPipe(Option<File>);
 
@@ -28,7 +28,8 @@ impl StartupPipe {
         Self(number.and_then(Self::open))
     }
 
-    /// Opens the pipe again, because the inherited descriptor must not be closed.
+    /// Opens the pipe anew through `/proc`, so that dropping the file does not close the inherited
+    /// descriptor, which this code does not own.
     fn open(number: u32) -> Option<File> {
         let path = Path::new("/proc/self/fd").join(number.to_string());
         let is_pipe = |metadata: Metadata| metadata.file_type().is_fifo();

@@ -1,7 +1,8 @@
-//! The format version of small text files in the state directory.
+//! Versions the format of small text files in the state directory.
 //!
-//! The first line names it: `cman-history-2`. A file without such a line has format 1. A file of an
-//! unknown format comes from a later release, so it is kept as `NAME.unreadable`.
+//! The first line of such a file names its format, for example `cman-history-2`. A file without
+//! that line has format 1. An unknown format comes from a later release, so the file is not
+//! overwritten, but renamed to `NAME.unreadable`.
 
 use cman_diagnosis::checked_line;
 use cman_io::{regular_file, replace_file};
@@ -15,7 +16,8 @@ const MODE: u32 = 0o600;
 /// More than a first line takes.
 const HEAD_BYTES_MAX: u64 = 64;
 
-/// The format that this release writes. It reads all earlier ones with the same content.
+/// The format that this release writes. Files of earlier versions are read as well, because their
+/// bodies have the same syntax.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FileFormat {
     /// The first line without the version.
@@ -37,8 +39,9 @@ impl FileFormat {
         body
     }
 
-    /// Restores a log from a file whose body is one [`checked_line`]. Returns `None`, with a
-    /// warning, if the format is unknown or the file is damaged. `records` says what the log holds.
+    /// Restores a log, such as the list of outages, from a file whose body is one line with a
+    /// checksum. Returns `None`, with a warning, if the format is unknown or the file is damaged.
+    /// `records` names the content of the log in that warning.
     pub(crate) fn restore_log<Log>(
         self,
         path: &Path,
@@ -59,13 +62,13 @@ impl FileFormat {
         let Some(rest) = content.strip_prefix(self.head.as_bytes()) else { return Some(content) };
         let mut parts = rest.splitn(2, |byte| *byte == b'\n');
         let version: u32 = str::from_utf8(parts.next()?).ok()?.parse().ok()?;
-        (version <= self.version).then(|| parts.next().unwrap_or_default())
+        if version > self.version {
+            return None;
+        }
+        Some(parts.next().unwrap_or_default())
     }
 
-    /// Replaces the file. One of an unknown format is renamed first.
-    ///
-    /// # Errors
-    /// The system refuses.
+    /// Replaces the file. If the existing file has an unknown format, it is renamed first.
     pub(crate) fn write(self, path: &Path, body: &str) -> io::Result<()> {
         let found = regular_file::read(path, HEAD_BYTES_MAX).unwrap_or_default();
         if self.known_body(&found).is_none() {
@@ -101,11 +104,14 @@ mod tests {
             let path = dir.path().join("test");
             fs::write(&path, content).unwrap();
             assert_eq!(FORMAT.body(&path, content.as_bytes()), body.map(str::as_bytes));
+
+            // The second write must not overwrite the file that the first one has kept.
             FORMAT.write(&path, "first\n").unwrap();
             FORMAT.write(&path, "second\n").unwrap();
             assert_eq!(fs::read(&path).unwrap(), b"cman-test-2\nsecond\n");
             let kept = fs::read_to_string(dir.path().join("test.unreadable")).ok();
-            assert_eq!(kept.as_deref(), body.is_none().then_some(content));
+            let expected = if body.is_none() { Some(content) } else { None };
+            assert_eq!(kept.as_deref(), expected);
         }
     }
 

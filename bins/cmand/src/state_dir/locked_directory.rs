@@ -18,7 +18,7 @@ pub(crate) enum DirectoryError {
     Lock(LockError),
 }
 
-/// A locked directory.
+/// A locked directory. Dropping it before [`Self::commit`] removes everything that it has created.
 #[derive(Debug)]
 pub(crate) struct Directory {
     path: PathBuf,
@@ -44,9 +44,6 @@ impl Drop for TemporaryFiles {
 
 impl Directory {
     /// Creates the directory, with its parents, if it does not exist, and locks it.
-    ///
-    /// # Errors
-    /// The directory cannot be created, or another daemon has locked it. Nothing is created then.
     pub(crate) fn acquire(path: &Path, mode: u32, lock: &str) -> Result<Self, DirectoryError> {
         let missing = path.ancestors().take_while(|path| is_missing(path));
         let mut directory = Self {
@@ -66,7 +63,7 @@ impl Directory {
         &self.path
     }
 
-    /// Must be called before a file is created that must be removed if the start fails.
+    /// Call this before writing a file. If the file does not exist yet, a failed start removes it.
     pub(crate) fn track_new_file(&mut self, name: &str) {
         let path = self.path.join(name);
         if is_missing(&path) {
@@ -74,7 +71,7 @@ impl Directory {
         }
     }
 
-    /// The start has succeeded: all files remain.
+    /// Keeps all files, because the start has succeeded.
     pub(crate) fn commit(&mut self) {
         self.committed = true;
         self.new_files.0.clear();
@@ -107,7 +104,7 @@ mod tests {
     const LOCK: &str = "lock";
 
     #[test]
-    fn failed_start_keeps_older_files() {
+    fn failed_start_removes_only_what_it_created() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b");
         let mut failed = Directory::acquire(&path, 0o755, LOCK).unwrap();

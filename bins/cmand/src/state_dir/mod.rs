@@ -1,8 +1,8 @@
 //! The state directory: files that survive a restart.
 //!
-//! All problems here are only warnings, because a node can be a member without stored state (R-01,
-//! The one error is a lock of another daemon. Nothing is written without the lock. If the
-//! start could not take it, each later write tries again.
+//! A node can be a member without stored state, so problems with this directory are
+//! only warnings. The one exception is that another daemon has locked it. Nothing is written
+//! without that lock. If the start could not take the lock, each later write tries again.
 
 pub(crate) mod file_format;
 pub(crate) mod locked_directory;
@@ -60,22 +60,23 @@ impl StateDirStatus {
 }
 
 impl StateDir {
-    /// Creates the directory if it does not exist, and locks it. Other problems are warnings.
-    ///
-    /// # Errors
-    /// Another daemon has locked it.
+    /// Creates the directory if it does not exist, and locks it. Fails only if another daemon holds
+    /// the lock.
     pub(crate) fn acquire(path: &Path) -> Result<Self, LockError> {
-        let mut found = Self { path: path.to_owned(), directory: None, status: Arc::default() };
+        let mut state_dir = Self { path: path.to_owned(), directory: None, status: Arc::default() };
         match lock(path) {
-            Ok(directory) => found.directory = Some(directory),
+            Ok(directory) => state_dir.directory = Some(directory),
             Err(DirectoryError::Lock(held @ LockError::Held { .. })) => return Err(held),
-            Err(source) => found.warn(&StateDirError::Directory { path: path.to_owned(), source }),
+            Err(source) => {
+                state_dir.warn(&StateDirError::Directory { path: path.to_owned(), source })
+            }
         }
-        Ok(found)
+        Ok(state_dir)
     }
 
-    /// Chooses the incarnation of this daemon, and writes it to disk with the state that it
-    /// inherits.
+    /// Chooses the *incarnation*, the number that distinguishes this run of the daemon, and stores
+    /// it with the inherited state. It must be greater than all earlier ones. The wall clock
+    /// ensures that if the state was lost, and the stored number if the clock was set back.
     pub(crate) fn start_incarnation(
         &mut self,
         inherited: &StoredState,
@@ -93,9 +94,12 @@ impl StateDir {
         incarnation
     }
 
-    /// Returns whether the start may write this file. A start that fails removes it if it is new.
+    /// Announces that the start wants to write this file, so that a failed start removes it if it
+    /// is new. Returns false if nothing may be written, because the directory is not locked.
     pub(crate) fn claim_file(&mut self, name: &str) -> bool {
-        self.directory.as_mut().map(|directory| directory.track_new_file(name)).is_some()
+        let Some(directory) = &mut self.directory else { return false };
+        directory.track_new_file(name);
+        true
     }
 
     fn warn(&self, problem: &StateDirError) {
@@ -121,9 +125,11 @@ impl StateDir {
         StateWriter { path: self.path.clone(), locked_at_start: locked, late_lock: None }
     }
 
-    /// The start has succeeded.
+    /// Keeps the files that the start has created, because it has succeeded.
     pub(crate) fn commit(&mut self) {
-        self.directory.iter_mut().for_each(Directory::commit);
+        if let Some(directory) = &mut self.directory {
+            directory.commit();
+        }
     }
 }
 
@@ -143,27 +149,26 @@ pub(crate) struct StateWriter {
 
 impl StateWriter {
     /// Writes the state, which may block.
-    ///
-    /// # Errors
-    /// The directory cannot be locked, or the file cannot be written.
     pub(crate) fn store(&mut self, state: &StoredState) -> Result<(), StateDirError> {
         Ok(state_file::store(self.locked()?, state)?)
     }
 
-    /// Writes the memory of fencing, in the same way.
+    /// Writes what this node knows about fencing, such as which nodes were fenced. This may block.
     pub(crate) fn remember(&mut self, cluster: u64, memory: &[u8]) -> Result<(), StateDirError> {
-        memory_file::store(self.locked()?, cluster, memory).map_err(|it| self.memory_error(it))
+        memory_file::store(self.locked()?, cluster, memory)
+            .map_err(|error| self.memory_error(error))
     }
 
-    /// Deletes the memory of fencing.
+    /// Deletes the file that [`Self::remember`] writes.
     pub(crate) fn forget(&mut self) -> Result<(), StateDirError> {
-        memory_file::forget(self.locked()?).map_err(|it| self.memory_error(it))
+        memory_file::forget(self.locked()?).map_err(|error| self.memory_error(error))
     }
 
     fn memory_error(&self, source: io::Error) -> StateDirError {
         StateError::Io { action: "write", path: self.path.join(MEMORY_FILE), source }.into()
     }
 
+    /// Takes the lock if it is not held yet, and returns the path of the directory.
     fn locked(&mut self) -> Result<&Path, StateDirError> {
         if !self.locked_at_start && self.late_lock.is_none() {
             let mut late_lock = lock(&self.path)
@@ -186,6 +191,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut state_dir = StateDir::acquire(dir.path()).unwrap();
         let first = state_dir.start_incarnation(&StoredState::default(), "a");
+
         let inherited = StoredState {
             epoch_ceiling: Epoch(48),
             incarnation: Incarnation(first.0 + 1_000_000_000),
@@ -193,6 +199,7 @@ mod tests {
             abstains: true,
             ..StoredState::default()
         };
+
         let incarnation = state_dir.start_incarnation(&inherited, "b");
         assert_eq!(incarnation.0, inherited.incarnation.0 + 1);
         let on_disk = state_file::load(dir.path()).unwrap().unwrap();
@@ -231,6 +238,7 @@ mod tests {
         let refused = writer.store(&state).unwrap_err().to_string();
         assert!(refused.contains("is held by another daemon"), "{refused}");
         assert_eq!(state_file::load(&path).unwrap(), None);
+
         drop(other);
         writer.store(&state).unwrap();
         assert_eq!(state_file::load(&path).unwrap(), Some(state.clone()));
