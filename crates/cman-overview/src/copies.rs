@@ -1,4 +1,5 @@
-//! The copies of a service that uses DRBD, for text and as JSON.
+//! A service that uses DRBD has a copy of its data on each of two nodes. This module describes the
+//! state of such a copy, for text and as JSON.
 
 use crate::time;
 use cman_client::ipc::{
@@ -13,9 +14,9 @@ use serde::Serialize;
 pub struct CopyRow {
     /// The name of the node.
     pub node: String,
-    /// The word of its [`CopyState`].
+    /// The name of its [`CopyState`], for programs.
     pub state: &'static str,
-    /// That state in words, to follow "the data is".
+    /// The same state for people. It completes the sentence "the data is ...".
     pub text: String,
     /// Whether it is connected to the other copy.
     pub connected: bool,

@@ -1,4 +1,7 @@
-//! Events as text, one line each.
+//! Formats events as text, one line each.
+//!
+//! Parts of a text come from clients or users, so control characters and line breaks are escaped. A
+//! *view* is a list of members that the nodes have agreed on.
 
 use crate::{history::name, older_daemons::with_names, time};
 use cman_client::ipc::{
@@ -10,23 +13,26 @@ pub use cman_types::text::one_line;
 use cman_types::{NodeId, Span};
 use std::time::Duration;
 
-/// A daemon that could not record its end has ended within this time after that event.
+/// A daemon that crashes cannot record its end. The next daemon adds a shutdown event, and the real
+/// end lies at most this long after the time of that event.
 const UNRECORDED_END_NS: u64 = 60_000_000_000;
 
-/// The line of an event, with its line end. Programs may choose a part of the text.
+/// The line of an event, with its time and a newline. Nodes appear with their ids.
 #[must_use]
 pub fn line(message: &EventMessage) -> String {
-    format!("{} {}\n", time::local_ms(message.at), one_line(&what(&message.event, &[])))
+    format!("{} {}\n", time::local_ms(message.at), one_line(&describe(&message.event, &[])))
 }
 
-/// The same with the names of those that recorded it, and of the nodes.
+/// Like [`line()`], but nodes appear with their names. `by` names the nodes that recorded the
+/// event.
 pub(crate) fn line_by(message: &EventMessage, by: &str, nodes: &[NodeStatus]) -> String {
     let what = crash(message).unwrap_or_else(|| named(&message.event, nodes));
     let what = one_line(&format!("{by}: {what}"));
     format!("{} {what}\n", time::local_ms(message.at))
 }
 
-/// An event that the node `own` recorded, for people, without a line end.
+/// A shorter form for `cman status`, without a newline. `own` names the node that recorded the
+/// event.
 pub(crate) fn short(message: &EventMessage, own: &str, nodes: &[NodeStatus]) -> String {
     let what = match &message.event {
         Event::Quorum(event) if !event.text.is_empty() => with_names(&event.text, nodes),
@@ -40,25 +46,28 @@ pub(crate) fn short(message: &EventMessage, own: &str, nodes: &[NodeStatus]) -> 
     format!("{} {}", time::local(message.at), one_line(&what))
 }
 
-/// What a node did whose daemon could not record its end, without a subject. `None` for other
-/// events.
+/// If the event stands for a crash, describes it in words that follow the name of the node.
 #[must_use]
 pub fn crash(message: &EventMessage) -> Option<String> {
     let Event::Shutdown(end) = &message.event else { return None };
-    let [from, to] = [0, UNRECORDED_END_NS].map(|it| time::of_day(message.at.saturating_add(it)));
-    (end.text == ShutdownEvent::UNRECORDED)
-        .then(|| format!("crashed or lost power between {from} and {to}"))
+    if end.text != ShutdownEvent::UNRECORDED {
+        return None;
+    }
+    let from = time::of_day(message.at);
+    let to = time::of_day(message.at.saturating_add(UNRECORDED_END_NS));
+    Some(format!("crashed or lost power between {from} and {to}"))
 }
 
-/// What happened, with the names of the nodes, also if an earlier release has recorded it.
+/// Describes an event with the names of the nodes. Earlier releases have recorded texts such as
+/// "node 3", so such ids are replaced by names.
 #[must_use]
 pub fn named(event: &Event, nodes: &[NodeStatus]) -> String {
     match event {
-        // These have no ids, and may quote what users have written.
+        // The texts of these events contain no ids. They may quote a user, whose words must stay.
         Event::Service(_)
         | Event::Interruption(_)
-        | Event::Config(ConfigEvent { other: None, .. }) => what(event, nodes),
-        _ => with_names(&what(event, nodes), nodes),
+        | Event::Config(ConfigEvent { other: None, .. }) => describe(event, nodes),
+        _ => with_names(&describe(event, nodes), nodes),
     }
 }
 
@@ -86,7 +95,8 @@ pub fn concerns(event: &Event, node: NodeId) -> bool {
     }
 }
 
-fn what(event: &Event, nodes: &[NodeStatus]) -> String {
+/// Describes an event. Its recorded text is appended unchanged.
+fn describe(event: &Event, nodes: &[NodeStatus]) -> String {
     match event {
         Event::Config(event) => {
             with_text(format!("configuration {}", event.config_version), &event.text)
@@ -97,6 +107,7 @@ fn what(event: &Event, nodes: &[NodeStatus]) -> String {
         ),
         Event::Link(event) => {
             let state = if event.up { "up" } else { "down" };
+            // The recorded text may already begin with the link and its state.
             if (LinkState { link: event.link, is_up: event.up }).begins(&event.text) {
                 return event.text.clone();
             }
@@ -151,8 +162,8 @@ fn view(event: &ViewEvent, name: impl Fn(NodeId) -> String) -> String {
     text
 }
 
-/// The reason for each node that joined or left. The event's own text repeats them and adds the
-/// members.
+/// Lists why each node has joined or left. This is shorter than the event's own text, which also
+/// repeats the members.
 #[must_use]
 pub fn reasons(event: &ViewEvent, nodes: &[NodeStatus]) -> String {
     let clause = |ChangeReason { node, reason, evidence }: &ChangeReason| match evidence.as_str() {
@@ -172,7 +183,7 @@ mod tests {
     use cman_client::fake_daemon::member_node;
 
     #[test]
-    fn the_words_of_a_user_stay() {
+    fn node_ids_in_the_words_of_a_user_are_not_replaced() {
         let text = "maintenance (rack node 1)".to_owned();
         let event = Event::Config(ConfigEvent { config_version: 2, other: None, text });
         let shown = named(&event, &[member_node(NodeId::MIN, "db-a")]);

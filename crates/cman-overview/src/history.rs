@@ -1,4 +1,9 @@
-//! What all members recorded, in one order.
+//! Merges the event logs of all members into one history.
+//!
+//! Each member records events by its own clock. All members of a *view*, which is an agreed list of
+//! members, record its installation at nearly the same moment. So common views show how much their
+//! clocks differ. After the times are corrected, an event that several members have recorded is
+//! shown only once.
 
 use crate::events;
 use cman_client::{
@@ -17,8 +22,8 @@ use std::collections::BTreeMap;
 /// The most nodes that the sentence about missing logs names.
 const GAPS_NAMED_MAX: usize = 8;
 
-/// Members install a view within this time, so it shows no smaller differences of their clocks.
-/// Changes of their own states within it appear as one.
+/// All members install a view within this time, so a smaller difference says nothing about their
+/// clocks. Members that record the same change of their own state within this time share one line.
 const INSTALL_TIME_NS: u64 = 250_000_000;
 /// Members record the same event of another node within this time.
 const SAME_EVENT_NS: u64 = 10_000_000_000;
@@ -26,18 +31,19 @@ const SAME_EVENT_NS: u64 = 10_000_000_000;
 /// An event, and which members recorded it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Recorded {
-    /// The first one is the source of the message.
+    /// The members that recorded the event. `message` is the version of the first one.
     pub by: Vec<NodeId>,
     /// The event. Its time is on the clock of the first member of [`align`].
     pub message: EventMessage,
 }
 
 impl Recorded {
-    /// Whether the event is about a node, or about its own state.
+    /// Whether the event is about `node`. That includes events that it has recorded about itself.
     #[must_use]
     pub fn concerns(&self, node: NodeId) -> bool {
         let Self { by, message } = self;
-        events::concerns(&message.event, node) || is_own(&message.event) && by.contains(&node)
+        events::concerns(&message.event, node)
+            || is_about_recorder(&message.event) && by.contains(&node)
     }
 
     /// The line of the event, with its line end: the time, who recorded it, and what happened.
@@ -72,8 +78,8 @@ fn gaps<'a>(members: &[MemberRecords], nodes: &'a [NodeStatus]) -> Vec<(&'a str,
     nodes.iter().filter_map(|node| Some((&*node.name, gap(node)?))).collect()
 }
 
-/// One sentence about the nodes whose records are missing, if there are any. `is_classic`: in the
-/// words that scripts for `cman_tool` know.
+/// One sentence about the nodes whose records are missing, if there are any. With `is_classic`, it
+/// has the wording of `cman_tool`, on which scripts rely.
 #[must_use]
 pub fn missing(
     members: &[MemberRecords],
@@ -89,6 +95,7 @@ pub fn missing(
         (Gap::NoAnswer, false) => format!("{name} does not answer"),
         (Gap::NotAsked, false) => format!("{name} was not asked"),
     };
+
     let mut list: Vec<_> = gaps.iter().map(describe).collect();
     if !is_classic && list.len() > GAPS_NAMED_MAX {
         list.truncate(GAPS_NAMED_MAX);
@@ -113,16 +120,19 @@ pub fn merge(mut members: Vec<MemberRecords>) -> Vec<Recorded> {
         events.map(move |message| Recorded { by: vec![member.node], message })
     };
     let mut all: Vec<Recorded> = members.into_iter().flat_map(of_member).collect();
-    // The events of one member stay in their order.
+    // The sort is stable, so the events of one member stay in their order.
     all.sort_by_key(|recorded| recorded.message.at);
+
     let mut merged: Vec<Recorded> = Vec::new();
     for next in all {
-        let time = if is_own(&next.message.event) { INSTALL_TIME_NS } else { SAME_EVENT_NS };
-        let begin = next.message.at.saturating_sub(time);
-        let recent = merged.iter_mut().rev().take_while(|it| it.message.at >= begin);
-        let same = recent.into_iter().find(|it| {
-            is_same(&it.message.event, &next.message.event)
-                && next.by.iter().all(|node| !it.by.contains(node))
+        let window =
+            if is_about_recorder(&next.message.event) { INSTALL_TIME_NS } else { SAME_EVENT_NS };
+        let begin = next.message.at.saturating_sub(window);
+        let mut recent = merged.iter_mut().rev().take_while(|earlier| earlier.message.at >= begin);
+        // If one member has recorded an event twice, it has happened twice.
+        let same = recent.find(|earlier| {
+            is_same(&earlier.message.event, &next.message.event)
+                && next.by.iter().all(|node| !earlier.by.contains(node))
         });
         match same {
             Some(same) => same.by.extend(next.by),
@@ -135,23 +145,29 @@ pub fn merge(mut members: Vec<MemberRecords>) -> Vec<Recorded> {
 /// Changes the times of the events as if all members had the clock of the first one. The views that
 /// members have in common show how much their clocks differ.
 pub fn align(members: &mut [MemberRecords]) {
+    // The time of each view, according to the first member that has recorded it.
     let mut views: BTreeMap<(Epoch, NodeId), u64> = BTreeMap::new();
     for member in members {
         let events = member.events.as_deref_mut().unwrap_or_default();
+        // For a view whose time is known: what must be added to this member's clock.
         let difference = |message: &EventMessage| {
             let at = *views.get(&view_id(&message.event)?)?;
             let is_small = at.abs_diff(message.at) < INSTALL_TIME_NS;
             Some(if is_small { 0 } else { i128::from(at) - i128::from(message.at) })
         };
+
+        // A clock may have been set at any time, so each event is corrected by the last common view
+        // before it. Events before the first common view use that view.
         let mut correction = events.iter().find_map(difference).unwrap_or(0);
         let mut last = 0;
         for message in events.iter_mut() {
             correction = difference(message).unwrap_or(correction);
             let at = u64::try_from(i128::from(message.at) + correction).unwrap_or(message.at);
-            // A clock that was set back does not change the order.
+            // Times must not decrease, or a clock that was set back would reorder the events.
             last = at.max(last);
             message.at = last;
         }
+
         for message in events {
             if let Some(view) = view_id(&message.event) {
                 views.entry(view).or_insert(message.at);
@@ -167,8 +183,8 @@ const fn view_id(event: &Event) -> Option<(Epoch, NodeId)> {
     }
 }
 
-/// Whether a member recorded its own state.
-const fn is_own(event: &Event) -> bool {
+/// Whether an event describes the member that recorded it, and not another node.
+const fn is_about_recorder(event: &Event) -> bool {
     matches!(
         event,
         Event::Quorum(_)
@@ -211,19 +227,20 @@ mod tests {
 
     #[test]
     fn many_missing_logs_are_counted() {
-        let node = |it| cman_client::fake_daemon::member_node(id(it), &format!("n{it}"));
-        let sentence = missing(&[], &(1..=500).map(node).collect::<Vec<_>>(), false).unwrap();
+        let node =
+            |number| cman_client::fake_daemon::member_node(id(number), &format!("n{number}"));
+        let is_classic = false;
+        let sentence = missing(&[], &(1..=500).map(node).collect::<Vec<_>>(), is_classic).unwrap();
         assert!(sentence.contains("492 more") && sentence.len() < 300, "{sentence}");
     }
 
     fn view(epoch: u64) -> Event {
-        let (members, joined, left) = (vec![id(1), id(2)], Vec::new(), Vec::new());
         Event::View(ViewEvent {
             epoch: Epoch(epoch),
             coordinator: id(1),
-            members,
-            joined,
-            left,
+            members: vec![id(1), id(2)],
+            joined: Vec::new(),
+            left: Vec::new(),
             transitional: Vec::new(),
             reasons: Vec::new(),
             text: String::new(),
@@ -243,16 +260,16 @@ mod tests {
         MemberRecords { node: id(node), events: Some(events.map(message).into()) }
     }
 
-    /// Time in tenths, members and event of each line.
+    /// The merged history, in lines of the form `TENTHS RECORDERS: EVENT`.
     fn merged(members: Vec<MemberRecords>) -> Vec<String> {
-        let short = |it: &Recorded| {
-            let what = match &it.message.event {
+        let short = |recorded: &Recorded| {
+            let what = match &recorded.message.event {
                 Event::View(view) => format!("view {}", view.epoch),
                 Event::Shutdown(end) => end.text.clone(),
                 other => format!("{other:?}"),
             };
-            let by = it.by.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
-            format!("{} {by}: {what}", it.message.at * 10 / SECOND)
+            let by = recorded.by.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+            format!("{} {by}: {what}", recorded.message.at * 10 / SECOND)
         };
         merge(members).iter().map(short).collect()
     }
@@ -260,7 +277,7 @@ mod tests {
     #[test]
     fn common_views_show_the_difference_of_clocks() {
         let one = member(1, [(1000, view(1)), (1020, end("a")), (1100, view(2)), (1200, end("d"))]);
-        // A minute ahead, and set right before the second view.
+        // The clock of node 2 is a minute ahead at first, and is corrected before the second view.
         let two = member(
             2,
             [
@@ -279,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_happens_together_has_one_line() {
+    fn equal_events_are_merged_only_if_they_are_close_in_time() {
         let one = member(1, [(10, end("a")), (20, end("a")), (40, end("b"))]);
         let two = member(2, [(12, end("a")), (70, end("b"))]);
         let silent = MemberRecords { node: id(3), events: None };

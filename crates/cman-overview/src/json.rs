@@ -1,4 +1,6 @@
-//! The overview and its verdict as JSON. Fields are added, but never renamed or removed.
+//! The output of `cman status --json`: the state of the cluster, and cman's verdict on its health.
+//!
+//! Programs rely on it, so fields may be added, but never renamed or removed.
 
 use crate::{Overview, services::ServiceRow, time};
 use cman_client::ipc::{
@@ -20,15 +22,19 @@ pub struct Json<'a> {
     summary: String,
     reason: String,
     quorate: bool,
+    /// How many more nodes may fail without harm.
     may_fail: usize,
+    /// A smallest set of failures that the cluster would not survive. It is `None` without quorum.
     weak_point: Option<LossJson>,
     nodes: Vec<NodeJson<'a>>,
     arbiter: Option<ArbiterRow>,
     maintenance: Option<MaintenanceJson<'a>>,
+    /// The time until the normal timeouts apply again after a maintenance.
     normal_in_ms: u64,
+    /// The process groups. Their key dates from before cman had services of its own.
     #[serde(rename = "services")]
     groups: Option<Vec<String>>,
-    /// Only in a cluster that has some.
+    /// The services that cman runs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     managed_services: Vec<ServiceRow>,
     troubles: Vec<String>,
@@ -37,10 +43,11 @@ pub struct Json<'a> {
 }
 
 impl<'a> Json<'a> {
-    /// Selects and words what programs get.
+    /// Converts the overview.
     #[must_use]
     pub fn new(overview: &'a Overview) -> Self {
-        let (verdict, releases) = (overview.verdict(), overview.mixed_releases());
+        let verdict = overview.verdict();
+        let releases = overview.mixed_releases();
         let node = |node: &'a NodeStatus| {
             let (since, reason) = overview.since(node);
             NodeJson {
@@ -54,7 +61,9 @@ impl<'a> Json<'a> {
                 release: releases.get(&node.id).cloned(),
             }
         };
-        let (nodes, quorate) = (&overview.nodes, overview.status.quorum.quorate);
+
+        let nodes = &overview.nodes;
+        let quorate = overview.status.quorum.quorate;
         Self {
             schema: 1,
             cluster: &overview.status.cluster,
@@ -71,7 +80,11 @@ impl<'a> Json<'a> {
             groups: overview.groups(),
             managed_services: overview.service_rows(),
             troubles: verdict.troubles().map(|problem| problem.text.clone()).collect(),
-            problems: verdict.problems.iter().map(|it| ProblemJson::new(it, nodes)).collect(),
+            problems: verdict
+                .problems
+                .iter()
+                .map(|finding| ProblemJson::new(finding, nodes))
+                .collect(),
             events: overview.last_events(),
         }
     }
@@ -82,7 +95,7 @@ struct NodeJson<'a> {
     id: u32,
     name: &'a str,
     state: &'static str,
-    /// The word that people read.
+    /// The state as the text output shows it.
     state_text: &'static str,
     drained: bool,
     since: Option<String>,
@@ -102,7 +115,7 @@ pub struct MaintenanceJson<'a> {
 }
 
 impl<'a> MaintenanceJson<'a> {
-    /// Selects what programs get.
+    /// Converts the daemon's reply.
     #[must_use]
     pub fn new(status: &'a MaintenanceStatus) -> Self {
         Self {
@@ -134,7 +147,7 @@ struct LogLineJson {
     text: String,
 }
 
-/// Writes the two fields that problems and services have for their outlook.
+/// Writes an [`Outlook`], which says whether and when a problem ends by itself, as two fields.
 pub(crate) fn outlook_fields<S: Serializer>(outlook: &Outlook, to: S) -> Result<S::Ok, S::Error> {
     let mut fields = to.serialize_struct("Outlook", 2)?;
     fields.serialize_field("ends_by_itself", &outlook.ends_by_itself())?;
@@ -164,7 +177,7 @@ impl ProblemJson {
     }
 }
 
-/// A loss with the names of its nodes.
+/// What would happen if certain nodes failed.
 #[derive(Debug, Serialize)]
 pub struct LossJson {
     nodes: Vec<String>,
@@ -185,7 +198,7 @@ impl LossJson {
     }
 }
 
-/// The witness or the quorum device, for tables and as JSON.
+/// The voter that is not a node, either a witness or a quorum device, for tables and as JSON.
 #[derive(Debug, Serialize)]
 pub struct ArbiterRow {
     pub kind: &'static str,
@@ -196,7 +209,7 @@ pub struct ArbiterRow {
 }
 
 impl ArbiterRow {
-    /// Words its state.
+    /// Converts the daemon's reply.
     #[must_use]
     pub fn new(&Arbiter { ref witness, votes, is_ready }: &Arbiter) -> Self {
         let state_text = match (is_ready, votes) {

@@ -1,17 +1,19 @@
-//! How the whole cluster is, in the same words for each program that shows it.
+//! The state of the whole cluster as text and as JSON, so that all programs show it in the same
+//! words.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`overview`] | what the daemon of this node knows |
-//! | [`output`] | that and its verdict as text |
+//! | [`overview`] | collects what the daemon of this node knows |
+//! | [`output`] | the overview, with a verdict on the cluster's health, as text |
 //! | [`json`] | the same as JSON |
-//! | [`older_daemons`] | reads the sentences of daemons up to release 0.3.0 |
-//! | [`services`] | the services of the configuration |
+//! | [`older_daemons`] | interprets the messages of daemons up to release 0.3.0 |
+//! | [`services`] | the state of each configured service |
+//! | [`copies`] | the state of the copies of a service that uses DRBD |
 //! | [`service_history`] | where each service ran, and its outages |
 //! | [`events`] | events, one line each |
-//! | [`history`] | the events of all members in one order |
+//! | [`history`] | merges the events of all members |
 //! | [`troubles`] | the problems in the status of one node |
-//! | [`table`], [`time`] | tables and times |
+//! | [`table`], [`time`] | formatting of tables and times |
 #![forbid(unsafe_code)]
 
 pub mod copies;

@@ -1,5 +1,9 @@
-//! Reads the sentences of daemons up to release 0.3.0, which have no codes, and call nodes by their
-//! ids. Their events stay in the history after an upgrade. Present daemons write the same notes.
+//! Interprets the plain-text messages of daemons.
+//!
+//! Up to release 0.3.0, a daemon reports alarms only as sentences, without problem codes, and
+//! refers to nodes by id. Such a daemon may still run during an upgrade, and its events stay in the
+//! history afterwards. The *notes* in a status have no codes in any release, so they are recognised
+//! here too.
 
 use cman_client::ipc::{
     NodeStatus, StatusReply,
@@ -28,7 +32,8 @@ pub(crate) fn level_note(status: &StatusReply) -> Option<&String> {
     status.daemon.notes.iter().find(|note| *note == LEVEL_NOTE)
 }
 
-/// Puts names into the status, and derives a diagnosis from it. That knows nothing about fencing.
+/// Derives the diagnosis that an older daemon cannot send, and replaces ids by names in its status.
+/// The result says nothing about fencing, because the status does not.
 pub(crate) fn adapt(
     status: &mut StatusReply,
     nodes: &[NodeStatus],
@@ -37,32 +42,42 @@ pub(crate) fn adapt(
     status.quorum.why = with_names(&status.quorum.why, nodes);
     let problem = |alarm: &String| Problem::new(code(alarm), with_names(alarm, nodes));
     let problems: Vec<_> = status.alarms.iter().map(problem).collect();
+
     let members = nodes.iter().filter(|node| node.state == NodeState::Member);
     let (members, votes): (Vec<_>, Vec<_>) = members.map(|node| (node.id, node.votes)).unzip();
+    // The votes that the members must have among themselves. The votes of a witness or quorum
+    // device reduce that number, unless it has a problem.
     let needed = if status.flags.contains(&Flag::TwoNode) {
         1
     } else if problems.iter().any(|problem| problem.code.concerns_arbiter()) {
         status.quorum.needed
     } else {
-        let of_device = votes.iter().copied().fold(status.quorum.votes, u32::saturating_sub);
-        status.quorum.needed.saturating_sub(of_device)
+        // The votes that do not belong to a member are those of the device.
+        let device_votes = votes.iter().copied().fold(status.quorum.votes, u32::saturating_sub);
+        status.quorum.needed.saturating_sub(device_votes)
     };
+
     let places = |service: &ServiceStatus| ServicePlaces {
         name: service.name.clone(),
         holder: service.node,
         candidates: service.node.iter().chain(&service.standby).copied().collect(),
         needs_fencing: false,
-        // Each other member that is meant to run it is a standby or has an obstacle.
+        // Any other member that may run the service would be listed, either as a standby or with an
+        // obstacle. If there is none, the service is restricted to one node.
         is_pinned: service.standby.is_empty() && service.obstacles.is_empty(),
     };
-    let services =
-        services.iter().filter(|it| it.state != ServiceState::Stopped).map(places).collect();
+    let services = services
+        .iter()
+        .filter(|service| service.state != ServiceState::Stopped)
+        .map(places)
+        .collect();
+
     let counts = vec![VoteCount { votes, needed }];
     let redundancy = Redundancy { members, counts, services, ..Redundancy::default() };
     Diagnosis { problems, redundancy, ..Diagnosis::default() }
 }
 
-/// Recognises the alarms that change the verdict.
+/// Guesses the code of an alarm. Only the codes that affect the verdict on the cluster matter.
 fn code(alarm: &str) -> ProblemCode {
     match alarm {
         RESET_ALARM => ProblemCode::Resetting,
@@ -78,7 +93,7 @@ mod tests {
     use cman_types::NodeId;
 
     #[test]
-    fn people_read_names() {
+    fn only_ids_of_known_nodes_are_replaced_by_names() {
         let node = |id, name| member_node(NodeId::new(id).unwrap(), name);
         let nodes = [node(1, "db-a"), node(11, "db-b")];
         for (text, expected) in [

@@ -1,4 +1,8 @@
-//! The overview as text for people.
+//! The text of `cman status`.
+//!
+//! It has these paragraphs: a headline with the verdict on the cluster's health, the services, the
+//! problems, the nodes, background notes, and the last events. On a terminal, the text is cut to
+//! fit one screen. In a file or pipe it is complete, and long lines are wrapped.
 
 use crate::{Health, Overview, json::ArbiterRow, older_daemons, services, time, wrap::wrap};
 use cman_client::ipc::{
@@ -18,6 +22,15 @@ const YELLOW: &str = "\x1b[33m";
 /// Longer lines are hard to read even on a wide terminal, and mails and tickets break them.
 const COLUMNS_MAX: usize = 100;
 
+/// The size of a terminal that reports none, as serial consoles do.
+const DEFAULT_LINES: usize = 24;
+const DEFAULT_COLUMNS: usize = 80;
+
+/// The widths of the columns STATE and SINCE in the table of nodes, and of the gap before a column.
+const STATE_WIDTH: usize = 10;
+const SINCE_WIDTH: usize = 19;
+const GAP: usize = 2;
+
 /// The heading of a column.
 const RELEASE: &str = "RELEASE";
 
@@ -28,9 +41,9 @@ const NOT_SERVICES: &str =
 /// The size of a terminal.
 #[derive(Clone, Copy, Debug)]
 pub struct Terminal {
-    /// Lines.
+    /// The height.
     pub lines: usize,
-    /// Characters of a line.
+    /// The width, in characters.
     pub columns: usize,
 }
 
@@ -39,30 +52,34 @@ impl Terminal {
     #[must_use]
     pub fn of_stdout() -> Option<Self> {
         let size = tcgetwinsize(stdout()).ok()?;
-        // Serial consoles do not know theirs.
-        let known = |size: u16, usual| if size == 0 { usual } else { usize::from(size) };
-        Some(Self { lines: known(size.ws_row, 24), columns: known(size.ws_col, 80) })
+        let or_default = |size: u16, default| if size == 0 { default } else { usize::from(size) };
+        Some(Self {
+            lines: or_default(size.ws_row, DEFAULT_LINES),
+            columns: or_default(size.ws_col, DEFAULT_COLUMNS),
+        })
     }
 }
 
-/// The text. On a terminal, it has colours, each node and event has one line, and there are as many
-/// events as fit.
+/// Formats the overview. On a terminal, the text has colours, each node and event takes one line,
+/// and only as many problems and events are shown as fit.
 #[must_use]
 pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
     let paint = |text: &str, colour: &str| match terminal {
         Some(_) => format!("{colour}{text}{RESET}"),
         None => text.to_owned(),
     };
+
     let verdict = overview.verdict();
-    let head = match verdict.health {
+    let headline_colour = match verdict.health {
         Health::Good => GREEN,
         Health::Warning => YELLOW,
         Health::Critical => RED,
     };
-    let columns = width(terminal);
+    let columns = line_width(terminal);
     let headline = wrap(&verdict.summary(), columns, 2);
     let mut lines: Vec<_> =
-        headline.iter().map(|line| paint(line, &format!("{BOLD}{head}"))).collect();
+        headline.iter().map(|line| paint(line, &format!("{BOLD}{headline_colour}"))).collect();
+
     // Without quorum, the reason is the main problem. With quorum it is only background.
     let mut background = wrap(&verdict.reason(), columns, 2);
     if !overview.status.quorum.quorate {
@@ -71,20 +88,24 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
     background.extend(notes(overview, terminal));
     add_paragraph(&mut lines, service_table(overview, terminal, paint));
 
-    let mut below = Vec::new();
-    add_paragraph(&mut below, nodes(overview, terminal, paint));
-    add_paragraph(&mut below, background);
+    // These paragraphs follow the problems, but are built first: the problems get the remaining
+    // lines.
+    let mut below_problems = Vec::new();
+    add_paragraph(&mut below_problems, node_table(overview, terminal, paint));
+    add_paragraph(&mut below_problems, background);
 
-    // Each paragraph follows an empty line, and the cursor needs one too.
+    // Two lines are reserved: the empty one before the next paragraph, and one for the cursor.
     let height = terminal.map_or(usize::MAX, |terminal| terminal.lines);
     let room = |used: usize| height.saturating_sub(used + 2);
     let problems = verdict.troubles().map(|finding| problem(finding, overview, columns, paint));
-    let problems = fitting(problems.collect(), room(lines.len() + below.len()));
+    let problems = fitting_problems(problems.collect(), room(lines.len() + below_problems.len()));
     add_paragraph(&mut lines, problems);
-    lines.append(&mut below);
+    lines.append(&mut below_problems);
 
     let mut events = overview.last_events();
-    events.drain(..events.len().saturating_sub(room(lines.len() + 1)));
+    // One more line is needed for the heading. The oldest events are dropped first.
+    let event_room = room(lines.len() + 1);
+    events.drain(..events.len().saturating_sub(event_room));
     if !events.is_empty() {
         lines.extend([String::new(), paint("  LAST EVENTS", BOLD)]);
         lines.extend(events.iter().flat_map(|event| fit(&format!("  {event}"), terminal, 4)));
@@ -92,14 +113,14 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
     lines.join("\n") + "\n"
 }
 
-fn width(terminal: Option<Terminal>) -> usize {
+fn line_width(terminal: Option<Terminal>) -> usize {
     terminal.map_or(COLUMNS_MAX, |terminal| terminal.columns.min(COLUMNS_MAX))
 }
 
-/// Cuts a long line off on a terminal, which has few lines, and wraps it elsewhere.
+/// Cuts off a long line on a terminal, where lines are scarce, and wraps it elsewhere.
 fn fit(line: &str, terminal: Option<Terminal>, indent: usize) -> Vec<String> {
     match terminal {
-        Some(_) => vec![shorten(line, width(terminal))],
+        Some(_) => vec![shorten(line, line_width(terminal))],
         None => wrap(line, COLUMNS_MAX, indent),
     }
 }
@@ -144,7 +165,8 @@ fn problem(
     text.iter().map(|line| paint(line, colour)).chain(log).collect()
 }
 
-/// The line in which releases up to 0.3.0 list the groups. It remains for their scripts.
+/// Releases up to 0.3.0 list the process groups in a line `Services:`. It remains for their
+/// scripts.
 fn services_line(overview: &Overview) -> Option<String> {
     let list = match overview.groups() {
         Some(groups) if !groups.is_empty() => format!("{}\n  {NOT_SERVICES}", groups.join(", ")),
@@ -156,7 +178,7 @@ fn services_line(overview: &Overview) -> Option<String> {
 }
 
 /// The lines of as many problems as fit. The most urgent one is shown even if it does not.
-fn fitting(problems: Vec<Vec<String>>, room: usize) -> Vec<String> {
+fn fitting_problems(problems: Vec<Vec<String>>, room: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let mut left = problems.len();
     for problem in problems {
@@ -179,76 +201,93 @@ fn name_order(name: &str) -> Vec<(Option<u64>, &[u8])> {
 }
 
 /// A table of the nodes, and of the witness or the quorum device.
-fn nodes(
+fn node_table(
     overview: &Overview,
     terminal: Option<Terminal>,
     paint: impl Fn(&str, &str) -> String,
 ) -> Vec<String> {
     let Overview { nodes, status, .. } = overview;
-    let columns = width(terminal);
+    let columns = line_width(terminal);
     let arbiter = overview.diagnosis.arbiter.as_ref().map(ArbiterRow::new);
-    let names = nodes.iter().map(|it| &*it.name).chain(arbiter.as_ref().map(|it| it.kind));
-    let width = names.map(str::len).max().unwrap_or(0).max(4);
+    let names = nodes.iter().map(|node| &*node.name).chain(arbiter.as_ref().map(|row| row.kind));
+    let name_width = names.map(str::len).max().unwrap_or(0).max("NODE".len());
+
+    // The column RELEASE exists only while the releases differ. Its cells include their gap.
     let releases = overview.mixed_releases();
-    // The column exists only while the releases differ.
-    let release_width = releases.values().map(|it| it.len().max(RELEASE.len()) + 2).max();
-    let column =
+    let release_width =
+        releases.values().map(|release| release.len().max(RELEASE.len()) + GAP).max();
+    let release_cell =
         |text: &str| release_width.map(|width| format!("{text:width$}")).unwrap_or_default();
-    let release = column(RELEASE);
-    let heading = format!("  {:width$}  STATE       {release}SINCE                REASON", "NODE");
-    let before_reason = width + release.len() + 37;
+    let release = release_cell(RELEASE);
+    let heading =
+        format!("  {:name_width$}  STATE       {release}SINCE                REASON", "NODE");
+    let after_state = GAP + name_width + GAP + STATE_WIDTH + GAP;
+    let before_reason = after_state + release.len() + SINCE_WIDTH + GAP;
     let mut lines = vec![paint(&heading, BOLD)];
-    // A terminal has room for those that need attention.
-    let room = terminal.map_or(usize::MAX, |it| it.lines / 3).max(1);
-    let needs_attention = |node: &&NodeStatus| {
-        nodes.len() <= room
-            || node.state != NodeState::Member
-            || node.id == status.node
-            || overview.is_drained(node)
-    };
-    let mut shown: Vec<_> = nodes.iter().filter(needs_attention).collect();
-    shown.sort_by_cached_key(|node| name_order(&node.name));
-    shown.truncate(room);
+
+    let shown = shown_nodes(overview, terminal);
     let hidden = nodes.len() - shown.len();
     for node in shown {
         let own = if node.id == status.node { '*' } else { ' ' };
         let (since, why) = overview.since(node);
         let since = since.map(time::local).unwrap_or_default();
-        // Scripts wait for the state `member` after a restart, also if the node is drained.
+        // Scripts wait for the state `member` after a restart, even if the node is drained.
         let (state, why) = if overview.is_drained_member(node) {
             ("member", "drained".to_owned())
         } else {
             (overview.state_text(node), why.unwrap_or_default())
         };
+
         let room = columns.saturating_sub(before_reason);
         let why = match terminal {
             Some(_) => shorten(&why, room),
             None => wrap(&why, room, 0).join(&format!("\n{:before_reason$}", "")),
         };
-        let state = format!("{state:10}");
+        let state = format!("{state:STATE_WIDTH$}");
         let state = match node.state {
             NodeState::Member if overview.is_drained(node) => paint(&state, YELLOW),
             NodeState::Member => state,
             _ => paint(&state, RED),
         };
-        let release = column(releases.get(&node.id).map_or("", String::as_str));
-        let line = format!("{own} {:width$}  {state}  {release}{since:19}  {why}", node.name);
+        let release = release_cell(releases.get(&node.id).map_or("", String::as_str));
+        let line = format!(
+            "{own} {:name_width$}  {state}  {release}{since:SINCE_WIDTH$}  {why}",
+            node.name
+        );
         lines.push(line.trim_end().to_owned());
     }
     if hidden > 0 {
         lines.push(format!("  and {hidden} more nodes"));
     }
+
     if let Some(ArbiterRow { kind, location, ready, state_text, .. }) = arbiter {
-        let state = format!("{state_text:10}");
+        let state = format!("{state_text:STATE_WIDTH$}");
         let state = if ready { state } else { paint(&state, RED) };
-        let room = terminal.map_or(usize::MAX, |_| columns.saturating_sub(width + 16));
+        let room = terminal.map_or(usize::MAX, |_| columns.saturating_sub(after_state));
         let location = shorten(&location.unwrap_or_default(), room);
-        lines.push(format!("  {kind:width$}  {state}  {location}").trim_end().to_owned());
+        lines.push(format!("  {kind:name_width$}  {state}  {location}").trim_end().to_owned());
     }
     lines
 }
 
-/// A table of the services. If a terminal has no room for all, those that do not run come first.
+/// The nodes of the table, sorted by name. They may fill a third of a terminal. If that is too
+/// little for all, ordinary members other than this node are left out.
+fn shown_nodes(overview: &Overview, terminal: Option<Terminal>) -> Vec<&NodeStatus> {
+    let room = terminal.map_or(usize::MAX, |terminal| terminal.lines / 3).max(1);
+    let is_shown = |node: &&NodeStatus| {
+        overview.nodes.len() <= room
+            || node.state != NodeState::Member
+            || node.id == overview.status.node
+            || overview.is_drained(node)
+    };
+    let mut shown: Vec<_> = overview.nodes.iter().filter(is_shown).collect();
+    shown.sort_by_cached_key(|node| name_order(&node.name));
+    shown.truncate(room);
+    shown
+}
+
+/// A table of the services. It may fill a quarter of a terminal. If that is too little for all, the
+/// services that do not run come first.
 fn service_table(
     overview: &Overview,
     terminal: Option<Terminal>,
@@ -258,26 +297,32 @@ fn service_table(
     if rows.is_empty() {
         return Vec::new();
     }
-    // The problems below the table have the outlook, and the reason in full.
-    rows.iter_mut().for_each(|row| row.outlook = Outlook::default());
-    let room = terminal.map_or(usize::MAX, |it| it.lines / 4).max(1);
+
+    // The table omits when a service will start, and may cut off why it does not run. The list of
+    // problems below the table has both.
+    for row in &mut rows {
+        row.outlook = Outlook::default();
+    }
+    let room = terminal.map_or(usize::MAX, |terminal| terminal.lines / 4).max(1);
     let hidden = rows.len().saturating_sub(room);
     if hidden > 0 {
         rows.sort_by_key(|row| row.state == ServiceState::Running.name());
         rows.truncate(room);
     }
+
     let mut table = services::table(&rows).into_iter().map(|line| format!("  {line}"));
     let heading = table.next().unwrap_or_default();
     let last_column = heading.rfind(' ').map_or(0, |space| space + 1);
     let mut lines = vec![paint(&heading, BOLD)];
     for (line, row) in table.zip(&rows) {
         match row.reason {
-            Some(_) => lines.push(shorten(&line, width(terminal))),
+            Some(_) => lines.push(shorten(&line, line_width(terminal))),
             None => lines.extend(fit(&line, terminal, last_column)),
         }
     }
+
     for sentence in rows.iter().filter_map(services::ServiceRow::copies_sentence) {
-        lines.push(shorten(&format!("  {sentence}"), width(terminal)));
+        lines.push(shorten(&format!("  {sentence}"), line_width(terminal)));
     }
     if hidden > 0 {
         lines.push(format!("  and {hidden} more: see `cman service list`"));
@@ -307,11 +352,14 @@ mod tests {
     };
     use cman_types::{GroupName, NodeId, Process};
 
-    /// The last ones of these nodes are absent.
+    /// A cluster of `nodes` nodes, of which the last `absent` have left, with `events` equal
+    /// events.
     fn overview(nodes: u32, absent: usize, events: usize) -> Overview {
         let ids = (1..=nodes).filter_map(NodeId::new);
         let mut nodes: Vec<_> = ids.map(|id| member_node(id, &format!("n{id}"))).collect();
-        nodes.iter_mut().rev().take(absent).for_each(|node| node.state = NodeState::Dead);
+        for node in nodes.iter_mut().rev().take(absent) {
+            node.state = NodeState::Dead;
+        }
         let last = nodes.last().unwrap();
         let event = Event::Node(NodeEvent {
             node: last.id,
@@ -340,9 +388,10 @@ mod tests {
             let mut overview = overview(nodes, absent, 20);
             overview.diagnosis.problems =
                 vec![Problem::new(ProblemCode::Other, "too long for one line ".repeat(4)); alarms];
+
             let text = text(&overview, Some(terminal));
-            let plain = [RESET, BOLD, RED, GREEN, YELLOW];
-            let text = plain.iter().fold(text, |text, colour| text.replace(colour, ""));
+            let colours = [RESET, BOLD, RED, GREEN, YELLOW];
+            let text = colours.iter().fold(text, |text, colour| text.replace(colour, ""));
             let height = |line: &str| line.chars().count().div_ceil(columns).max(1);
             assert!(text.lines().map(height).sum::<usize>() < 24, "{text}");
             assert!(text.contains("absent") && text.contains("too long"), "{text}");
@@ -355,6 +404,7 @@ mod tests {
         let mut overview = overview(4, 1, 0);
         overview.groups = Some(Vec::new());
         assert!(!text(&overview, None).contains("Groups"));
+
         let group = |name: &[u8], nodes: &[u32]| {
             let nodes = nodes.iter().filter_map(|node| NodeId::new(*node));
             let members = nodes.map(|node| Process { node, pid: 1 }).collect();
@@ -383,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_has_everything() {
+    fn nothing_is_left_out_without_a_terminal() {
         let text = text(&overview(64, 1, 1), None);
         assert_eq!(text.matches("  member").count(), 63);
         assert_eq!(text.matches("detected by a node with a long name").count(), 2, "{text}");
@@ -403,16 +453,20 @@ mod tests {
         let mut overview = overview(3, 1, 0);
         let mut shown = |releases: [&str; 2]| {
             let nodes = overview.nodes.iter().zip(releases);
-            let of =
-                |(node, it): (&NodeStatus, &str)| NodeRelease { node: node.id, release: it.into() };
-            overview.releases = nodes.map(of).collect();
+            let release_of = |(node, release): (&NodeStatus, &str)| NodeRelease {
+                node: node.id,
+                release: release.into(),
+            };
+            overview.releases = nodes.map(release_of).collect();
             let json = serde_json::to_value(Json::new(&overview)).unwrap();
             let json = [0, 1, 2].map(|at| json["nodes"][at]["release"].as_str().map(String::from));
             (text(&overview, None), json)
         };
+
         let (text, json) = shown(["0.2.0", "0.2.0"]);
         assert!(!text.contains("RELEASE") && !text.contains("0.2.0"), "{text}");
         assert_eq!(json, [None, None, None]);
+
         let (text, json) = shown(["0.2.0", "0.10.0-rc1"]);
         for line in [
             "  NODE  STATE       RELEASE     SINCE",

@@ -1,4 +1,5 @@
-//! What the daemon of this node knows about the whole cluster.
+//! Collects what the daemon of this node knows about the whole cluster, and derives from it what
+//! `cman status` shows. The daemon may belong to an older release, which lacks some requests.
 
 use crate::{
     events::{crash, short},
@@ -29,10 +30,10 @@ use std::collections::BTreeMap;
 /// The events that fit a terminal of 24 lines beside a small cluster.
 const SHOWN_EVENTS_MAX: usize = 8;
 
-/// Quorum that follows an event within this time follows at once.
-const AT_ONCE_NS: u64 = 2_000_000_000;
+/// An event that reports no quorum is not shown if quorum follows within this time.
+const QUORUM_DELAY_MAX_NS: u64 = 2_000_000_000;
 
-/// The lock manager of the kernel joins a group with this beginning for each lockspace.
+/// The lock manager of the kernel joins a group with this prefix for each lockspace.
 const LOCKSPACE: &str = "dlm:ls:";
 
 /// What the daemon of this node knows.
@@ -52,9 +53,9 @@ pub struct Overview {
     pub releases: Vec<NodeRelease>,
     /// The services of the configuration.
     pub managed_services: Vec<ServiceStatus>,
-    /// Its alarms, and what the services depend on.
+    /// The alarms of the cluster, and the facts that show which failures it would survive.
     pub diagnosis: Diagnosis,
-    /// Whether the daemon has sent that. For an older one it is derived from the status.
+    /// Whether the daemon has sent `diagnosis`. For an older daemon, it is derived from the status.
     pub has_codes: bool,
     /// Which problems will end by themselves. It is empty for a daemon up to release 0.4.0.
     pub forecast: Forecast,
@@ -64,12 +65,9 @@ pub struct Overview {
 
 impl Overview {
     /// Asks the daemon.
-    ///
-    /// # Errors
-    /// Fails when the daemon does not answer.
     pub fn read(daemon: &mut Connection) -> Result<Self, Error> {
-        // This comes first, because the measurement takes long enough for the rest to go stale. An
-        // older daemon does not measure its paths.
+        // The daemon measures the paths on request, which is slow. So this comes first, or the
+        // other answers would be stale. An older daemon refuses the request.
         let paths = match daemon.network_paths() {
             Err(error @ Error::TimedOut { .. }) => return Err(error),
             reply => reply.unwrap_or_default().paths,
@@ -79,6 +77,8 @@ impl Overview {
         let releases = daemon.releases().unwrap_or_default();
         let mut status = daemon.status()?;
         let nodes = daemon.nodes()?.nodes;
+
+        // A daemon that has no combined assessment is asked for its parts.
         let (diagnosis, services, forecast) = match daemon.assessment()? {
             Some(Assessment { diagnosis, services, forecast }) => {
                 (Some(diagnosis), Ok(services), forecast)
@@ -87,6 +87,7 @@ impl Overview {
         };
         let has_codes = diagnosis.is_some();
         let mut managed_services = match services {
+            // A daemon without a diagnosis may not know the request for services either.
             Err(Error::Unexpected) if !has_codes => Vec::new(),
             services => services?,
         };
@@ -95,6 +96,7 @@ impl Overview {
         for service in &mut managed_services {
             service.standby.retain(|node| is_dependable(*node, &service.name, &diagnosis));
         }
+
         Ok(Self {
             status,
             nodes,
@@ -114,39 +116,45 @@ impl Overview {
     #[must_use]
     pub fn mixed_releases(&self) -> BTreeMap<NodeId, String> {
         let is_mixed = self.releases.windows(2).any(|pair| pair[0].release != pair[1].release);
-        let shown = self.releases.iter().filter(|_| is_mixed);
-        shown.map(|it| (it.node, escape_control(&it.release))).collect()
+        if !is_mixed {
+            return BTreeMap::new();
+        }
+        self.releases.iter().map(|member| (member.node, escape_control(&member.release))).collect()
     }
 
-    /// The lines of the last events, oldest first. Those of nodes have what is new in a view.
+    /// The lines of the last events that are worth showing, oldest first.
     #[must_use]
     pub fn last_events(&self) -> Vec<String> {
         let events = self.events.iter().enumerate().rev();
-        let events = events.filter(|(index, _)| self.is_news(*index)).take(SHOWN_EVENTS_MAX);
+        let events =
+            events.filter(|(index, _)| self.is_worth_showing(*index)).take(SHOWN_EVENTS_MAX);
         let last = events.map(|(_, message)| short(message, &self.status.node_name, &self.nodes));
         let mut last: Vec<String> = last.collect();
         last.reverse();
         last
     }
 
-    /// Whether an event tells more than those around it. Votes that are counted again without
-    /// quorum do not, if quorum follows at once.
-    fn is_news(&self, index: usize) -> bool {
+    /// Whether the event at `index` adds anything to the events around it.
+    fn is_worth_showing(&self, index: usize) -> bool {
         let quorate = |message: &EventMessage| match &message.event {
             Event::Quorum(event) => Some(event.quorate),
             Event::Shutdown(_) => Some(false),
             _ => None,
         };
+
         let Some((before, [message, after @ ..])) = self.events.split_at_checked(index) else {
             return false;
         };
         match &message.event {
+            // The events of nodes and services report the same changes.
             Event::View(_) | Event::Interruption(_) => false,
             Event::Quorum(event) if !event.quorate => {
-                let until = message.at.saturating_add(AT_ONCE_NS);
+                // A loss of quorum is always shown. But a node without quorum also records each
+                // change of its votes, which is noise if quorum follows at once.
+                let had_quorum = before.iter().rev().find_map(quorate) == Some(true);
+                let until = message.at.saturating_add(QUORUM_DELAY_MAX_NS);
                 let mut soon = after.iter().take_while(|next| next.at <= until);
-                before.iter().rev().find_map(quorate) == Some(true)
-                    || !soon.any(|next| quorate(next) == Some(true))
+                had_quorum || !soon.any(|next| quorate(next) == Some(true))
             }
             _ => true,
         }
@@ -157,14 +165,13 @@ impl Overview {
     pub fn since(&self, node: &NodeStatus) -> (Option<u64>, Option<String>) {
         let is_absent = matches!(node.state, NodeState::Dead | NodeState::NeverSeen)
             && node.id != self.status.node;
-        let left = is_absent.then(|| self.last_seen(node)).flatten();
+        let left = if is_absent { self.last_seen(node) } else { None };
         let reason = left.as_ref().map(|(_, text)| text).or(node.left_reason.as_ref());
         let reason = reason.map(|reason| escape_control(&with_names(reason, &self.nodes)));
         (left.map(|(at, _)| at).or(node.joined_at), reason)
     }
 
-    /// When and why this node last lost another one. The events are older than the daemon, which
-    /// may have ended while the other node was a member, as at a power cut of all nodes.
+    /// When and why this node last lost contact with `node`, according to the recorded events.
     fn last_seen(&self, node: &NodeStatus) -> Option<(u64, String)> {
         let is_change = |message: &EventMessage| match &message.event {
             Event::Node(event) if event.node == node.id => {
@@ -173,20 +180,23 @@ impl Overview {
             Event::View(view) => view.members.contains(&node.id),
             _ => false,
         };
-        let (last, after) =
-            self.events.get(self.events.iter().rposition(is_change)?..)?.split_first()?;
+        let index = self.events.iter().rposition(is_change)?;
+        let (last, after) = self.events.get(index..)?.split_first()?;
         if let Event::Node(event) = &last.event
             && event.change == NodeChange::Left
         {
-            return (!event.text.is_empty()).then(|| (last.at, event.text.clone()));
+            return if event.text.is_empty() { None } else { Some((last.at, event.text.clone())) };
         }
+
+        // The node was still a member when an earlier daemon of this node ended, as in a power cut
+        // of all nodes. That end is the last time at which it was seen.
         let end = after.iter().find(|message| matches!(message.event, Event::Shutdown(_)))?;
         let own = &self.status.node_name;
         let how = if crash(end).is_some() { "crashed or lost power" } else { "stopped" };
         Some((end.at, format!("not seen since {own} {how}")))
     }
 
-    /// What the verdict is made from.
+    /// The input for [`Self::verdict`].
     #[must_use]
     pub fn facts(&self) -> Facts<'_> {
         let Self { status, nodes, paths, managed_services: services, diagnosis, forecast, .. } =
@@ -194,13 +204,13 @@ impl Overview {
         Facts { status, nodes, paths, services, diagnosis, forecast, outages: &self.outages }
     }
 
-    /// How the cluster is.
+    /// Judges whether the cluster is healthy, and which failures it would survive.
     #[must_use]
     pub fn verdict(&self) -> Verdict<'_> {
         Verdict::of(self.facts())
     }
 
-    /// Whether an operator keeps services away from a node.
+    /// Whether an operator has drained the node, so that it runs no services.
     #[must_use]
     pub fn is_drained(&self, node: &NodeStatus) -> bool {
         self.diagnosis.drained.contains(&node.id)
@@ -219,7 +229,7 @@ impl Overview {
             && !self.facts().reports(ProblemCode::NodeSilent, node.id)
     }
 
-    /// The state of a node in the word that people read.
+    /// The state of a node, as the table of nodes shows it.
     pub(crate) fn state_text(&self, node: &NodeStatus) -> &'static str {
         match node.state {
             NodeState::NeverSeen if node.id == self.status.node => "joining",
@@ -244,9 +254,9 @@ impl Overview {
         self.managed_services.iter().map(row).collect()
     }
 
-    /// What uses the cluster: groups of programs, lockspaces, and the ports of this node. Those
-    /// that some members do not have are followed by the nodes that have them. `None` if they are
-    /// unknown.
+    /// Lists what uses the cluster: process groups, lockspaces, and the ports that are bound on
+    /// this node. A group that is not on all members is followed by its nodes. Returns `None` if
+    /// the groups are unknown.
     #[must_use]
     pub fn groups(&self) -> Option<Vec<String>> {
         let members = self.members().count();
@@ -263,6 +273,7 @@ impl Overview {
             let names: Vec<_> = nodes.into_iter().map(|node| name(node, &self.nodes)).collect();
             format!("{label} ({})", some(&names))
         };
+
         // The daemon itself has port 0.
         let ports = self.status.ports_bound.iter().filter(|port| **port != 0);
         let ports = ports.map(|port| format!("port {port} ({})", self.status.node_name));

@@ -1,8 +1,9 @@
 //! The history of a service: where it ran, and each outage with its length and its cause.
 //!
-//! It shows the records of outages, which are the same on all nodes. The time before the first
-//! record is derived from the events, as releases up to 0.5.0 did. Times are in nanoseconds since
-//! 1970.
+//! A history is a sequence of [`Period`]s, and has two sources. First it is derived from the events
+//! that members have logged. Then the cluster's *records of outages*, which are the same on all
+//! nodes, replace the part that they cover. Releases up to 0.5.0 kept no such records. Times are in
+//! nanoseconds since 1970.
 
 #[cfg(test)]
 mod tests;
@@ -19,8 +20,11 @@ use core::{slice, time::Duration};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
-/// The same failure after a shorter run is a repetition.
+/// If a service fails for the same cause after running for less than this, the failure is a
+/// repetition.
 const REPETITION_GAP_MAX: Duration = Duration::from_secs(15 * 60);
+
+const NS_PER_MS: u64 = 1_000_000;
 
 /// What a service was doing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -135,8 +139,8 @@ impl ServiceHistory {
     /// The histories of all services, as far as the node of the overview has recorded them.
     #[must_use]
     pub fn all(overview: &Overview) -> Vec<Self> {
-        let own = slice::from_ref(&overview.status.node);
-        let events = || overview.events.iter().map(|message| (own, message));
+        let recorders = slice::from_ref(&overview.status.node);
+        let events = || overview.events.iter().map(|message| (recorders, message));
         let history = |service| Self::new(service, events()).with_outages(&overview.outages);
         overview.managed_services.iter().map(history).collect()
     }
@@ -147,31 +151,37 @@ impl ServiceHistory {
         Self::new(service, events.iter().map(|event| (event.by.as_slice(), &event.message)))
     }
 
-    /// Replaces everything from the first recorded outage of this service on.
+    /// Replaces the periods from the first recorded outage of this service on with periods that are
+    /// derived from the records. `outages` may include those of other services.
     #[must_use]
     pub fn with_outages(mut self, outages: &[ServiceOutage]) -> Self {
-        let own: Vec<_> = outages.iter().filter(|outage| outage.service == self.service).collect();
-        let Some(first) = own.first() else { return self };
-        // Without quorum, this node has no record of what has happened since it lost that.
+        let records: Vec<_> =
+            outages.iter().filter(|outage| outage.service == self.service).collect();
+        let Some(first) = records.first() else { return self };
+
+        // If this node has no quorum now, its records may be out of date. So the history must still
+        // end with an unknown period, which is added again below.
         let unknown_since = self.periods.last().filter(|last| last.condition == Condition::Unknown);
         let unknown_since = unknown_since.map(|last| last.since);
 
-        // The events have their own, slightly different version of the first outage.
+        // The events describe the first outage too, with slightly different times. Drop that
+        // version.
         self.periods.retain(|period| period.since < first.since);
         self.periods.pop_if(|last| last.condition != Condition::Running);
-        for outage in &own {
+        for outage in &records {
             let condition = match outage.kind {
                 OutageKind::Planned => Condition::Planned,
                 OutageKind::Stopped => Condition::Stopped,
                 OutageKind::Failure => Condition::Down,
             };
             let cause = Some(outage.cause.as_str()).filter(|cause| !cause.is_empty());
-            let node = outage.node.filter(|_| condition != Condition::Stopped);
+            let node = if condition == Condition::Stopped { None } else { outage.node };
             self.begin(outage.since, condition, node, cause);
             if let Some((until, node)) = outage.until.zip(outage.next_node) {
                 self.begin(until, Condition::Running, Some(node), None);
             }
         }
+
         let last_run = self.periods.last().filter(|last| last.condition == Condition::Running);
         if let Some(since) = unknown_since
             && last_run.is_some_and(|run| run.since <= since)
@@ -180,19 +190,21 @@ impl ServiceHistory {
         }
 
         for period in self.periods.iter_mut().filter(|period| period.node.is_some()) {
-            let record = own.iter().rfind(|outage| outage.node == period.node);
+            let record = records.iter().rfind(|outage| outage.node == period.node);
             period.recorded_name = record.map(|outage| outage.node_name.clone());
         }
         self
     }
 
-    /// The periods, without the repetitions of a failure. Each comes with the number of times that
-    /// it has been repeated, with only short runs between.
+    /// The periods, with repeated failures folded into the first one. Each period comes with the
+    /// number of its repetitions. The short runs between the repetitions are left out.
     #[must_use]
     pub fn folded(&self) -> Vec<(&Period, usize)> {
         let mut folded: Vec<(&Period, usize)> = Vec::new();
         for period in &self.periods {
             match folded.as_mut_slice() {
+                // The list ends with a failure and a short run, and `period` is the same failure
+                // again.
                 [.., (first, repetitions), (run, _)]
                     if period.condition == Condition::Down
                         && period.until.is_some()
@@ -209,12 +221,14 @@ impl ServiceHistory {
         folded
     }
 
+    /// Derives a history from events, each of which comes with the nodes that recorded it.
     fn new<'a>(
         service: &ServiceStatus,
         events: impl Iterator<Item = (&'a [NodeId], &'a EventMessage)>,
     ) -> Self {
         let mut history = Self { service: service.name.clone(), periods: Vec::new() };
-        // The nodes that would record a change of the service.
+        // The nodes that run with quorum, and so would record a change of the service. While there
+        // is none, the condition of the service is unknown.
         let mut observers = BTreeSet::<NodeId>::new();
         for (recorders, EventMessage { at, event, .. }) in events {
             match event {
@@ -235,8 +249,9 @@ impl ServiceHistory {
                 _ => {}
             }
         }
+
         if !observers.is_empty() && service.state != ServiceState::Unknown {
-            // Quorum has returned without an event, so the service has not changed.
+            // If quorum has returned and no event of the service has followed, nothing has changed.
             history.close_gap();
         }
         history
@@ -253,18 +268,20 @@ impl ServiceHistory {
     }
 
     fn on_interruption(&mut self, at: u64, event: &InterruptionEvent) {
-        // The event accounts for the time in which its recorder had no quorum.
+        // The event says when the service really failed, so it covers a time without quorum too.
         self.close_gap();
         let was_running =
             |last: &Period| last.condition == Condition::Running && last.node == Some(event.node);
-        // Otherwise another member has recorded the same interruption earlier.
+        // If the service is not running there, another member has recorded this interruption
+        // already.
         if self.periods.last().is_none_or(was_running) {
-            let since = at.saturating_sub(event.unnoticed_ms.saturating_mul(1_000_000));
+            let since = at.saturating_sub(event.unnoticed_ms.saturating_mul(NS_PER_MS));
             let condition = if event.is_planned { Condition::Planned } else { Condition::Down };
             self.begin(since, condition, Some(event.node), Some(&event.cause));
         }
     }
 
+    /// Ends the last period and begins a new one, unless the condition and the node are unchanged.
     fn begin(&mut self, at: u64, condition: Condition, node: Option<NodeId>, cause: Option<&str>) {
         let mut since = at;
         if let Some(last) = self.periods.last_mut() {
@@ -303,13 +320,15 @@ impl ServiceHistory {
     /// The outages that ended on another node, oldest first.
     pub fn failovers(&self, nodes: &[NodeStatus]) -> impl Iterator<Item = Failover> {
         self.periods.iter().zip(self.periods.iter().skip(1)).filter_map(|(outage, next)| {
-            let (from, to) = (outage.node_name(nodes)?, next.node_name(nodes)?);
             let has_recovered =
                 outage.condition == Condition::Down && next.condition == Condition::Running;
-            (has_recovered && outage.node != next.node).then(|| Failover {
+            if !has_recovered || outage.node == next.node {
+                return None;
+            }
+            Some(Failover {
                 service: self.service.clone(),
-                from,
-                to,
+                from: outage.node_name(nodes)?,
+                to: next.node_name(nodes)?,
                 at: next.since,
                 outage: outage.length().unwrap_or_default(),
                 cause: outage.cause.clone().unwrap_or_default(),

@@ -1,4 +1,7 @@
-//! The services of the configuration: where they run, or why nowhere.
+//! Describes each configured service: where it runs, or why it does not.
+//!
+//! A service runs on the node that holds its cluster lock. A *standby* is a node that waits for
+//! that lock, and so would take the service over.
 
 use crate::copies::CopyRow;
 use cman_client::{
@@ -18,10 +21,8 @@ use cman_verdict::{
 };
 use serde::Serialize;
 
-/// The services and their forecast, which is empty for a daemon up to release 0.4.0.
-///
-/// # Errors
-/// Fails when the daemon does not answer.
+/// Asks the daemon for the services, and for its forecast of what will happen to them. The forecast
+/// is empty for a daemon up to release 0.4.0.
 pub fn read(daemon: &mut Connection) -> Result<(Vec<ServiceStatus>, Forecast), Error> {
     Ok(match daemon.assessment()? {
         Some(assessment) => (assessment.services, assessment.forecast),
@@ -29,8 +30,9 @@ pub fn read(daemon: &mut Connection) -> Result<(Vec<ServiceStatus>, Forecast), E
     })
 }
 
-/// Whether the verdict counts on a standby to take a running service over. A node may be waiting
-/// for the lock of a service although it could not start it.
+/// Whether a standby could really take a running service over. A node may be waiting for the lock
+/// although it could not start the service, and the diagnosis does not list such a node as a
+/// candidate.
 pub(crate) fn is_dependable(standby: NodeId, service: &str, diagnosis: &Diagnosis) -> bool {
     let places = diagnosis.redundancy.services.iter().find(|places| places.name == service);
     places.is_none_or(|places| places.holder.is_none() || places.candidates.contains(&standby))
@@ -49,7 +51,7 @@ pub fn failed_starts(service: &str, diagnosis: &Diagnosis) -> impl Iterator<Item
 pub struct ServiceRow {
     /// Its name.
     pub name: String,
-    /// The word of its [`ServiceState`].
+    /// The name of its [`ServiceState`].
     pub state: &'static str,
     /// The node that holds its lock.
     pub node: Option<String>,
@@ -82,7 +84,7 @@ impl ServiceRow {
             reason: Some(one_line(&service.reason)).filter(|reason| !reason.is_empty()),
             standby: service.standby.iter().map(|node| name(*node, nodes)).collect(),
             obstacles: obstacles
-                .map(|it| format!("{}: {}", name(it.node, nodes), it.text))
+                .map(|obstacle| format!("{}: {}", name(obstacle.node, nodes), obstacle.text))
                 .collect(),
             copies: Vec::new(),
             outlook: Outlook::default(),
@@ -127,8 +129,8 @@ impl ServiceRow {
         }
     }
 
-    /// The last column of a table: the reason, or else what the service consists of, and where it
-    /// could go.
+    /// The last column of a table: why the service does not run, or else its resources and
+    /// standbys.
     #[must_use]
     pub fn details(&self) -> String {
         let resources = self.resources.join(", ");

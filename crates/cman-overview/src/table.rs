@@ -8,8 +8,11 @@ pub fn lines<const COLUMNS: usize>(
     let rows: Vec<_> = [titles.map(str::to_owned)].into_iter().chain(rows).collect();
     let mut widths = [0; COLUMNS];
     for row in &rows {
-        widths.iter_mut().zip(row).for_each(|(it, cell)| *it = cell.chars().count().max(*it));
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.chars().count().max(*width);
+        }
     }
+
     let line = |row: &[String; COLUMNS]| {
         let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}  "));
         cells.collect::<String>().trim_end().to_owned()
@@ -17,7 +20,7 @@ pub fn lines<const COLUMNS: usize>(
     rows.iter().map(line).collect()
 }
 
-/// The same as one text.
+/// Like [`lines`], but joined into one text that ends with a newline.
 pub fn text<const COLUMNS: usize>(
     titles: [&str; COLUMNS],
     rows: impl IntoIterator<Item = [String; COLUMNS]>,

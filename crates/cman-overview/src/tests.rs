@@ -1,4 +1,5 @@
-//! The words of the overview.
+//! Tests of the texts that an overview derives from a daemon's status and events, and the fixtures
+//! that other tests share.
 
 mod verdicts;
 
@@ -20,17 +21,20 @@ fn id(id: u32) -> NodeId {
     NodeId::new(id).unwrap()
 }
 
-/// What n1 of three nodes knows, of which the last ones have this state.
+/// The overview of n1 in a cluster of three nodes. The last `absent` nodes have `state`, and the
+/// others are members.
 fn overview(absent: u32, state: NodeState) -> Overview {
     let node = |number: u32| NodeStatus {
         state: if number + absent > 3 { state } else { NodeState::Member },
         ..member_node(id(number), &format!("n{number}"))
     };
     let mut status = member_status(id(1));
-    (status.quorum.votes, status.quorum.quorate) = (3 - absent, absent < 2);
+    status.quorum.votes = 3 - absent;
+    status.quorum.quorate = absent < 2;
     of_older_daemon(status, (1..=3).map(node).collect())
 }
 
+/// The overview from a daemon that sends no diagnosis, so that it is derived from the status.
 pub(crate) fn of_older_daemon(mut status: StatusReply, nodes: Vec<NodeStatus>) -> Overview {
     Overview {
         diagnosis: older_daemons::adapt(&mut status, &nodes, &[]),
@@ -52,22 +56,28 @@ fn events<const N: usize>(events: [(u64, Event); N]) -> Vec<EventMessage> {
     events.map(|(at, event)| EventMessage { at: at * SECOND, monotonic_ns: 0, event }).into()
 }
 
-fn end(text: &str) -> Event {
+fn shutdown(text: &str) -> Event {
     Event::Shutdown(ShutdownEvent { text: text.to_owned() })
 }
 
 #[test]
 fn the_sentences_of_an_older_daemon_give_a_verdict() {
+    // The summary when `absent` nodes are down, and the cluster has `votes` votes.
     let with_alarm = |absent, votes, alarm: Option<&str>| {
         let Overview { mut status, nodes, .. } = overview(absent, NodeState::Dead);
-        (status.quorum.votes, status.alarms) = (votes, Vec::from_iter(alarm.map(String::from)));
+        status.quorum.votes = votes;
+        status.alarms = Vec::from_iter(alarm.map(String::from));
         of_older_daemon(status, nodes).verdict().summary()
     };
+
     assert_eq!(with_alarm(0, 3, None), "HEALTHY: alpha: All 3 nodes are up. One node may fail.");
     assert!(with_alarm(0, 3, Some("link 1 is down")).contains("are up, but there is a problem"));
     assert!(with_alarm(0, 3, Some(RESET_ALARM)).starts_with("RESETTING"));
+
     let degraded = "DEGRADED: alpha: n3 is down. One more failure stops the cluster.";
     assert_eq!(with_alarm(1, 2, None), degraded);
+
+    // Two members with three votes means that a witness votes. It counts unless an alarm names it.
     assert!(with_alarm(1, 3, None).ends_with("One more node may fail."));
     assert_eq!(with_alarm(1, 3, Some("n2 does not ask the witness")), degraded);
 }
@@ -75,28 +85,38 @@ fn the_sentences_of_an_older_daemon_give_a_verdict() {
 #[test]
 fn a_node_that_stays_absent_after_a_power_cut_has_no_earlier_reason() {
     let change = |change, text: &str| {
-        let (node, state, reason) = (id(3), NodeState::Dead, String::new());
-        Event::Node(NodeEvent { node, state, change, reason, text: text.to_owned() })
+        Event::Node(NodeEvent {
+            node: id(3),
+            state: NodeState::Dead,
+            change,
+            reason: String::new(),
+            text: text.to_owned(),
+        })
     };
     let mut overview = overview(1, NodeState::NeverSeen);
     overview.events = events([
         (1, change(NodeChange::Left, "at its own request")),
         (2, change(NodeChange::Returned, "")),
-        (3, end(ShutdownEvent::UNRECORDED)),
-        (4, end("this node has left the cluster")),
+        (3, shutdown(ShutdownEvent::UNRECORDED)),
+        (4, shutdown("this node has left the cluster")),
     ]);
+
     let since = |overview: &Overview| overview.since(&overview.nodes[2]);
     let reason = "not seen since n1 crashed or lost power".to_owned();
     assert_eq!(since(&overview), (Some(3 * SECOND), Some(reason)));
+
+    // A crash is dated to within a minute.
     let [from, to] = [3, 63].map(|at| crate::time::of_day(at * SECOND));
     let crash = format!(" n1 crashed or lost power between {from} and {to}");
     assert!(overview.last_events()[2].ends_with(&crash), "{:?}", overview.last_events());
+
+    // If n3 had not returned before the power cut, the reason for its leave would still apply.
     overview.events.remove(1);
     assert_eq!(since(&overview), (Some(SECOND), Some("at its own request".to_owned())));
 }
 
 #[test]
-fn a_recount_is_left_out_if_quorum_follows_at_once_but_a_loss_is_not() {
+fn a_short_wait_for_quorum_is_hidden_but_a_short_loss_is_shown() {
     let quorum = |quorate, text: &str| {
         let text = text.to_owned();
         Event::Quorum(QuorumEvent { quorate, votes: 2, expected_votes: 3, needed: 2, text })
@@ -109,6 +129,7 @@ fn a_recount_is_left_out_if_quorum_follows_at_once_but_a_loss_is_not() {
         (20, quorum(false, "lost")),
         (21, quorum(true, "regained")),
     ]);
+
     let lines = overview.last_events();
     let words: Vec<_> = lines.iter().filter_map(|line| line.rsplit(' ').next()).collect();
     assert_eq!(words, ["lasting", "gained", "lost", "regained"]);

@@ -1,4 +1,4 @@
-//! Times, given in nanoseconds since 1970.
+//! Formats times that are given in nanoseconds since 1970.
 
 use jiff::{Timestamp, tz::TimeZone};
 
@@ -35,7 +35,7 @@ fn local_as(unix_ns: u64, format: &str) -> String {
     timestamp(unix_ns).to_zoned(TimeZone::system()).strftime(format).to_string()
 }
 
-/// The largest 64-bit value is before the year 2555, which is valid.
+/// The conversion cannot fail: the largest `u64` is in the year 2554, which a `Timestamp` can hold.
 fn timestamp(unix_ns: u64) -> Timestamp {
     Timestamp::from_nanosecond(i128::from(unix_ns)).unwrap_or(Timestamp::MAX)
 }

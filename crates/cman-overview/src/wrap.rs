@@ -17,18 +17,22 @@ pub(crate) fn wrap(text: &str, columns: usize, indent: usize) -> Vec<String> {
 /// The offset of the space at which the first line ends; `None` if the text stays on one line.
 fn line_end(text: &str, columns: usize, indent: usize) -> Option<usize> {
     let (limit, _) = text.char_indices().nth(columns)?;
+
     let mut is_in_command = false;
     let mut spaces = Vec::new();
     for (at, character) in text.char_indices() {
         match character {
+            // A backtick begins a command only if another one follows to end it.
             '`' => is_in_command = !is_in_command && text[at + 1..].contains('`'),
             ' ' if !is_in_command && at > indent => spaces.push(at),
             _ => {}
         }
     }
+
+    // Break after the strongest punctuation, unless that would fill less than a third of the line.
     let (fitting, beyond) = spaces.split_at(spaces.partition_point(|at| *at <= limit));
-    let last_after = |marks: &[char]| {
-        fitting.iter().rfind(|at| **at > limit / 3 && text[..**at].ends_with(marks))
+    let last_after = |punctuation: &[char]| {
+        fitting.iter().rfind(|at| **at > limit / 3 && text[..**at].ends_with(punctuation))
     };
     let pause = last_after(&['.', '?']).or(last_after(&[';'])).or(last_after(&[':', ',']));
     pause.or(fitting.last()).or(beyond.first()).copied()

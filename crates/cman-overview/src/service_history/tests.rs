@@ -1,4 +1,4 @@
-//! Histories from the events of one member and of several.
+//! Tests of how the history of the service `db` is derived from events and from records of outages.
 
 use super::*;
 use cman_client::{
@@ -6,22 +6,38 @@ use cman_client::{
     ipc::{event::QuorumEvent, outages::Sight},
 };
 
+const SECOND: u64 = 1_000_000_000;
+
 fn id(id: u32) -> NodeId {
     NodeId::new(id).unwrap()
 }
 
-fn change(state: ServiceState, node: u32) -> Event {
-    let (service, text) = ("db".to_owned(), "no node can run it".to_owned());
-    Event::Service(ServiceEvent { service, state, node: NodeId::new(node), previous: None, text })
+fn change(state: ServiceState, node: Option<NodeId>) -> Event {
+    let text = "no node can run it".to_owned();
+    Event::Service(ServiceEvent { service: "db".to_owned(), state, node, previous: None, text })
 }
 
 fn runs_on(node: u32) -> Event {
-    change(ServiceState::Running, node)
+    change(ServiceState::Running, Some(id(node)))
 }
 
-fn interrupted(node: u32, is_planned: bool, unnoticed_ms: u64) -> Event {
-    let (service, node, cause) = ("db".to_owned(), id(node), "why".to_owned());
-    Event::Interruption(InterruptionEvent { service, node, unnoticed_ms, is_planned, cause })
+fn interruption(node: u32) -> InterruptionEvent {
+    InterruptionEvent {
+        service: "db".to_owned(),
+        node: id(node),
+        unnoticed_ms: 0,
+        is_planned: false,
+        cause: "why".to_owned(),
+    }
+}
+
+/// The service has failed on `node`, `unnoticed_ms` before this event.
+fn failed_on(node: u32, unnoticed_ms: u64) -> Event {
+    Event::Interruption(InterruptionEvent { unnoticed_ms, ..interruption(node) })
+}
+
+fn moved_from(node: u32) -> Event {
+    Event::Interruption(InterruptionEvent { is_planned: true, ..interruption(node) })
 }
 
 fn quorum(quorate: bool) -> Event {
@@ -29,7 +45,8 @@ fn quorum(quorate: bool) -> Event {
     Event::Quorum(QuorumEvent { quorate, votes: 2, expected_votes: 3, needed: 2, text })
 }
 
-/// The periods, followed by the failovers. Each event has its second and its recorder.
+/// Describes the periods of the history, followed by its failovers. Each event is given with its
+/// time in seconds and the node that recorded it.
 fn lines<const N: usize>(events: [(u64, u32, Event); N]) -> Vec<String> {
     let service = ServiceStatus {
         name: "db".to_owned(),
@@ -42,7 +59,7 @@ fn lines<const N: usize>(events: [(u64, u32, Event); N]) -> Vec<String> {
     };
     let events = events.map(|(second, recorder, event)| Recorded {
         by: vec![id(recorder)],
-        message: EventMessage { at: second * 1_000_000_000, monotonic_ns: 0, event },
+        message: EventMessage { at: second * SECOND, monotonic_ns: 0, event },
     });
     let history = ServiceHistory::of_members(&service, &events);
     let nodes = [1, 2].map(|node| member_node(id(node), &format!("n{node}")));
@@ -56,8 +73,8 @@ fn an_outage_counts_from_the_failure_even_if_the_survivor_lost_quorum() {
         (0, 2, runs_on(1)),
         (9, 2, quorum(false)),
         (10, 2, quorum(true)),
-        (10, 2, interrupted(1, false, 1900)),
-        (11, 2, change(ServiceState::Down, 0)),
+        (10, 2, failed_on(1, 1900)),
+        (11, 2, change(ServiceState::Down, None)),
         (18, 2, runs_on(2)),
     ]);
     assert_eq!(lines[..3], ["ran on n1 for 8.1 s", "down for 9.9 s: why", "running on n2"]);
@@ -67,10 +84,11 @@ fn an_outage_counts_from_the_failure_even_if_the_survivor_lost_quorum() {
 #[test]
 fn neither_a_move_nor_a_restart_in_place_is_a_failover() {
     let lines = lines([
-        (0, 2, interrupted(1, true, 0)),
+        (0, 2, moved_from(1)),
         (1, 2, runs_on(2)),
-        (2, 1, interrupted(1, true, 0)),
-        (5, 2, interrupted(2, false, 0)),
+        // Node 1 records the same move late, which must not begin another period.
+        (2, 1, moved_from(1)),
+        (5, 2, failed_on(2, 0)),
         (7, 2, runs_on(2)),
     ]);
     assert_eq!(lines[..2], ["planned downtime for 1 s: why", "ran on n2 for 4 s"]);
@@ -81,8 +99,10 @@ fn neither_a_move_nor_a_restart_in_place_is_a_failover() {
 fn there_is_a_gap_only_while_no_recorder_has_quorum() {
     let cut_off = lines([(0, 1, runs_on(2)), (5, 1, quorum(false)), (9, 1, runs_on(2))]);
     assert_eq!(cut_off, ["ran on n2 for 5 s", "not recorded for 4 s", "running on n2"]);
+
     let watched = lines([(0, 1, runs_on(2)), (0, 2, runs_on(2)), (5, 1, quorum(false))]);
     assert_eq!(watched, ["running on n2"]);
+
     let unchanged = lines([(0, 1, runs_on(2)), (5, 1, quorum(false)), (6, 1, quorum(true))]);
     assert_eq!(unchanged, ["running on n2"]);
 }
@@ -93,8 +113,8 @@ fn failover_from_n1() -> ServiceOutage {
         service: "db".to_owned(),
         number: 1,
         kind: OutageKind::Failure,
-        since: 1_000_000_000,
-        until: Some(3_000_000_000),
+        since: SECOND,
+        until: Some(3 * SECOND),
         node: Some(id(1)),
         node_name: "n1".to_owned(),
         next_node: Some(id(2)),
@@ -108,7 +128,7 @@ fn failover_from_n1() -> ServiceOutage {
 fn a_node_without_quorum_does_not_claim_that_the_last_run_goes_on() {
     let mut history = ServiceHistory { service: "db".to_owned(), periods: Vec::new() };
     history.begin(0, Condition::Running, Some(id(1)), None);
-    history.begin(9_000_000_000, Condition::Unknown, None, None);
+    history.begin(9 * SECOND, Condition::Unknown, None, None);
     let history = history.with_outages(&[failover_from_n1()]);
 
     let nodes = [member_node(id(2), "n2")];
@@ -121,6 +141,8 @@ fn a_node_that_was_replaced_keeps_its_name_in_the_past() {
     let mut history = ServiceHistory { service: "db".to_owned(), periods: Vec::new() };
     history.begin(0, Condition::Running, Some(id(1)), None);
     let history = history.with_outages(&[failover_from_n1()]);
+
+    // Node 1 is no longer configured. Its replacement has the same name and another id.
     let nodes = [member_node(id(2), "n2"), member_node(id(3), "n1")];
     assert_eq!(history.periods[0].describe(&nodes), "ran on n1 for 1 s");
     let failover = history.failovers(&nodes).next().unwrap();

@@ -1,4 +1,9 @@
-//! Verdicts about clusters with a service.
+//! Tests of the *verdict*: the judgement of `cman status` on whether the cluster is healthy, and
+//! which failures it would survive.
+//!
+//! Most tests use three nodes and the service `web`, which runs on n1 and needs fencing. Its
+//! *standby*, the node that would take over, is n2. A node that an operator has *drained* runs no
+//! services. An *obstacle* is the reason why a node cannot run a service.
 
 use super::{id, overview};
 use crate::{Health, Overview, json::Json, output::text};
@@ -15,11 +20,24 @@ use cman_verdict::planned;
 use core::time::Duration;
 use serde_json::{Value, json};
 
+/// A fence method, for the configuration of a node.
 const METHOD: &str = "<fence><method><device name='d'/></method></fence>";
 
-/// Three members, of which n1 runs the fenced service `web`. The arguments are parts of the file:
-/// the nodes of the service, and what follows the id of n2.
-fn with_web(nodes: &str, of_n2: &str) -> Overview {
+/// How n2 is configured.
+#[derive(Clone, Copy)]
+enum N2 {
+    Normal,
+    Drained,
+    WithoutFenceMethod,
+}
+
+/// Three members, of which n1 runs `web`. `nodes` lists where the service may run.
+fn with_web(nodes: &str, n2: N2) -> Overview {
+    let of_n2 = match n2 {
+        N2::Normal => format!(">{METHOD}"),
+        N2::Drained => format!("drained='1'>{METHOD}"),
+        N2::WithoutFenceMethod => ">".to_owned(),
+    };
     let text = format!(
         "<cluster name='alpha' config_version='1' feature_level='2'><fence_daemon automatic='1'/>
          <clusternodes><clusternode name='n1' nodeid='1'>{METHOD}</clusternode>
@@ -29,11 +47,15 @@ fn with_web(nodes: &str, of_n2: &str) -> Overview {
          <services><service name='web' unit='web' nodes='{nodes}'/></services></cluster>"
     );
     let parsed = cman_config::parse("cluster.conf", text.as_bytes()).unwrap();
-    let (config, members) = (&parsed.config, (1..=3).map(id).collect::<NodeSet>());
+    let config = &parsed.config;
+
+    let members: NodeSet = (1..=3).map(id).collect();
     let majority = Majority::new(2, members.iter().map(|node| (node, 1)));
     let mut facts = planned::redundancy(config, &parsed.fencing, &members, &[majority], 0);
     facts.services[0].holder = Some(id(1));
-    let (mut overview, n2) = (overview(0, NodeState::Dead), &config.nodes[1]);
+
+    let mut overview = overview(0, NodeState::Dead);
+    let n2 = &config.nodes[1];
     let obstacle = config.services[0].obstacle(n2, &parsed.fencing).map(String::from);
     let obstacle =
         obstacle.map(|text| ServiceObstacle { node: n2.id, text, is_intended: n2.drained });
@@ -46,17 +68,19 @@ fn with_web(nodes: &str, of_n2: &str) -> Overview {
         standby: facts.services[0].candidates[1..].to_vec(),
         obstacles: obstacle.into_iter().collect(),
     });
-    overview.diagnosis.drained.extend(n2.drained.then_some(n2.id));
+    if n2.drained {
+        overview.diagnosis.drained.extend([n2.id]);
+    }
     overview.diagnosis.redundancy = facts;
     overview
 }
 
 fn healthy() -> Overview {
-    with_web("n1,n2", &format!(">{METHOD}"))
+    with_web("n1,n2", N2::Normal)
 }
 
 fn drained() -> Overview {
-    with_web("n1,n2", &format!("drained='1'>{METHOD}"))
+    with_web("n1,n2", N2::Drained)
 }
 
 fn json_of(overview: &Overview) -> Value {
@@ -69,36 +93,39 @@ fn no_node_may_fail_while_a_service_has_no_standby() {
         healthy().verdict().summary(),
         "HEALTHY: alpha: All 3 nodes are up. One node may fail."
     );
-    for overview in [drained(), with_web("n1,*", ">")] {
+
+    for overview in [drained(), with_web("n1,*", N2::WithoutFenceMethod)] {
         let verdict = overview.verdict();
         assert_eq!((verdict.health, verdict.may_fail), (Health::Warning, 0));
         assert!(verdict.summary().ends_with("A failure of n1 stops web."), "{}", verdict.summary());
-        assert!(verdict.problems.iter().any(|it| it.code == ProblemCode::NoStandby));
+        assert!(verdict.problems.iter().any(|problem| problem.code == ProblemCode::NoStandby));
     }
 }
 
 #[test]
 fn a_service_that_names_one_node_is_no_problem() {
-    let overview = with_web("n1", &format!(">{METHOD}"));
+    let overview = with_web("n1", N2::Normal);
     let summary = "HEALTHY: alpha: All 3 nodes are up. A failure of n1 stops web.";
     assert_eq!(overview.verdict().summary(), summary);
 }
 
 #[test]
-fn no_node_may_fail_that_would_not_be_fenced() {
-    let without = |fenceable, fencers: &[u32]| {
+fn the_verdict_warns_of_a_node_that_cannot_be_fenced() {
+    // The explanation if the node `unfenceable` cannot be fenced, and `non_fencers` cannot fence.
+    let explain = |unfenceable, non_fencers: &[u32]| {
         let mut overview = healthy();
         let facts = &mut overview.diagnosis.redundancy;
-        facts.fenceable.retain(|node| node.get() != fenceable);
-        facts.fencers.retain(|node| !fencers.contains(&node.get()));
+        facts.fenceable.retain(|node| node.get() != unfenceable);
+        facts.fencers.retain(|node| !non_fencers.contains(&node.get()));
         overview.verdict().explanation()
     };
     assert!(
-        without(1, &[]).ends_with("a problem. A failure of n1 stops web, and n1 cannot be fenced.")
+        explain(1, &[]).ends_with("a problem. A failure of n1 stops web, and n1 cannot be fenced.")
     );
-    assert!(without(2, &[]).ends_with("n2 needs an operator, because n2 cannot be fenced."));
-    assert!(without(3, &[2]).ends_with("One node may fail."));
-    assert!(without(3, &[2, 3]).ends_with("n1 cannot be fenced."));
+    assert!(explain(2, &[]).ends_with("n2 needs an operator, because n2 cannot be fenced."));
+    // n3 only votes, so it never needs fencing. But some node must be able to fence n1.
+    assert!(explain(3, &[2]).ends_with("One node may fail."));
+    assert!(explain(3, &[2, 3]).ends_with("n1 cannot be fenced."));
 }
 
 #[test]
@@ -110,7 +137,8 @@ fn a_service_that_should_run_and_does_not_is_critical() {
     ] {
         let mut overview = healthy();
         overview.diagnosis.problems.push(Problem::new(ProblemCode::NoRealtime, "slow"));
-        (overview.managed_services[0].state, overview.managed_services[0].node) = (state, None);
+        overview.managed_services[0].state = state;
+        overview.managed_services[0].node = None;
         let verdict = overview.verdict();
         assert_eq!(verdict.health, health);
         if health == Health::Critical {
@@ -139,7 +167,7 @@ fn an_unhealthy_service_that_counts_as_down_keeps_its_other_alarms() {
 }
 
 #[test]
-fn a_start_after_a_failure_is_critical_and_names_it() {
+fn a_start_after_a_failure_is_critical_and_names_the_failure() {
     let mut overview = drained();
     overview.managed_services[0].state = ServiceState::Starting;
     assert_eq!(overview.verdict().health, Health::Warning);
@@ -150,10 +178,11 @@ fn a_start_after_a_failure_is_critical_and_names_it() {
 }
 
 #[test]
-fn a_service_whose_last_node_is_drained_names_the_command() {
+fn a_service_whose_last_node_is_drained_advises_to_resume_that_node() {
     let mut overview = drained();
     let web = &mut overview.managed_services[0];
-    (web.state, web.node) = (ServiceState::Down, None);
+    web.state = ServiceState::Down;
+    web.node = None;
     assert_eq!(overview.verdict().problems[0].command.as_deref(), Some("cman node resume n2"));
 }
 
@@ -161,8 +190,10 @@ fn a_service_whose_last_node_is_drained_names_the_command() {
 fn the_headline_without_quorum_names_the_cause_and_the_command() {
     let mut alone = overview(2, NodeState::NeverSeen);
     assert!(alone.verdict().summary().starts_with("NO QUORUM: alpha: n1 has found no other node"));
+
     alone.diagnosis.problems.push(Problem::new(ProblemCode::WitnessDenied, "403").on(id(1)));
-    (alone.diagnosis.fenced, alone.status.quorum.why) = (vec![id(2)], "1 vote".to_owned());
+    alone.diagnosis.fenced = vec![id(2)];
+    alone.status.quorum.why = "1 vote".to_owned();
     let verdict = alone.verdict();
     assert_eq!(
         verdict.explanation(),
@@ -189,6 +220,7 @@ fn standbys_drained_nodes_and_the_witness_are_visible() {
     ] {
         assert!(text.contains(part), "{text}");
     }
+
     let problem = json!({
         "code": "no-standby", "severity": "warning", "node": "n1", "service": "web",
         "text": "service web has no standby: n2 is drained; when it is ready, run \
@@ -203,14 +235,16 @@ fn standbys_drained_nodes_and_the_witness_are_visible() {
 fn the_json_has_all_fields_of_release_0_3_0() {
     let mut overview = drained();
     overview.releases =
-        [1, 2].map(|it| NodeRelease { node: id(it), release: it.to_string() }).into();
+        [1, 2].map(|node| NodeRelease { node: id(node), release: node.to_string() }).into();
     let json = json_of(&overview);
     for (object, fields) in [
         (&json, "schema cluster health summary reason quorate may_fail services troubles events"),
         (&json["nodes"][0], "id name state state_text since reason release"),
         (&json["managed_services"][0], "name state node resources reason standby obstacles"),
     ] {
-        fields.split(' ').for_each(|it| assert!(object.get(it).is_some(), "{it}: {object}"));
+        for field in fields.split(' ') {
+            assert!(object.get(field).is_some(), "{field}: {object}");
+        }
     }
     assert!(json["troubles"][0].is_string() && json["nodes"][1]["state"] == "member");
 }
@@ -223,14 +257,15 @@ fn the_manual_has_a_heading_for_each_code() {
         (code, if rest.starts_with("**Critical.**") { "critical" } else { "warning" })
     };
     let mut listed: Vec<_> = manual.split("\n### ").skip(1).map(entry).collect();
+
     let mut codes: Vec<_> =
-        ProblemCode::ALL.iter().map(|it| (it.name(), it.severity().name())).collect();
+        ProblemCode::ALL.iter().map(|code| (code.name(), code.severity().name())).collect();
     listed.sort_unstable();
     codes.sort_unstable();
     assert_eq!(listed, codes);
 }
 
-/// MT-04
+/// A maintenance must be visible, but must not hide a failure (MT-04).
 #[test]
 fn a_maintenance_is_the_headline_unless_there_is_a_real_problem() {
     let mut overview = healthy();
@@ -271,6 +306,7 @@ fn down(reason: &str, outlook: Outlook, failures: Vec<ServiceFailure>) -> Overvi
 fn a_failover_has_its_time_in_the_text_and_in_the_json() {
     let outlook = Outlook::EndsWithin(Duration::from_millis(6200));
     let overview = down("n1 must be fenced first", outlook, Vec::new());
+
     let promise = "n1 must be fenced first. It will start on n2 within 7 s. No action is needed";
     assert!(overview.verdict().line().ends_with(promise));
     assert_eq!(overview.service_rows()[0].details(), promise);
@@ -285,7 +321,8 @@ fn a_failover_has_its_time_in_the_text_and_in_the_json() {
     assert!(text.lines().nth(2).unwrap().starts_with("  SERVICE"), "{text}");
 }
 
-/// DR-09
+/// A DRBD copy that is catching up also leaves the service without a standby. The operator should
+/// see one problem, not two (DR-09).
 #[test]
 fn a_resynchronization_is_one_problem_that_shows_its_progress_and_needs_no_action() {
     let mut overview = healthy();
@@ -305,10 +342,9 @@ fn a_resynchronization_is_one_problem_that_shows_its_progress_and_needs_no_actio
             ..DataCopy::unknown(id(2))
         },
     ];
-    let (name, outlook) = ("web".to_owned(), Outlook::default());
     overview.forecast.services.push(ServiceForecast {
-        name,
-        outlook,
+        name: "web".to_owned(),
+        outlook: Outlook::default(),
         failures: Vec::new(),
         copies,
     });
@@ -320,7 +356,8 @@ fn a_resynchronization_is_one_problem_that_shows_its_progress_and_needs_no_actio
     assert_eq!(json["problems"][0]["ends_by_itself"], true);
     assert_eq!(json["managed_services"][0]["copies"][1]["synced_percent"], 42);
 
-    // Without a state of the copy, its alarm cannot give the reason, so the obstacle has to.
+    // If the state of the copy is unknown, its alarm explains nothing. The obstacle must then be
+    // shown.
     overview.forecast.services[0].copies[1] = DataCopy::unknown(id(2));
     overview.managed_services[0].obstacles[0].text = "`drbdadm up r0` has failed".to_owned();
     assert!(json_of(&overview)["problems"].to_string().contains("`drbdadm up r0` has failed"));
@@ -333,6 +370,7 @@ fn a_unit_that_starts_nowhere_needs_attention_and_shows_its_log() {
     let mut overview = down("no node can run it", Outlook::NeedsAttention, vec![failure]);
     overview.managed_services[0].standby.clear();
     let text = text(&overview, None);
+
     assert!(text.contains("cman will try again within 8 s."), "{text}");
     assert!(text.contains("This needs your attention.\n    log on n2: disk full\n"), "{text}");
 }
