@@ -1,4 +1,7 @@
-//! The options of the commands. Those that all command lines spell alike are declared here, too.
+//! The options of the commands in [`super::commands`].
+//!
+//! The programs `cman` and `cman_tool` have different command lines, and both convert them into
+//! these types. Options that are spelled the same in both are declared here with Clap.
 
 use crate::ui::duration;
 use clap::Args;
@@ -25,17 +28,23 @@ pub(crate) enum Goal {
     Together,
     /// This node is a member and has quorum.
     Quorum,
-    /// This node has quorum, and no fencing is open.
+    /// This node has quorum, and no lost node is waiting to be fenced.
     Fenced,
 }
 
 impl Goal {
     /// The strictest goal that the switches of a command line select.
     pub(crate) fn of(membership: bool, quorum: bool) -> Option<Self> {
-        quorum.then_some(Self::Quorum).or(membership.then_some(Self::Membership))
+        if quorum {
+            Some(Self::Quorum)
+        } else if membership {
+            Some(Self::Membership)
+        } else {
+            None
+        }
     }
 
-    /// The same for a command that always waits.
+    /// The goal of the command `wait`, which waits at least for membership.
     pub(crate) const fn of_wait(quorum: bool, fenced: bool) -> Self {
         match (fenced, quorum) {
             (true, _) => Self::Fenced,
@@ -45,7 +54,7 @@ impl Goal {
     }
 }
 
-/// The files of a daemon, unless they are the usual ones.
+/// The paths of a daemon's files. `None` stands for the default.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct DaemonFiles {
     pub(crate) config: Option<PathBuf>,
@@ -62,6 +71,7 @@ impl DaemonFiles {
         self.state_dir.as_deref().unwrap_or(STATE_DIR.as_ref())
     }
 
+    /// The key file: the one from the command line, else the one from `config`, else the default.
     pub(crate) fn key<'a>(&'a self, config: Option<&'a Config>) -> &'a Path {
         self.keyfile.as_deref().or_else(|| config?.keyfile.as_deref()).unwrap_or(KEY_FILE.as_ref())
     }
@@ -70,9 +80,10 @@ impl DaemonFiles {
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Start {
     pub(crate) files: DaemonFiles,
-    /// The node of this machine, unless the daemon finds it.
+    /// Which node this machine is. By default, the daemon finds that out itself.
     pub(crate) name: Option<String>,
-    /// Whether the state that programs had under the last daemon is declared gone.
+    /// Whether to join although the last daemon ended while local programs held cluster state, such
+    /// as locks. The operator thereby confirms that this state is gone.
     pub(crate) force_clean: bool,
     /// Options of the daemon that override the configuration.
     pub(crate) overrides: Vec<OsString>,
@@ -97,7 +108,8 @@ pub(crate) struct Stop {
     pub(crate) remove: bool,
     /// Whether the node leaves although programs object.
     pub(crate) force: bool,
-    /// Whether the command waits for other requests to leave, and for the end of the daemon.
+    /// Whether to wait until the daemon has exited, and to retry while another program is
+    /// requesting a shutdown.
     pub(crate) wait: bool,
     pub(crate) timeout: Option<Duration>,
 }
@@ -106,7 +118,7 @@ pub(crate) struct Stop {
 pub(crate) struct Wait {
     pub(crate) goal: Goal,
     pub(crate) timeout: Option<Duration>,
-    /// Whether the command waits for a daemon although nothing shows that one is starting.
+    /// Whether to wait for a daemon to appear even if there is no sign that one is starting.
     pub(crate) expects_daemon: bool,
 }
 

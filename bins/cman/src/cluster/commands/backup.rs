@@ -1,7 +1,8 @@
-//! `cman backup`, and reading its file.
+//! `cman backup`, which writes a backup file, and the reading of such a file for `cman restore`.
 //!
-//! A backup has what an invitation brings, and never the state of a node. An old state would let a
-//! restored node count votes and fencings as they once were (R-144, FR-19).
+//! A backup contains only the configuration and the cluster key, which is what a new machine
+//! receives when it joins. It never contains the stored state of a node. With an old state, a
+//! restored node would rely on outdated votes and outdated records of fencing (R-144, FR-19).
 
 use super::invite;
 use crate::{
@@ -21,6 +22,7 @@ use std::{
     path::Path,
 };
 
+/// The backup contains the cluster key, so only its owner may read it.
 const MODE: u32 = 0o600;
 
 /// The JSON of `backup` and `restore`.
@@ -31,6 +33,7 @@ struct Content<'a> {
     config_version: u64,
 }
 
+/// Writes a backup to `path`. An existing file is replaced only if it is a backup too.
 pub(crate) fn run(
     cluster: &Cluster,
     keyfile: Option<&Path>,
@@ -43,20 +46,24 @@ pub(crate) fn run(
             "Choose another file name.",
         ));
     }
+
     let files = invite::read_files(cluster, keyfile)?;
     let config = cman_config::parse(CONFIG, &files.config)?.config;
     let files = [(CONFIG, files.config.to_vec()), (KEY, files.key.to_vec())];
     archive::pack(DIRECTORY, clock::wall().as_secs(), &files)
         .and_then(|packed| replace_file::write(path, &packed, MODE))
         .map_err(|error| Failure::new(format!("Cannot write {shown}: {error}."), ""))?;
+
     let advice = "The backup contains the cluster key and may contain passwords. Keep it in a \
                   safe place, on another machine.";
     Ok(answer(&format!("{shown} has"), &config, advice))
 }
 
-/// A result whose sentence ends with the version of the configuration.
+/// The result of `backup` or `restore`. Its text is `beginning`, followed by "version N of the
+/// configuration of CLUSTER".
 pub(super) fn answer(beginning: &str, config: &Config, advice: &str) -> Answer {
-    let (cluster, config_version) = (&*config.cluster_name, config.config_version);
+    let cluster = &*config.cluster_name;
+    let config_version = config.config_version;
     let text = format!("{beginning} version {config_version} of the configuration of {cluster}.\n");
     let json = Content { schema: Schema, cluster, config_version };
     Answer { messages: vec![advice.to_owned()], ..Answer::new(text, json) }
@@ -69,22 +76,23 @@ pub(super) fn read_file_or_pipe(path: &Path) -> Result<ClusterFiles, Failure> {
             let advice = "Pipe the backup in, as in `gpg -d backup.gpg | cman restore -`.";
             return Err(Failure::new("Standard input is a terminal.", advice));
         }
-        let files = explained(path, unpack(io::stdin().lock()))?;
+        let files = explain_error(path, unpack(io::stdin().lock()))?;
+        // The pipe is used up, and the command still has to ask for confirmation.
         terminal::reattach();
         Ok(files)
     } else if path.starts_with("/dev/fd") {
         // The shell passes `<(command)` like this.
-        explained(path, File::open(path).and_then(unpack))
+        explain_error(path, File::open(path).and_then(unpack))
     } else {
         read(path)
     }
 }
 
 fn read(path: &Path) -> Result<ClusterFiles, Failure> {
-    explained(path, regular_file::open(path).and_then(unpack))
+    explain_error(path, regular_file::open(path).and_then(unpack))
 }
 
-fn explained(path: &Path, result: io::Result<ClusterFiles>) -> Result<ClusterFiles, Failure> {
+fn explain_error(path: &Path, result: io::Result<ClusterFiles>) -> Result<ClusterFiles, Failure> {
     result.map_err(|error| {
         Failure::new(
             format!("Cannot read the backup {}: {error}.", path.display()),

@@ -1,4 +1,7 @@
-//! The output of a starting daemon on stderr.
+//! Reads the standard error of a daemon that `cman start` has started, without blocking.
+//!
+//! The output has two kinds of lines: log messages, which are shown to the operator, and at most
+//! one line with the reason why the daemon exited right after a successful start.
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::{
@@ -8,11 +11,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// More than one line. Longer output takes several calls.
+/// The size of one read.
 const READ_BYTES: usize = 4096;
 
-/// Begins the line that a daemon prints if it ends although its start succeeded. Other messages
-/// begin with a time or a level.
+/// The prefix of the line with the exit reason. Log messages begin with a time or a level instead.
 const EXIT_REASON: &str = "ended: ";
 
 /// The pipe from the stderr of a daemon.
@@ -30,8 +32,11 @@ impl DaemonOutput {
         Self { pipe, partial: Vec::new(), exit_reason: None }
     }
 
-    /// Returns the messages that the daemon has printed. Waits for output for `limit` at most.
+    /// Returns the complete log messages that have arrived, and stores the exit reason if it is
+    /// among the lines. Waits up to `limit` for the first output.
     pub(super) fn lines(&mut self, limit: Duration) -> Vec<String> {
+        // Callers poll in a loop, so this has to take its time even if there is nothing to wait
+        // for.
         if self.pipe.is_none() {
             thread::sleep(limit);
         }
@@ -39,11 +44,14 @@ impl DaemonOutput {
         while self.read(limit) {
             limit = Duration::ZERO;
         }
+
+        // An unfinished line stays in the buffer, unless the pipe is closed.
         let end = match &self.pipe {
             Some(_) => self.partial.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1),
             None => self.partial.len(),
         };
         let complete: Vec<u8> = self.partial.drain(..end).collect();
+
         let mut messages = Vec::new();
         for line in String::from_utf8_lossy(&complete).lines() {
             match line.strip_prefix(EXIT_REASON) {
@@ -66,7 +74,8 @@ impl DaemonOutput {
         }
     }
 
-    /// Returns whether there was output. Waits for it for `limit` at most.
+    /// Appends available output to the buffer, and returns whether there was any. Waits up to
+    /// `limit`.
     fn read(&mut self, limit: Duration) -> bool {
         let Some(pipe) = &mut self.pipe else { return false };
         let limit = Timespec::try_from(limit).ok();
@@ -74,6 +83,7 @@ impl DaemonOutput {
         if !matches!(poll(&mut fds, limit.as_ref()), Ok(1..)) {
             return false;
         }
+
         let mut buffer = [0; READ_BYTES];
         match pipe.read(&mut buffer) {
             Ok(count @ 1..) => {

@@ -1,12 +1,16 @@
-//! What the state directory keeps of a cluster to which this machine belonged. The daemon prefers
-//! that to the operator's file (CF-07), so a new cluster of the same name must not find it.
+//! Detects the remains of an earlier cluster of the same name on this machine.
+//!
+//! The daemon keeps a copy of the cluster's configuration in its state directory, and prefers that
+//! copy to the operator's file (CF-07). If a new cluster had the same name, the daemon would
+//! therefore continue with the old configuration.
 
 use crate::cluster::options::DaemonFiles;
 use cman_config::Parsed;
 use cman_io::regular_file;
 use cman_tool_support::Failure;
 
-/// Fails if the state directory has a configuration of this cluster for which `conflicts` holds.
+/// Fails if the state directory has a configuration with the name `cluster`, and `conflicts`
+/// returns true for it.
 pub(super) fn refuse(
     files: &DaemonFiles,
     cluster: &str,
@@ -14,10 +18,11 @@ pub(super) fn refuse(
 ) -> Result<(), Failure> {
     let stored = regular_file::read(&files.state_dir().join("cluster.conf"), u64::MAX).ok();
     let stored = stored.and_then(|bytes| cman_config::parse("", &bytes).ok());
-    let Some(stored) = stored.filter(|it| it.config.cluster_name == cluster).filter(conflicts)
-    else {
+    let Some(stored) = stored else { return Ok(()) };
+    if stored.config.cluster_name != cluster || !conflicts(&stored) {
         return Ok(());
-    };
+    }
+
     let version = stored.config.config_version;
     Err(Failure::new(
         format!(

@@ -1,4 +1,7 @@
-//! The reason why a daemon ends while the tool waits for it.
+//! Finds out why the daemon has exited while a command was waiting for it.
+//!
+//! The daemon sends the reason to its subscribers as its last event. A background thread subscribes
+//! as early as possible, so that the command can include the reason in its error.
 
 use crate::ui::Common;
 use cman_client::ipc::{Event, EventMessage};
@@ -9,13 +12,12 @@ use std::{
     time::Duration,
 };
 
-/// The interval at which a daemon is tried that accepts no clients yet.
+/// The pause between attempts to connect to a daemon that does not accept clients yet.
 const INTERVAL: Duration = Duration::from_millis(10);
-/// The time for the last event of a daemon that has closed its other connections.
+/// How long the last event may take to arrive after the daemon has closed its other connections.
 const LAST_EVENT_LIMIT: Duration = Duration::from_millis(500);
 
-/// Subscribes to the events of the daemon as soon as it accepts clients. Its last event contains
-/// the reason for its end.
+/// Receives the reason from the background thread.
 #[derive(Debug)]
 pub(super) struct ExitReason(Receiver<String>);
 
@@ -46,12 +48,13 @@ pub(super) fn failure(sentence: &str, reason: &str) -> Failure {
     Failure::new(sentence, format!("The reason: {}.", reason.trim_end_matches('.')))
 }
 
-/// Waits for the end of the daemon. Returns false if it accepts no clients.
+/// Reads events until the daemon exits, and sends the reason. Returns false if it could not
+/// subscribe.
 fn follow(common: &Common, sender: &Sender<String>) -> bool {
     let Ok(events) = common.connect().and_then(|daemon| daemon.subscribe()) else { return false };
     for event in events.map_while(Result::ok) {
         if let EventMessage { event: Event::Shutdown(shutdown), .. } = event {
-            // The tool may have ended its wait.
+            // This fails if the command is no longer waiting.
             let _ended = sender.send(shutdown.text);
         }
     }

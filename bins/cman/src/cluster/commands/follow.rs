@@ -16,15 +16,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The longest time between two outputs: leases and counters change without an event.
+/// How often a terminal is refreshed without an event, because times and counters keep changing.
 pub(super) const REFRESH: Duration = Duration::from_secs(1);
 /// Moves the cursor to the corner and clears the screen.
 pub(super) const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
-/// Events within this time cause one output.
-const TOGETHER: Duration = Duration::from_millis(30);
-/// The most events that can delay the output.
-const TOGETHER_MAX: usize = 50;
+/// Events that follow each other within this time form a batch, which causes only one output.
+const BATCH_GAP: Duration = Duration::from_millis(30);
+/// The largest batch, so that a steady stream of events cannot delay the output for ever.
+const BATCH_EVENTS_MAX: usize = 50;
 
 /// Prints one line for each event, until interrupted or until the daemon has left.
 pub(crate) fn events(common: &Common) -> Result<(), Failure> {
@@ -36,7 +36,8 @@ pub(crate) fn events(common: &Common) -> Result<(), Failure> {
     })
 }
 
-/// Handles each event. Fails if the daemon ends without having left.
+/// Calls `handle` for each event until the connection closes. That is an error unless the daemon
+/// has announced its shutdown.
 pub(super) fn each_event(
     mut events: Events,
     mut handle: impl FnMut(EventMessage) -> Result<(), Failure>,
@@ -51,16 +52,16 @@ pub(super) fn each_event(
 
 /// Discards the events that have arrived.
 pub(super) fn skip_waiting(events: &mut Events) -> Result<(), Failure> {
-    for _ in 0..TOGETHER_MAX {
-        if !matches!(next(events, Some(TOGETHER))?, Next::Event(_)) {
+    for _ in 0..BATCH_EVENTS_MAX {
+        if !matches!(next(events, Some(BATCH_GAP))?, Next::Event(_)) {
             break;
         }
     }
     Ok(())
 }
 
-/// Prints an output. If `repeats`, it is printed again after each event, and on a terminal each
-/// second, until the daemon ends.
+/// Calls `show` once. If `repeats` is set, calls it again after each batch of events, and on a
+/// terminal also every second, until the daemon ends.
 pub(crate) fn watch(
     common: &Common,
     repeats: bool,
@@ -69,13 +70,14 @@ pub(crate) fn watch(
     if !repeats {
         return show();
     }
+
     let on_terminal = stdout().is_terminal() && !common.json;
     let mut events = common.connect()?.subscribe()?;
-    let mut patience = Some(TOGETHER);
+    let mut timeout = Some(BATCH_GAP);
     loop {
-        for _ in 0..TOGETHER_MAX {
-            match next(&mut events, patience)? {
-                Next::Event(_) => patience = Some(TOGETHER),
+        for _ in 0..BATCH_EVENTS_MAX {
+            match next(&mut events, timeout)? {
+                Next::Event(_) => timeout = Some(BATCH_GAP),
                 Next::Nothing => break,
                 Next::End => return Err(Error::Closed.into()),
             }
@@ -84,7 +86,7 @@ pub(crate) fn watch(
             output::text(CLEAR_SCREEN)?;
         }
         show()?;
-        patience = on_terminal.then_some(REFRESH);
+        timeout = if on_terminal { Some(REFRESH) } else { None };
     }
 }
 
@@ -97,12 +99,10 @@ enum Next {
     Nothing,
 }
 
-/// Returns the next event. `patience` limits the wait; `None` is no limit.
-///
-/// # Errors
-/// A silent failure as soon as the reader closes standard output, even if no event comes.
-fn next(events: &mut Events, patience: Option<Duration>) -> Result<Next, Failure> {
-    let deadline = patience.map(|patience| Instant::now() + patience);
+/// Returns the next event, waiting up to `timeout` if one is given. Fails silently as soon as the
+/// reader of standard output closes it, even if no event arrives.
+fn next(events: &mut Events, timeout: Option<Duration>) -> Result<Next, Failure> {
+    let deadline = timeout.map(|timeout| Instant::now() + timeout);
     loop {
         match events.next_within(Some(Duration::ZERO)) {
             Ok(Some(event)) => return Ok(Next::Event(event)),
@@ -110,6 +110,7 @@ fn next(events: &mut Events, patience: Option<Duration>) -> Result<Next, Failure
             Err(Error::TimedOut { .. }) => {}
             Err(error) => return Err(error.into()),
         }
+
         let left = deadline.map(|end| end.saturating_duration_since(Instant::now()));
         if left == Some(Duration::ZERO) {
             return Ok(Next::Nothing);

@@ -1,4 +1,5 @@
-//! `cman groups`.
+//! `cman groups`, which lists the process groups. Programs on different nodes join such a group in
+//! order to exchange messages.
 
 use crate::{
     cluster::render,

@@ -1,4 +1,7 @@
-//! `cman init`: from nothing to a running node, and an invitation for each other one.
+//! `cman init`, which creates a cluster and starts its first node on this machine.
+//!
+//! It also prints an *invitation* for each other node. That is a `cman join` command with which the
+//! other machine fetches the configuration and the cluster key.
 
 use super::{
     earlier_cluster,
@@ -28,11 +31,14 @@ pub(crate) fn run(
     start: &Start,
     options: InviteOptions,
 ) -> Result<(), Failure> {
-    // What can be checked comes first, so that a corrected command finds no files.
+    // All checks come before the first file is written. Otherwise, when the operator repeats the
+    // command with a correction, it would fail because a configuration exists.
     refuse_present(&cluster.file)?;
     start::refuse_second(common)?;
     earlier_cluster::refuse(&start.files, &cluster.name, |_| true)?;
 
+    // The configuration is generated twice. The first version has no addresses, and serves to find
+    // out which node this machine is.
     let by_name = parse(cluster, &create::text(cluster, &BTreeMap::new()))?.config;
     let own = find_own(&by_name, start.name.as_ref())?;
     let mut addresses = node_addresses::of_new_cluster(&cluster.nodes);
@@ -48,30 +54,57 @@ pub(crate) fn run(
     let keyfile = &start.files.keyfile;
     store(common, &cluster.file, &text, keyfile.as_deref().unwrap_or(KEY_FILE.as_ref()))?;
     let warnings = warnings.iter().filter(|problem| problem.severity == Severity::Warning);
-    warnings.for_each(|problem| output::message(&check::problem_text(problem)));
+    for warning in warnings {
+        output::message(&check::problem_text(warning));
+    }
     if config.nodes.len() == 2 && !config.two_node {
         output::message(&format!(
             "With only two nodes, the cluster stops when either of them fails. {}",
             create::TWO_NODES
         ));
     }
+
     unit::enable(common, start);
     start::start_and_wait(common, start).map_err(|failure| {
         failure
             .then("The files have been written. Continue with `cman start` and `cman invite NODE`.")
     })?;
     common.tell(&format!("Created the cluster {}, and started {own}.", config.cluster_name));
-    let others: Vec<&String> = cluster.nodes.iter().filter(|name| *name != own).collect();
+
+    invite_others(common, &cluster.nodes, &config, own, keyfile.as_deref(), options)
+}
+
+/// Opens and prints an invitation for each of the `nodes` except `own`.
+fn invite_others(
+    common: &Common,
+    nodes: &[String],
+    config: &Config,
+    own: &str,
+    keyfile: Option<&Path>,
+    options: InviteOptions,
+) -> Result<(), Failure> {
+    // Each open invitation needs a TCP port, and their number is limited.
+    let others: Vec<&String> = nodes.iter().filter(|name| *name != own).collect();
     let (now, later) = others.split_at(others.len().min(PORTS_MAX.into()));
+
     let mut invitations = Vec::new();
-    let invited = now.iter().try_for_each(|&node| {
-        let (name, keyfile) = (node.clone(), keyfile.clone());
-        let args = Invite { node: name, votes_only: false, options, keyfile };
-        invite::open(common, &args).map(|invited| invitations.push((node.as_str(), invited)))
-    });
-    // The lines that exist are valid also if a later one has failed.
-    if invited.is_ok() || !common.json {
-        print(common, &config, own, &invitations)?;
+    let mut result = Ok(());
+    for &node in now {
+        let keyfile = keyfile.map(Path::to_owned);
+        let args = Invite { node: node.clone(), votes_only: false, options, keyfile };
+        match invite::open(common, &args) {
+            Ok(invited) => invitations.push((node.as_str(), invited)),
+            Err(failure) => {
+                result = Err(failure);
+                break;
+            }
+        }
+    }
+
+    // Even after a failure, the earlier invitations are valid, so they are printed. JSON output is
+    // a single object, which is then the error.
+    if result.is_ok() || !common.json {
+        print(common, config, own, &invitations)?;
     }
     if let Some(next) = later.first() {
         output::message(&format!(
@@ -79,9 +112,12 @@ pub(crate) fn run(
              run `cman invite NODE` for {next} and the remaining nodes."
         ));
     }
-    invited.map_err(|it| it.then("The cluster is running. Continue with `cman invite NODE`."))
+    result.map_err(|failure| {
+        failure.then("The cluster is running. Continue with `cman invite NODE`.")
+    })
 }
 
+/// Fails if this machine already has a configuration file.
 pub(super) fn refuse_present(file: &Path) -> Result<(), Failure> {
     if file.symlink_metadata().is_err() {
         return Ok(());
@@ -100,7 +136,7 @@ fn parse(cluster: &Create, text: &str) -> Result<Parsed, Failure> {
             format!("The nodes are {}.", cluster.nodes.join(", ")),
         ));
     }
-    // The operator has not written the file, so places in it would not help.
+    // The operator has not written this text, so the errors are shown without line numbers.
     cman_config::parse("", text.as_bytes()).map_err(|problems| {
         let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
         let errors: Vec<String> = errors.map(check::problem_text).collect();
@@ -108,7 +144,8 @@ fn parse(cluster: &Create, text: &str) -> Result<Parsed, Failure> {
     })
 }
 
-/// The node of this machine, if the daemon will find its address.
+/// Finds the node that this machine is: the one called `name`, or else the one that the daemon
+/// would choose. Fails if this machine does not have that node's address.
 pub(super) fn find_own<'c>(
     config: &'c Config,
     name: Option<&String>,
@@ -131,7 +168,8 @@ pub(super) fn find_own<'c>(
     Ok(own)
 }
 
-/// Writes the configuration last: the unit starts as soon as that exists.
+/// Writes the key and the configuration. The configuration comes last, because systemd may start
+/// the daemon as soon as that file exists.
 fn store(common: &Common, file: &Path, text: &str, key: &Path) -> Result<(), Failure> {
     fs::create_dir_all(directory_of(file)).map_err(|error| files::cannot_write(file, &error))?;
     if key.exists() {
@@ -159,7 +197,7 @@ fn print(
         return output::json_line(&Created {
             cluster: &config.cluster_name,
             node_name: own,
-            invitations: invitations.iter().map(|(_, it)| it.json()).collect(),
+            invitations: invitations.iter().map(|(_, invited)| invited.json()).collect(),
         });
     }
     if let Some((_, Invited { until, .. })) = invitations.first() {
@@ -167,6 +205,7 @@ fn print(
             "Run these commands on the other machines. Each works once, until {until}."
         ));
     }
-    let lines = invitations.iter().map(|(node, it)| format!("On {node}:\n  {}\n", it.command()));
+    let lines =
+        invitations.iter().map(|(node, invited)| format!("On {node}:\n  {}\n", invited.command()));
     output::text(&lines.collect::<String>())
 }

@@ -1,8 +1,13 @@
-//! `cman invite`.
+//! `cman invite`, which lets a new machine join the cluster.
 //!
-//! The command starts this program again in the background, which waits for the new machine. Then
-//! it adds the node, and prints the line that it received from there. So nothing is added if the
-//! machine could not join. Only the process in the background has the secret.
+//! An *invitation* is a line of text with the address of this machine and a one-time secret. The
+//! operator passes it to `cman join` on the new machine, which then fetches the configuration and
+//! the cluster key from here.
+//!
+//! The command consists of two processes. The foreground process ([`run`]) starts this program
+//! again as a background *server* ([`wait_for_machine`]), which creates the invitation, prints it
+//! to a pipe, and waits for the machine. Only then does the foreground process add the node to the
+//! configuration, and print the invitation. So no node is added if the server cannot start.
 
 use crate::{
     cluster::{
@@ -36,12 +41,13 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// More than the process in the background prints.
+/// The limit for the line that is read from the server.
 const OFFER_BYTES_MAX: u64 = 64 << 10;
 /// The time limit for the name service.
 const NAME_TIMEOUT: Duration = Duration::from_secs(5);
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
-/// What the process in the background prints.
+/// The invitation as the server prints it.
 #[derive(Serialize)]
 struct Offer {
     line: String,
@@ -52,7 +58,7 @@ struct Offer {
 pub(super) struct Invited {
     node: NumberedNode,
     offer: Offer,
-    /// Its end in local time.
+    /// The time at which it expires, in the local time zone.
     pub(super) until: String,
 }
 
@@ -86,6 +92,7 @@ pub(crate) fn run(common: &Common, args: &Invite) -> Result<(), Failure> {
     if common.json {
         return output::json_line(&invited.json());
     }
+
     let Invited { node: NumberedNode { id, name }, offer, until } = &invited;
     if common.dialect.is_classic() {
         output::message(&format!(
@@ -106,13 +113,16 @@ pub(super) fn open(common: &Common, args: &Invite) -> Result<Invited, Failure> {
     let (_, old) = present_configuration(common, &args.node)?;
     let (node, edited) = find_or_add(&old, args)?;
     warn_if_unresolved(&old, &node.name);
+
     let (offer, mut server) = start_server(common, args, &node.name)?;
     let added = if edited.is_some() { add(common, args) } else { Ok(node) };
     let node = added.inspect_err(|_| {
-        // Nobody has the line.
+        // The invitation has not been shown to anyone, so its server is of no use.
         let _ended = server.kill().and_then(|()| server.wait());
     })?;
-    // The invitation stays valid, because the cluster may need this node to accept any change.
+
+    // A node that was configured earlier may lack an address. Failing to add it is only a warning,
+    // because the cluster may need this very node before it can accept any change.
     if edited.is_none()
         && let Err(failure) = add_missing_address(common, &node.name)
     {
@@ -122,11 +132,12 @@ pub(super) fn open(common: &Common, args: &Invite) -> Result<Invited, Failure> {
             node.name, failure.sentence
         ));
     }
+
     let end = clock::wall().as_secs().saturating_add(args.options.valid_for.as_secs());
-    Ok(Invited { node, offer, until: time::local(end.saturating_mul(1_000_000_000)) })
+    Ok(Invited { node, offer, until: time::local(end.saturating_mul(NANOS_PER_SECOND)) })
 }
 
-/// The configuration in force, unless the node is a member.
+/// Reads the configuration in force. Fails if the node `name` is already a member.
 fn present_configuration(common: &Common, name: &str) -> Result<(Cluster, EditableFile), Failure> {
     let mut daemon = common.connect_admin()?;
     let mut nodes = daemon.nodes()?.nodes.into_iter();
@@ -139,9 +150,10 @@ fn present_configuration(common: &Common, name: &str) -> Result<(Cluster, Editab
     common.configuration(&mut daemon)
 }
 
-/// The other nodes find the new one by this name.
+/// Warns if the node's name does not resolve, because the other nodes use it to find the node.
 fn warn_if_unresolved(old: &EditableFile, name: &str) {
-    let nodes = cman_config::parse("", old.bytes()).map(|it| it.config.nodes).unwrap_or_default();
+    let nodes =
+        cman_config::parse("", old.bytes()).map(|parsed| parsed.config.nodes).unwrap_or_default();
     let host = nodes
         .iter()
         .find(|node| node.name.eq_ignore_ascii_case(name))
@@ -151,14 +163,16 @@ fn warn_if_unresolved(old: &EditableFile, name: &str) {
     }
 }
 
-/// The node, and the configuration that has it if the present one does not.
+/// Returns the invited node. If `old` does not have it yet, also returns an edited configuration
+/// that does. Nothing is submitted.
 fn find_or_add(
     old: &EditableFile,
     args: &Invite,
 ) -> Result<(NumberedNode, Option<Edited>), Failure> {
-    let (name, votes_only) = (args.node.as_str(), args.votes_only);
+    let name = args.node.as_str();
+    let votes_only = args.votes_only;
     let Parsed { config, .. } = cman_config::parse(old.name(), old.bytes())?;
-    // It was added by an earlier invitation, or by `cman node add` with more options.
+    // The node may have been added by an earlier invitation, or by `cman node add`.
     if let Some(node) = config.nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name)) {
         if votes_only && !node.votes_only {
             return Err(Failure::new(
@@ -168,6 +182,7 @@ fn find_or_add(
         }
         return Ok((NumberedNode { id: node.id.get(), name: node.name.clone() }, None));
     }
+
     let address = node_addresses::of_new_node(&config, name);
     let new = NewNode { name, address, votes_only, ..NewNode::default() };
     let edited =
@@ -190,7 +205,7 @@ fn add_missing_address(common: &Common, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Adds the node on top of all changes that come first.
+/// Adds the node to the cluster. If another change takes effect first, tries again on top of it.
 fn add(common: &Common, args: &Invite) -> Result<NumberedNode, Failure> {
     let add = || {
         let (cluster, old) = present_configuration(common, &args.node)?;
@@ -203,29 +218,33 @@ fn add(common: &Common, args: &Invite) -> Result<NumberedNode, Failure> {
     submit::repeat_overtaken(add, |failure: &Failure| failure.is_overtaken)
 }
 
-/// Adds the node to the configuration of the cluster.
+/// Submits the edited configuration, and prints the resulting messages and new warnings.
 fn submit(cluster: &Cluster, old: &EditableFile, edited: &Edited) -> Result<(), Failure> {
     crate::config::wrong_options::refuse(old, &edited.bytes)?;
     let submitted = cluster.submit(Some(old.bytes()), &edited.bytes)?;
-    edited.notes.iter().chain(&submitted.messages).for_each(|text| output::message(text));
+    for text in edited.notes.iter().chain(&submitted.messages) {
+        output::message(text);
+    }
+
     let parse = |bytes| cman_config::parse(old.name(), bytes);
     if let (Ok(before), Ok(after)) = (parse(old.bytes()), parse(&edited.bytes)) {
         for problem in submit::new_problems(&before.warnings, &after.warnings) {
-            let (message, help) = (&problem.message, &problem.help);
-            output::remark(&format!("warning: {message}\n  help: {help}"));
+            output::remark(&format!("warning: {}\n  help: {}", problem.message, problem.help));
         }
     }
     Ok(())
 }
 
-/// Starts the process that waits for the new machine, and returns what it offers.
+/// Starts the server, and returns its invitation.
 fn start_server(common: &Common, args: &Invite, name: &str) -> Result<(Offer, Child), Failure> {
     let failed = |error: io::Error| {
         Failure::new(format!("Cannot start a process that waits for the node: {error}."), "")
     };
-    // Otherwise a script that reads from a descriptor of this process would wait for the other one.
-    // On an old kernel only the standard ones are closed.
+
+    // The server must not inherit file descriptors. A script that reads from one of them would wait
+    // until the server exits. This fails on an old kernel, which is tolerated.
     let _old_kernel = inherited_fds::keep_from_children();
+
     let mut command = Command::new(env::current_exe().map_err(failed)?);
     command.arg0(output::CMAN).args(["invite", "--detached", "--json", "--run-dir"]);
     command.arg(absolute(&common.run_dir).map_err(failed)?);
@@ -240,15 +259,18 @@ fn start_server(common: &Common, args: &Invite, name: &str) -> Result<(Offer, Ch
         command.arg("--keyfile").arg(absolute(keyfile).map_err(failed)?);
     }
     command.arg("--").arg(name);
-    // The directory of the operator may be on a file system that is to be unmounted.
+    // The server must not keep the operator's working directory from being unmounted.
     command.current_dir("/");
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+
     let mut server = command.spawn().map_err(failed)?;
     let mut printed = String::new();
     if let Some(stdout) = server.stdout.take() {
         let mut stdout = BufReader::new(stdout.take(OFFER_BYTES_MAX));
         stdout.read_line(&mut printed).map_err(failed)?;
     }
+
+    // The server prints one JSON object: either an `Offer`, or an error.
     let printed: Value = serde_json::from_str(&printed).unwrap_or_default();
     let text = |key| printed.get(key).and_then(Value::as_str).unwrap_or_default();
     if !text("line").is_empty() {
@@ -262,10 +284,10 @@ fn start_server(common: &Common, args: &Invite, name: &str) -> Result<(Offer, Ch
     })
 }
 
-/// Prints an offer, and waits for the new machine in the background.
+/// The main function of the server. Prints the invitation, and waits for the new machine.
 pub(crate) fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Failure> {
-    // The end of the session of the operator must not end this process. It fails only for a process
-    // that leads a group, which does not end with a session either.
+    // Detach from the operator's session, so that a logout does not end this process. This fails
+    // only if the process already leads a process group.
     let _leader = rustix::process::setsid();
     let status = common.connect()?.status()?;
     let link = status.links.first().ok_or_else(|| {
@@ -273,8 +295,9 @@ pub(crate) fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Fai
     })?;
     let cluster = common.cluster(&status);
     let read = || read_files(&cluster, args.keyfile.as_deref());
-    // What prevents this is reported before the node is added.
+    // If the files are unreadable, fail now, before the node is added.
     read()?;
+
     let address = args.options.address.unwrap_or(link.address);
     let cannot_listen = |error| {
         Failure::new(
@@ -285,6 +308,7 @@ pub(crate) fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Fai
     };
     let listener = server::listen(address, link.port).map_err(cannot_listen)?;
     let local = listener.local_addr().map_err(cannot_listen)?;
+
     let invitation = Invitation {
         address: args.options.public_address.map_or(local, |public| (public, local.port()).into()),
         cluster: status.cluster.clone(),
@@ -292,17 +316,17 @@ pub(crate) fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Fai
         expires: clock::wall().as_secs().saturating_add(args.options.valid_for.as_secs()),
         secret: Secret::random().map_err(Failure::of)?,
     };
-    let expires_at = time::rfc3339_ms(invitation.expires.saturating_mul(1_000_000_000));
+    let expires_at = time::rfc3339_ms(invitation.expires.saturating_mul(NANOS_PER_SECOND));
     let validity = Validity::begin(common, &args.node)?;
     output::json_line(&Offer { line: invitation.to_line(), expires_at })?;
 
     // A node that was removed meanwhile must not get the key.
-    let is_named = |files: &ClusterFiles| {
+    let has_node = |files: &ClusterFiles| {
         let parsed = cman_config::parse("", &files.config);
-        parsed.is_ok_and(|it| matches!(it.config.node_of_host(&args.node), OwnNode::Is(_)))
+        parsed.is_ok_and(|parsed| matches!(parsed.config.node_of_host(&args.node), OwnNode::Is(_)))
     };
-    let permitted = || match validity.state() {
-        State::Open => read().ok().filter(is_named),
+    let read_if_permitted = || match validity.state() {
+        State::Open => read().ok().filter(has_node),
         State::Unknown | State::Ended(_) => None,
     };
     let has_ended = || {
@@ -310,7 +334,7 @@ pub(crate) fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Fai
         log_as(output::CMAN, &format!("an invitation of {} has ended: {reason}", args.node));
         true
     };
-    server::serve(&listener, &invitation, &permitted, has_ended, args.options.valid_for);
+    server::serve(&listener, &invitation, &read_if_permitted, has_ended, args.options.valid_for);
     Ok(())
 }
 
@@ -320,12 +344,17 @@ pub(super) fn read_files(
     keyfile: Option<&Path>,
 ) -> Result<ClusterFiles, Failure> {
     let present = cluster.configuration()?.config;
-    // The first nodes are invited to found the cluster. Later ones must not.
+
+    // Once the cluster has quorum, the configuration gets a mark that says that the cluster exists.
+    // A machine that starts with a marked file has no vote until the members admit it, so it cannot
+    // found a second cluster. The first nodes get no mark, because their votes are needed
+    // for the first quorum.
     let is_founded = cluster.membership().is_some_and(|membership| membership.quorate);
     let bytes = present.bytes();
     let bytes =
         Zeroizing::new(if is_founded { cman_config::mark::marked(bytes) } else { bytes.to_vec() });
     let Parsed { config, .. } = cman_config::parse(present.name(), &bytes)?;
+
     let mut files = ClusterFiles { config: bytes, key: Zeroizing::default() };
     if config.encryption {
         let path = keyfile.or(config.keyfile.as_deref()).unwrap_or(KEY_FILE.as_ref());

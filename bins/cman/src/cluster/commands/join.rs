@@ -1,4 +1,8 @@
-//! `cman join`.
+//! `cman join`, which makes this machine a member of an existing cluster.
+//!
+//! Its argument is an *invitation*, the line that `cman invite` has printed on a member. With it,
+//! the command fetches the configuration and the cluster key from that member, stores them, and
+//! starts the daemon. An invitation works only once.
 
 use super::{
     earlier_cluster,
@@ -30,8 +34,9 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// Quorum follows a new view within this time, in seconds, if the votes suffice. While a node is
-/// absent, it takes the length of a lease (R-86), which is 5.8 s with the default tolerance.
+/// If the members have enough votes, they get quorum within this many seconds of a join. The delay
+/// is longest while some node is absent: a daemon that has just started first waits until any
+/// promise of its earlier run has expired (R-86), which takes 5.8 s by default.
 const QUORUM_FOLLOWS_WITHIN: u64 = 10;
 const QUORUM_INTERVAL: Duration = Duration::from_millis(50);
 /// Configurations may hold passwords of fence devices.
@@ -42,33 +47,37 @@ const KEY_MODE: u32 = 0o600;
 /// Fetches the files of the cluster from the member that sent the invitation, and joins.
 pub(crate) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
     let invitation = parse(&read_line(&args.line)?, common.dialect)?;
-    // Everything that can fail here comes first, because the invitation works only once.
+
+    // All local checks come before the fetch, because the fetch uses up the invitation.
     start::refuse_second(common)?;
     let config = args.start.files.config();
-    check_place(config, &invitation, args.force)?;
+    check_config_path(config, &invitation, args.force)?;
     let progress = Progress::new(common.json);
     progress.set_message(format!("Looking for the address of {} on this machine", invitation.node));
     check_machine(&invitation.node)?;
+
     progress.set_message(format!("Fetching the configuration from {}", invitation.address.ip()));
     let files = client::fetch(&invitation, common.dialect)?;
     drop(progress);
+
     let used_up = |failure: Failure| {
         failure.then("Then create a new invitation on a member, because this one is used up.")
     };
-    // This fails if the cluster has the feature level of a later release.
+    // This fails if the cluster uses features of a later release.
     let parsed = cman_config::parse(&config.to_string_lossy(), &files.config)
         .map_err(|problems| used_up(problems.into()))?;
-    let stored = refuse_namesake(&args.start.files, &parsed, &files)
+    let stored = refuse_earlier_cluster(&args.start.files, &parsed, &files)
         .and_then(|()| store(&args.start.files, &parsed.config, &files))
         .map_err(used_up)?;
     if args.no_start {
         return common.done(&stored);
     }
+
     common.tell(&stored);
     let start = Start { name: Some(invitation.node), ..args.start.clone() };
     unit::enable(common, &start);
     start::start_and_wait(common, &start)?;
-    common.announce(&arrival(common, start.goal)?)
+    common.announce(&describe_membership(common, start.goal)?)
 }
 
 fn parse(line: &str, dialect: Dialect) -> Result<Invitation, Failure> {
@@ -81,16 +90,21 @@ fn parse(line: &str, dialect: Dialect) -> Result<Invitation, Failure> {
     })
 }
 
-/// Says whether this node has joined the others.
-fn arrival(common: &Common, goal: Option<Goal>) -> Result<String, Failure> {
+/// The final message, which says whether this node has joined the others and has quorum.
+fn describe_membership(common: &Common, goal: Option<Goal>) -> Result<String, Failure> {
     if goal == Some(Goal::Together) {
-        let is_settled = |it: StatusReply| it.quorum.quorate || it.quorum.votes < it.quorum.needed;
-        let has_settled = || common.connect().and_then(|mut it| it.status()).is_ok_and(is_settled);
+        // If the votes suffice, quorum is about to follow, so do not report "no quorum" too early.
+        let is_settled = |status: StatusReply| {
+            status.quorum.quorate || status.quorum.votes < status.quorum.needed
+        };
+        let has_settled =
+            || common.connect().and_then(|mut daemon| daemon.status()).is_ok_and(is_settled);
         Deadline::in_seconds(QUORUM_FOLLOWS_WITHIN).wait_until(QUORUM_INTERVAL, has_settled);
     }
+
     let mut daemon = common.connect()?;
-    let (StatusReply { node_name, cluster, quorum, .. }, nodes) =
-        (daemon.status()?, daemon.nodes()?);
+    let StatusReply { node_name, cluster, quorum, .. } = daemon.status()?;
+    let nodes = daemon.nodes()?;
     let members = nodes.nodes.into_iter().filter(|node| node.state == NodeState::Member);
     let members: Vec<String> = members.map(|node| node.name).collect();
     if members.len() < 2 {
@@ -104,7 +118,7 @@ fn arrival(common: &Common, goal: Option<Goal>) -> Result<String, Failure> {
     Ok(format!("{node_name} has joined {cluster}. Members: {members}. The cluster has {quorum}."))
 }
 
-/// The line of the command line, or standard input.
+/// Returns the invitation. If `line` is `-`, reads it from standard input.
 fn read_line(line: &str) -> Result<String, Failure> {
     if line != "-" {
         return Ok(line.to_owned());
@@ -117,8 +131,9 @@ fn read_line(line: &str) -> Result<String, Failure> {
     Ok(text)
 }
 
-/// Checks that the configuration can be written, and replaces none of another cluster.
-fn check_place(path: &Path, invitation: &Invitation, force: bool) -> Result<(), Failure> {
+/// Checks that the configuration can be written to `path`. Unless `force` is set, an existing file
+/// must belong to the same cluster.
+fn check_config_path(path: &Path, invitation: &Invitation, force: bool) -> Result<(), Failure> {
     let directory = directory_of(path);
     let writable = fs::create_dir_all(directory)
         .and_then(|()| access(directory, Access::WRITE_OK).map_err(Into::into));
@@ -128,6 +143,7 @@ fn check_place(path: &Path, invitation: &Invitation, force: bool) -> Result<(), 
             "Run this as root, or name another file with --config.",
         )
     })?;
+
     let cluster = match regular_file::read(path, u64::MAX) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         Err(_) => None,
@@ -136,7 +152,9 @@ fn check_place(path: &Path, invitation: &Invitation, force: bool) -> Result<(), 
     if force || cluster.as_ref() == Some(&invitation.cluster) {
         return Ok(());
     }
-    let (path, invited) = (path.display(), &invitation.cluster);
+
+    let path = path.display();
+    let invited = &invitation.cluster;
     let present = match cluster {
         Some(cluster) => {
             format!("belongs to cluster {cluster}, but the invitation is for {invited}")
@@ -156,52 +174,54 @@ fn check_machine(node: &str) -> Result<(), Failure> {
         return Ok(());
     }
     let Err(error) = own_interface(node, None, OWN_NAME_TIMEOUT, |_| ()) else { return Ok(()) };
-    let (sentence, advice) = match error {
-        ResolveError::NotHere { addresses, .. } => {
-            let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-            let addresses = addresses.join(", ");
-            (
-                format!(
-                    "This invitation is for {node} with the address {addresses}, which this \
-                     machine does not have."
-                ),
-                format!(
-                    "Use this invitation on {node}. To get one for this machine, run `cman invite \
-                     NODE` on a member."
-                ),
-            )
-        }
-        error => (
+    let ResolveError::NotHere { addresses, .. } = error else {
+        return Err(Failure::new(
             format!("This machine cannot join as {node}: {error}."),
-            "The invitation can still be used.".to_owned(),
-        ),
+            "The invitation can still be used.",
+        ));
     };
-    Err(Failure::new(sentence, advice))
+
+    let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+    let addresses = addresses.join(", ");
+    Err(Failure::new(
+        format!(
+            "This invitation is for {node} with the address {addresses}, which this machine does \
+             not have."
+        ),
+        format!(
+            "Use this invitation on {node}. To get one for this machine, run `cman invite NODE` \
+             on a member."
+        ),
+    ))
 }
 
-/// Fails if the invitation is to a new cluster with the name of an earlier one, whose configuration
-/// would prevail here. A new cluster has another key, or has not had quorum yet.
-fn refuse_namesake(
-    places: &DaemonFiles,
+/// Fails if this machine still has the state of an earlier cluster with the same name. The daemon
+/// would prefer the stored configuration to the fetched one, unless that has a higher version.
+fn refuse_earlier_cluster(
+    paths: &DaemonFiles,
     new: &Parsed,
     files: &ClusterFiles,
 ) -> Result<(), Failure> {
-    let own_key = regular_file::read(places.key(Some(&new.config)), u64::MAX).unwrap_or_default();
-    let is_new =
+    let own_key = regular_file::read(paths.key(Some(&new.config)), u64::MAX).unwrap_or_default();
+    // The inviting cluster is a new one if it has another key, or if it has never had quorum. A
+    // configuration is marked only after the cluster has had quorum.
+    let is_new_cluster =
         !Zeroizing::new(own_key).starts_with(&files.key) || !mark::is_marked(&files.config);
-    earlier_cluster::refuse(places, &new.config.cluster_name, |stored| {
+    earlier_cluster::refuse(paths, &new.config.cluster_name, |stored| {
         let is_outdated = stored.config.config_version < new.config.config_version;
-        is_new && !is_outdated && stored.content_hash != new.content_hash
+        is_new_cluster && !is_outdated && stored.content_hash != new.content_hash
     })
 }
 
-/// Writes the files where the daemon reads them, the configuration last.
+/// Writes the key and the configuration, and returns a message that names them. The configuration
+/// comes last, because systemd may start the daemon as soon as that file exists.
 pub(super) fn store(
-    places: &DaemonFiles,
+    paths: &DaemonFiles,
     config: &Config,
     files: &ClusterFiles,
 ) -> Result<String, Failure> {
-    let (path, key) = (places.config(), places.key(Some(config)));
+    let path = paths.config();
+    let key = paths.key(Some(config));
     let mut stored = format!("Stored {}", path.display());
     if !files.key.is_empty() {
         replace(key, &files.key, KEY_MODE)?;
@@ -211,7 +231,7 @@ pub(super) fn store(
     Ok(format!("{stored}."))
 }
 
-/// Writes a file. Another one in its place is kept, with the ending `.old`.
+/// Writes a file. If a different one exists, keeps a copy with the ending `.old`.
 fn replace(path: &Path, content: &[u8], mode: u32) -> Result<(), Failure> {
     let keep = || match regular_file::read(path, u64::MAX).map(Zeroizing::new) {
         Ok(old) if *old != content => replace_file::keep(path).map(drop),

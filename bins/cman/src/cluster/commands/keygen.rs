@@ -1,4 +1,4 @@
-//! `cman key create`.
+//! `cman key create`, which generates the secret key that encrypts the traffic of a cluster.
 
 use crate::{config::obeyed_files, ui::Common};
 use cman_crypto::{ClusterKey, key::KEY_SIZE};
@@ -28,7 +28,7 @@ pub(crate) fn run(common: &Common, keyfile: &Path) -> Result<(), Failure> {
 /// Creates a file with a new key.
 pub(super) fn create(path: &Path) -> Result<(), Failure> {
     let key = random_key()?;
-    write_new(path, key.as_bytes()).map_err(|error| refused(path, &error))
+    write_new(path, key.as_bytes()).map_err(|error| explain_error(path, &error))
 }
 
 /// The content of a new key file.
@@ -43,6 +43,7 @@ fn random_key() -> Result<Zeroizing<String>, Failure> {
 /// Writes a new file that only its owner can read, and synchronises it to the disk. Removes the
 /// file if it could not be written completely.
 fn write_new(path: &Path, content: &[u8]) -> io::Result<()> {
+    // Pinning the directory keeps another user from redirecting the path with a symbolic link.
     let target = Pinned::in_parent(path)?;
     let path = target.path();
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
@@ -53,6 +54,7 @@ fn write_new(path: &Path, content: &[u8]) -> io::Result<()> {
     written.and_then(|()| File::open(directory_of(path))?.sync_all())
 }
 
+/// The parent directory of `path`. For a bare file name this is `.`, not the empty path.
 pub(super) fn directory_of(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if parent != Path::new("") => parent,
@@ -65,7 +67,7 @@ fn is_file(path: &Path) -> bool {
     path.symlink_metadata().is_ok_and(|found| found.is_file())
 }
 
-fn refused(path: &Path, error: &io::Error) -> Failure {
+fn explain_error(path: &Path, error: &io::Error) -> Failure {
     let shown = path.display();
     let directory = directory_of(path).display();
     match error.kind() {
@@ -98,7 +100,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn a_key_is_a_word_and_64_digits_and_each_is_another() {
+    fn a_key_is_a_prefix_and_64_random_hex_digits() {
         let key = random_key().unwrap();
         let digits = key.strip_prefix("cman-key-1 ").unwrap().strip_suffix('\n').unwrap();
         assert_eq!(digits.len(), 64);
@@ -119,16 +121,17 @@ mod tests {
     #[test]
     fn a_dangling_link_is_not_followed() {
         let dir = tempfile::tempdir().unwrap();
-        let (link, target) = (dir.path().join("link"), dir.path().join("target"));
+        let link = dir.path().join("link");
+        let target = dir.path().join("target");
         std::os::unix::fs::symlink(&target, &link).unwrap();
         assert_eq!(write_new(&link, b"key").unwrap_err().kind(), ErrorKind::AlreadyExists);
         assert!(!target.exists());
     }
 
     #[test]
-    fn a_missing_directory_is_named() {
+    fn the_error_names_a_missing_directory() {
         let path = Path::new("/nowhere/at/all/key");
-        let failure = refused(path, &write_new(path, b"key").unwrap_err());
+        let failure = explain_error(path, &write_new(path, b"key").unwrap_err());
         assert_eq!(
             failure.to_string(),
             "There is no directory /nowhere/at/all to write the cluster key into.\n\
@@ -137,14 +140,18 @@ mod tests {
     }
 
     #[test]
-    fn advice_for_a_directory_is_not_to_move_it() {
+    fn the_error_does_not_advise_moving_a_directory_or_device() {
         for path in ["/", "/dev/null"] {
             let path = Path::new(path);
-            let failure = refused(path, &write_new(path, b"key").unwrap_err());
+            let failure = explain_error(path, &write_new(path, b"key").unwrap_err());
             assert!(failure.to_string().contains("is not a file"), "{failure}");
         }
+    }
+
+    #[test]
+    fn other_write_errors_get_the_general_message() {
         let path = Path::new("/proc/key");
-        let failure = refused(path, &write_new(path, b"key").unwrap_err());
+        let failure = explain_error(path, &write_new(path, b"key").unwrap_err());
         assert!(failure.to_string().starts_with("Cannot write the cluster key to"), "{failure}");
     }
 }

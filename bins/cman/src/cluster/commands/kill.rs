@@ -1,4 +1,4 @@
-//! `cman node kill`.
+//! `cman node kill`, which expels nodes from the running cluster. They stay in the configuration.
 
 use crate::ui::{Common, output};
 use cman_client::ipc::{NodesReply, StatusReply, nodes::NodeState};
@@ -10,6 +10,7 @@ pub(crate) fn run(common: &Common, names: &[String]) -> Result<(), Failure> {
     let mut daemon = common.connect_admin()?;
     let nodes = daemon.nodes()?;
     let ids: Vec<NodeId> = names.iter().map(|name| find(&nodes, name)).collect::<Result<_, _>>()?;
+
     let status = daemon.status()?;
     for &id in &ids {
         daemon.kill(id)?;
@@ -20,19 +21,21 @@ pub(crate) fn run(common: &Common, names: &[String]) -> Result<(), Failure> {
     common.done(&format!("The cluster is removing {}.", names.join(", ")))
 }
 
-/// The text for an operator who removes so many members that the others lose quorum.
+/// A warning if the remaining members lose quorum when the `killed` nodes are gone.
 fn lost_quorum(status: &StatusReply, nodes: &NodesReply, killed: &[NodeId]) -> Option<String> {
     let is_lost = |id, state| killed.contains(&id) && state == NodeState::Member;
     let lost = nodes.nodes.iter().filter(|node| is_lost(node.id, node.state));
     let lost: u32 = lost.map(|node| node.votes).sum();
+
     let quorum = &status.quorum;
-    let (left, needed) = (quorum.votes.saturating_sub(lost), quorum.needed);
-    (quorum.quorate && lost > 0 && left < needed).then(|| {
-        format!(
-            "The rest of the cluster loses quorum: it has {left} of the {needed} votes that it \
-             needs."
-        )
-    })
+    let left = quorum.votes.saturating_sub(lost);
+    let needed = quorum.needed;
+    if !quorum.quorate || lost == 0 || left >= needed {
+        return None;
+    }
+    Some(format!(
+        "The rest of the cluster loses quorum: it has {left} of the {needed} votes that it needs."
+    ))
 }
 
 /// Finds a node by its name, or by its id.

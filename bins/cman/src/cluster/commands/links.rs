@@ -1,4 +1,5 @@
-//! `cman links`.
+//! `cman links` and `cman_tool links`. A *link* is one of the networks that the cluster uses, and a
+//! *path* is the connection to one other member over a link.
 
 use crate::{
     cluster::render,
@@ -11,12 +12,14 @@ use cman_tool_support::Failure;
 pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     let mut connection = common.connect()?;
     let status = connection.status()?;
-    // A daemon of an earlier release does not know them.
+    // A daemon of an earlier release does not report paths.
     let paths = connection.network_paths().unwrap_or_default().paths;
     if common.json {
         return output::json_line(&render::json::links(&status, &paths));
     }
-    // Scripts may read the ids that `cman_tool` has always printed.
+
+    // Scripts may read the node ids that `cman_tool` prints. With an empty list of nodes, no id is
+    // replaced by a name.
     let nodes = if matches!(common.dialect, Dialect::Cman) {
         connection.nodes()?.nodes
     } else {

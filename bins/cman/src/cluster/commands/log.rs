@@ -1,4 +1,5 @@
-//! `cman log`.
+//! `cman log`, which shows the events of the cluster. Each member records the events that it sees,
+//! and the command merges the records of all members.
 
 use super::{follow, kill};
 use crate::{
@@ -27,21 +28,26 @@ pub(crate) fn follow(common: &Common, args: &Selection) -> Result<(), Failure> {
     let mut log = Log::open(common, args)?;
     let own = log.daemon.status()?.node;
     let mut events = common.connect()?.subscribe()?;
-    // A subscription begins with the present state. The past events include it.
+    // A subscription begins with events that describe the present state. Skip them, because the
+    // past events already cover that state.
     follow::skip_waiting(&mut events)?;
     let printed = log.print_past(if args.since.is_some() { usize::MAX } else { LAST_EVENTS })?;
+
     follow::each_event(events, |message| {
         if matches!(message.event, Event::Config(_)) {
-            // The old names serve if the daemon has just ended.
-            log.nodes = log.daemon.nodes().map_or_else(|_| log.nodes.clone(), |it| it.nodes);
+            // The node names may have changed. If the daemon has just ended, keep the old ones.
+            if let Ok(reply) = log.daemon.nodes() {
+                log.nodes = reply.nodes;
+            }
         }
+        // Events about ports only concern client programs, and are not part of the log.
         let is_new = !printed.contains(&message) && !matches!(message.event, Event::Port(_));
         let recorded = Recorded { by: vec![own], message };
         if is_new && log.selects(&recorded) { log.print(&recorded) } else { Ok(()) }
     })
 }
 
-/// The events that the options select.
+/// Prints the events that the options select.
 struct Log {
     daemon: Connection,
     nodes: Vec<NodeStatus>,
@@ -53,7 +59,8 @@ struct Log {
 
 impl Log {
     fn open(common: &Common, args: &Selection) -> Result<Self, Failure> {
-        let since = args.since.as_deref().map(|text| start(text, &Zoned::now())).transpose()?;
+        let since =
+            args.since.as_deref().map(|text| parse_since(text, &Zoned::now())).transpose()?;
         let mut daemon = connect(common)?;
         let nodes = daemon.nodes()?;
         let node = args.node.as_deref().map(|name| kill::find(&nodes, name)).transpose()?;
@@ -79,21 +86,27 @@ impl Log {
         output::text(&recorded.line(&self.nodes))
     }
 
-    /// Prints the last events of all members. Returns those of this node.
+    /// Prints the last `count` selected events of all members. Returns all recorded events of this
+    /// node, so that the caller can avoid printing one twice.
     fn print_past(&mut self, count: usize) -> Result<Vec<EventMessage>, Failure> {
         let members = self.daemon.member_events()?;
         let own = members.first().and_then(|own| own.events.clone()).unwrap_or_default();
         let missing = history::missing(&members, &self.nodes, self.dialect.is_classic());
+
         let mut past = history::merge(members);
         past.retain(|recorded| self.selects(recorded));
-        let mut last = past.iter().skip(past.len().saturating_sub(count));
-        last.try_for_each(|recorded| self.print(recorded))?;
-        missing.iter().for_each(|missing| output::message(missing));
+        for recorded in past.iter().skip(past.len().saturating_sub(count)) {
+            self.print(recorded)?;
+        }
+        if let Some(notice) = &missing {
+            output::message(notice);
+        }
         Ok(own)
     }
 }
 
-/// The members have the records of a node whose daemon has ended.
+/// Connects to the daemon. If none runs, advises asking another member, which has recorded the
+/// events of this node too.
 pub(super) fn connect(common: &Common) -> Result<Connection, Failure> {
     common.connect().map_err(Failure::from).map_err(|mut failure| {
         if failure.is_not_running {
@@ -103,8 +116,8 @@ pub(super) fn connect(common: &Common) -> Result<Connection, Failure> {
     })
 }
 
-/// The time that an operator means.
-fn start(text: &str, now: &Zoned) -> Result<Timestamp, Failure> {
+/// Parses the value of `--since`: a day, a time span before `now`, a local time, or a timestamp.
+fn parse_since(text: &str, now: &Zoned) -> Result<Timestamp, Failure> {
     let local = match text {
         "today" => now.start_of_day().ok(),
         "yesterday" => now.yesterday().and_then(|day| day.start_of_day()).ok(),
@@ -114,7 +127,7 @@ fn start(text: &str, now: &Zoned) -> Result<Timestamp, Failure> {
             ago.or_else(|_| date()).ok()
         }
     };
-    // Times in JSON have a zone.
+    // A timestamp with a zone, as in the JSON output, takes precedence over a local time.
     text.parse().ok().or(local.map(|time| time.timestamp())).ok_or_else(|| {
         Failure::new(
             format!("{text} is not a valid time."),
@@ -128,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operators_write_times_in_many_ways() {
+    fn since_accepts_days_spans_local_times_and_timestamps() {
         let now: Zoned = "2026-11-22T15:04:05+01:00[+01:00]".parse().unwrap();
         for (text, expected) in [
             ("today", "2026-11-21T23:00:00Z"),
@@ -139,8 +152,8 @@ mod tests {
             ("2026-11-20 15:04", "2026-11-20T14:04:00Z"),
             ("2026-11-20T15:04:05.123Z", "2026-11-20T15:04:05.123Z"),
         ] {
-            assert_eq!(start(text, &now).unwrap().to_string(), expected, "{text}");
+            assert_eq!(parse_since(text, &now).unwrap().to_string(), expected, "{text}");
         }
-        assert!(start("soon", &now).is_err());
+        assert!(parse_since("soon", &now).is_err());
     }
 }

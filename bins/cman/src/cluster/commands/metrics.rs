@@ -1,4 +1,5 @@
-//! `cman metrics`.
+//! `cman metrics`, which prints the state of the cluster for Prometheus. With `--http`, it answers
+//! one HTTP request on standard input and output, so that a systemd socket can serve the metrics.
 
 use crate::{
     cluster::render::metrics::{self, Format, Observed},
@@ -12,13 +13,14 @@ use std::io::{BufRead, BufReader, Read, stdin};
 /// The longest head of an HTTP request, in bytes.
 const REQUEST_MAX: u64 = 16 << 10;
 
-/// Prints the metrics. Without a daemon, only that there is none.
+/// Prints the metrics. If the daemon does not answer, the only metric says that it is down.
 pub(crate) fn run(common: &Common, format: Format, http: bool) -> Result<(), Failure> {
     if http {
         read_request();
     }
     let observed = read(common);
-    // A job of cron would send mail about a daemon that does not run.
+    // Only missing permission is reported. A message about a stopped daemon would make a cron job
+    // send mail at every run.
     if let Err(error @ Error::Forbidden { .. }) = &observed {
         output::message(&error.to_string());
     }
@@ -38,16 +40,21 @@ fn read(common: &Common) -> Result<Observed, Error> {
     })
 }
 
-/// Reads a request to its empty line. Closing a connection with unread data would discard the
-/// response.
+/// Reads and discards the request, up to its empty line. Closing a connection that has unread data
+/// would reset it, and the client could lose the response.
 fn read_request() {
     let lines = BufReader::new(stdin().lock().take(REQUEST_MAX)).lines();
-    lines.map_while(Result::ok).take_while(|line| !line.is_empty()).for_each(drop);
+    for line in lines.map_while(Result::ok) {
+        if line.is_empty() {
+            break;
+        }
+    }
 }
 
-/// There is one page, whatever the request names.
+/// The HTTP response, which is the same for every requested path.
 fn response(text: &str) -> String {
-    let (kind, length) = (metrics::CONTENT_TYPE, text.len());
+    let kind = metrics::CONTENT_TYPE;
+    let length = text.len();
     format!(
         "HTTP/1.1 200 OK\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\n\
          Connection: close\r\n\r\n{text}"

@@ -1,4 +1,5 @@
-//! `cman node show`.
+//! `cman node show` and `cman_tool status`, which show the state of this node. The *classic* text
+//! is that of the original `cman_tool`, which scripts parse.
 
 use super::wait::{missing, why_inquorate};
 use crate::{
@@ -19,6 +20,7 @@ pub(crate) fn run(common: &Common, is_long: bool) -> Result<(), Failure> {
     if common.json {
         return output::json_line(&render::json::status(&status));
     }
+
     hide_dead_device(&mut daemon, &mut status)?;
     let mut text = render::classic::status(&status);
     if is_long {
@@ -34,8 +36,8 @@ pub(crate) fn run(common: &Common, is_long: bool) -> Result<(), Failure> {
     output::text(&text)
 }
 
-/// The text shows the votes of a quorum device only while it is alive: init scripts wait for the
-/// line, and then rely on the device.
+/// Hides the votes of a quorum device (a voter that is not a node) unless it is alive. Init scripts
+/// wait for that line to appear, and then rely on the device.
 fn hide_dead_device(daemon: &mut Connection, status: &mut StatusReply) -> Result<(), Error> {
     if status.quorum_device_votes.is_some() {
         let device = daemon.quorum_device()?.filter(|device| device.alive);

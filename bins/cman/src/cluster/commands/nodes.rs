@@ -15,11 +15,15 @@ use std::collections::BTreeMap;
 /// Lists the nodes for people, and says which of them only vote.
 pub(crate) fn list(common: &Common) -> Result<(), Failure> {
     let mut daemon = common.connect()?;
-    let (status, reply, device) = (daemon.status()?, daemon.nodes()?, daemon.quorum_device()?);
-    // Not every user may read the configuration.
+    let status = daemon.status()?;
+    let reply = daemon.nodes()?;
+    let device = daemon.quorum_device()?;
+
+    // Only the configuration says which nodes only vote, and not every user may read it.
     let present = common.cluster(&status).configuration().ok();
-    let parsed = present.and_then(|it| cman_config::parse("", it.config.bytes()).ok());
+    let parsed = present.and_then(|present| cman_config::parse("", present.config.bytes()).ok());
     let votes_only = |id| Some(parsed.as_ref()?.config.node(id)?.votes_only);
+
     if !common.json {
         let table = render::node_table::table(&reply, device.as_ref(), status.node, votes_only);
         return output::text(&table);

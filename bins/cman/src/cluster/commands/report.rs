@@ -1,4 +1,7 @@
-//! `cman report`.
+//! `cman report`, which collects the state of this node in an archive for a support request.
+//!
+//! The archive is meant to be passed on, so secrets are removed from the configuration and the
+//! logs, and the cluster key is never read.
 
 use crate::{
     cluster::{
@@ -30,20 +33,25 @@ use std::{
 /// The largest part of the configuration that is included, in bytes.
 const CONFIG_MAX: u64 = 16 << 20;
 /// The time to wait for events. Those about the current state arrive at once.
-const LISTEN: Duration = Duration::from_millis(300);
+const EVENT_TIMEOUT: Duration = Duration::from_millis(300);
+/// The limit for those events, in case they keep coming.
+const EVENTS_MAX: usize = 1000;
 
-/// Writes the archive. Missing parts are listed in it, because the daemon may be dead. The command
-/// fails when there is no status.
+/// Writes the archive. A part that cannot be collected is only listed as missing, because a report
+/// is also needed when the daemon is dead. Without the daemon's status, the archive is still
+/// written, but the command exits with a failure.
 pub(crate) fn run(common: &Common, args: &Report) -> Result<(), Failure> {
     let mut parts = Parts::default();
-    let status = parts.daemon(common);
-    let config = parts.configuration(common, &config_file(args, status.as_ref()));
+    let status = parts.add_daemon_state(common);
+    let config = parts.add_configuration(common, &config_file(args, status.as_ref()));
     if status.is_some() {
-        parts.recorder(common, &config);
+        parts.add_recording(common, &config);
     }
-    // The journal has the output of what agents have started, and that of earlier releases.
+
+    // The journal may contain secrets: in the output of programs that resource agents have started,
+    // and in the messages of earlier releases.
     let mask = parameter_mask(&config);
-    parts.add("system.txt", system::facts(|journal| mask.apply(&without_checks(journal))));
+    parts.add("system.txt", system::facts(|journal| mask.apply(&redact_health_checks(journal))));
     parts.add_list_of_problems();
 
     let now = Timestamp::now();
@@ -52,7 +60,7 @@ pub(crate) fn run(common: &Common, args: &Report) -> Result<(), Failure> {
     let path = args.output.clone().unwrap_or_else(|| format!("{directory}.tar.gz").into());
     let seconds = u64::try_from(now.as_second()).unwrap_or_default();
     archive::write(&path, &directory, seconds, &parts.files)
-        .map_err(|error| refused(&path, &error))?;
+        .map_err(|error| explain_error(&path, &error))?;
     print_result(common, &path, &parts.problems)?;
     if status.is_some() { Ok(()) } else { Err(Failure::silent(FAILED)) }
 }
@@ -62,6 +70,7 @@ fn config_file(args: &Report, status: Option<&StatusReply>) -> PathBuf {
     status.map_or_else(|| args.config.clone(), |status| status.daemon.config_file.clone().into())
 }
 
+/// A filter that hides the secret parameters of the services' resource agents in a text.
 fn parameter_mask(config: &[u8]) -> Mask {
     let services = cman_config::parse("", config).map(|parsed| parsed.config.services);
     let services = services.unwrap_or_default();
@@ -105,14 +114,15 @@ impl Parts {
         answer.map_err(|error| self.problem(name, &error)).ok()
     }
 
-    /// Everything that the daemon provides.
-    fn daemon(&mut self, common: &Common) -> Option<StatusReply> {
+    /// Adds everything that the daemon provides. Returns its status, if it answers.
+    fn add_daemon_state(&mut self, common: &Common) -> Option<StatusReply> {
         let mut daemon = self.keep_or_note("daemon", common.connect())?;
         let status = self.keep_or_note("status", daemon.status());
         if let Some(status) = &status {
             self.add_json("status.json", &render::json::status(status));
             self.add("status.txt", render::classic::status(status) + &render::long::status(status));
         }
+
         if let Some(nodes) = self.keep_or_note("nodes", daemon.nodes()) {
             let device = self.keep_or_note("quorum device", daemon.quorum_device()).flatten();
             let device = device.as_ref();
@@ -124,26 +134,29 @@ impl Parts {
             let text = render::classic::nodes(&nodes, device, widths, Some(&[]), Some(&fencings));
             self.add("nodes.txt", text);
         }
+
         if let Some(version) = self.keep_or_note("version", daemon.version()) {
             self.add_json("version.json", &render::json::version(&version));
         }
         if let Some(lines) = self.keep_or_note("logs", daemon.logs()) {
-            self.add("log.txt", without_checks(&lines.join("\n")));
+            self.add("log.txt", redact_health_checks(&lines.join("\n")));
         }
+
         if let Some(events) = self.keep_or_note("events", daemon.past_events()) {
             self.add_lines("events.txt", &events);
             let lines =
                 events.iter().map(|event| format!("{}\n", json::value(render::json::event(event))));
             self.add("events.jsonl", lines.collect::<String>());
         }
-        if let Some(events) = self.keep_or_note("present", present(common)) {
+        if let Some(events) = self.keep_or_note("present", current_events(common)) {
             self.add_lines("present.txt", &events);
         }
         status
     }
 
-    /// The flight recorder, unless the configuration has travelled in it in readable form.
-    fn recorder(&mut self, common: &Common, config: &[u8]) {
+    /// Adds the flight recorder, the daemon's record of its recent network traffic. That traffic
+    /// may include the configuration, so it is left out if it is unencrypted and there are secrets.
+    fn add_recording(&mut self, common: &Common, config: &[u8]) {
         let is_plain = cman_config::parse("", config).is_ok_and(|parsed| !parsed.config.encryption);
         if is_plain && has_secrets(config) {
             let reason = "encryption is off, so it may contain the secrets of the configuration";
@@ -155,14 +168,17 @@ impl Parts {
         }
     }
 
-    /// Adds the configuration without its secrets, and the state of its witness. The key file is
-    /// never read. Returns the whole configuration, or nothing if it cannot be read.
-    fn configuration(&mut self, common: &Common, path: &Path) -> Vec<u8> {
+    /// Adds the configuration without its secrets, and the status of the witness (a tie-breaker on
+    /// shared storage) if there is one. Returns the unredacted configuration, which is empty if it
+    /// cannot be read.
+    fn add_configuration(&mut self, common: &Common, path: &Path) -> Vec<u8> {
         match regular_file::read(path, CONFIG_MAX) {
             Ok(bytes) => {
                 self.add("cluster.conf", redact(&String::from_utf8_lossy(&bytes)));
-                if cman_config::parse("", &bytes).is_ok_and(|it| it.config.witness.is_some()) {
-                    self.witness(common);
+                if cman_config::parse("", &bytes)
+                    .is_ok_and(|parsed| parsed.config.witness.is_some())
+                {
+                    self.add_witness_status(common);
                 }
                 bytes
             }
@@ -173,7 +189,7 @@ impl Parts {
         }
     }
 
-    fn witness(&mut self, common: &Common) {
+    fn add_witness_status(&mut self, common: &Common) {
         match witness::status::run(common) {
             Ok(answer) => self.add("witness.txt", answer.text),
             Err(failure) => self.problem("witness", &failure),
@@ -188,8 +204,9 @@ impl Parts {
     }
 }
 
-/// Daemons of release 0.3.0 have logged the commands of checks, which may contain passwords.
-fn without_checks(log: &str) -> String {
+/// Hides the commands of health checks in a log. Daemons of release 0.3.0 logged them, and they may
+/// contain passwords.
+fn redact_health_checks(log: &str) -> String {
     const ATTRIBUTE: &str = "/@check \"";
     let line = |line: &str| match line.split_once(ATTRIBUTE) {
         Some((before, value)) if !value.starts_with(HIDDEN) => {
@@ -200,20 +217,21 @@ fn without_checks(log: &str) -> String {
     log.lines().map(line).collect()
 }
 
-/// The events that every new subscriber receives, and those of the next moment.
-fn present(common: &Common) -> Result<Vec<EventMessage>, Error> {
+/// The events with which the daemon describes its current state to a new subscriber, and any that
+/// follow at once.
+fn current_events(common: &Common) -> Result<Vec<EventMessage>, Error> {
     let mut stream = common.connect()?.subscribe()?;
     let mut events = Vec::new();
     loop {
-        match stream.next_within(Some(LISTEN)) {
-            Ok(Some(event)) if events.len() < 1000 => events.push(event),
+        match stream.next_within(Some(EVENT_TIMEOUT)) {
+            Ok(Some(event)) if events.len() < EVENTS_MAX => events.push(event),
             Ok(_) | Err(Error::TimedOut { .. }) => return Ok(events),
             Err(error) => return Err(error),
         }
     }
 }
 
-fn refused(path: &Path, error: &io::Error) -> Failure {
+fn explain_error(path: &Path, error: &io::Error) -> Failure {
     let shown = path.display();
     let sentence = match error.kind() {
         ErrorKind::AlreadyExists => format!("{shown} exists; reports do not overwrite files."),
@@ -243,13 +261,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_never_leaves_its_directory() {
+    fn unsafe_characters_of_a_node_name_are_replaced() {
         let name = directory("../a b/ü", Timestamp::UNIX_EPOCH);
         assert_eq!(name, "cman-report-.._a_b__-19700101T000000Z");
     }
 
     #[test]
-    fn a_check_in_an_old_log_is_cut_off() {
-        assert_eq!(without_checks("a/@check \"hush\" is added\nb"), "a/@check \"***\nb\n");
+    fn the_command_of_a_health_check_is_redacted_in_an_old_log() {
+        assert_eq!(redact_health_checks("a/@check \"hush\" is added\nb"), "a/@check \"***\nb\n");
     }
 }

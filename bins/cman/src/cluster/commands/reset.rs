@@ -1,4 +1,7 @@
-//! `cman reset`.
+//! `cman reset`, which stops cman on this machine and deletes its configuration, key and state.
+//!
+//! A systemd unit that belongs to a service of the cluster is *blocked*: it can start only where
+//! the cluster permits it. A reset removes these blocks too.
 
 mod leftovers;
 
@@ -22,7 +25,8 @@ use std::{
 /// The units that an administrator may have enabled.
 const OPTIONAL_UNITS: [&str; 3] =
     ["cman-key-rotation.timer", "cman-metrics.socket", "cman-web.service"];
-/// The daemon and its helpers, which outlive a daemon that has ended by itself.
+/// The units of the daemon and its helpers. The helpers keep running if the daemon has exited
+/// by itself, so each is stopped explicitly.
 const UNITS: [&str; 6] =
     ["cman", "cman-services", "cman-fence", "cman-witness", "cman-notify", "cman-guard"];
 
@@ -39,24 +43,28 @@ pub(crate) fn run(
     start: &Start,
     confirm: impl FnOnce(&str) -> Result<(), Failure>,
 ) -> Result<Answer, Failure> {
-    let running = files_of_daemon(common, &start.files)?;
-    let has_units = unit::starts_this_daemon(common, start);
-    let files = running.as_ref().unwrap_or(&start.files);
-    let leftovers = Leftovers::of(common, files, has_units);
+    let daemon_files = files_of_daemon(common, &start.files)?;
+    let uses_systemd = unit::starts_this_daemon(common, start);
+    let files = daemon_files.as_ref().unwrap_or(&start.files);
+    let leftovers = Leftovers::of(common, files, uses_systemd);
     let blocked = leftovers.blocked_units();
+
     let mut question = vec![danger(&leftovers.find()?, &blocked)];
-    if running.is_some() {
+    if daemon_files.is_some() {
         let Consequences { services, quorum, .. } = Consequences::read(common.connect_admin()?)?;
         question.extend(services.into_iter().chain(quorum));
     }
     confirm(&question.join("\n"))?;
-    if running.is_some() {
+
+    if daemon_files.is_some() {
         stop::leave(common, &Stop { remove: false, force: false, wait: true, timeout: None })?;
     }
-    if has_units {
-        end_units(&blocked)?;
+    if uses_systemd {
+        stop_units(&blocked)?;
     }
-    refuse_used(files.state_dir())?;
+
+    refuse_locked_state_dir(files.state_dir())?;
+    // Search again, because the daemon may have written files while it stopped.
     let found = leftovers.find()?;
     for path in &found {
         regular_file::if_exists(fs::remove_file(path)).map_err(|error| {
@@ -64,16 +72,19 @@ pub(crate) fn run(
             Failure::new(sentence, "Remove the reason, and repeat the command as root.")
         })?;
     }
-    if has_units {
-        // The generator lifts the blocks.
+    if uses_systemd {
+        // The blocks are created by a systemd generator. A reload runs it again, which removes
+        // them.
         unit::systemctl(&["daemon-reload"])?;
     }
+
     let json = Deleted { schema: Schema, deleted: shown(&found) };
     Ok(Answer::new("This machine has been reset, and no longer belongs to a cluster.\n", json))
 }
 
-/// A daemon with another run directory may have these files.
-fn refuse_used(state_dir: &Path) -> Result<(), Failure> {
+/// Fails if a daemon still uses the state directory. That can be a daemon with another run
+/// directory, which this command has not found.
+fn refuse_locked_state_dir(state_dir: &Path) -> Result<(), Failure> {
     match LockFile::acquire(&state_dir.join("state.lock")).map(LockFile::discard) {
         Err(LockError::Held { .. }) => Err(Failure::new(
             format!("A daemon still uses {}.", state_dir.display()),
@@ -83,7 +94,8 @@ fn refuse_used(state_dir: &Path) -> Result<(), Failure> {
     }
 }
 
-/// The files that the command line names, or else those of the daemon; `None` if none runs.
+/// The files of the running daemon, or `None` if none runs. Paths that were `named` on the command
+/// line take precedence.
 fn files_of_daemon(common: &Common, named: &DaemonFiles) -> Result<Option<DaemonFiles>, Failure> {
     let daemon = match common.connect_admin() {
         Err(error) if error.is_not_running() => return Ok(None),
@@ -96,6 +108,7 @@ fn files_of_daemon(common: &Common, named: &DaemonFiles) -> Result<Option<Daemon
     }))
 }
 
+/// The warning that the operator has to confirm.
 fn danger(files: &[PathBuf], blocked: &[String]) -> String {
     let mut lines = vec!["This ends cman on this machine, and deletes for good:".to_owned()];
     lines.extend(shown(files).iter().map(|file| format!("  {file}")));
@@ -112,9 +125,10 @@ fn shown(files: &[PathBuf]) -> Vec<String> {
     files.iter().map(|path| path.display().to_string()).collect()
 }
 
-/// The units of services come first, because the guard ends only after them. If they stayed
-/// enabled, the next boot would start them beside the cluster.
-fn end_units(blocked: &[String]) -> Result<(), Failure> {
+/// Stops the units of the services and of cman. The services come first, because `cman-guard`,
+/// which supervises them, exits only after them. They are also disabled, or the next boot would
+/// start them outside the control of the cluster.
+fn stop_units(blocked: &[String]) -> Result<(), Failure> {
     let disabled = blocked.iter().map(String::as_str).chain(OPTIONAL_UNITS);
     for name in disabled.filter(|name| unit::is_loaded(name)) {
         unit::systemctl(&["disable", "--no-reload", "--now", "--", name])?;

@@ -1,4 +1,8 @@
-//! `cman restore`.
+//! `cman restore`, which sets up this machine as a node from a backup of the configuration and the
+//! cluster key.
+//!
+//! The backup may be out of date, and the old cluster may still be running somewhere. So the
+//! restored node has no vote at first, and cannot get quorum by itself.
 
 use super::{backup, earlier_cluster, init, join, keygen::directory_of, start, unit};
 use crate::{
@@ -24,24 +28,28 @@ pub(crate) fn run(
 ) -> Result<Answer, Failure> {
     let mut files = backup::read_file_or_pipe(path)?;
     let stored = EditableFile::read(&path.to_string_lossy(), &files.config)?;
-    // MT-05
-    let plain = cman_edit::without_maintenance(&stored)?;
-    if plain != stored.bytes() {
+
+    // A maintenance that was announced at the time of the backup must not come back (MT-05).
+    let bytes = cman_edit::without_maintenance(&stored)?;
+    if bytes != stored.bytes() {
         common.tell("The backup was made during a maintenance. The maintenance is not restored.");
     }
 
-    // The version stays, so that the backup cannot overrule a cluster that is still running.
+    // The new machines may have other addresses. This edit does not raise the version, so that the
+    // backup cannot overrule a cluster that is still running.
     let moved =
-        node_addresses::of_restored_cluster(&cman_config::parse(stored.name(), &plain)?.config);
-    let plain =
-        cman_edit::with_node_addresses(&EditableFile::read(stored.name(), &plain)?, &moved)?;
+        node_addresses::of_restored_cluster(&cman_config::parse(stored.name(), &bytes)?.config);
+    let bytes =
+        cman_edit::with_node_addresses(&EditableFile::read(stored.name(), &bytes)?, &moved)?;
     for (name, address) in &moved {
         common.tell(&format!("{name} gets the address {address}, to which its name now resolves."));
     }
 
-    // With the mark, and without an agreed configuration, the node abstains.
-    files.config = mark::marked(&plain).into();
+    // The mark says that the cluster already exists. A node that starts with a marked file and
+    // without stored state does not vote.
+    files.config = mark::marked(&bytes).into();
     let config = cman_config::parse(&path.to_string_lossy(), &files.config)?.config;
+
     let file = start.files.config();
     init::refuse_present(file)?;
     start::refuse_second(common)?;
@@ -54,6 +62,7 @@ pub(crate) fn run(
         config.cluster_name,
         nodes.join(", ")
     ))?;
+
     fs::create_dir_all(directory_of(file)).map_err(|error| cannot_write(file, &error))?;
     common.tell(&join::store(&start.files, &config, &files)?);
     unit::enable(common, start);

@@ -1,4 +1,9 @@
-//! `cman start`.
+//! `cman start`, which starts the daemon and can wait for membership or quorum.
+//!
+//! The daemon is started through its systemd unit if possible. Otherwise this command runs it
+//! directly. In that case the daemon forks, and its first process exits once the sockets are ready.
+//! Until then, the daemon is *tied* to this command by a pipe: if the command is killed, the daemon
+//! exits too.
 
 use super::{
     daemon_output::DaemonOutput,
@@ -28,12 +33,14 @@ use std::{
 
 /// The program of the daemon.
 const DAEMON: &str = "cmand";
-/// Makes the daemon continue after this tool has ended. The content does not matter.
+/// Writing anything to the pipe unties the daemon, so that it survives the end of this command.
 const DETACH: &[u8] = b"go on\n";
 /// The interval at which a starting daemon is checked.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// The time in which a daemon that has ended prints the reason.
 const EXIT_REASON_LIMIT: Duration = Duration::from_millis(500);
+/// The daemon's exit status if the node may not join.
+const JOIN_REFUSED: i32 = 3;
 
 /// Starts the daemon, and waits if requested.
 pub(crate) fn run(common: &Common, args: &Start) -> Result<(), Failure> {
@@ -48,16 +55,21 @@ pub(super) fn start_and_wait(common: &Common, args: &Start) -> Result<(), Failur
     let progress = Progress::new(common.json);
     progress.set_message("Waiting for the cluster daemon to start");
     let exit_reason = ExitReason::watch(common);
-    start(common, args, deadline, &progress, &exit_reason)?;
+    match unit::start_command(common, args) {
+        Some(systemctl) => start_unit(common, systemctl, deadline)?,
+        None => start_directly(common, args, deadline, &progress, &exit_reason)?,
+    }
+
     let Some(goal) = args.goal else { return Ok(()) };
     wait::until(common, goal, deadline, &progress, &exit_reason)?;
     if goal == Goal::Quorum && !common.dialect.is_classic() {
+        // If the cluster has a witness (a tie-breaker on shared storage), wait for that too.
         new_vote::wait(common, deadline, &progress)?;
     }
     Ok(())
 }
 
-/// Only one daemon can use a run directory.
+/// Fails if a daemon is already running, because only one can use a run directory.
 pub(super) fn refuse_second(common: &Common) -> Result<(), Failure> {
     match common.connect() {
         Ok(daemon) => Err(Failure::new(
@@ -76,26 +88,27 @@ pub(super) fn refuse_second(common: &Common) -> Result<(), Failure> {
     }
 }
 
-/// Starts the daemon, by its unit if there is one. Otherwise its first process ends when the
-/// sockets are ready.
-fn start(
+fn start_unit(common: &Common, mut systemctl: Command, deadline: Deadline) -> Result<(), Failure> {
+    let was_active = unit::is_active();
+    let mut child = systemctl
+        .spawn()
+        .map_err(|error| Failure::new(format!("Cannot run systemctl: {error}."), ""))?;
+    let status = wait_for_exit(&mut child, deadline, thread::sleep)?;
+
+    if was_active && common.connect().is_err_and(|error| error.is_not_running()) {
+        return Err(unit::without_socket());
+    }
+    if status.success() { unit::check_not_skipped() } else { Err(unit::failure()) }
+}
+
+/// Runs the daemon as a child process, and shows its messages until it is ready.
+fn start_directly(
     common: &Common,
     args: &Start,
     deadline: Deadline,
     progress: &Progress,
     exit_reason: &ExitReason,
 ) -> Result<(), Failure> {
-    if let Some(mut systemctl) = unit::start_command(common, args) {
-        let was_active = unit::is_active();
-        let mut child = systemctl
-            .spawn()
-            .map_err(|error| Failure::new(format!("Cannot run systemctl: {error}."), ""))?;
-        let status = wait_for_exit(&mut child, deadline, thread::sleep)?;
-        if was_active && common.connect().is_err_and(|error| error.is_not_running()) {
-            return Err(unit::without_socket());
-        }
-        return if status.success() { unit::check_not_skipped() } else { Err(unit::failure()) };
-    }
     let mut child = command(common, args)
         // The pipe closes when this tool is killed. The daemon then ends too.
         .stdin(Stdio::piped())
@@ -103,6 +116,7 @@ fn start(
         .stderr(Stdio::piped())
         .spawn()
         .map_err(|error| cannot_run(&error))?;
+
     let mut output = DaemonOutput::new(child.stderr.take());
     let mut last_line = String::new();
     let status = wait_for_exit(&mut child, deadline, |limit| {
@@ -117,8 +131,10 @@ fn start(
     if !status.success() {
         return Err(not_started(common, status, last_line));
     }
+
+    // The daemon may have exited right after its start. Its reason is then on standard error, or in
+    // its last event.
     let connected = common.connect();
-    // The daemon may have ended before it accepted clients.
     let limit = if connected.is_ok() { Duration::ZERO } else { EXIT_REASON_LIMIT };
     let sentence = "The cluster daemon exited right after it had started.";
     match (output.exit_reason(limit), connected) {
@@ -174,8 +190,9 @@ fn cannot_run(error: &io::Error) -> Failure {
     Failure::new(format!("Cannot start {}: {error}.", program.display()), "")
 }
 
-/// Waits for the first process of the daemon. After the time limit the daemon continues alone.
-/// `show_output` shows what the daemon prints for the given time.
+/// Waits until `child` exits, which is `systemctl` or the daemon's first process. After the
+/// deadline, fails and lets the daemon continue alone. `show_output` is called repeatedly, and must
+/// wait for up to the given time.
 fn wait_for_exit(
     child: &mut Child,
     deadline: Deadline,
@@ -189,7 +206,7 @@ fn wait_for_exit(
             }
             Ok(None) if deadline.has_passed() => {
                 if let Some(stdin) = &mut child.stdin {
-                    // A daemon that has ended needs no message.
+                    // This fails only if the daemon has already exited.
                     let _gone = stdin.write_all(DETACH);
                 }
                 return Err(timed_out(
@@ -208,7 +225,7 @@ fn wait_for_exit(
 
 fn not_started(common: &Common, status: ExitStatus, last_line: String) -> Failure {
     let sentence = match (status.code(), status.signal()) {
-        (Some(3), _) => {
+        (Some(JOIN_REFUSED), _) => {
             "The cluster refused or removed this node, or state from its last run prevents the \
              join."
                 .to_owned()

@@ -1,4 +1,5 @@
-//! `cman status` and `cman check`.
+//! `cman status`, which shows an overview of the cluster, and `cman check`, which sums it up in one
+//! line for monitoring.
 
 use super::{follow, unit};
 use crate::ui::{Common, output, terminal};
@@ -22,18 +23,21 @@ pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     output::text(&text(&overview, Terminal::of_stdout()))
 }
 
-/// Shows it again after each event. On a terminal, it waits for the daemon to return.
+/// Shows the overview again after each event. If the daemon ends while a person is watching on a
+/// terminal, shows the error and waits for the daemon to return.
 pub(crate) fn watch(common: &Common) -> Result<(), Failure> {
+    // Fail at once if there is no daemon to begin with.
     common.connect()?;
-    let _keys = (!common.json).then(terminal::quit_on_key);
+    let _terminal_settings = if common.json { None } else { terminal::quit_on_key() };
+
     loop {
-        let failure = match follow::watch(common, true, || run(common)) {
-            Err(it) if !it.is_silent() && !common.json && Terminal::of_stdout().is_some() => {
-                common.dialect.failure(it)
-            }
-            ended => return ended,
-        };
-        output::text(&format!("{}{failure}\n", follow::CLEAR_SCREEN,))?;
+        let repeats = true;
+        let Err(failure) = follow::watch(common, repeats, || run(common)) else { return Ok(()) };
+        if failure.is_silent() || common.json || Terminal::of_stdout().is_none() {
+            return Err(failure);
+        }
+        let failure = common.dialect.failure(failure);
+        output::text(&format!("{}{failure}\n", follow::CLEAR_SCREEN))?;
         sleep(follow::REFRESH);
     }
 }
@@ -46,16 +50,20 @@ pub(crate) fn check(common: &Common) -> Result<(), Failure> {
     match (&overview, common.json) {
         (Ok(overview), true) => output::json_line(&Json::new(overview))?,
         (Ok(overview), false) => output::text(&(overview.verdict().line() + "\n"))?,
-        (Err(failure), true) => output::failure(failure, true),
+        (Err(failure), true) => output::failure(failure, common.json),
         (Err(failure), false) => {
             let why = failure.sentence.lines().next().unwrap_or_default();
             output::text(&format!("UNKNOWN: {why}\n"))?;
         }
     }
-    Err(Failure::silent(overview.map_or(UNKNOWN, |it| it.verdict().health.exit_status())))
+
+    // A silent failure only sets the exit status, which is 0 for a healthy cluster.
+    let status = overview.map_or(UNKNOWN, |overview| overview.verdict().health.exit_status());
+    Err(Failure::silent(status))
 }
 
-/// Monitoring shows only the first line of an error, so the reason has to be part of it.
+/// If systemd has failed to start the daemon, puts the reason into the first line of the error,
+/// because monitoring shows only that line.
 fn with_reason_of_failed_start(common: &Common, mut failure: Failure) -> Failure {
     if failure.lacks_daemon
         && let Some(start) = unit::pending_start(common)

@@ -1,4 +1,7 @@
-//! `cman stop`.
+//! `cman stop`, which makes this node leave the cluster, and stops its daemon.
+//!
+//! The daemon first asks the local programs that use the cluster, which may object. It may also
+//! delay its departure until the other nodes are prepared for it.
 
 use crate::{
     cluster::options::Stop,
@@ -28,7 +31,8 @@ pub(crate) fn run(common: &Common, args: &Stop) -> Result<(), Failure> {
     common.done(leave(common, args)?)
 }
 
-/// Returns the text of the result, when its progress is no longer shown.
+/// Leaves the cluster. Returns the final message instead of printing it, so that the progress
+/// display is gone before it appears.
 pub(super) fn leave(common: &Common, args: &Stop) -> Result<&'static str, Failure> {
     let deadline = Deadline::after(args.timeout);
     let progress = Progress::new(common.json);
@@ -39,6 +43,7 @@ pub(super) fn leave(common: &Common, args: &Stop) -> Result<&'static str, Failur
     if !args.wait {
         return Ok("The daemon has left the cluster.");
     }
+
     progress.set_message("Waiting for the daemon to stop");
     daemon.wait_for_end(deadline.left()).map_err(|error| match error {
         Error::TimedOut { .. } => not_ended(),
@@ -70,6 +75,7 @@ fn request_shutdown(
         }
         Err(error) => return Err(reply_failure(error, deadline)),
     };
+
     loop {
         daemon.set_reply_timeout(deadline.patience());
         progress.set_message(
@@ -93,7 +99,8 @@ fn request_shutdown(
     }
 }
 
-/// Returns whether a daemon that does not listen ends soon: then it was already leaving.
+/// Waits briefly for the exit of a daemon that no longer listens. Returns true if it exits, which
+/// means that it was already leaving.
 fn has_ended(pid: u32) -> bool {
     Deadline::in_seconds(ENDING_LIMIT_S).wait_until(INTERVAL, || !process::is_daemon(pid))
 }
@@ -109,8 +116,8 @@ fn reply_failure(error: Error, deadline: Deadline) -> Failure {
     }
 }
 
-/// Whether the daemon is delaying its departure for the sake of the other nodes (LK-17). The file
-/// may be left over from an earlier daemon, so it contains the process id.
+/// Whether the daemon is delaying its departure for the sake of the other nodes (LK-17). It shows
+/// that by a file with its process id, which tells it from the file of an earlier daemon.
 fn awaits_others(common: &Common, pid: u32) -> bool {
     fs::read_to_string(common.run_dir.join(WAITING_FILE)).is_ok_and(|text| text == pid.to_string())
 }
@@ -123,7 +130,8 @@ fn still_waiting() -> Failure {
     )
 }
 
-/// Closing the connection cancels the request.
+/// The error for a timeout before the node has left. The request is cancelled when this command
+/// closes its connection.
 fn not_left() -> Failure {
     timed_out(
         "Timed out waiting for this node to leave the cluster.",

@@ -1,5 +1,7 @@
-//! The systemd unit of the daemon. A daemon that was started beside it would not restart after a
-//! crash, and `systemctl stop` would not end it.
+//! Starts and inspects the systemd unit of the daemon.
+//!
+//! Commands use the unit whenever it matches their options. A daemon that is started outside the
+//! unit would not be restarted after a crash, and `systemctl stop` would not stop it.
 
 use super::own_node;
 use crate::{cluster::options::Start, submit, ui::Common};
@@ -24,9 +26,9 @@ fn is_under_systemd(common: &Common) -> bool {
 /// Whether there is a unit, and it would start the daemon that these options describe.
 pub(super) fn starts_this_daemon(common: &Common, args: &Start) -> bool {
     let files = &args.files;
-    let changed = [&files.config, &files.state_dir, &files.keyfile];
+    let custom_paths = [&files.config, &files.state_dir, &files.keyfile];
     is_under_systemd(common)
-        && changed.into_iter().all(Option::is_none)
+        && custom_paths.into_iter().all(Option::is_none)
         && args.name.iter().all(|name| is_default_node(name))
         && !args.force_clean
         && args.overrides.is_empty()
@@ -39,8 +41,9 @@ pub(super) fn start_command(common: &Common, args: &Start) -> Option<Command> {
         return None;
     }
 
-    // An attempt that is failing has read the files before they were repaired. A plain start would
-    // only wait for its end, and report the old reason.
+    // systemd may be in the middle of an attempt that fails, and that has read the files before the
+    // operator repaired them. `start` would only wait for that attempt and report its outdated
+    // error, so `restart` is used instead.
     let reason = pending_start(common).and_then(|start| start.reason);
     let is_failing = reason.is_some_and(|reason| reason.starts_with("Cannot start"));
     let mut command = Command::new("systemctl");
@@ -48,9 +51,12 @@ pub(super) fn start_command(common: &Common, args: &Start) -> Option<Command> {
     Some(command)
 }
 
-/// Lets the daemon of a new node start at boot. Only the Debian package enables the unit itself.
+/// Enables the unit, so that the daemon of a new node starts at boot. Only the Debian package does
+/// that on installation.
 pub(super) fn enable(common: &Common, args: &Start) {
-    if !starts_this_daemon(common, args) || show("UnitFileState").as_deref() != Some("disabled") {
+    if !starts_this_daemon(common, args)
+        || daemon_property("UnitFileState").as_deref() != Some("disabled")
+    {
         return;
     }
     common.tell(if systemctl(&["enable", UNIT]).is_ok() {
@@ -60,9 +66,9 @@ pub(super) fn enable(common: &Common, args: &Start) {
     });
 }
 
-/// Why the unit has not started.
+/// The error for a unit that has failed to start, with the daemon's reason if there is one.
 pub(super) fn failure() -> Failure {
-    let reason = show("StatusText").filter(|text| !text.is_empty());
+    let reason = daemon_property("StatusText").filter(|text| !text.is_empty());
     let advice = "`systemctl status cman` shows more. systemd tries again every few seconds.";
     match reason {
         Some(reason) => Failure::new(format!("The cluster daemon did not start: {reason}"), advice),
@@ -70,9 +76,10 @@ pub(super) fn failure() -> Failure {
     }
 }
 
-/// A start also succeeds if systemd skips the unit.
+/// Fails if systemd has skipped the unit because of a condition. `systemctl start` reports that as
+/// a success.
 pub(super) fn check_not_skipped() -> Result<(), Failure> {
-    if is_active() || show("ConditionResult").as_deref() != Some("no") {
+    if is_active() || daemon_property("ConditionResult").as_deref() != Some("no") {
         return Ok(());
     }
     Err(Failure::new(
@@ -84,10 +91,10 @@ pub(super) fn check_not_skipped() -> Result<(), Failure> {
 
 /// Whether the unit runs. A start then succeeds without doing anything.
 pub(super) fn is_active() -> bool {
-    show("ActiveState").is_some_and(|state| state == "active")
+    daemon_property("ActiveState").is_some_and(|state| state == "active")
 }
 
-/// The unit runs, but clients cannot reach its daemon.
+/// The error for a unit that is active although clients cannot reach its daemon.
 pub(super) fn without_socket() -> Failure {
     Failure::new(
         format!("{UNIT} is already active, but its daemon has no socket in {RUN_DIR}."),
@@ -97,9 +104,11 @@ pub(super) fn without_socket() -> Failure {
 
 /// Whether systemd is about to start the daemon of this run directory.
 pub(super) fn is_starting(common: &Common) -> bool {
-    let has_job = || show("Job").is_some_and(|job| !job.is_empty());
-    let is_activating = || show("ActiveState").is_some_and(|state| state == "activating");
-    let is_stopping = || show("ActiveState").is_some_and(|state| state == "deactivating");
+    let has_job = || daemon_property("Job").is_some_and(|job| !job.is_empty());
+    let is_activating =
+        || daemon_property("ActiveState").is_some_and(|state| state == "activating");
+    let is_stopping =
+        || daemon_property("ActiveState").is_some_and(|state| state == "deactivating");
     is_under_systemd(common) && (is_activating() || has_job() && !is_stopping())
 }
 
@@ -132,7 +141,7 @@ impl PendingStart {
         };
         let is_retried = match (property("ActiveState"), property("Result")) {
             ("activating", _) => true,
-            // The unit pauses between two attempts with a command that counts as part of its stop.
+            // The pause between two attempts is a command that runs while the unit stops.
             ("deactivating", result) if result != "success" => true,
             ("failed", _) if property("UnitFileState").starts_with("enabled") => false,
             _ => return None,
@@ -156,10 +165,10 @@ impl PendingStart {
     }
 }
 
-/// Whether the daemon takes this node if it is given none.
+/// Whether the daemon would choose the node `name` if it were started without `--name`.
 fn is_default_node(name: &str) -> bool {
     let is_found = |parsed: Parsed| {
-        own_node::find(&parsed.config).is_some_and(|it| it.name.eq_ignore_ascii_case(name))
+        own_node::find(&parsed.config).is_some_and(|node| node.name.eq_ignore_ascii_case(name))
     };
     let bytes = || submit::read(CONFIG_FILE.as_ref()).ok();
     first_label(name) == first_label(&own_node::host_name())
@@ -181,7 +190,7 @@ pub(super) fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
 }
 
 /// A property of the daemon's unit.
-fn show(property: &str) -> Option<String> {
+fn daemon_property(property: &str) -> Option<String> {
     property_of(UNIT, property)
 }
 
@@ -204,7 +213,7 @@ mod tests {
         PendingStart::from_properties(&properties).map(|start| start.explanation())
     }
 
-    /// AL-02
+    /// The alert about a failed start needs its reason, whatever phase systemd is in (AL-02).
     #[test]
     fn a_failed_start_is_explained_in_each_phase_of_its_retries() {
         for (state, result) in
@@ -213,13 +222,16 @@ mod tests {
             let text = explanation(state, result).unwrap();
             assert!(text.starts_with("Cannot start: a=b. systemd tries again"), "{text}");
         }
+
         assert!(explanation("failed", "exit-code").unwrap().ends_with("run `cman start`."));
+
+        // After a crash, the status text is left over from before, and is not the reason.
         assert!(!explanation("activating", "signal").unwrap().contains("a=b"));
     }
 
-    /// AL-02
+    /// A daemon that an operator has stopped must not cause an alert (AL-02).
     #[test]
-    fn a_daemon_that_an_operator_stops_is_not_meant_to_run() {
+    fn a_deliberate_stop_is_not_a_pending_start() {
         assert_eq!(explanation("deactivating", "success"), None);
         assert_eq!(explanation("inactive", "success"), None);
     }

@@ -1,4 +1,5 @@
-//! `cman version`.
+//! `cman version`, which shows the installed releases, and `cman_tool version`, which shows or
+//! reloads the version of the configuration.
 
 use crate::{
     cluster::render,
@@ -18,6 +19,7 @@ pub(crate) fn run(common: &Common, reload: Option<u64>) -> Result<(), Failure> {
         }
         return common.done("All members run on that version of the configuration.");
     }
+
     let version = common.connect()?.version()?;
     if common.json {
         output::json_line(&render::json::version(&version))
@@ -44,9 +46,9 @@ pub(crate) fn releases(common: &Common) -> Result<(), Failure> {
         (None, true) => {
             output::json_line(&WithoutDaemon { tool_version: own, daemon_version: None })
         }
-        (Some(it), false) => output::text(&format!(
+        (Some(version), false) => output::text(&format!(
             "cman {own}\ncmand {}, with version {} of the configuration\n",
-            it.release, it.config_version
+            version.release, version.config_version
         )),
         (None, false) => output::text(&format!("cman {own}\ncmand is not running\n")),
     }

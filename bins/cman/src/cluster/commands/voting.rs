@@ -1,4 +1,5 @@
-//! `cman quorum`.
+//! `cman quorum`, which changes the votes of a node, or the *expected votes*: the total of which a
+//! quorum needs a majority.
 
 use super::kill::find;
 use crate::ui::{Common, deadline::Deadline, output};
@@ -7,12 +8,13 @@ use cman_tool_support::Failure;
 use cman_types::limits::VOTE_CHANGE_TOKENS;
 use std::time::Duration;
 
-/// A new number of votes changes the quorum within a few heartbeats; in seconds.
+/// After a change of the votes, quorum follows within this many seconds.
 const QUORUM_FOLLOWS_WITHIN: u64 = 1;
 /// The interval between two requests for the status.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// Changes the votes of a node. Returns when they count.
+/// Changes the votes of the node `name`, by default of this node. Returns once the change is in
+/// effect.
 pub(crate) fn votes(common: &Common, name: Option<&str>, votes: u32) -> Result<(), Failure> {
     let mut daemon = connect(common)?;
     let node = match name {
@@ -24,8 +26,8 @@ pub(crate) fn votes(common: &Common, name: Option<&str>, votes: u32) -> Result<(
     common.done(&format!("{whose} has {votes} votes."))
 }
 
-/// Changes the expected votes. Returns when they count. Operators use it to regain quorum, so it
-/// also reports why there is none.
+/// Changes the expected votes, and returns once the change is in effect. Operators do this to
+/// regain quorum, so the command also says why there is still none.
 pub(crate) fn expected(common: &Common, votes: u32) -> Result<(), Failure> {
     let mut daemon = connect(common)?;
     daemon.set_expected_votes(votes)?;
@@ -35,7 +37,8 @@ pub(crate) fn expected(common: &Common, votes: u32) -> Result<(), Failure> {
     common.done(&format!("The cluster expects {votes} votes."))
 }
 
-/// Connects to the daemon, and waits for each reply as long as a change may take.
+/// Connects to the daemon with a reply timeout that is long enough for a change of votes. Such a
+/// change can take several *token timeouts*, the time after which a silent member counts as dead.
 pub(crate) fn connect(common: &Common) -> Result<Connection, Failure> {
     let mut daemon = common.connect_admin()?;
     let token = Duration::from_millis(daemon.status()?.promise.token_ms);

@@ -1,4 +1,5 @@
-//! `cman wait`, and the waiting part of `cman start`.
+//! `cman wait`, and the waiting part of `cman start`. Both poll the daemon until a [`Goal`] such as
+//! membership or quorum is reached, and show meanwhile what is still missing.
 
 use super::{exit_reason::ExitReason, unit};
 use crate::{
@@ -35,7 +36,8 @@ pub(crate) fn run(common: &Common, args: &Wait) -> Result<(), Failure> {
     common.done(goal.reached())
 }
 
-/// Waits while no daemon listens, if one is expected.
+/// Waits until the daemon accepts connections, provided that it is expected to start. Any other
+/// error is left to the next attempt to connect, which reports it.
 fn wait_for_daemon(
     common: &Common,
     args: &Wait,
@@ -45,7 +47,7 @@ fn wait_for_daemon(
     loop {
         let Err(error) = common.open_to_read(deadline.patience()) else { return Ok(()) };
         let is_expected = matches!(error, Error::NotListening { .. })
-            || error.is_not_running() && (args.expects_daemon || unit::is_starting(common));
+            || (error.is_not_running() && (args.expects_daemon || unit::is_starting(common)));
         if !is_expected {
             return Ok(());
         }
@@ -70,12 +72,15 @@ pub(super) fn until(
     loop {
         daemon.set_reply_timeout(deadline.patience());
         let status = daemon.status().map_err(lost)?;
-        let waiting = match goal.is_reached(&status)? {
-            false => Some(goal.waiting(&status, &missing(&mut daemon, status.node))),
-            true if goal == Goal::Fenced => open_fencing(&mut daemon).map_err(lost)?,
-            true => None,
+        let waiting = if !goal.is_reached(&status)? {
+            Some(goal.describe_wait(&status, &missing(&mut daemon, status.node)))
+        } else if goal == Goal::Fenced {
+            open_fencing(&mut daemon).map_err(lost)?
+        } else {
+            None
         };
         let Some(waiting) = waiting else { return Ok(()) };
+
         if deadline.has_passed() {
             return Err(timed_out(format!("Timed out. {waiting}."), goal.advice(&status)));
         }
@@ -90,16 +95,18 @@ fn open_fencing(daemon: &mut Connection) -> Result<Option<String>, Error> {
     if status.is_safe() {
         return Ok(None);
     }
+
     let mut nodes = daemon.nodes()?.nodes.into_iter();
-    let awaited = nodes.find(|node| status.of(node.id).is_some_and(|it| it.is_awaited));
+    let awaited = nodes.find(|node| status.of(node.id).is_some_and(|entry| entry.is_awaited));
     Ok(Some(match awaited {
         None => "Waiting for the state of the other members".to_owned(),
         Some(own) if own.id == status.node => {
             "Waiting until cman-fence.service has unfenced this node".to_owned()
         }
-        // FR-14: no agent runs, and a confirmation would not help.
+        // A member is in charge of the fencing, but runs no fence agent. So it is waiting for the
+        // node's watchdog, and a confirmation by the operator would not help (FR-14).
         Some(node)
-            if status.of(node.id).is_some_and(|it| it.is_claimed)
+            if status.of(node.id).is_some_and(|entry| entry.is_claimed)
                 && daemon.open_fencings()?.iter().all(|open| open.node != node.id) =>
         {
             format!("Waiting until the watchdog of {} has certainly reset it", node.name)
@@ -131,14 +138,14 @@ fn absent(missing: &[String]) -> String {
 impl Goal {
     /// What to do if the goal was not reached in time.
     fn advice(self, status: &StatusReply) -> String {
-        match status.links.first().filter(|_| self == Self::Together) {
-            Some(link) => format!(
+        match status.links.first() {
+            Some(link) if self == Self::Together => format!(
                 "The daemon keeps trying. Open the UDP ports {} and {} between the machines; \
                  `cman status` shows more.",
                 link.port.saturating_sub(1),
                 link.port
             ),
-            None => "`cman status` shows more, and `cman why NODE` explains why a node is missing."
+            _ => "`cman status` shows more, and `cman why NODE` explains why a node is missing."
                 .into(),
         }
     }
@@ -165,7 +172,8 @@ impl Goal {
     }
 
     /// Describes what is missing.
-    fn waiting(self, status: &StatusReply, missing: &[String]) -> String {
+    fn describe_wait(self, status: &StatusReply, missing: &[String]) -> String {
+        // A node that has joined and left too often has to wait before it may join again.
         if let Some(held) = status.hold_downs.iter().find(|held| held.node == status.node) {
             return format!("Waiting for membership: {}", troubles::hold_down(held));
         }

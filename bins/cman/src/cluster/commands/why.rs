@@ -1,4 +1,5 @@
-//! `cman why`.
+//! `cman why`, which explains why a node last left the cluster, or why a service is in its present
+//! state. This module collects the facts from the daemon, and `render` turns them into sentences.
 
 use super::{kill, log::connect};
 use crate::{
@@ -6,13 +7,17 @@ use crate::{
     service::outages::overlap_alarms,
     ui::{Common, output},
 };
-use cman_client::{Connection, ipc::Event};
+use cman_client::{
+    Connection,
+    ipc::{Event, NodesReply, StatusReply},
+};
 use cman_overview::{
     history,
     service_history::{PeriodJson, ServiceHistory},
     services::{self, ServiceRow},
 };
 use cman_tool_support::Failure;
+use cman_types::NodeId;
 use serde::Serialize;
 
 #[derive(Debug, Serialize)]
@@ -32,60 +37,79 @@ enum Subject<'a> {
     Service(&'a str),
 }
 
-/// Explains the last departure of a node, or the state of a service; by default of this node.
+/// Explains the node or the service `name`, by default this node.
 pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
     let mut daemon = connect(common)?;
-    let (status, nodes) = (daemon.status()?, daemon.nodes()?);
+    let status = daemon.status()?;
+    let nodes = daemon.nodes()?;
     let name = name.unwrap_or(&status.node_name);
-    let id = match kill::find(&nodes, name) {
-        Ok(id) => id,
-        Err(no_node) => {
-            let (services, forecast) = services::read(&mut daemon)?;
-            let service = services.into_iter().find(|service| service.name == name);
-            let service = service.ok_or(no_node)?;
-            let diagnosis = daemon.diagnosis()?.unwrap_or_default();
-            let row = ServiceRow::new(&service, &nodes.nodes)
-                .with_forecast(&forecast, &nodes.nodes)
-                .with_dependable_standbys(&diagnosis, &nodes.nodes);
-            let past = history::merge(daemon.member_events()?);
-            let past = ServiceHistory::of_members(&service, &past).with_outages(&daemon.outages()?);
-            let mut sentences = Vec::from_iter(overlap_alarms(&diagnosis).remove(name));
-            sentences.extend(render::why_service::sentences(&row, &diagnosis, &past, &nodes.nodes));
-            let is_change = |event: &_| matches!(event, Event::Service(it) if it.service == name);
-            sentences.extend(last_outage(&mut daemon, &status.node_name, is_change)?);
-            return print_sentences(
-                common,
-                Subject::Service(name),
-                &sentences,
-                Some(past.json(&nodes.nodes)),
-            );
-        }
-    };
+    match kill::find(&nodes, name) {
+        Ok(id) => explain_node(common, &mut daemon, &status, &nodes, id),
+        Err(unknown) => explain_service(common, &mut daemon, &status, &nodes, name, unknown),
+    }
+}
+
+fn explain_node(
+    common: &Common,
+    daemon: &mut Connection,
+    status: &StatusReply,
+    nodes: &NodesReply,
+    id: NodeId,
+) -> Result<(), Failure> {
     let Some(node) = nodes.nodes.iter().find(|node| node.id == id) else { return Ok(()) };
     let mut members = daemon.member_events()?;
+    // The clocks of the members may differ, so convert all times to the clock of this node.
     history::align(&mut members);
-    let (links, has_quorum) = (status.links.len(), status.quorum.quorate);
-    let mut sentences = Story {
+
+    let story = Story {
         node,
         nodes: &nodes.nodes,
         members: &members,
-        links,
-        has_quorum,
+        links: status.links.len(),
+        has_quorum: status.quorum.quorate,
         dialect: common.dialect,
-    }
-    .sentences();
-    let is_change = |event: &_| matches!(event, Event::Node(it) if it.node == id);
-    sentences.extend(last_outage(&mut daemon, &status.node_name, is_change)?);
+    };
+    let mut sentences = story.sentences();
+    let is_change = |event: &_| matches!(event, Event::Node(change) if change.node == id);
+    sentences.extend(last_outage(daemon, &status.node_name, is_change)?);
     print_sentences(common, Subject::Node(&node.name), &sentences, None)
 }
 
-/// `is_change` selects the events of the node or the service.
+/// Fails with `unknown` if no service has this name.
+fn explain_service(
+    common: &Common,
+    daemon: &mut Connection,
+    status: &StatusReply,
+    nodes: &NodesReply,
+    name: &str,
+    unknown: Failure,
+) -> Result<(), Failure> {
+    let nodes = &nodes.nodes;
+    let (services, forecast) = services::read(daemon)?;
+    let service = services.into_iter().find(|service| service.name == name).ok_or(unknown)?;
+    let diagnosis = daemon.diagnosis()?.unwrap_or_default();
+    let row = ServiceRow::new(&service, nodes)
+        .with_forecast(&forecast, nodes)
+        .with_dependable_standbys(&diagnosis, nodes);
+    let events = history::merge(daemon.member_events()?);
+    let past = ServiceHistory::of_members(&service, &events).with_outages(&daemon.outages()?);
+
+    // An alarm that the service has run on two nodes at once comes first.
+    let mut sentences = Vec::from_iter(overlap_alarms(&diagnosis).remove(name));
+    sentences.extend(render::why_service::sentences(&row, &diagnosis, &past, nodes));
+    let is_change = |event: &_| matches!(event, Event::Service(change) if change.service == name);
+    sentences.extend(last_outage(daemon, &status.node_name, is_change)?);
+    print_sentences(common, Subject::Service(name), &sentences, Some(past.json(nodes)))
+}
+
+/// Describes the last network outage that this node, `own`, has seen, if it may explain the last
+/// change of the node or the service. `is_change` selects the events of such changes.
 fn last_outage(
     daemon: &mut Connection,
     own: &str,
     is_change: impl Fn(&Event) -> bool,
 ) -> Result<Vec<String>, Failure> {
-    let Some(outage) = daemon.diagnosis()?.and_then(|it| it.last_outage) else {
+    let Some(outage) = daemon.diagnosis()?.and_then(|diagnosis| diagnosis.last_outage) else {
         return Ok(Vec::new());
     };
     let change = daemon.past_events()?.into_iter().rfind(|message| is_change(&message.event));

@@ -1,4 +1,6 @@
-//! The side of the new machine: fetches the files from the member.
+//! The new machine's side of an invitation. The invitation names a member and contains a one-time
+//! secret. This module connects to that member, fetches the cluster key and the configuration, and
+//! explains each possible failure.
 
 use super::{ClusterFiles, KEY_BYTES_MAX, stream::TimedStream};
 use crate::ui::Dialect;
@@ -14,10 +16,9 @@ use std::{
     thread,
 };
 
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
+
 /// Fetches the files. This uses the invitation up.
-///
-/// # Errors
-/// The member cannot be reached, or does not accept the invitation.
 pub(crate) fn fetch(invitation: &Invitation, dialect: Dialect) -> Result<ClusterFiles, Failure> {
     let stream =
         connect(invitation.address).map_err(|error| not_connected(invitation, dialect, &error))?;
@@ -30,12 +31,12 @@ pub(crate) fn fetch(invitation: &Invitation, dialect: Dialect) -> Result<Cluster
     receive(member).map_err(|error| interrupted(invitation, dialect, &error))
 }
 
-/// Connects with the member. An invitation does not name the interface that a link-local address
-/// needs, because machines give it different names. So all are tried at the same time.
+/// Connects to the member. A link-local address needs an interface, which the invitation cannot
+/// name, because interface names differ between machines. So all interfaces are tried at once.
 fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let interfaces = interfaces()?;
     let up = interfaces.iter().filter(|interface| interface.up);
-    // For other addresses this is one.
+    // For an address that is not link-local, all interfaces yield the same target.
     let targets: BTreeSet<_> = up.map(|interface| interface.scope(address)).collect();
     let (sender, results) = sync_channel(targets.len());
     for target in targets {
@@ -46,11 +47,16 @@ fn connect(address: SocketAddr) -> io::Result<TcpStream> {
         });
     }
     drop(sender);
+
     let mut last = Err(ErrorKind::NetworkDown.into());
     for result in results {
         last = result;
-        // The other interfaces lead to nobody.
-        if last.as_ref().map_or_else(|e| e.kind() == ErrorKind::ConnectionRefused, |_| true) {
+        // A refusal also comes from the member, so no other interface will do better.
+        let has_reached_member = match &last {
+            Ok(_) => true,
+            Err(error) => error.kind() == ErrorKind::ConnectionRefused,
+        };
+        if has_reached_member {
             break;
         }
     }
@@ -58,31 +64,31 @@ fn connect(address: SocketAddr) -> io::Result<TcpStream> {
 }
 
 /// What to do if an invitation does not work.
-fn another(invitation: &Invitation, dialect: Dialect) -> String {
+fn new_invitation_advice(invitation: &Invitation, dialect: Dialect) -> String {
     format!("Make a new one on a member: {} {}", dialect.invite_command(), invitation.node)
 }
 
 /// What to do if an invitation may be used up.
-fn join_or_another(invitation: &Invitation, dialect: Dialect) -> String {
+fn used_up_advice(invitation: &Invitation, dialect: Dialect) -> String {
     format!(
         "`journalctl -t cman` on {} shows who has used it, or why it has ended.\nIf this machine \
          has used it, run `cman start`. {}",
         invitation.address.ip(),
-        another(invitation, dialect)
+        new_invitation_advice(invitation, dialect)
     )
 }
 
-/// The failure for an invitation whose time is over.
+/// Returns an error if the invitation has expired.
 fn expired(invitation: &Invitation, dialect: Dialect) -> Option<Failure> {
     let Invitation { node, expires, .. } = invitation;
-    let end = time::local(expires.saturating_mul(1_000_000_000));
-    let failure = || {
-        Failure::new(
-            format!("The invitation of {node} expired at {end}."),
-            another(invitation, dialect),
-        )
-    };
-    (*expires <= clock::wall().as_secs()).then(failure)
+    if *expires > clock::wall().as_secs() {
+        return None;
+    }
+    let end = time::local(expires.saturating_mul(NANOS_PER_SECOND));
+    Some(Failure::new(
+        format!("The invitation of {node} expired at {end}."),
+        new_invitation_advice(invitation, dialect),
+    ))
 }
 
 fn not_connected(invitation: &Invitation, dialect: Dialect, error: &io::Error) -> Failure {
@@ -90,7 +96,9 @@ fn not_connected(invitation: &Invitation, dialect: Dialect, error: &io::Error) -
     if let Some(expired) = expired(invitation, dialect) {
         return expired;
     }
-    let (ip, port) = (address.ip(), address.port());
+
+    let ip = address.ip();
+    let port = address.port();
     if error.kind() == ErrorKind::ConnectionRefused {
         return Failure::new(
             format!(
@@ -99,7 +107,7 @@ fn not_connected(invitation: &Invitation, dialect: Dialect, error: &io::Error) -
             ),
             format!(
                 "{}\nIf that does not help, open the TCP port {port} in the firewall of {ip}.",
-                join_or_another(invitation, dialect)
+                used_up_advice(invitation, dialect)
             ),
         );
     }
@@ -113,7 +121,7 @@ fn not_connected(invitation: &Invitation, dialect: Dialect, error: &io::Error) -
 }
 
 fn refused(invitation: &Invitation, dialect: Dialect) -> Failure {
-    // Another invitation may have the port now.
+    // After this invitation has expired, the server of another one may be listening on its port.
     if let Some(expired) = expired(invitation, dialect) {
         return expired;
     }
@@ -125,18 +133,18 @@ fn refused(invitation: &Invitation, dialect: Dialect) -> Failure {
         ),
         format!(
             "If cman is stopped there, start it, and repeat this command.\n{}",
-            join_or_another(invitation, dialect)
+            used_up_advice(invitation, dialect)
         ),
     )
 }
 
 fn interrupted(invitation: &Invitation, dialect: Dialect, error: &io::Error) -> Failure {
-    // Another machine was faster by a moment, and the member closed this connection.
+    // The member closes the connection if another machine has just used the invitation.
     if error.kind() == ErrorKind::UnexpectedEof {
         return refused(invitation, dialect);
     }
     Failure::new(
         format!("The connection to {} was interrupted: {error}.", invitation.address.ip()),
-        another(invitation, dialect),
+        new_invitation_advice(invitation, dialect),
     )
 }

@@ -1,4 +1,5 @@
-//! The member's side: waits for the new machine.
+//! The member's side of an invitation. It listens for the new machine, which proves that it has the
+//! invitation's one-time secret, and sends it the cluster key and the configuration.
 
 use super::{ClusterFiles, stream::TimedStream};
 use crate::ui::{messages::log_as, output::CMAN};
@@ -16,20 +17,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How many connections are served at the same time. More wait, so that machines without the secret
-/// can delay the right one, but not use up this machine.
+/// How many connections are served at the same time. Further ones wait. So clients without the
+/// secret can delay the invited machine, but cannot exhaust the resources of this one.
 const CONNECTIONS_MAX: usize = 16;
 /// How many invitations can be open at the same time: each has a port of its own.
 pub(crate) const PORTS_MAX: u16 = 16;
-/// The pause after the system could not accept a connection, because files are used up for example.
+/// The pause after `accept` has failed, for example for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How often the server asks whether the invitation has ended before its time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Listens on the first free port from `first` on.
-///
-/// # Errors
-/// All ports are in use, or this machine does not have the address.
 pub(crate) fn listen(address: IpAddr, first: u16) -> io::Result<TcpListener> {
     let interfaces = interfaces()?;
     let interface = interfaces.into_iter().find(|interface| interface.address == address);
@@ -44,9 +42,11 @@ pub(crate) fn listen(address: IpAddr, first: u16) -> io::Result<TcpListener> {
     result
 }
 
-/// Sends the files to the first machine that has the invitation. Returns after that, when the time
-/// is over, or when the invitation `has_ended`. `read` reads the files when the machine comes,
-/// because they may have changed.
+/// Sends the files to the first machine that has the invitation, and returns. Also returns after
+/// `valid_for`, or when `has_ended` says that the invitation was withdrawn.
+///
+/// `read` is called only when a machine arrives, because the files may change until then. If it
+/// returns `None`, the machine gets nothing, and the invitation stays unused.
 pub(crate) fn serve(
     listener: &TcpListener,
     invitation: &Invitation,
@@ -56,14 +56,14 @@ pub(crate) fn serve(
 ) {
     let began = Instant::now();
     let used = &AtomicBool::new(false);
-    let (served, end) = sync_channel(1);
+    let (served, was_served) = sync_channel(1);
     thread::scope(|scope| {
         for _ in 0..CONNECTIONS_MAX {
             let served = served.clone();
             scope.spawn(move || {
                 while let Some(stream) = accept(listener) {
                     if deliver(stream, invitation, read, used) {
-                        // Received, or the time is over.
+                        // This fails only if the main thread has stopped waiting.
                         let _over = served.try_send(());
                     }
                 }
@@ -71,7 +71,7 @@ pub(crate) fn serve(
         }
 
         while let Some(left) = valid_for.checked_sub(began.elapsed()) {
-            if has_ended() || end.recv_timeout(left.min(CHECK_INTERVAL)).is_ok() {
+            if has_ended() || was_served.recv_timeout(left.min(CHECK_INTERVAL)).is_ok() {
                 break;
             }
         }
@@ -91,7 +91,8 @@ fn accept(listener: &TcpListener) -> Option<TcpStream> {
     }
 }
 
-/// Sends the files, unless another machine has received them. Returns whether it was the first.
+/// Sends the files if the peer has the invitation, and nobody has used it yet. Returns whether this
+/// connection has used it up.
 fn deliver(
     stream: TcpStream,
     invitation: &Invitation,
@@ -106,6 +107,7 @@ fn deliver(
     if used.swap(true, Ordering::Relaxed) {
         return false;
     }
+
     let text = format!(
         "{} has used the invitation of {}, and receives the cluster key and the configuration",
         peer.ip(),
@@ -113,8 +115,8 @@ fn deliver(
     );
     log_as(CMAN, &text);
 
-    // The line is used up even if this fails. Otherwise a thief could fetch the key, break the
-    // connection, and leave a line that still works, so that the theft would not be noticed.
+    // The invitation is used up even if sending fails. Otherwise a thief could fetch the key and
+    // break the connection. The invitation would still work, and nobody would notice the theft.
     let _incomplete = machine.send(&files.key).and_then(|()| machine.send(&files.config));
     true
 }

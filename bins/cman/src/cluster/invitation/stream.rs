@@ -13,11 +13,12 @@ pub(super) struct TimedStream {
 }
 
 impl TimedStream {
-    /// There is no time before the first limit.
+    /// Reads and writes time out at once until [`Connection::limit`] has set a time limit.
     pub(super) fn new(stream: TcpStream) -> Self {
         Self { stream, end: Instant::now() }
     }
 
+    /// The remaining time, in the form that the socket's timeout setters take.
     fn left(&self) -> io::Result<Option<Duration>> {
         let left = self.end.saturating_duration_since(Instant::now());
         if left.is_zero() { Err(ErrorKind::TimedOut.into()) } else { Ok(Some(left)) }

@@ -1,4 +1,5 @@
-//! Both sides on the loopback interface.
+//! Tests the server and the client of an invitation together, on the loopback interface. An
+//! invitation is a one-time secret with which a new machine fetches the files of the cluster.
 
 use super::{
     ClusterFiles,
@@ -20,6 +21,7 @@ const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// More than any test needs.
 const LONG: Duration = Duration::from_secs(60);
 
+/// The configuration is large, so that it does not fit into one encrypted message.
 fn files() -> ClusterFiles {
     let config = (0..300_000_u32).map(|at| at.to_be_bytes()[3]).collect();
     ClusterFiles { config: Zeroizing::new(config), key: Zeroizing::new(b"key".to_vec()) }
@@ -37,6 +39,12 @@ fn invite(valid_for: Duration) -> (TcpListener, Invitation) {
     (listener, invitation)
 }
 
+fn serve_files(listener: &TcpListener, invitation: &Invitation, valid_for: Duration) {
+    let has_ended = || false;
+    serve(listener, invitation, &|| Some(files()), has_ended, valid_for);
+}
+
+/// The error text of a fetch that has to fail.
 fn refusal(invitation: &Invitation) -> String {
     fetch(invitation, Dialect::Cman).map(drop).unwrap_err().to_string()
 }
@@ -45,8 +53,7 @@ fn refusal(invitation: &Invitation) -> String {
 fn an_invitation_works_once() {
     let (listener, invitation) = invite(LONG);
     thread::scope(|scope| {
-        let server =
-            scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), || false, LONG));
+        let server = scope.spawn(|| serve_files(&listener, &invitation, LONG));
         assert!(fetch(&invitation, Dialect::Cman).unwrap() == files());
         server.join().unwrap();
     });
@@ -57,10 +64,10 @@ fn an_invitation_works_once() {
 }
 
 #[test]
-fn of_many_machines_one_receives_the_files() {
+fn only_one_of_many_concurrent_machines_receives_the_files() {
     let (listener, invitation) = invite(LONG);
     let received = thread::scope(|scope| {
-        scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), || false, LONG));
+        scope.spawn(|| serve_files(&listener, &invitation, LONG));
         let machines: Vec<_> =
             (0..20).map(|_| scope.spawn(|| fetch(&invitation, Dialect::Cman).is_ok())).collect();
         machines.into_iter().filter_map(|machine| machine.join().ok()).filter(|ok| *ok).count()
@@ -69,10 +76,10 @@ fn of_many_machines_one_receives_the_files() {
 }
 
 #[test]
-fn other_secrets_and_changed_lines_are_refused_and_use_nothing_up() {
+fn an_altered_invitation_is_refused_and_does_not_use_up_the_real_one() {
     let (listener, invitation) = invite(LONG);
     thread::scope(|scope| {
-        scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), || false, LONG));
+        scope.spawn(|| serve_files(&listener, &invitation, LONG));
         let wrong = [
             Invitation { secret: Secret::random().unwrap(), ..invitation.clone() },
             Invitation { node: "n5".into(), ..invitation.clone() },
@@ -90,23 +97,26 @@ fn other_secrets_and_changed_lines_are_refused_and_use_nothing_up() {
 fn an_invitation_expires() {
     let (listener, invitation) = invite(Duration::ZERO);
     let began = Instant::now();
-    serve(&listener, &invitation, &|| Some(files()), || false, Duration::from_millis(50));
+    serve_files(&listener, &invitation, Duration::from_millis(50));
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
     let printed = refusal(&invitation);
     assert!(printed.starts_with("The invitation of n4 expired at "), "{printed}");
 }
 
 #[test]
-fn strange_connections_are_closed_and_do_not_disturb() {
+fn silent_and_malformed_connections_do_not_block_the_invited_machine() {
     let (listener, invitation) = invite(LONG);
     thread::scope(|scope| {
-        scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), || false, LONG));
-        // Silent until the end of the test.
+        scope.spawn(|| serve_files(&listener, &invitation, LONG));
+
+        // These connections stay open, and send nothing.
         let silent = [(); 3].map(|()| TcpStream::connect(invitation.address).unwrap());
+
+        // These send garbage or an incomplete handshake, and must get no answer.
         for bytes in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0xff; 4], &[0, 48], &[0, 0], &[0; 50]] {
             let mut stream = TcpStream::connect(invitation.address).unwrap();
             stream.write_all(bytes).unwrap();
-            // The member closes the connection without an answer, perhaps before this end does.
+            // This fails if the server has already closed the connection.
             let _ = stream.shutdown(std::net::Shutdown::Write);
             assert!(!matches!(stream.read(&mut [0; 1]), Ok(1)), "{bytes:?}");
         }
@@ -121,5 +131,7 @@ fn each_invitation_has_a_port_of_its_own() {
     let port = first.local_addr().unwrap().port();
     let second = listen(HERE, port).unwrap();
     assert!(second.local_addr().unwrap().port() > port);
-    assert!(listen(Ipv4Addr::new(192, 0, 2, 9).into(), port).is_err(), "another machine's");
+
+    let foreign_address = Ipv4Addr::new(203, 0, 113, 9);
+    assert!(listen(foreign_address.into(), port).is_err(), "another machine's");
 }

@@ -1,8 +1,10 @@
-//! Decides whether an invitation has ended before its time.
+//! Decides whether an invitation has ended before its expiry, for example because the node has
+//! joined, or because a newer invitation has replaced it.
 //!
-//! For each invited node, the run directory has a *mark*: a file that names the process of the
-//! latest invitation. So a second invitation replaces the first by writing that file. `cman reset`
-//! deletes the marks, so that no old line fetches the key of the next cluster.
+//! Each invitation is served by its own process. For each invited node, a *pid file* in the run
+//! directory names the process of the latest invitation. So a second invitation replaces the first
+//! by overwriting that file. `cman reset` deletes the pid files, so that an old invitation cannot
+//! fetch the key of the next cluster.
 
 use crate::{config::files, ui::Common};
 use cman_client::ipc::nodes::NodeState;
@@ -11,10 +13,10 @@ use cman_tool_support::Failure;
 use cman_types::NodeId;
 use std::{fs, path::PathBuf, process, sync::OnceLock};
 
-/// The names of all marks begin with this.
-pub(crate) const MARK_PREFIX: &str = "invitation";
-const MARK_MODE: u32 = 0o600;
-/// The name of a node may be too long for that of a file.
+/// The names of all pid files begin with this.
+pub(crate) const PID_FILE_PREFIX: &str = "invitation";
+const PID_FILE_MODE: u32 = 0o600;
+/// A node's name is truncated to this length, so that it fits into a file name.
 const NAME_CHARS_MAX: usize = 200;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,13 +28,15 @@ pub(crate) enum State {
     Ended(&'static str),
 }
 
-/// The invitation of this process.
+/// Tracks whether the invitation of this process is still valid.
 pub(crate) struct Validity<'a> {
     common: &'a Common,
     node: &'a str,
-    mark: PathBuf,
-    /// The id that the node had at first. A new node is added only after this process has begun.
+    pid_file: PathBuf,
+    /// The node's id when it was first seen in the configuration. It is unknown at the start,
+    /// because a new node is added only after this process has started.
     id: OnceLock<NodeId>,
+    /// Why the invitation has ended. Once this is set, it never becomes valid again.
     end: OnceLock<&'static str>,
 }
 
@@ -40,10 +44,10 @@ impl<'a> Validity<'a> {
     /// Ends any earlier invitation that this machine has made for the node.
     pub(crate) fn begin(common: &'a Common, node: &'a str) -> Result<Self, Failure> {
         let name: String = node.to_ascii_lowercase().chars().take(NAME_CHARS_MAX).collect();
-        let mark = common.run_dir.join(format!("{MARK_PREFIX}-{name}"));
-        replace_file::write(&mark, process::id().to_string().as_bytes(), MARK_MODE)
-            .map_err(|error| files::cannot_write(&mark, &error))?;
-        Ok(Self { common, node, mark, id: OnceLock::new(), end: OnceLock::new() })
+        let pid_file = common.run_dir.join(format!("{PID_FILE_PREFIX}-{name}"));
+        replace_file::write(&pid_file, process::id().to_string().as_bytes(), PID_FILE_MODE)
+            .map_err(|error| files::cannot_write(&pid_file, &error))?;
+        Ok(Self { common, node, pid_file, id: OnceLock::new(), end: OnceLock::new() })
     }
 
     pub(crate) fn state(&self) -> State {
@@ -57,7 +61,7 @@ impl<'a> Validity<'a> {
     }
 
     fn examine(&self) -> State {
-        if !self.has_mark() {
+        if !self.owns_pid_file() {
             return State::Ended("it was replaced or withdrawn");
         }
         let Ok(reply) = self.common.connect().and_then(|mut daemon| daemon.nodes()) else {
@@ -75,15 +79,15 @@ impl<'a> Validity<'a> {
         }
     }
 
-    fn has_mark(&self) -> bool {
-        fs::read_to_string(&self.mark).is_ok_and(|owner| owner == process::id().to_string())
+    fn owns_pid_file(&self) -> bool {
+        fs::read_to_string(&self.pid_file).is_ok_and(|owner| owner == process::id().to_string())
     }
 }
 
 impl Drop for Validity<'_> {
     fn drop(&mut self) {
-        if self.has_mark() {
-            let _gone = fs::remove_file(&self.mark);
+        if self.owns_pid_file() {
+            let _gone = fs::remove_file(&self.pid_file);
         }
     }
 }

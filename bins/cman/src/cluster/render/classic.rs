@@ -1,4 +1,5 @@
-//! The classic text output. Programs parse it, so every byte is fixed, including trailing blanks.
+//! The text output of `cman_tool`, in the format of the original tool. Programs parse it, so every
+//! byte is fixed, including trailing blanks.
 
 use super::long;
 use clap::ValueEnum;
@@ -29,10 +30,13 @@ pub(crate) enum NodeField {
     State,
 }
 
-/// The protocol version between cman and its clients in the text.
+/// The protocol version that the original tool printed.
 pub(super) const PROTOCOL: &str = "6.2.0";
-/// The width of a date with time.
+/// Blanks in the width of a date with time.
 const NO_TIME: &str = "                   ";
+/// The id under which a quorum device, which votes but is not a node, is listed.
+const DEVICE_ID: u32 = 0;
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// `cman_tool version`.
 pub(crate) fn version(version: &VersionReply) -> String {
@@ -92,7 +96,8 @@ fn votes(status: &StatusReply, lines: &mut Lines) {
 fn addresses(status: &StatusReply, lines: &mut Lines) {
     let multicast = status.links.iter().filter_map(|link| link.multicast);
     // A link whose name does not resolve has no address.
-    let own = status.links.iter().map(|link| link.address).filter(|it| !it.is_unspecified());
+    let own =
+        status.links.iter().map(|link| link.address).filter(|address| !address.is_unspecified());
     lines.add("Node name", &status.node_name);
     lines.add("Node ID", status.node);
     lines.add("Multicast addresses", each_with_blank(multicast));
@@ -106,6 +111,7 @@ fn addresses(status: &StatusReply, lines: &mut Lines) {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Widths {
     id: usize,
+    /// The column `Inc`, which shows the number of the membership change in which a node joined.
     epoch: usize,
 }
 
@@ -126,8 +132,10 @@ impl Widths {
     }
 }
 
-/// `cman_tool nodes`. The quorum device comes first, with the id 0. With `addresses`, those of the
-/// nodes follow, and the paths to them if there are several links.
+/// `cman_tool nodes`. The quorum device comes first.
+///
+/// If `addresses` is given, each node is followed by its addresses, and by its paths from that list
+/// if the cluster has several links. If `fencings` is given, each node's last fencing is shown too.
 pub(crate) fn nodes(
     reply: &NodesReply,
     device: Option<&DeviceStatus>,
@@ -138,9 +146,14 @@ pub(crate) fn nodes(
     let Widths { id, epoch } = widths;
     let mut text = format!("{:>id$}  Sts {:>epoch$}   Joined               Name\n", "Node", "Inc");
     if let Some(device) = device {
-        let (letter, name) = (device_state(device).letter(), device_name(device));
-        text.push_str(&format!("{:>id$}   {letter}  {:>epoch$}   {NO_TIME}  {name}\n", 0, 0));
+        let letter = device_state(device).letter();
+        let name = device_name(device);
+        text.push_str(&format!(
+            "{:>id$}   {letter}  {:>epoch$}   {NO_TIME}  {name}\n",
+            DEVICE_ID, 0
+        ));
     }
+
     for node in &reply.nodes {
         let joined = joined_at(node).map_or_else(|| NO_TIME.to_owned(), time::local);
         text.push_str(&format!(
@@ -167,17 +180,20 @@ pub(crate) fn nodes(
 
 /// The time when a member joined; empty for other nodes.
 fn joined_at(node: &NodeStatus) -> Option<u64> {
-    node.joined_at.filter(|_| node.state == NodeState::Member)
+    if node.state == NodeState::Member { node.joined_at } else { None }
 }
 
 /// The time of the last fencing, and whether the node has failed since. Both lines may appear.
 fn fence_lines(node: &NodeStatus, record: Option<&FenceStatus>) -> String {
+    // `node.last_fenced` only covers the node's current absence. The `record` also knows earlier
+    // fencings, and has the time 0 if there was none.
     let last = match (record.filter(|record| record.at != 0), &node.last_fenced) {
         (Some(FenceStatus { at, agent, .. }), _) => {
-            Some((at.saturating_mul(1_000_000_000), agent.escape_ascii().to_string()))
+            Some((at.saturating_mul(NANOS_PER_SECOND), agent.escape_ascii().to_string()))
         }
         (None, last) => last.as_ref().map(|Fenced { at, by }| (*at, by.clone())),
     };
+
     let mut text = last.map_or_else(String::new, |(at, by)| {
         format!("       Last fenced:   {:<15} by {by}\n", time::local(at))
     });
@@ -215,10 +231,15 @@ pub(crate) fn node_fields(
             NodeField::State => state_name(state).to_owned(),
         })) + "\n"
     };
-    let device = device.map(|it| line(0, &device_name(it), device_state(it), it.votes, &[]));
-    let nodes = reply.nodes.iter();
-    let nodes = nodes.map(|it| line(it.id.get(), &it.name, it.state, it.votes, &it.addresses));
-    device.into_iter().chain(nodes).collect()
+
+    let mut text = String::new();
+    if let Some(device) = device {
+        text += &line(DEVICE_ID, &device_name(device), device_state(device), device.votes, &[]);
+    }
+    for node in &reply.nodes {
+        text += &line(node.id.get(), &node.name, node.state, node.votes, &node.addresses);
+    }
+    text
 }
 
 const fn state_name(state: NodeState) -> &'static str {

@@ -7,7 +7,8 @@ use cman_types::Process;
 /// One line for each group: its name, and its members as node and process.
 pub(crate) fn table(groups: &[ListedGroup], nodes: &NodesReply) -> String {
     let row = |group: &ListedGroup| {
-        let members: Vec<String> = group.members.iter().map(|one| member(*one, nodes)).collect();
+        let members: Vec<String> =
+            group.members.iter().map(|process| member(*process, nodes)).collect();
         [group.group.to_string(), members.join(" ")]
     };
     table::text(["Group", "Members"], groups.iter().map(row))

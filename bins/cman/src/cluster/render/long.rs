@@ -1,4 +1,9 @@
-//! Information that has no place in the classic text.
+//! The text of `cman_tool status --long` and of `cman links`. It has the details for which the
+//! fixed format of the original `cman_tool status` has no place.
+//!
+//! A *link* is one of the networks that the cluster uses, and a *path* is the connection to one
+//! other member over a link. The *lease* is the time for which this node's quorum stays valid
+//! unless the other members renew it.
 
 use cman_client::ipc::{
     NetworkPath, StatusReply,
@@ -21,17 +26,19 @@ pub(crate) fn status(status: &StatusReply) -> String {
             view.changes
         ));
     }
+
     lines.push(format!("Quorum reason: {}", status.quorum.why));
     lines.push(format!("Quorum lease: {}", lease(status)));
     lines.push(format!("Lease promise: {}", promise(&status.promise)));
+
     lines.push(format!("Encryption: {}", if status.encrypted { "on" } else { "off" }));
-    let alone = status.view.as_ref().is_none_or(|view| view.members.len() < 2);
-    lines.extend(status.links.iter().map(|one| link(one, alone)));
+    lines.extend(status.links.iter().map(|link| link_line(link, is_alone(status))));
     let rejected = &status.rejected_datagrams;
     lines.push(format!(
         "Rejected datagrams: {} unauthenticated, {} replayed, {} malformed, {} of other clusters",
         rejected.unauthenticated, rejected.replayed, rejected.malformed, rejected.foreign_cluster
     ));
+
     lines.extend(daemon(&status.daemon));
     lines.extend(troubles(status).into_iter().map(|trouble| format!("Trouble: {trouble}")));
     lines.join("\n") + "\n"
@@ -43,14 +50,22 @@ pub(crate) fn links(
     paths: &[NetworkPath],
     name: impl Fn(NodeId) -> String,
 ) -> String {
-    let alone = status.view.as_ref().is_none_or(|view| view.members.len() < 2);
-    let links = status.links.iter().flat_map(|one| {
-        let paths = paths.iter().filter(|path| path.link == one.id);
-        let paths = paths.map(|it| format!("  Node {}: {}", name(it.node), path(it)));
-        [link(one, alone)].into_iter().chain(paths)
-    });
-    let paths = status.path_troubles.iter().map(|t| format!("Node {}: {}", name(t.node), t.text));
-    links.chain(paths).collect::<Vec<_>>().join("\n") + "\n"
+    let mut lines = Vec::new();
+    for link in &status.links {
+        lines.push(link_line(link, is_alone(status)));
+        for to_node in paths.iter().filter(|path| path.link == link.id) {
+            lines.push(format!("  Node {}: {}", name(to_node.node), path(to_node)));
+        }
+    }
+    for trouble in &status.path_troubles {
+        lines.push(format!("Node {}: {}", name(trouble.node), trouble.text));
+    }
+    lines.join("\n") + "\n"
+}
+
+/// Whether the cluster has no other member.
+fn is_alone(status: &StatusReply) -> bool {
+    status.view.as_ref().is_none_or(|view| view.members.len() < 2)
 }
 
 /// The state of a path.
@@ -78,27 +93,29 @@ fn lease(status: &StatusReply) -> String {
     }
 }
 
-/// The timeouts are derived so that a lease always ends first. The reply has them only in
-/// whole milliseconds, which is too coarse to repeat that calculation.
+/// States that a node that is cut off loses its quorum before the others continue without it. The
+/// daemon derives its timeouts so that this always holds. It is not checked here, because
+/// the reply has only whole milliseconds, which is too coarse.
 fn promise(&LeasePromise { lease_ms, token_ms, .. }: &LeasePromise) -> String {
     format!(
         "if cut off, this node loses quorum within {lease_ms} ms; the others wait {token_ms} ms"
     )
 }
 
-fn link(link: &LinkStatus, alone: bool) -> String {
+fn link_line(link: &LinkStatus, alone: bool) -> String {
     if link.address.is_unspecified() {
         return format!("Link {}: no address, port {}, down", link.id, link.port);
     }
     if !link.up && link.id > 0 {
         return format!("Link {}: {} port {}, down", link.id, link.address, link.port);
     }
+
     let state = if link.up { "up" } else { "down" };
     let multicast = match (link.multicast, link.multicast_heard) {
         (None, _) => "unicast only".to_owned(),
         (Some(group), _) if !link.up => format!("multicast {group}"),
         (Some(group), true) => format!("multicast {group}, received"),
-        // A cluster without other nodes.
+        // Without other members, nobody sends multicast that this node could receive.
         (Some(group), false) if alone => format!("multicast {group}"),
         (Some(group), false) => format!("multicast {group}, not received"),
     };
@@ -124,7 +141,7 @@ fn daemon(daemon: &DaemonStatus) -> Vec<String> {
         format!("Configuration file: {}", daemon.config_file),
         format!("State directory: {}", daemon.state_dir),
     ];
-    // The short status shows the others already.
+    // The short status already shows the notes about fencing.
     let notes = daemon.notes.iter().filter(|note| !is_about_fencing(note));
     lines.extend(notes.map(|note| format!("Note: {note}")));
     lines

@@ -1,7 +1,8 @@
-//! The state of the cluster in the OpenMetrics format.
+//! The state of the cluster as metrics for Prometheus, in the OpenMetrics format or in the older
+//! text format. The help text of each metric says what it measures.
 //!
-//! Only gauges and counters are used, because the text-file collector of Prometheus knows no other
-//! types of OpenMetrics.
+//! Only gauges and counters are used, because the text-file collector of Prometheus supports no
+//! other types of OpenMetrics.
 
 use crate::ui::Dialect;
 use cman_client::ipc::{
@@ -45,13 +46,14 @@ pub(crate) enum Format {
     Prometheus,
 }
 
-/// The text; `None` stands for a node without a daemon.
+/// The text of all metrics. `observed` is `None` if the daemon does not answer.
 pub(crate) fn text(observed: Option<&Observed>, format: Format) -> String {
     let mut page = Page::default();
-    page.gauge("up", "Whether the daemon answers", one(u8::from(observed.is_some())));
+    page.gauge("up", "Whether the daemon answers", unlabelled(u8::from(observed.is_some())));
     if let Some(observed) = observed {
         let verdict = observed.overview.verdict();
         page.add_cluster(observed, &verdict);
+        // A daemon of an earlier release sends no diagnosis.
         if observed.overview.has_codes {
             page.add_diagnosis(&observed.overview, &verdict);
         }
@@ -62,6 +64,7 @@ pub(crate) fn text(observed: Option<&Observed>, format: Format) -> String {
         page.add_near_miss(&observed.overview);
         page.add_daemon(observed);
     }
+
     let counters = page.0.iter().filter(|metric| matches!(metric.kind, MetricType::Counter));
     let counters: Vec<&str> = counters.map(|metric| metric.name).collect();
     let mut registry = Registry::with_prefix("cman");
@@ -72,22 +75,30 @@ pub(crate) fn text(observed: Option<&Observed>, format: Format) -> String {
     if format == Format::OpenMetrics {
         return text;
     }
-    // Only the declarations have the name before a blank.
-    let declare = |text: String, name| {
-        text.replace(&format!(" cman_{name} "), &format!(" cman_{name}_total "))
-    };
-    counters.into_iter().fold(text.replace("# EOF\n", ""), declare)
+
+    // The older format has no end marker, and its `# HELP` and `# TYPE` lines name a counter with
+    // `_total`. Only in those lines is the name surrounded by blanks.
+    let mut text = text.replace("# EOF\n", "");
+    for name in counters {
+        text = text.replace(&format!(" cman_{name} "), &format!(" cman_{name}_total "));
+    }
+    text
 }
 
 type Labels = Vec<(&'static str, String)>;
 type Sample = (Labels, f64);
 
 /// A value without labels.
-fn one(value: impl Into<f64>) -> [Sample; 1] {
+fn unlabelled(value: impl Into<f64>) -> [Sample; 1] {
     [(Vec::new(), value.into())]
 }
 
-/// A number of the daemon. From 2^53 on, the format rounds it.
+/// Converts a wall-clock time from nanoseconds to seconds, with a precision of milliseconds.
+const fn timestamp_seconds(nanoseconds: u64) -> f64 {
+    float(nanoseconds / 1_000_000) / 1e3
+}
+
+/// Converts an integer for the format, which rounds it from 2^53 on.
 #[expect(clippy::cast_precision_loss, reason = "the format has no other numbers")]
 const fn float(number: u64) -> f64 {
     number as f64
@@ -151,38 +162,43 @@ impl Page {
         Observed { overview, dialect, .. }: &Observed,
         verdict: &Verdict<'_>,
     ) {
-        let (status, quorum) = (&overview.status, &overview.status.quorum);
+        let status = &overview.status;
+        let quorum = &status.quorum;
         let about = vec![
             ("cluster", status.cluster.clone()),
             ("node", status.node_name.clone()),
             ("release", status.daemon.release.clone()),
         ];
         self.gauge("node_info", "This node; always 1", [(about, 1.0)]);
-        self.gauge("quorate", "Whether this node has quorum", one(u8::from(quorum.quorate)));
-        self.gauge("votes", "Votes of the members", one(quorum.votes));
-        self.gauge("votes_expected", "Votes of all nodes", one(quorum.expected_votes));
-        self.gauge("votes_needed", "Votes that quorum needs", one(quorum.needed));
+
+        self.gauge("quorate", "Whether this node has quorum", unlabelled(u8::from(quorum.quorate)));
+        self.gauge("votes", "Votes of the members", unlabelled(quorum.votes));
+        self.gauge("votes_expected", "Votes of all nodes", unlabelled(quorum.expected_votes));
+        self.gauge("votes_needed", "Votes that quorum needs", unlabelled(quorum.needed));
+
         let reserve = u32::try_from(verdict.may_fail).unwrap_or(u32::MAX);
-        self.gauge("reserve_nodes", "How many more nodes may fail", one(reserve));
-        let troubles = u32::try_from(verdict.unplanned_count()).unwrap_or(u32::MAX);
+        self.gauge("reserve_nodes", "How many more nodes may fail", unlabelled(reserve));
+        let problems = u32::try_from(verdict.unplanned_count()).unwrap_or(u32::MAX);
         let help = if dialect.is_classic() {
             "Problems that cman_tool overview lists"
         } else {
             "Problems that cman status lists"
         };
-        self.gauge("problems", help, one(troubles));
+        self.gauge("problems", help, unlabelled(problems));
+
         let views = status.view.as_ref().map_or(0, |view| view.changes);
-        self.counter("view_changes", "Views since the daemon started", one(float(views)));
+        self.counter("view_changes", "Views since the daemon started", unlabelled(float(views)));
         let version = float(status.config_version);
-        self.gauge("config_version", "Version of the configuration in force", one(version));
+        self.gauge("config_version", "Version of the configuration in force", unlabelled(version));
     }
 
     fn add_diagnosis(&mut self, overview: &Overview, verdict: &Verdict<'_>) {
         let help = "The exit status of cman check: 0 healthy, 1 warning, 2 critical";
-        self.gauge("health", help, one(verdict.health.exit_status()));
+        self.gauge("health", help, unlabelled(verdict.health.exit_status()));
         let is_in_force = overview.diagnosis.maintenance.is_some();
-        self.gauge("maintenance", "Whether a maintenance is in force", one(is_in_force));
-        // Prometheus refuses two samples with the same labels.
+        self.gauge("maintenance", "Whether a maintenance is in force", unlabelled(is_in_force));
+
+        // Prometheus refuses two samples with the same labels, so equal problems are counted.
         let mut problems = BTreeMap::<Labels, f64>::new();
         for problem in &verdict.problems {
             let node = problem.node.map(|node| name_or_id(node, &overview.nodes));
@@ -195,10 +211,12 @@ impl Page {
             *problems.entry(labels).or_default() += 1.0;
         }
         self.gauge("problem", "Present problems of one kind", problems);
+
         let is_drained = |node: &NodeStatus| {
             (vec![("node", node.name.clone())], f64::from(overview.is_drained(node)))
         };
         self.gauge("drained", "Whether a node is drained", overview.nodes.iter().map(is_drained));
+
         if let Some(arbiter) = overview.diagnosis.arbiter.as_ref().map(ArbiterRow::new) {
             let sample = |value: f64| [(vec![("kind", arbiter.kind.to_owned())], value)];
             let help = "Whether each member could continue by the witness or the quorum device";
@@ -210,23 +228,25 @@ impl Page {
 
     fn add_nodes(&mut self, observed: &Observed) {
         let nodes = &observed.overview.nodes;
-        let each = |value: fn(&NodeStatus) -> Option<f64>| {
+        let samples = |value: fn(&NodeStatus) -> Option<f64>| {
             let sample =
                 move |node: &NodeStatus| Some((vec![("node", node.name.clone())], value(node)?));
             nodes.iter().filter_map(sample)
         };
+
         let is_member = |node: &NodeStatus| Some(f64::from(node.state == NodeState::Member));
-        self.gauge("member", "Whether a node is a member", each(is_member));
+        self.gauge("member", "Whether a node is a member", samples(is_member));
         self.gauge(
             "timer_delay_seconds",
             "How late the timers of a member are",
-            each(|node| node.path.map(|_| float(node.delay_ms) / 1e3)),
+            samples(|node| node.path.map(|_| float(node.delay_ms) / 1e3)),
         );
         self.gauge(
             "fenced_timestamp_seconds",
             "When a node was fenced the last time",
-            each(|node| node.last_fenced.as_ref().map(|fenced| float(fenced.at / 1_000_000) / 1e3)),
+            samples(|node| node.last_fenced.as_ref().map(|fenced| timestamp_seconds(fenced.at))),
         );
+
         let fencings = observed.fencings.iter().map(|open| {
             let failed = open.state == FencingState::Failed || !open.problem.is_empty();
             (vec![("node", name_or_id(open.node, nodes))], f64::from(failed))
@@ -237,12 +257,17 @@ impl Page {
 
     fn add_services(&mut self, overview: &Overview, verdict: &Verdict<'_>) {
         let services = &overview.managed_services;
-        let each = |value: fn(&ServiceStatus) -> f64| {
-            services.iter().map(move |it| (vec![("service", it.name.clone())], value(it)))
+        let samples = |value: fn(&ServiceStatus) -> f64| {
+            services
+                .iter()
+                .map(move |service| (vec![("service", service.name.clone())], value(service)))
         };
-        let runs = each(|it| f64::from(it.state == ServiceState::Running));
+
+        let runs = samples(|service| f64::from(service.state == ServiceState::Running));
         self.gauge("service_running", "Whether a service runs", runs);
-        // The state is not enough: a service that fails on one node after the other is starting.
+
+        // This uses the diagnosed problems, not the state. A service that fails on one node after
+        // the other is down, although its state is "starting".
         let is_down = services.iter().map(|service| {
             let is_down = verdict.problems.iter().any(|problem| {
                 problem.code == ProblemCode::ServiceDown
@@ -251,6 +276,7 @@ impl Page {
             (vec![("service", service.name.clone())], f64::from(is_down))
         });
         self.gauge("service_down", "Whether a service should run, and cannot", is_down);
+
         let is_unhealthy = services.iter().map(|service| {
             (vec![("service", service.name.clone())], f64::from(overview.is_unhealthy(service)))
         });
@@ -259,25 +285,28 @@ impl Page {
             "Whether a service runs, and fails its check",
             is_unhealthy,
         );
+
         let failovers = ServiceHistory::all(overview).into_iter().filter_map(|history| {
             let last = history.failovers(&overview.nodes).last()?;
-            Some((vec![("service", last.service)], float(last.at / 1_000_000) / 1e3))
+            Some((vec![("service", last.service)], timestamp_seconds(last.at)))
         });
         let help = "When a service last came back on another node after a failure";
         self.gauge("service_failover_timestamp_seconds", help, failovers);
-        let standby = each(|it| float(it.standby.len() as u64));
+
+        let standby = samples(|service| float(service.standby.len() as u64));
         self.gauge("service_standby_nodes", "Nodes that could take a service over", standby);
-        let place = |it: &ServiceStatus| {
-            let node = name_or_id(it.node?, &overview.nodes);
-            Some((vec![("service", it.name.clone()), ("node", node)], 1.0))
+        let location = |service: &ServiceStatus| {
+            let node = name_or_id(service.node?, &overview.nodes);
+            Some((vec![("service", service.name.clone()), ("node", node)], 1.0))
         };
         self.gauge(
             "service_info",
             "The node of a service; always 1",
-            services.iter().filter_map(place),
+            services.iter().filter_map(location),
         );
     }
 
+    /// Adds the state of each node's copy of the data of DRBD services.
     fn add_copies(&mut self, overview: &Overview) {
         let mut is_current = Vec::new();
         let mut synced = Vec::new();
@@ -291,6 +320,7 @@ impl Page {
                 );
             }
         }
+
         let help = "Whether a node could run a DRBD service alone, without losing a write";
         self.gauge("service_copy_current", help, is_current);
         let help = "Part of a DRBD copy that is in sync, while it is being resynchronized";
@@ -299,25 +329,31 @@ impl Page {
 
     fn add_network(&mut self, observed: &Observed) {
         let links = observed.overview.status.links.iter();
-        let links = links.map(|it| (vec![("link", it.id.to_string())], f64::from(it.up)));
+        let links = links.map(|link| (vec![("link", link.id.to_string())], f64::from(link.up)));
         self.gauge("link_up", "Whether a link of this node is up", links);
-        let each = |value: fn(&NetworkPath) -> Option<f64>| {
+
+        let samples = |value: fn(&NetworkPath) -> Option<f64>| {
             observed.overview.paths.iter().filter_map(move |path| {
                 let node = name_or_id(path.node, &observed.overview.nodes);
                 Some((vec![("link", path.link.to_string()), ("node", node)], value(path)?))
             })
         };
-        self.gauge("path_up", "Whether a member answers on a link", each(|it| Some(it.up.into())));
+        self.gauge(
+            "path_up",
+            "Whether a member answers on a link",
+            samples(|path| Some(path.up.into())),
+        );
         self.gauge(
             "path_loss_ratio",
             "Part of the last probes of a path that had no answer",
-            each(|path| Some(f64::from(path.loss) / 100.0)),
+            samples(|path| Some(f64::from(path.loss) / 100.0)),
         );
         self.gauge(
             "path_delay_seconds",
             "Time from a probe of a path to its answer",
-            each(|path| path.latency_us.map(|us| float(us) / 1e6)),
+            samples(|path| path.latency_us.map(|us| float(us) / 1e6)),
         );
+
         let rejected = &observed.overview.status.rejected_datagrams;
         let rejected = [
             ("unauthenticated", rejected.unauthenticated),
@@ -325,7 +361,8 @@ impl Page {
             ("malformed", rejected.malformed),
             ("foreign_cluster", rejected.foreign_cluster),
         ];
-        let rejected = rejected.map(|(why, it)| (vec![("reason", why.to_owned())], float(it)));
+        let rejected =
+            rejected.map(|(why, count)| (vec![("reason", why.to_owned())], float(count)));
         self.counter("rejected_datagrams", "Datagrams that this node dropped", rejected);
     }
 
@@ -335,10 +372,11 @@ impl Page {
             _ => None,
         });
         let Some((ended_at, event)) = last else { return };
+
         let help = "When an interruption of this node last used more than half of the tolerance";
-        self.gauge("near_miss_timestamp_seconds", help, one(float(ended_at / 1_000_000) / 1e3));
+        self.gauge("near_miss_timestamp_seconds", help, unlabelled(timestamp_seconds(ended_at)));
         let ratio = float(event.length_ms) / float(event.tolerance_ms);
-        self.gauge("near_miss_ratio", "Part of the tolerance that it used", one(ratio));
+        self.gauge("near_miss_ratio", "Part of the tolerance that it used", unlabelled(ratio));
     }
 
     fn add_daemon(&mut self, observed: &Observed) {
@@ -349,15 +387,16 @@ impl Page {
             ("packets_repeated", "Packets sent again in this view", messages.repeated_packets),
             ("stalls", "How often the daemon ran too late", overview.status.daemon.stalls),
         ] {
-            self.counter(name, help, one(float(value)));
+            self.counter(name, help, unlabelled(float(value)));
         }
         for (name, help, value) in [
             ("queued_bytes", "Messages of this node that wait to be sent", messages.queued_bytes),
             ("held_bytes", "Messages that not all members have yet", messages.held_bytes),
             ("resident_bytes", "Memory of the daemon", overview.status.daemon.rss_bytes),
         ] {
-            self.gauge(name, help, one(float(value)));
+            self.gauge(name, help, unlabelled(float(value)));
         }
+
         let stored = messages.key_stored_at_s.map(|at| (Vec::new(), float(at)));
         self.gauge("key_timestamp_seconds", "When the cluster key was stored", stored);
     }

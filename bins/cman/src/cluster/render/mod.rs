@@ -1,5 +1,5 @@
-//! The daemon's replies as text and as JSON. These functions do no I/O. What the web page shows,
-//! too, is in `cman-overview`.
+//! Formats the daemon's replies as text and as JSON. These functions do no I/O. Output that the web
+//! page shares is in the crate `cman-overview`.
 //!
 //! | module | content |
 //! |---|---|
@@ -10,6 +10,8 @@
 //! | [`metrics`] | the state for monitoring systems |
 //! | [`json`] | everything as JSON |
 //! | [`why`] | what led to the loss of a node |
+//! | [`why_outage`] | the last network outage |
+//! | [`why_service`] | the state and the history of a service |
 
 pub(crate) mod classic;
 pub(crate) mod groups;

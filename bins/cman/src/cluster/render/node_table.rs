@@ -1,4 +1,4 @@
-//! The nodes as a table for people.
+//! The table that `cman node list` prints.
 
 use cman_client::ipc::{NodeStatus, NodesReply, classic::DeviceStatus, nodes::NodeState};
 use cman_overview::{events::one_line, table, time};
@@ -15,7 +15,8 @@ pub(crate) fn table(
 ) -> String {
     let head = ["  NODE", "ID", "STATE", "VOTES", "ADDRESSES", "SINCE"];
     let nodes = reply.nodes.iter();
-    let nodes = nodes.map(|it| node_row(it, it.id == own, votes_only(it.id).unwrap_or(false)));
+    let nodes =
+        nodes.map(|node| node_row(node, node.id == own, votes_only(node.id).unwrap_or(false)));
     table::text(head, nodes.chain(device.map(device_row)))
 }
 
@@ -25,7 +26,7 @@ fn node_row(node: &NodeStatus, is_own: bool, votes_only: bool) -> Row {
         state => state.name(),
     };
     let addresses: Vec<String> = node.addresses.iter().map(ToString::to_string).collect();
-    let since = node.joined_at.filter(|_| node.state == NodeState::Member);
+    let since = if node.state == NodeState::Member { node.joined_at } else { None };
     [
         format!("{} {}", if is_own { '*' } else { ' ' }, one_line(&node.name)),
         node.id.to_string(),

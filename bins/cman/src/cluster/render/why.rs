@@ -1,4 +1,12 @@
-//! Tells from past events of all members what led to the last departure of a node.
+//! The text of `cman why NODE`, which explains the last *departure* of a node from the cluster.
+//!
+//! Each member records the events that it sees. The explanation is pieced together from the records
+//! of the node itself, and those of an *observer*: another member that saw the node leave. In a
+//! network split, each side records that the other one has left. The side that lost its quorum is
+//! then taken to be the one that has departed.
+//!
+//! A *view* is a list of members that the nodes have agreed on. All times are wall-clock times in
+//! nanoseconds.
 
 use crate::ui::Dialect;
 use cman_client::{
@@ -13,39 +21,42 @@ use cman_client::{
 use cman_overview::{events, history, older_daemons, time};
 use std::collections::BTreeMap;
 
-/// Problems of the network before a departure count as its cause within this time.
-const CAUSE_NS: u64 = 10 * 60 * 1_000_000_000;
-/// Members record views up to this much apart.
-const CLOCKS_NS: u64 = 250_000_000;
-/// A loss of quorum before a departure has the same cause within this time.
-const SAME_CAUSE_NS: u64 = 60 * 1_000_000_000;
-/// The latest problems that are shown.
+/// A network problem counts as a cause if it began at most this long before the departure.
+const CAUSE_WINDOW_NS: u64 = 10 * 60 * 1_000_000_000;
+/// Different members record the same change up to this far apart.
+const VIEW_SKEW_NS: u64 = 250_000_000;
+/// Departures and losses of quorum that are at most this far apart belong to the same incident.
+const INCIDENT_NS: u64 = 60 * 1_000_000_000;
+/// How many network problems are shown.
 const CAUSES_MAX: usize = 3;
 
 const NO_QUORUM: &str = "This node has no quorum, so it cannot tell what has happened in the \
                          rest of the cluster. Run this command on another node as well.";
 
-/// The node, and what the members have recorded.
+/// The facts from which the explanation is made.
 #[derive(Debug)]
 pub(crate) struct Story<'a> {
+    /// The node whose departure is explained.
     pub(crate) node: &'a NodeStatus,
     /// All configured nodes.
     pub(crate) nodes: &'a [NodeStatus],
-    /// The node that is asked comes first. All have the same clock.
+    /// The records of the members, beginning with the local node. All times have been converted to
+    /// the local clock.
     pub(crate) members: &'a [MemberRecords],
-    /// The links of the node that is asked.
+    /// How many links (networks) the local node has.
     pub(crate) links: usize,
-    /// Whether that node has quorum.
+    /// Whether the local node has quorum.
     pub(crate) has_quorum: bool,
     pub(crate) dialect: Dialect,
 }
 
-/// A departure in the records of a member.
+/// A departure of the node, as one observer has recorded it.
 struct Departure<'a> {
-    /// The name of the member.
-    witness: String,
+    /// The name of the observer.
+    observer: String,
+    /// The observer's events before the departure.
     before: &'a [EventMessage],
-    /// Begins with the departure.
+    /// The observer's events from the departure on.
     after: &'a [EventMessage],
     event: &'a NodeEvent,
     at: u64,
@@ -54,36 +65,47 @@ struct Departure<'a> {
 impl Story<'_> {
     pub(crate) fn sentences(&self) -> Vec<String> {
         let is_absent = self.node.state != NodeState::Member;
-        let has_returned = |it: &Departure<'_>| it.after.iter().any(|next| self.is_arrival(next));
+        let has_returned = |departure: &Departure<'_>| self.return_after(departure).is_some();
         let mut sentences = match self.departure() {
             // The last recorded departure does not explain why the node is absent now.
-            last if is_absent && last.as_ref().is_none_or(has_returned) => self.absent_at_start(),
-            Some(departure) => match self.unseen_end(&departure) {
+            last if is_absent && last.as_ref().is_none_or(has_returned) => {
+                self.absent_without_departure()
+            }
+            Some(departure) => match self.unnoticed_shutdown(&departure) {
                 Some(end) => vec![end],
-                None => self.tell(&departure),
+                None => self.describe(&departure),
             },
-            None => self.nothing_known(),
+            None => self.without_observer(),
         };
+
         if !self.has_quorum {
             sentences.push(NO_QUORUM.to_owned());
         }
         sentences.extend(history::missing(self.members, self.nodes, self.dialect.is_classic()));
-        let sentences = sentences.iter().map(|it| older_daemons::with_names(it, self.nodes));
-        sentences.map(|it| events::one_line(&it)).collect()
+        let sentences = sentences.iter().map(|text| older_daemons::with_names(text, self.nodes));
+        sentences.map(|text| events::one_line(&text)).collect()
     }
 
-    /// The last departure, as the node that is asked recorded it, or else another member.
+    /// Finds the last departure. If several members have recorded it, prefers the local node.
     fn departure(&self) -> Option<Departure<'_>> {
         let others = self.members.iter().filter(|member| member.node != self.node.id);
-        let departures = others.filter_map(|member| self.departure_by(member));
-        // If the node kept its quorum, it was the witness that left.
-        let is_real = |it: &Departure<'_>| lost_quorum(it).is_none() || !self.had_quorum(it.at);
-        let departures: Vec<_> = departures.filter(is_real).collect();
+        let mut departures: Vec<_> =
+            others.filter_map(|member| self.departure_seen_by(member)).collect();
+        // If the observer lost its quorum and the node did not, it was the observer that left.
+        departures.retain(|departure| {
+            quorum_loss_of_observer(departure).is_none() || !self.had_quorum(departure.at)
+        });
+
         let last = departures.iter().map(|departure| departure.at).max()?;
-        departures.into_iter().find(|it| it.at.saturating_add(SAME_CAUSE_NS) >= last)
+        departures.into_iter().find(|departure| departure.at.saturating_add(INCIDENT_NS) >= last)
     }
 
-    fn departure_by<'a>(&self, member: &'a MemberRecords) -> Option<Departure<'a>> {
+    /// The event with which the observer saw the node come back.
+    fn return_after<'a>(&self, departure: &Departure<'a>) -> Option<&'a EventMessage> {
+        departure.after.iter().find(|message| self.is_arrival(message))
+    }
+
+    fn departure_seen_by<'a>(&self, member: &'a MemberRecords) -> Option<Departure<'a>> {
         let events = member.events.as_deref()?;
         let left = events.iter().enumerate().rev().find_map(|(index, message)| {
             let event = self.change(message).filter(|event| event.change == NodeChange::Left)?;
@@ -91,109 +113,120 @@ impl Story<'_> {
         });
         let (index, at, event) = left?;
         let (before, after) = events.split_at(index);
-        let witness = history::name(member.node, self.nodes);
-        Some(Departure { witness, before, after, event, at })
+        let observer = history::name(member.node, self.nodes);
+        Some(Departure { observer, before, after, event, at })
     }
 
-    fn tell(&self, departure: &Departure<'_>) -> Vec<String> {
+    /// Describes a departure: what happened, its causes, its consequences, and how it ended.
+    fn describe(&self, departure: &Departure<'_>) -> Vec<String> {
         let Departure { event, at, .. } = departure;
         let name = &self.node.name;
-        let evidence =
-            if event.text.is_empty() { String::new() } else { format!(": {}", event.text) };
-        let back = departure.after.iter().find(|message| self.is_arrival(message));
-        let lost_quorum = lost_quorum(departure);
-        let is_orderly = matches!(event.reason.as_str(), "left" | "removed");
-        // A witness without quorum removes nobody.
-        let is_unknown = back.is_none() && lost_quorum.is_some() && event.reason == "silent";
-        let what = if is_unknown {
-            format!("{} lost contact with {name}", departure.witness)
+        let back_at = self.return_after(departure).map(|message| message.at);
+        let quorum_loss = quorum_loss_of_observer(departure);
+
+        // An observer without quorum has not removed the node. It only knows that it lost contact.
+        let what = if back_at.is_none() && quorum_loss.is_some() && event.reason == "silent" {
+            format!("{} lost contact with {name}", departure.observer)
         } else {
             format!("{name} {}", verb(event))
         };
-        let what = format!("{what} at {}{evidence}.", time::local(*at));
-        let own_side = if is_orderly {
-            OwnSide::default()
-        } else {
-            self.own_side(departure, back.map(|message| message.at), lost_quorum.is_none())
-        };
-        let fate = match back {
-            Some(back) => format!("{name} rejoined at {}.", time::local(back.at)),
+        let evidence =
+            if event.text.is_empty() { String::new() } else { format!(": {}", event.text) };
+        let mut sentences = vec![format!("{what} at {}{evidence}.", time::local(*at))];
+
+        // An orderly departure needs no search for a cause.
+        let mut was_cut_off = false;
+        if !matches!(event.reason.as_str(), "left" | "removed") {
+            sentences.extend(self.causes(*at));
+            let others_kept_quorum = quorum_loss.is_none();
+            let account = self.own_account(departure, back_at, others_kept_quorum);
+            sentences.extend(account.sentences);
+            was_cut_off = account.was_cut_off;
+        }
+
+        sentences.extend(quorum_loss);
+        sentences.extend(self.fencing(departure.after, back_at));
+        sentences.push(match back_at {
+            Some(back_at) => format!("{name} rejoined at {}.", time::local(back_at)),
             None if self.node.state == NodeState::Member => format!("{name} has rejoined."),
             None => self.absence(departure.after),
-        };
-        let causes = if is_orderly { Vec::new() } else { self.causes(*at) };
-        let sentences = [what].into_iter().chain(causes).chain(own_side.told);
-        let fencing = self.fencing(departure.after, back.map(|message| message.at));
-        let sentences = sentences.chain(lost_quorum).chain(fencing).chain([fate]);
-        let prevention = (own_side.ran_on && self.links == 1).then(|| {
-            "A second link between the nodes might have prevented this. See `altname` in \
-             cluster.conf(5)."
-                .to_owned()
         });
-        sentences.chain(prevention).collect()
+        if was_cut_off && self.links == 1 {
+            sentences.push(
+                "A second link between the nodes might have prevented this. See `altname` in \
+                 cluster.conf(5)."
+                    .to_owned(),
+            );
+        }
+        sentences
     }
 
-    /// What the node itself recorded about its departure. `others_went_on`: with quorum.
-    fn own_side(
+    /// What the node itself has recorded between its departure and its return at `back_at`.
+    fn own_account(
         &self,
         departure: &Departure<'_>,
         back_at: Option<u64>,
-        others_went_on: bool,
-    ) -> OwnSide {
-        let mut side = OwnSide::default();
+        others_kept_quorum: bool,
+    ) -> OwnAccount {
+        let mut account = OwnAccount::default();
         let joined = departure.before.iter().rev().find(|message| self.is_arrival(message));
         // What happened before it joined belongs to an earlier departure.
-        let begin = departure.at.saturating_sub(SAME_CAUSE_NS).max(joined.map_or(0, |it| it.at));
+        let begin =
+            departure.at.saturating_sub(INCIDENT_NS).max(joined.map_or(0, |arrival| arrival.at));
         let end = back_at.unwrap_or(u64::MAX);
-        let during = self.own_events().iter().filter(|it| (begin..end).contains(&it.at));
+        let during = self.own_events().iter().filter(|message| (begin..end).contains(&message.at));
+
         for message in during {
-            let (name, at) = (&self.node.name, time::local(message.at));
+            let name = &self.node.name;
+            let at = time::local(message.at);
             match &message.event {
                 Event::Shutdown(_) => {
-                    side.told.extend(self.end(message));
-                    side.ran_on = false;
+                    account.sentences.extend(self.describe_shutdown(message));
+                    account.was_cut_off = false;
                     break;
                 }
-                Event::Quorum(quorum) if !quorum.quorate && !side.has_lost_quorum => {
-                    side.told.push(quorum_sentence(name, message.at, quorum));
-                    side.has_lost_quorum = true;
-                    // INV-MINORITY-FIRST: while a node runs, it loses its quorum first.
-                    let first_until = departure.at.saturating_add(CLOCKS_NS);
-                    side.ran_on = !others_went_on || message.at <= first_until;
-                    if !side.ran_on {
-                        side.told.push(format!(
+                Event::Quorum(quorum) if !quorum.quorate && !account.has_lost_quorum => {
+                    account.sentences.push(quorum_sentence(name, message.at, quorum));
+                    account.has_lost_quorum = true;
+                    // A running node that is cut off loses its quorum before the others remove it
+                    // (INV-MINORITY-FIRST). If it lost its quorum later, it was not running.
+                    let removed_by = departure.at.saturating_add(VIEW_SKEW_NS);
+                    account.was_cut_off = !others_kept_quorum || message.at <= removed_by;
+                    if !account.was_cut_off {
+                        account.sentences.push(format!(
                             "{name} noticed that later than the others, so it was probably paused \
                              or overloaded."
                         ));
                     }
                 }
                 Event::Link(link) if !link.up && link.node.is_none() => {
-                    side.told.push(format!("At {at}, {name} logged: {}.", link.text));
+                    account.sentences.push(format!("At {at}, {name} logged: {}.", link.text));
                 }
                 _ => {}
             }
         }
-        side
+        account
     }
 
-    /// The end of the daemon after its last departure that others recorded. Nobody records it if
-    /// all end together.
-    fn unseen_end(&self, departure: &Departure<'_>) -> Option<String> {
-        let back = departure.after.iter().find(|message| self.is_arrival(message))?;
+    /// Describes a shutdown of the node's daemon that is more recent than the last recorded
+    /// departure. No observer records a departure if all daemons end at the same time.
+    fn unnoticed_shutdown(&self, departure: &Departure<'_>) -> Option<String> {
+        let back = self.return_after(departure)?;
         let later = self.own_events().iter().rev().take_while(|message| message.at > back.at);
-        let end = later.filter_map(|message| self.end(message)).next()?;
+        let end = later.filter_map(|message| self.describe_shutdown(message)).next()?;
         Some(format!("{end} No other node noticed that."))
     }
 
-    fn end(&self, message: &EventMessage) -> Option<String> {
+    fn describe_shutdown(&self, message: &EventMessage) -> Option<String> {
         let Event::Shutdown(end) = &message.event else { return None };
-        let (name, at) = (&self.node.name, time::local(message.at));
+        let name = &self.node.name;
+        let at = time::local(message.at);
         Some(format!("The daemon of {name} ended at {at}: {}.", end.text))
     }
 
-    /// Whether the node recorded that it had quorum then.
+    /// Whether the node had quorum at that time, according to its own records.
     fn had_quorum(&self, at: u64) -> bool {
-        let until = at.saturating_add(CLOCKS_NS);
+        let until = at.saturating_add(VIEW_SKEW_NS);
         let before = self.own_events().iter().rev().skip_while(|message| message.at > until);
         let states = before.map(|message| match &message.event {
             Event::Quorum(quorum) => Some(quorum.quorate),
@@ -208,28 +241,30 @@ impl Story<'_> {
         own.and_then(|member| member.events.as_deref()).unwrap_or_default()
     }
 
-    /// The node is absent, and no member saw it go: it ended together with them, or has never
-    /// joined.
-    fn absent_at_start(&self) -> Vec<String> {
-        let witness = self.members.iter().find(|member| member.node != self.node.id);
-        let Some(witness) = witness else { return self.nothing_known() };
-        let events = witness.events.as_deref().unwrap_or_default();
+    /// Explains an absence whose beginning no member has recorded. Either the node went down
+    /// together with the others, or it has never joined.
+    fn absent_without_departure(&self) -> Vec<String> {
+        let observer = self.members.iter().find(|member| member.node != self.node.id);
+        let Some(observer) = observer else { return self.without_observer() };
+        let events = observer.events.as_deref().unwrap_or_default();
         let arrival = events.iter().rposition(|message| self.is_arrival(message));
         let (_, after) = events.split_at(arrival.unwrap_or(0));
         let end = after.iter().find_map(|message| match &message.event {
             Event::Shutdown(end) if arrival.is_some() => Some((message.at, &end.text)),
             _ => None,
         });
-        let (name, witness) = (&self.node.name, history::name(witness.node, self.nodes));
+
+        let name = &self.node.name;
+        let observer = history::name(observer.node, self.nodes);
         let mut cause = match end {
             Some((at, text)) => vec![
-                format!("{name} has not been seen since {witness} restarted."),
+                format!("{name} has not been seen since {observer} restarted."),
                 format!(
-                    "{name} was still a member when the daemon of {witness} ended at {}: {text}.",
+                    "{name} was still a member when the daemon of {observer} ended at {}: {text}.",
                     time::local(at)
                 ),
             ],
-            None => self.nothing_known().into_iter().chain([self.absence(after)]).collect(),
+            None => self.without_observer().into_iter().chain([self.absence(after)]).collect(),
         };
         // Without quorum, it is just as likely that the node has continued without this one.
         if end.is_some() && self.has_quorum {
@@ -240,15 +275,15 @@ impl Story<'_> {
         cause.into_iter().chain(self.fencing(after, None)).collect()
     }
 
-    /// No other member has recorded a departure. A node does not see its own one, only that the
-    /// others are gone, or the end of its daemon.
-    fn nothing_known(&self) -> Vec<String> {
+    /// The explanation if no other member has recorded a departure. A node never records its own
+    /// departure, but its records may show that its daemon ended, or that it lost the others.
+    fn without_observer(&self) -> Vec<String> {
         let name = &self.node.name;
         let own = self.own_events().iter().rev().find_map(|message| {
             let at = time::local(message.at);
             match &message.event {
-                Event::Shutdown(_) => self.end(message),
-                // It was in the smaller part.
+                Event::Shutdown(_) => self.describe_shutdown(message),
+                // The node lost at least half of the members, so it was not on the larger side.
                 Event::View(view) if view.left.len() >= view.members.len() => {
                     let left = view.left.iter().map(|node| history::name(*node, self.nodes));
                     let left = left.collect::<Vec<_>>().join(", ");
@@ -260,14 +295,16 @@ impl Story<'_> {
                 _ => None,
             }
         });
-        let begin = self.members.iter().flat_map(|it| it.events.iter().flatten()).map(|it| it.at);
-        let begin = begin.min().map(time::local);
+
+        let all_events = self.members.iter().flat_map(|member| member.events.iter().flatten());
+        let begin = all_events.map(|message| message.at).min().map(time::local);
         let begin = begin.map(|begin| format!(", which go back to {begin},")).unwrap_or_default();
         let present = match self.node.state {
             NodeState::Member if self.has_quorum => format!("{name} is a member. "),
             _ => String::new(),
         };
-        let has_ended = self.own_events().iter().any(|message| self.end(message).is_some());
+        let has_ended =
+            self.own_events().iter().any(|message| self.describe_shutdown(message).is_some());
         let none = if has_ended {
             format!("{present}The logs{begin} do not show that another node saw {name} leave.")
         } else {
@@ -276,14 +313,18 @@ impl Story<'_> {
         [none].into_iter().chain(own.or_else(|| self.missing_quorum())).collect()
     }
 
-    /// A node that still waits for its silent members has recorded no view without them.
+    /// Says when the node lost its quorum, if it has not regained it. This can be the only trace of
+    /// a split, because a node without quorum waits for silent members before it changes its view.
     fn missing_quorum(&self) -> Option<String> {
         let (at, last) =
             self.own_events().iter().rev().find_map(|message| match &message.event {
                 Event::Quorum(quorum) => Some((time::local(message.at), quorum)),
                 _ => None,
             })?;
-        (!last.quorate).then(|| format!("{} lost its quorum at {at}.", self.node.name))
+        if last.quorate {
+            return None;
+        }
+        Some(format!("{} lost its quorum at {at}.", self.node.name))
     }
 
     /// Whether the node became a member.
@@ -292,7 +333,7 @@ impl Story<'_> {
         matches!(change, Some(NodeChange::Joined | NodeChange::Returned))
     }
 
-    /// The event, if it is a change of the node.
+    /// Returns the event if it is a change in the membership of the node.
     fn change<'a>(&self, message: &'a EventMessage) -> Option<&'a NodeEvent> {
         match &message.event {
             Event::Node(event) if event.node == self.node.id => Some(event),
@@ -300,33 +341,44 @@ impl Story<'_> {
         }
     }
 
-    /// Links of other members, and their paths to the node, that had gone down and not come up.
+    /// The network problems that may have caused a departure: links of other members, and their
+    /// paths to the node, that had gone down shortly before and were still down.
     fn causes(&self, left_at: u64) -> Vec<String> {
-        let near = left_at.saturating_sub(CAUSE_NS)..=left_at;
-        let mut last = BTreeMap::new();
+        let window = left_at.saturating_sub(CAUSE_WINDOW_NS)..=left_at;
+        let mut last_changes = BTreeMap::new();
         for member in self.members.iter().filter(|member| member.node != self.node.id) {
-            for message in member.events.iter().flatten().filter(|it| near.contains(&it.at)) {
-                if let Event::Link(link) = &message.event
+            for message in member.events.iter().flatten() {
+                // An event without a node concerns the whole link.
+                if window.contains(&message.at)
+                    && let Event::Link(link) = &message.event
                     && link.node.is_none_or(|node| node == self.node.id)
                 {
-                    last.insert((member.node, link.link, link.node), (link.up, message));
+                    last_changes.insert((member.node, link.link, link.node), (link.up, message));
                 }
             }
         }
-        let down = last.into_iter().filter(|(_, (up, _))| !up).take(CAUSES_MAX);
-        down.map(|((member, ..), (_, message))| {
-            let (member, at) = (history::name(member, self.nodes), time::local_ms(message.at));
-            let what = events::named(&message.event, self.nodes);
-            format!("Before that, at {at}, {member} logged: {}.", what.trim_end_matches('.'))
-        })
-        .collect()
+
+        let mut causes = Vec::new();
+        for ((member, ..), (is_up, message)) in last_changes {
+            if !is_up && causes.len() < CAUSES_MAX {
+                let member = history::name(member, self.nodes);
+                let at = time::local_ms(message.at);
+                let what = events::named(&message.event, self.nodes);
+                causes.push(format!(
+                    "Before that, at {at}, {member} logged: {}.",
+                    what.trim_end_matches('.')
+                ));
+            }
+        }
+        causes
     }
 
-    /// How far its fencing got.
+    /// Says how far the fencing of the node had got when the node returned, or has got by now.
     fn fencing(&self, after: &[EventMessage], back_at: Option<u64>) -> Option<String> {
-        let during = after.iter().take_while(|it| back_at.is_none_or(|back| it.at < back));
+        let during =
+            after.iter().take_while(|message| back_at.is_none_or(|back| message.at < back));
         let last = during.filter_map(|message| match &message.event {
-            // A request that the return of the node has ended says nothing.
+            // A mere request is not worth mentioning if the node's return has cancelled it.
             Event::Fencing(event)
                 if back_at.is_some() && event.change == FencingChange::Requested =>
             {
@@ -341,7 +393,7 @@ impl Story<'_> {
         Some(format!("{preposition} {}, {}.", time::local(at), event.text))
     }
 
-    /// Why it has not returned, as far as it is known.
+    /// Says that the node has not returned, with the reason if one is known.
     fn absence(&self, after: &[EventMessage]) -> String {
         let name = &self.node.name;
         let refusal = after.iter().rev().filter_map(|message| self.change(message)).find(|event| {
@@ -351,7 +403,7 @@ impl Story<'_> {
         match refusal {
             Some(refusal) => format!("{name} has not returned: {}.", refusal.text),
             None if self.node.state == NodeState::NeverSeen
-                && !after.iter().any(|it| self.change(it).is_some()) =>
+                && !after.iter().any(|message| self.change(message).is_some()) =>
             {
                 format!("{name} has not joined.")
             }
@@ -362,36 +414,47 @@ impl Story<'_> {
 
 /// What a node recorded about its own departure.
 #[derive(Default)]
-struct OwnSide {
-    told: Vec<String>,
+struct OwnAccount {
+    sentences: Vec<String>,
     has_lost_quorum: bool,
-    /// Whether its daemon ran on without quorum.
-    ran_on: bool,
+    /// Whether the node kept running without quorum, which points to the network as the cause.
+    was_cut_off: bool,
 }
 
-/// Whether the witness lost its quorum with the node. A minority loses it shortly before it
-/// installs its view.
-fn lost_quorum(departure: &Departure<'_>) -> Option<String> {
-    let Departure { witness, before, after, at: left_at, .. } = departure;
-    let is_next = |it: &&EventMessage| matches!(it.event, Event::View(_) | Event::Shutdown(_));
-    let next_at = after.iter().find(is_next).map_or(u64::MAX, |next| next.at);
-    // A loss right before the next view, or before the end of the daemon, belongs to that.
-    let during = after.iter().take_while(|it| it.at < next_at);
-    let during = during.filter(|it| it.at - left_at < next_at - it.at);
-    // If the remaining votes suffice, a later loss is due to the silence of further members.
-    let during = during.take_while(|message| {
-        !matches!(&message.event, Event::Quorum(it) if !it.quorate && it.votes >= it.needed)
-    });
-    let changes = before.iter().chain(during).filter_map(|message| match &message.event {
+/// Describes the observer's own loss of quorum, if that belongs to this departure. The loss may be
+/// recorded before or after the departure.
+fn quorum_loss_of_observer(departure: &Departure<'_>) -> Option<String> {
+    let Departure { observer, before, after, at: left_at, .. } = departure;
+
+    // An event that is closer to the next view or shutdown than to the departure belongs to that
+    // later incident.
+    let next =
+        after.iter().find(|message| matches!(message.event, Event::View(_) | Event::Shutdown(_)));
+    let next_at = next.map_or(u64::MAX, |next| next.at);
+    let is_closer_to_departure = |at: u64| at - left_at < next_at - at;
+    // If quorum is lost although the remaining votes suffice, further members have fallen silent.
+    let is_other_outage = |event: &Event| match event {
+        Event::Quorum(quorum) => !quorum.quorate && quorum.votes >= quorum.needed,
+        _ => false,
+    };
+    let related = after
+        .iter()
+        .take_while(|message| message.at < next_at)
+        .filter(|message| is_closer_to_departure(message.at))
+        .take_while(|message| !is_other_outage(&message.event));
+
+    // An observer that leaves the cluster gives up its quorum, which the node has not caused.
+    let changes = before.iter().chain(related).filter_map(|message| match &message.event {
         Event::Quorum(quorum) if !QuorumLoss::parse(&quorum.text).is_given_up => {
             Some((message.at, quorum))
         }
         _ => None,
     });
-    let (at, quorum) = changes
-        .last()
-        .filter(|(at, quorum)| !quorum.quorate && at.saturating_add(SAME_CAUSE_NS) >= *left_at)?;
-    Some(quorum_sentence(witness, at, quorum))
+    let (at, quorum) = changes.last()?;
+    if quorum.quorate || at.saturating_add(INCIDENT_NS) < *left_at {
+        return None;
+    }
+    Some(quorum_sentence(observer, at, quorum))
 }
 
 fn quorum_sentence(node: &str, at: u64, lost: &QuorumEvent) -> String {
@@ -399,7 +462,7 @@ fn quorum_sentence(node: &str, at: u64, lost: &QuorumEvent) -> String {
     format!("{node} lost its quorum at {}: {why}.", time::local(at))
 }
 
-/// What a node did, for the reasons in events.
+/// The predicate of a sentence about the node, for the reason code of its departure.
 fn verb(event: &NodeEvent) -> String {
     let verb = match event.reason.as_str() {
         "ended" => "dropped out of the cluster",
@@ -417,267 +480,4 @@ fn verb(event: &NodeEvent) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use cman_client::fake_daemon::member_node;
-    use cman_client::ipc::event::{
-        FencingChange, FencingEvent, LinkEvent, QuorumEvent, ShutdownEvent, ViewEvent,
-    };
-    use cman_types::{Epoch, NodeId};
-
-    const SECOND: u64 = 1_000_000_000;
-    const MINUTE: u64 = 60 * SECOND;
-
-    fn id(id: u32) -> NodeId {
-        NodeId::new(id).unwrap()
-    }
-
-    fn node(state: NodeState) -> NodeStatus {
-        NodeStatus { state, ..member_node(id(3), "n3") }
-    }
-
-    fn change(node: u32, change: NodeChange, reason: &str, text: &str) -> Event {
-        let (reason, text) = (reason.to_owned(), text.to_owned());
-        Event::Node(NodeEvent { node: id(node), state: NodeState::Dead, change, reason, text })
-    }
-
-    fn path_down(node: u32) -> Event {
-        let (node, text) = (Some(id(node)), "no answer".to_owned());
-        Event::Link(LinkEvent { link: 0, node, up: false, multicast_heard: false, text })
-    }
-
-    fn view() -> Event {
-        Event::View(ViewEvent {
-            epoch: Epoch(1),
-            coordinator: id(1),
-            members: Vec::new(),
-            joined: Vec::new(),
-            left: Vec::new(),
-            transitional: Vec::new(),
-            reasons: Vec::new(),
-            text: String::new(),
-        })
-    }
-
-    fn lost_quorum() -> Event {
-        let (votes, expected_votes, needed) = (1, 3, 2);
-        let text = "1 of 3 votes".to_owned();
-        Event::Quorum(QuorumEvent { quorate: false, votes, expected_votes, needed, text })
-    }
-
-    fn fencing(text: &str) -> Event {
-        let (node, change) = (id(3), FencingChange::Failed);
-        Event::Fencing(FencingEvent { node, change, text: text.to_owned() })
-    }
-
-    /// One event each minute.
-    fn records(node: u32, events: Vec<Event>) -> MemberRecords {
-        let stamped = (1..).zip(events).map(|(minute, event)| {
-            let at = minute * MINUTE;
-            EventMessage { at, monotonic_ns: at, event }
-        });
-        MemberRecords { node: id(node), events: Some(stamped.collect()) }
-    }
-
-    /// The sentences without times. Node 3 has this state.
-    fn told(state: NodeState, members: &[MemberRecords]) -> Vec<String> {
-        let node = node(state);
-        let mut nodes = [node.clone(), node.clone(), node.clone()];
-        for (number, other) in (1..).zip(&mut nodes[..2]) {
-            (other.id, other.name) = (id(number), format!("n{number}"));
-            other.state = NodeState::Member;
-        }
-        let sentences = Story {
-            node: &node,
-            nodes: &nodes,
-            members,
-            links: 1,
-            has_quorum: true,
-            dialect: Dialect::Classic,
-        }
-        .sentences();
-        let without_times = |sentence: String| {
-            let words = sentence.split(' ').filter(|word| !word.starts_with("19"));
-            let is_time = |word: &&str| word.len() >= 8 && word.as_bytes()[2] == b':';
-            words.filter(|word| !is_time(word)).collect::<Vec<_>>().join(" ")
-        };
-        let sentences = sentences.into_iter().map(without_times);
-        sentences.filter(|it| !it.starts_with("The records of")).collect()
-    }
-
-    #[test]
-    fn a_lost_node_has_a_cause_and_a_consequence() {
-        let events = vec![
-            change(3, NodeChange::Left, "left", "an earlier time"),
-            change(3, NodeChange::Returned, "joined", ""),
-            path_down(2),
-            path_down(3),
-            change(3, NodeChange::Left, "silent", "no heartbeat for 2004 ms"),
-            change(2, NodeChange::Left, "silent", ""),
-            lost_quorum(),
-            fencing("n1 could not fence n3"),
-            change(3, NodeChange::Refused, "held_off", "it joined\u{1b} too often"),
-        ];
-        let expected = [
-            "n1 lost contact with n3 at no heartbeat for 2004 ms.",
-            "Before that, at n1 logged: link 0, path to n3 down: no answer.",
-            "n1 lost its quorum at 1 of 3 votes.",
-            "At n1 could not fence n3.",
-            "n3 has not returned: it joined\\u{1b} too often.",
-        ];
-        assert_eq!(told(NodeState::Dead, &[records(1, events)]), expected);
-    }
-
-    #[test]
-    fn a_witness_that_leaves_has_not_lost_its_quorum_with_the_node() {
-        let Event::Quorum(lost) = lost_quorum() else { panic!("another event") };
-        let text = "quorum given up: this node leaves the cluster".to_owned();
-        let left = change(3, NodeChange::Left, "silent", "");
-        let events = vec![left.clone(), Event::Quorum(QuorumEvent { text, ..lost })];
-        let story = |events| told(NodeState::Dead, &[records(1, events)]);
-        assert_eq!(story(events), story(vec![left]));
-    }
-
-    #[test]
-    fn a_later_outage_is_no_consequence_of_a_departure() {
-        let Event::Quorum(lost) = lost_quorum() else { panic!("another event") };
-        let left = change(3, NodeChange::Left, "silent", "");
-        let events = vec![left.clone(), Event::Quorum(QuorumEvent { votes: 2, ..lost })];
-        let story = |events| told(NodeState::Dead, &[records(1, events)]);
-        assert_eq!(story(events), story(vec![left]));
-    }
-
-    #[test]
-    fn causes_are_the_paths_that_were_still_down_at_any_member() {
-        let (node, text) = (Some(id(3)), String::new());
-        let up = Event::Link(LinkEvent { link: 0, node, up: true, multicast_heard: false, text });
-        let left = || change(3, NodeChange::Left, "silent", "");
-        let healed = records(1, vec![path_down(3), up, left()]);
-        let told = told(NodeState::Dead, &[healed, records(2, vec![view(), path_down(3), left()])]);
-        let causes: Vec<_> = told.iter().filter(|it| it.starts_with("Before")).collect();
-        assert_eq!(causes, ["Before that, at n2 logged: link 0, path to n3 down: no answer."]);
-    }
-
-    #[test]
-    fn what_happened_after_its_return_does_not_count() {
-        let events = vec![
-            change(3, NodeChange::Left, "left", ""),
-            view(),
-            change(3, NodeChange::Joined, "joined", ""),
-            lost_quorum(),
-        ];
-        let told = told(NodeState::Member, &[records(1, events)]);
-        assert!(told[0].starts_with("n3 left the cluster at"), "{told:?}");
-        assert!(told[1].starts_with("n3 rejoined at") && told.len() == 2, "{told:?}");
-    }
-
-    #[test]
-    fn both_sides_of_a_separation_are_told() {
-        let others = vec![
-            view(),
-            change(3, NodeChange::Left, "silent", "no heartbeat"),
-            view(),
-            change(3, NodeChange::Returned, "parted", ""),
-        ];
-        let own = vec![view(), lost_quorum()];
-        let members = [records(3, own), records(1, Vec::new()), records(2, others.clone())];
-        let expected = [
-            "n3 stopped responding and was removed at no heartbeat.",
-            "n3 lost its quorum at 1 of 3 votes.",
-            "n3 rejoined at",
-            "A second link between the nodes might have prevented this. See `altname` in \
-             cluster.conf(5).",
-        ];
-        assert_eq!(told(NodeState::Member, &members), expected);
-        let end = Event::Shutdown(ShutdownEvent { text: "it was killed".to_owned() });
-        let told = told(NodeState::Member, &[records(2, others), records(3, vec![view(), end])]);
-        assert_eq!(told[1], "The daemon of n3 ended at it was killed.");
-        assert_eq!(told.len(), 3, "no link would have helped: {told:?}");
-    }
-
-    #[test]
-    fn each_departure_has_its_own_causes() {
-        let end = |text: &str| Event::Shutdown(ShutdownEvent { text: text.to_owned() });
-        let joined = change(3, NodeChange::Joined, "joined", "");
-        let mut others =
-            records(1, vec![joined.clone(), change(3, NodeChange::Left, "silent", "")]);
-        let mut own = records(3, vec![end("an earlier time"), lost_quorum()]);
-        let place = |member: &mut MemberRecords, seconds: [u64; 2]| {
-            let events = member.events.iter_mut().flatten();
-            events.zip(seconds).for_each(|(event, at)| event.at = at * SECOND);
-        };
-        place(&mut others, [100, 110]);
-        place(&mut own, [90, 109]);
-        let links = |told: &[String]| told.iter().filter(|it| it.contains("second link")).count();
-        let cut = told(NodeState::Dead, &[others.clone(), own.clone()]);
-        assert!(cut[1].starts_with("n3 lost its quorum") && links(&cut) == 1, "{cut:?}");
-        place(&mut own, [90, 115]);
-        let paused = told(NodeState::Dead, &[others.clone(), own.clone()]);
-        assert!(paused[2].contains("probably paused") && links(&paused) == 0, "{paused:?}");
-    }
-
-    #[test]
-    fn a_member_without_quorum_is_the_one_that_left() {
-        let quorate = |quorate| match lost_quorum() {
-            Event::Quorum(event) => Event::Quorum(QuorumEvent { quorate, ..event }),
-            other => other,
-        };
-        let alone = records(1, vec![lost_quorum(), change(3, NodeChange::Left, "silent", "")]);
-        let told_with = |own| told(NodeState::Member, &[alone.clone(), records(3, vec![own])]);
-        assert!(told_with(quorate(true))[0].contains("do not show n3 leaving"));
-        assert!(told_with(quorate(false))[0].starts_with("n1 lost contact with n3"));
-    }
-
-    #[test]
-    fn the_end_of_all_daemons_is_later_than_the_last_departure() {
-        let left = change(3, NodeChange::Left, "silent", "");
-        let joined = change(3, NodeChange::Joined, "joined", "");
-        let others = records(1, vec![left, joined.clone(), view(), joined]);
-        let end = Event::Shutdown(ShutdownEvent { text: "it was killed".to_owned() });
-        let own = records(3, vec![view(), view(), end, view()]);
-        let expected = "The daemon of n3 ended at it was killed. No other node noticed that.";
-        assert_eq!(told(NodeState::Member, &[others, own]), [expected]);
-    }
-
-    #[test]
-    fn an_earlier_stop_does_not_explain_an_absence_after_a_power_cut() {
-        let events = vec![
-            change(3, NodeChange::Left, "left", ""),
-            change(3, NodeChange::Returned, "joined", ""),
-            Event::Shutdown(ShutdownEvent { text: "it lost power".to_owned() }),
-            view(),
-            fencing("n1 could not fence n3"),
-        ];
-        let expected = [
-            "n3 has not been seen since n1 restarted.",
-            "n3 was still a member when the daemon of n1 ended at it lost power.",
-            "No node saw n3 leave. Perhaps all nodes lost power at the same time.",
-            "At n1 could not fence n3.",
-        ];
-        assert_eq!(told(NodeState::NeverSeen, &[records(1, events.clone())]), expected);
-        assert_eq!(told(NodeState::NeverSeen, &[records(1, events[1..].to_vec())]), expected);
-        let never = told(NodeState::NeverSeen, &[records(1, events[2..].to_vec())]);
-        assert!(never[0].contains("do not show") && never[2] == expected[3], "{never:?}");
-    }
-
-    #[test]
-    fn quorum_that_this_node_gave_up_itself_is_no_consequence() {
-        let end = Event::Shutdown(ShutdownEvent { text: "left".to_owned() });
-        let left = change(3, NodeChange::Left, "silent", "");
-        let told = |events| told(NodeState::Dead, &[records(1, events)]).len();
-        assert_eq!(told(vec![left.clone(), lost_quorum(), end]), 2);
-        assert_eq!(
-            (told(vec![left.clone(), lost_quorum()]), told(vec![lost_quorum(), left])),
-            (3, 3)
-        );
-    }
-
-    #[test]
-    fn missing_records_are_no_claim() {
-        let none = told(NodeState::Member, &[records(1, vec![lost_quorum()])]);
-        assert!(none[0].contains("do not show n3 leaving"), "{none:?}");
-        let end = Event::Shutdown(ShutdownEvent { text: "the key is wrong".to_owned() });
-        let own = told(NodeState::Member, &[records(3, vec![end])]);
-        assert!(own[1].ends_with("the key is wrong."), "{own:?}");
-    }
-}
+mod tests;

@@ -1,4 +1,5 @@
-//! Tells of the last outage of the network, and how to announce the next one.
+//! The part of `cman why` that describes the last network outage, and advises how to announce the
+//! next planned one, so that services keep running.
 
 use crate::maintenance::OUTAGES;
 use cman_client::ipc::diagnosis::Outage;
@@ -8,40 +9,65 @@ use core::time::Duration;
 
 /// Nodes and services return within this time after an outage.
 const RECOVERY_NS: u64 = 60 * 1_000_000_000;
+/// The advised length of an outage is rounded up to a multiple of this many seconds.
+const ROUNDING_S: u64 = 10;
 
-/// `own` has measured the outage. It explains nothing about a subject that has `changed_at` a much
-/// later time.
+/// Describes an `outage` that the node `own` has measured.
+///
+/// `changed_at` is when the node or the service in question last changed. If that was long after
+/// the outage, the outage does not explain it, and the result is empty.
 pub(crate) fn sentences(own: &str, outage: Outage, changed_at: u64) -> Vec<String> {
     if changed_at > outage.ended_at.saturating_add(RECOVERY_NS) {
         return Vec::new();
     }
+
     let length = Duration::from_millis(outage.length_ms);
     let fact = format!(
         "The last network outage lasted {}: {own} could not reach any other node until {}.",
         Span(length),
         time::local(outage.ended_at)
     );
-    // The next one may take longer.
-    let seconds = (length * 2).as_secs().next_multiple_of(10);
+    if length > *OUTAGES.end() {
+        // Such a long outage cannot be announced.
+        return vec![fact];
+    }
+
+    // Advise twice the length, because the next outage may take longer.
+    let seconds = (length * 2).as_secs().next_multiple_of(ROUNDING_S);
     let seconds = seconds.clamp(OUTAGES.start().as_secs(), OUTAGES.end().as_secs());
     let advice = format!(
         "Before planned network work, run `cman maintenance begin --outage {seconds}` so that \
          services keep running."
     );
-    [fact].into_iter().chain((length <= *OUTAGES.end()).then_some(advice)).collect()
+    vec![fact, advice]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const OUTAGE_END: u64 = 5;
+    const SOON_AFTER: u64 = 9;
+
+    fn describe(length_ms: u64, changed_at: u64) -> Vec<String> {
+        sentences("n1", Outage { ended_at: OUTAGE_END, length_ms }, changed_at)
+    }
+
     #[test]
-    fn the_advice_is_a_command_that_works() {
-        let told =
-            |length_ms, changed_at| sentences("n1", Outage { ended_at: 5, length_ms }, changed_at);
+    fn the_advised_length_is_doubled_rounded_and_within_the_limits() {
         for (length_ms, seconds) in [(900, 10), (21_000, 50), (500_000, 600)] {
-            assert!(told(length_ms, 9)[1].contains(&format!("--outage {seconds}`")));
+            let advice = &describe(length_ms, SOON_AFTER)[1];
+            assert!(advice.contains(&format!("--outage {seconds}`")));
         }
-        assert_eq!((told(601_000, 9).len(), told(900, 2 * RECOVERY_NS).len()), (1, 0));
+    }
+
+    #[test]
+    fn an_outage_that_is_too_long_to_announce_gets_no_advice() {
+        assert_eq!(describe(601_000, SOON_AFTER).len(), 1);
+    }
+
+    #[test]
+    fn an_outage_long_before_the_last_change_is_not_mentioned() {
+        assert_eq!(describe(900, 2 * RECOVERY_NS).len(), 0);
     }
 }

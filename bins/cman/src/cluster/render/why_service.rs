@@ -1,4 +1,4 @@
-//! Tells why a service is where it is.
+//! The text of `cman why SERVICE`, which explains where a service runs and how it got there.
 
 use cman_client::ipc::{NodeStatus, diagnosis::Diagnosis};
 use cman_overview::{
@@ -8,10 +8,10 @@ use cman_overview::{
     time,
 };
 
-/// The latest periods that are shown. The JSON has all.
+/// How many entries of the history are shown. Each is a period in which the service had one state.
 const PERIODS_MAX: usize = 20;
 
-/// Its present state, what each other node could do, and its history.
+/// Describes the present state of the service, which nodes could take it over, and its history.
 pub(crate) fn sentences(
     service: &ServiceRow,
     diagnosis: &Diagnosis,
@@ -35,6 +35,7 @@ pub(crate) fn sentences(
     }
     let mut lines: Vec<_> = sentences.iter().map(|sentence| one_line(sentence)).collect();
 
+    // Repetitions of the same period are folded into one entry with a count.
     let periods = history.folded();
     let omitted = periods.len().saturating_sub(PERIODS_MAX);
     match omitted {

@@ -1,4 +1,4 @@
-//! The archive: a gzipped tar file with everything in one directory.
+//! Writes a gzipped tar file that has all its files in one directory, for reports and backups.
 
 use cman_io::trusted_path::Pinned;
 use flate2::{Compression, write::GzEncoder};
@@ -18,6 +18,7 @@ pub(crate) fn write(
     files: &[(&str, Vec<u8>)],
 ) -> io::Result<()> {
     let archive = pack(directory, unix_seconds, files)?;
+    // Pinning the directory keeps another user from redirecting the path with a symbolic link.
     let target = Pinned::in_parent(path)?;
     let path = target.path();
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;

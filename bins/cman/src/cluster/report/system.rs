@@ -1,4 +1,4 @@
-//! Facts about the machine, from the kernel and from a few programs.
+//! Collects facts about the machine for `cman report`, from the kernel and from a few programs.
 
 use std::{
     fs::File,
@@ -37,8 +37,8 @@ const PROGRAMS: [&[&str]; 5] = [
 ];
 const JOURNAL: &[&str] = &["journalctl", "--no-pager", "--lines=5000", "--unit=cman*"];
 
-/// Collects all of them. A missing part is replaced by the error. `censor` removes the secrets
-/// from the journal.
+/// Returns all files and outputs as one text, each under a title. A part that is not available is
+/// replaced by its error. `censor` removes the secrets from the journal.
 pub(crate) fn facts(censor: impl Fn(&str) -> String) -> String {
     let mut text = String::new();
     for path in FILES {
@@ -58,7 +58,7 @@ fn push(text: &mut String, title: &str, content: io::Result<String>) {
 }
 
 fn read(path: &str) -> io::Result<String> {
-    take(File::open(path)?)
+    read_limited(File::open(path)?)
 }
 
 fn run(program: &[&str]) -> io::Result<String> {
@@ -69,12 +69,12 @@ fn run(program: &[&str]) -> io::Result<String> {
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()?;
-    let text = child.stdout.take().map_or_else(|| Ok(String::new()), take);
+    let text = child.stdout.take().map_or_else(|| Ok(String::new()), read_limited);
     child.wait()?;
     text
 }
 
-fn take(from: impl Read) -> io::Result<String> {
+fn read_limited(from: impl Read) -> io::Result<String> {
     let mut bytes = Vec::new();
     from.take(BYTES_MAX).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())

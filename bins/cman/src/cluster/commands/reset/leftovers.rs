@@ -1,11 +1,13 @@
-//! The files that a cluster leaves on a machine.
+//! Finds the files that `cman reset` deletes.
 //!
-//! They are found by their names, because the operator may have chosen directories that hold other
-//! files, too. The mark of programs that carry state is not among them: only a boot ends that.
+//! They are selected by name, because the operator may have chosen directories that hold other
+//! files too. One file is deliberately not among them: the one that records that local programs
+//! still have state from the cluster. A reset does not remove that state, so the file stays until a
+//! reboot.
 
 use crate::{
     cluster::{
-        commands::keygen::directory_of, invitation::validity::MARK_PREFIX, options::DaemonFiles,
+        commands::keygen::directory_of, invitation::validity::PID_FILE_PREFIX, options::DaemonFiles,
     },
     submit,
     ui::Common,
@@ -35,44 +37,54 @@ const STATE_FILES: [&str; 12] = [
     "watchdog-test",
     WITNESS_ADDRESSES,
 ];
-/// The units of the package name these.
+/// The list of the systemd units that may start only where the cluster permits it.
 const BLOCK_LIST: &str = "/etc/cluster/blocked-units";
 const COROSYNC_CONF: &str = "/etc/corosync/corosync.conf";
 
-/// Files, each of which stands for its copies, too.
+/// The paths of the files to delete. Each also stands for its copies, such as `NAME.old`.
 pub(super) struct Leftovers(Vec<PathBuf>);
 
 impl Leftovers {
-    /// The order lets an interrupted reset be repeated: a file comes before the one that leads to
-    /// it. `has_units`: whether these are the files of the package's units.
-    pub(super) fn of(common: &Common, files: &DaemonFiles, has_units: bool) -> Self {
-        let (config, state_dir) = (files.config(), files.state_dir());
+    /// Lists the files in the order of their deletion. A file comes before the configuration that
+    /// names it, so that a repeated reset still finds it after an interruption.
+    ///
+    /// `uses_systemd` says that the daemon is the one that the installed units start. Only then are
+    /// the files at the fixed paths in `/etc` included.
+    pub(super) fn of(common: &Common, files: &DaemonFiles, uses_systemd: bool) -> Self {
+        let config = files.config();
+        let state_dir = files.state_dir();
         let parse = |path: &Path| cman_config::parse("", &submit::read(path).ok()?).ok();
         let parsed = parse(config).or_else(|| parse(&state_dir.join("cluster.conf")));
-        let key = files.key(parsed.as_ref().map(|it| &it.config));
+        let key = files.key(parsed.as_ref().map(|parsed| &parsed.config));
+
         let mut all = Vec::from_iter(parsed.iter().flat_map(password_files));
         all.extend([key.to_owned(), config.to_owned()]);
-        if has_units {
+        if uses_systemd {
             all.push(BLOCK_LIST.into());
-            // The daemon would make a cluster of it again.
+            // If the cluster was configured by `corosync.conf`, the daemon would recreate it from
+            // that file.
             if state_dir.join("corosync.conf").exists() {
                 all.push(COROSYNC_CONF.into());
             }
             let link = Path::new(COROSYNC_CONF).with_file_name("authkey");
-            all.extend(link.read_link().is_ok_and(|target| target == key).then_some(link));
+            if link.read_link().is_ok_and(|target| target == key) {
+                all.push(link);
+            }
         }
+
         all.extend(STATE_FILES.map(|name| state_dir.join(name)));
-        // The keeper has a file there for each service that has failed in that way.
+        // These directories have a file for each service that has failed to stop or to start.
         for directory in ["failed-stops", "failed-starts"] {
-            let marks = fs::read_dir(state_dir.join(directory)).into_iter().flatten();
-            all.extend(marks.flatten().map(|entry| entry.path()));
+            let files_of_services = fs::read_dir(state_dir.join(directory)).into_iter().flatten();
+            all.extend(files_of_services.flatten().map(|entry| entry.path()));
         }
-        let run_files = [REMOVED_FILE, WITNESS_KEYS, MARK_PREFIX, NOTICE_FILE];
+
+        let run_files = [REMOVED_FILE, WITNESS_KEYS, PID_FILE_PREFIX, NOTICE_FILE];
         all.extend(run_files.map(|name| common.run_dir.join(name)));
         Self(all)
     }
 
-    /// The units of services, which start only where the cluster permits it.
+    /// The units in [`BLOCK_LIST`], if that is among the files to delete.
     pub(super) fn blocked_units(&self) -> Vec<String> {
         let list = self.0.iter().find(|path| *path == Path::new(BLOCK_LIST));
         let list = list.and_then(|path| fs::read_to_string(path).ok()).unwrap_or_default();
@@ -80,7 +92,7 @@ impl Leftovers {
         lines.filter_map(|line| line.split_whitespace().next().map(str::to_owned)).collect()
     }
 
-    /// Those that exist now.
+    /// The files that exist now, including their copies.
     pub(super) fn find(&self) -> Result<Vec<PathBuf>, Failure> {
         let mut found = Vec::new();
         for original in &self.0 {
@@ -91,7 +103,7 @@ impl Leftovers {
             })?;
             let paths = entries.into_iter().flatten().flatten().map(|entry| entry.path());
             let mut copies: Vec<_> =
-                paths.filter(|it| is_copy(it, original) && !it.is_dir()).collect();
+                paths.filter(|path| is_copy(path, original) && !path.is_dir()).collect();
             copies.sort();
             found.extend(copies);
         }
@@ -109,5 +121,6 @@ fn password_files(parsed: &Parsed) -> BTreeSet<PathBuf> {
 fn is_copy(path: &Path, original: &Path) -> bool {
     let name = |path: &Path| Some(path.file_name()?.to_str()?.trim_start_matches('.').to_owned());
     let Some((name, original)) = name(path).zip(name(original)) else { return false };
-    name.strip_prefix(&original).is_some_and(|it| it.is_empty() || it.starts_with(['.', '-', '~']))
+    name.strip_prefix(&original)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '-', '~']))
 }

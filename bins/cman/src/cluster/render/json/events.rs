@@ -1,4 +1,5 @@
-//! Events, one object each.
+//! The JSON form of the cluster's events, as `cman log --json` prints them and hook programs read
+//! them. Each event is one object, whose field `event` names its kind.
 
 use cman_client::ipc::{
     Event, EventMessage,

@@ -1,4 +1,5 @@
-//! The networks of this node.
+//! The JSON of `cman links`. A *link* is one of the networks that the cluster uses, and a *path* is
+//! the connection to one other member over a link.
 
 use crate::ui::json::Schema;
 use cman_client::ipc::{

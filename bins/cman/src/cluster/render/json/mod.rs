@@ -1,5 +1,6 @@
-//! The replies of the daemon as JSON. Parts of a reply that have exactly the promised form are
-//! serialized directly; the tests compare everything with stored texts.
+//! The replies of the daemon as JSON. Scripts rely on this format, so it has its own types. A type
+//! of the daemon's protocol is serialized directly only where it has exactly the documented form.
+//! Tests compare all output with stored texts.
 
 mod events;
 mod links;
@@ -55,7 +56,7 @@ struct Groups {
 
 /// `cman groups --json`.
 pub(crate) fn groups(groups: &[ListedGroup]) -> impl Serialize {
-    let process = |it: &Process| Member { node: it.node.get(), pid: it.pid };
+    let process = |member: &Process| Member { node: member.node.get(), pid: member.pid };
     let group = |ListedGroup { group, members }: &ListedGroup| {
         let members = members.iter().map(process).collect();
         Group { name: group.to_string(), members }

@@ -1,4 +1,5 @@
-//! The configured nodes.
+//! The JSON of `cman node list` and `cman_tool nodes`: the configured nodes, and the quorum device,
+//! which votes but is not a node.
 
 use cman_client::ipc::{
     NodeStatus, NodesReply,
@@ -25,10 +26,10 @@ pub(crate) struct Nodes<'a> {
 
 /// `cman_tool nodes --json`.
 pub(crate) fn nodes<'a>(reply: &'a NodesReply, device: Option<&DeviceStatus>) -> Nodes<'a> {
-    let device = device.map(|it| Device {
-        name: String::from_utf8_lossy(&it.name).into(),
-        alive: it.alive,
-        votes: it.votes,
+    let device = device.map(|device| Device {
+        name: String::from_utf8_lossy(&device.name).into(),
+        alive: device.alive,
+        votes: device.votes,
     });
     Nodes { nodes: reply.nodes.iter().map(node).collect(), quorum_device: device }
 }
@@ -58,7 +59,8 @@ struct Node<'a> {
 }
 
 fn node(node: &NodeStatus) -> Node<'_> {
-    let fenced = |it: &Fenced| Fencing { at: time::rfc3339_ms(it.at), by: it.by.clone() };
+    let fenced =
+        |fenced: &Fenced| Fencing { at: time::rfc3339_ms(fenced.at), by: fenced.by.clone() };
     Node {
         id: node.id.get(),
         name: &node.name,
@@ -76,14 +78,15 @@ fn node(node: &NodeStatus) -> Node<'_> {
     }
 }
 
-/// `null` if the user may not read the configuration.
+/// Whether a node only votes, and runs no services. The value is `null` if the user may not read
+/// the configuration.
 #[derive(Serialize)]
 struct Role {
     votes_only: Option<bool>,
 }
 
 impl Nodes<'_> {
-    /// Adds what only `cman node list` has.
+    /// Adds `votes_only` to each node. Only `cman node list` prints that field.
     pub(crate) fn with_roles(mut self, votes_only: impl Fn(NodeId) -> Option<bool>) -> Self {
         for node in &mut self.nodes {
             node.role = Some(Role { votes_only: NodeId::new(node.id).and_then(&votes_only) });

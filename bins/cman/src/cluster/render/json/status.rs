@@ -1,4 +1,5 @@
-//! The state of this node.
+//! The JSON of `cman node show` and `cman_tool status`, which describes this node. Scripts rely on
+//! these field names, so the daemon's reply is copied into separate types.
 
 use crate::ui::json::Schema;
 use cman_client::ipc::{
@@ -89,6 +90,7 @@ pub(crate) fn status(status: &StatusReply) -> impl Serialize {
     }
 }
 
+/// The list of members that the nodes have agreed on.
 #[derive(Serialize)]
 struct View {
     epoch: u64,
