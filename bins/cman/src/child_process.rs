@@ -12,10 +12,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often a running program is looked at.
+/// How often a running program is checked for its exit.
 const INTERVAL: Duration = Duration::from_millis(20);
 
-/// A file in memory. A pipe would block if the program does not read a long input.
+/// Creates a file in memory that contains `text`, to serve as the standard input of a program. A
+/// pipe would block the writer if the program does not read a long input.
 pub(crate) fn file_with(text: &str) -> io::Result<File> {
     let mut file = File::from(memfd_create("input", MemfdFlags::CLOEXEC)?);
     file.write_all(text.as_bytes())?;
@@ -23,7 +24,8 @@ pub(crate) fn file_with(text: &str) -> io::Result<File> {
     Ok(file)
 }
 
-/// Waits for the leader of a process group. After `limit`, kills the group and returns `None`.
+/// Waits for `child`, which must lead its own process group. If it has not exited after `limit`,
+/// kills the whole group and returns `None`.
 pub(crate) fn wait(child: &mut Child, limit: Duration) -> io::Result<Option<ExitStatus>> {
     let start = Instant::now();
     while start.elapsed() < limit {
@@ -32,6 +34,7 @@ pub(crate) fn wait(child: &mut Child, limit: Duration) -> io::Result<Option<Exit
         }
         thread::sleep(INTERVAL);
     }
+
     if let Some(group) = Pid::from_raw(child.id().cast_signed()) {
         kill_process_group(group, Signal::KILL)?;
     }

@@ -1,5 +1,6 @@
-//! The administrator's program. Its commands are the functions of this crate, and the name under
-//! which it was started selects the command line that leads to them.
+//! The administration tool. This one executable provides several programs, such as `cman` and
+//! `cman_tool`. The name under which it was started selects the parser of the command line. All
+//! programs share the functions that implement the commands.
 //!
 //! | layer | module | content |
 //! |---|---|---|
@@ -50,7 +51,7 @@ use std::{
     process::ExitCode,
 };
 
-/// A name, and the function that reads its command line.
+/// The name of a program, and its entry point.
 type Program = (&'static str, fn() -> ExitCode);
 
 const PROGRAMS: &[Program] = &[
@@ -62,27 +63,42 @@ const PROGRAMS: &[Program] = &[
     (locks::supervisor::NAME, locks::supervisor::main),
 ];
 
-/// The most symbolic links that lead from the name of a process to a known one.
+/// How many paths of a chain of symbolic links are examined in search of a known name.
 const LINKS_MAX: usize = 8;
 
-/// Runs the program that has the name of this process, or that of the first link behind it with a
-/// known name. A copy with an unknown name runs the program `built_as`.
+/// Runs the program under whose name this process was started. If that name is unknown, follows
+/// symbolic links until one has a known name. If none has, as with a renamed copy of the
+/// executable, runs the program `built_as`.
 #[must_use]
 pub fn main(built_as: &str) -> ExitCode {
-    let path = env::args_os().next().map(PathBuf::from).unwrap_or_default();
-    let named = |name: &OsStr| PROGRAMS.iter().find(|(known, _)| name == *known);
-    let target = |link: &PathBuf| Some(link.parent()?.join(link.read_link().ok()?));
-    let mut links = iter::successors(Some(path), |link| target(&located(link))).take(LINKS_MAX);
-    let program = links.find_map(|link| named(link.file_name()?));
-    let program = program.or_else(|| named(built_as.as_ref()));
+    let started_as = env::args_os().next().map(PathBuf::from).unwrap_or_default();
+    let program = iter::successors(Some(started_as), |path| link_target(&search_path(path)))
+        .take(LINKS_MAX)
+        .find_map(|path| program_named(path.file_name()?))
+        .or_else(|| program_named(built_as.as_ref()));
     let Some((name, main)) = program else { return ExitCode::FAILURE };
+
     output::set_program(name);
     main()
 }
 
-/// The path of a command, which the shell has looked up in `PATH` if it has no directory.
-fn located(command: &Path) -> PathBuf {
-    let path = env::var_os("PATH").filter(|_| command.components().count() == 1);
-    let mut found = path.iter().flat_map(env::split_paths).map(|directory| directory.join(command));
-    found.find(|file| file.exists()).unwrap_or_else(|| command.to_owned())
+fn program_named(name: &OsStr) -> Option<&'static Program> {
+    PROGRAMS.iter().find(|(known, _)| name == *known)
+}
+
+/// Returns `None` if `link` is not a symbolic link.
+fn link_target(link: &Path) -> Option<PathBuf> {
+    Some(link.parent()?.join(link.read_link().ok()?))
+}
+
+/// Finds the file of a command as the shell does: a name without a directory is looked up in
+/// `PATH`.
+fn search_path(command: &Path) -> PathBuf {
+    if command.components().count() != 1 {
+        return command.to_owned();
+    }
+    let path = env::var_os("PATH");
+    let directories = path.iter().flat_map(env::split_paths);
+    let mut candidates = directories.map(|directory| directory.join(command));
+    candidates.find(|file| file.exists()).unwrap_or_else(|| command.to_owned())
 }

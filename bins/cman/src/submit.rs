@@ -1,8 +1,15 @@
-//! The running cluster, as tools see it that change its configuration: they read the present one,
-//! and submit a new one.
+//! Reads the configuration of the running cluster, and submits a new one.
 //!
-//! The new configuration is written to the file of this node. The daemon proposes it to all
-//! members, which store it and switch to it together.
+//! The configuration *in force* is the one that the daemon uses. It can differ from the
+//! configuration file of this node, for example after a manual edit. To submit a change, a command
+//! writes the new configuration to that file, and asks the daemon to load it. The daemon proposes
+//! it to all members, which store it and switch to it together.
+//!
+//! A change is *overtaken* if another change takes effect first. The command can then repeat its
+//! change on top of the other one.
+//!
+//! A running cluster appends a *mark* to the files that it writes. The mark tells a machine that
+//! starts with such a file that the cluster already exists. Comparisons of files ignore it.
 
 use crate::config::{obeyed_files, pause_risk};
 use cman_client::{
@@ -36,24 +43,27 @@ use std::{
 /// How long the names of a new configuration may take to resolve.
 const NAMES_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One of several changes at the same time succeeds with each attempt.
+/// How often an overtaken change is attempted. Of several concurrent changes, one succeeds in each
+/// round, so this many can be made at the same time.
 const ATTEMPTS_MAX: usize = 50;
 
-/// Programs on this node submit one change at a time, because all use its file.
+/// The lock file that makes programs on this node submit one change at a time. They would otherwise
+/// write the configuration file concurrently.
 const SUBMIT_LOCK: &str = "submit.lock";
 /// How long another program on this node may take to submit a change.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A change reaches the file of each node a moment after it came into force.
+/// How long the file may lag behind a configuration that has just come into force.
 const FILE_TIMEOUT: Duration = Duration::from_millis(300);
 const FILE_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The warning for a change to the file of a member whose daemon is stopped.
 const STOPPED_MEMBER: &str = "If this file has the highest version at that point, it replaces the \
     configuration of the cluster, including changes that were made since this node stopped. If \
     other nodes are running, make the change on one of them.";
 
-/// The cluster that this node belongs to.
+/// Gives access to the cluster of this node, through the local daemon and the configuration file.
 #[derive(Clone, Debug)]
 pub(crate) struct Cluster {
     run_dir: PathBuf,
@@ -88,11 +98,8 @@ impl From<SubmitError> for Failure {
     }
 }
 
-/// Makes a change, and makes it again on top of each other change that came first. `change` begins
-/// with the present configuration each time.
-///
-/// # Errors
-/// The last error of `change`.
+/// Calls `change`, and calls it again as long as it fails because it was overtaken. `change` must
+/// read the present configuration anew in each call.
 pub(crate) fn repeat_overtaken<T, E>(
     mut change: impl FnMut() -> Result<T, E>,
     is_overtaken: impl Fn(&E) -> bool,
@@ -109,7 +116,8 @@ pub(crate) fn repeat_overtaken<T, E>(
 /// The configuration that a command begins with.
 #[derive(Clone, Debug)]
 pub(crate) struct Present {
-    /// The one in force, or that of the file if no daemon runs here. It has the name of the file.
+    /// The configuration in force, or the content of the file if no daemon runs here. In both cases
+    /// it is named after the file, for error messages.
     pub(crate) config: EditableFile,
     /// What the operator has to know if the file and the configuration in force may differ.
     pub(crate) notice: Option<String>,
@@ -134,7 +142,7 @@ pub(crate) struct Membership {
     pub(crate) votes: BTreeMap<NodeId, u32>,
     /// The votes that quorum is counted against.
     pub(crate) expected_votes: u32,
-    /// Whether this node may act.
+    /// Whether this node has quorum.
     pub(crate) quorate: bool,
 }
 
@@ -146,68 +154,69 @@ impl Cluster {
         Self { run_dir, file, program }
     }
 
-    /// The configuration of the cluster.
-    ///
-    /// # Errors
-    /// It cannot be read.
+    /// Reads the configuration in force. Falls back to the file if no daemon runs here, or if the
+    /// daemon does not hand out its configuration.
     pub(crate) fn configuration(&self) -> Result<Present, SubmitError> {
         let name = self.file.to_string_lossy();
         let (bytes, notice) = match self.in_force() {
             Ok(bytes) => {
-                let (bytes, is_file) = self.compared_with_file(bytes);
+                let (bytes, matches_file) = self.compare_with_file(bytes);
                 let diff =
                     if self.program == "cman" { "cman config diff" } else { "ccs_tool diff" };
                 let notice = format!(
                     "{name} on this node is not the configuration in force, which is used here: \
                      see `{diff} {name}`."
                 );
-                (bytes, (!is_file).then_some(notice))
+                (bytes, if matches_file { None } else { Some(notice) })
             }
             Err(error) if error.is_not_running() => (read(&self.file)?, None),
             Err(Error::Forbidden { .. }) => {
-                let (bytes, notice) = self.substitute()?;
+                let (bytes, notice) = self.fallback_configuration()?;
                 (bytes, Some(format!("You are not root, so this uses {notice}.")))
             }
             Err(error) if is_unsupported(&error) => {
-                let (bytes, notice) = self.substitute()?;
+                let (bytes, notice) = self.fallback_configuration()?;
                 (bytes, Some(format!("{error}\nSo this is {notice}.")))
             }
             Err(error) => return Err(error.into()),
         };
+
         let config = EditableFile::read(&name, &bytes).map_err(SubmitError::new)?;
         Ok(Present { config, notice })
     }
 
-    /// What a user gets instead of the configuration in force, and what that is.
-    fn substitute(&self) -> Result<(Vec<u8>, String), SubmitError> {
+    /// If the daemon does not hand out the configuration in force, returns the file, or else the
+    /// configuration without its secrets. The string tells the user which of the two it is.
+    fn fallback_configuration(&self) -> Result<(Vec<u8>, String), SubmitError> {
         let file = self.file.display();
         match read(&self.file) {
-            Ok(it) => Ok((it, format!("{file}, which may differ from the configuration in force"))),
+            Ok(bytes) => {
+                Ok((bytes, format!("{file}, which may differ from the configuration in force")))
+            }
             Err(error) => {
-                let redacted = self.reader().and_then(|mut it| it.redacted_configuration());
+                let redacted =
+                    self.connect_to_read().and_then(|mut daemon| daemon.redacted_configuration());
                 Ok((redacted.or(Err(error))?, "the configuration without its secrets".to_owned()))
             }
         }
     }
 
-    fn reader(&self) -> Result<Connection, Error> {
+    fn connect_to_read(&self) -> Result<Connection, Error> {
         Connection::open_to_read(&self.run_dir, self.program, REPLY_TIMEOUT)
     }
 
     /// A connection for changes; `None` if no daemon runs here.
-    fn daemon(&self) -> Result<Option<Connection>, Error> {
+    fn connect_admin(&self) -> Result<Option<Connection>, Error> {
         match Connection::open(&self.run_dir, Socket::Admin, self.program) {
             Err(error) if error.is_not_running() => Ok(None),
             opened => opened.map(Some),
         }
     }
 
-    /// Lets a command fail before an operator has put work into a change.
-    ///
-    /// # Errors
-    /// This user may not change the configuration.
+    /// Fails if this user may not change the configuration. A command calls this before the
+    /// operator puts work into a change.
     pub(crate) fn check_permission(&self) -> Result<(), SubmitError> {
-        match self.daemon() {
+        match self.connect_admin() {
             Err(error @ Error::Forbidden { .. }) => Err(error.into()),
             _ => Ok(()),
         }
@@ -217,9 +226,12 @@ impl Cluster {
         Connection::open(&self.run_dir, Socket::Admin, self.program)?.configuration()
     }
 
-    /// The configuration in force, and whether the file has it; then with the mark that the file
-    /// may have. While a change is made, only one of them is new for a moment.
-    fn compared_with_file(&self, mut in_force: Vec<u8>) -> (Vec<u8>, bool) {
+    /// Returns the configuration in force, and whether the file matches it. If so, the bytes are
+    /// those of the file, so that they include its mark.
+    ///
+    /// While a change is in progress, the two differ for a moment. So a mismatch is checked again
+    /// until [`FILE_TIMEOUT`] has passed.
+    fn compare_with_file(&self, mut in_force: Vec<u8>) -> (Vec<u8>, bool) {
         let end = Instant::now() + FILE_TIMEOUT;
         loop {
             if let Some(file) = read(&self.file).ok().filter(|file| is_same_file(file, &in_force)) {
@@ -229,7 +241,7 @@ impl Cluster {
                 return (in_force, false);
             }
             thread::sleep(FILE_RETRY_INTERVAL);
-            // Another program on this node may be submitting a change.
+            // Another program on this node may be submitting a change, so wait until it is done.
             let _lock = self.lock(SUBMIT_LOCK);
             in_force = self.in_force().unwrap_or(in_force);
         }
@@ -241,14 +253,15 @@ impl Cluster {
         &self.file
     }
 
-    /// Makes `new` the configuration of the cluster. `old` is the present one, or `None` if there
-    /// is none yet. If the file of this node has another content than both, that is kept beside it.
+    /// Makes `new` the configuration of the cluster. `old` is the configuration on which the change
+    /// is based, or `None` if there is none yet. Fails if `old` is out of date, or if the cluster
+    /// refuses `new`.
     ///
-    /// # Errors
-    /// It was refused, or the present configuration is not `old` any more. The cluster and the file
-    /// are as before.
+    /// If the file of this node matches neither `old` nor `new`, a backup copy of it is kept.
     pub(crate) fn submit(&self, old: Option<&[u8]>, new: &[u8]) -> Result<Submitted, SubmitError> {
+        // A configuration that was read without its secrets has placeholders instead of them.
         cman_edit::refuse_masks(old.unwrap_or_default(), new).map_err(SubmitError::new)?;
+
         let _lock = self.lock(SUBMIT_LOCK)?;
         let mut submitted = self.submit_locked(old, new).map_err(|error| {
             let is_overtaken = self.in_force().is_ok_and(|present| !is_same(Some(&present), old));
@@ -258,10 +271,8 @@ impl Cluster {
         Ok(submitted)
     }
 
-    /// Waits until no other program on this node has the lock with this name.
-    ///
-    /// # Errors
-    /// Another program keeps it for a minute.
+    /// Acquires a lock file in the run directory. Waits while another program holds it, and fails
+    /// after [`LOCK_TIMEOUT`]. Returns `None` if the lock file cannot be created.
     pub(crate) fn lock(&self, name: &str) -> Result<Option<LockFile>, SubmitError> {
         let path = self.run_dir.join(name);
         let end = Instant::now() + LOCK_TIMEOUT;
@@ -272,7 +283,7 @@ impl Cluster {
                     thread::sleep(LOCK_RETRY_INTERVAL);
                 }
                 Err(error @ LockError::Held { .. }) => return Err(SubmitError::new(error)),
-                // Without the directory, no daemon runs here.
+                // If the run directory is missing, no daemon runs here.
                 Err(_) => return Ok(None),
             }
         }
@@ -280,51 +291,58 @@ impl Cluster {
 
     fn submit_locked(&self, old: Option<&[u8]>, new: &[u8]) -> Result<Submitted, SubmitError> {
         let file = self.file.display();
-        // Before anything changes, because this may fail.
-        let mut daemon = self.daemon()?;
+        // Connecting and parsing can fail, so they come before the file is changed.
+        let mut daemon = self.connect_admin()?;
         let parsed = cman_config::parse(&file.to_string(), new);
         let version = match (&daemon, parsed) {
             (Some(_), Err(problems)) => return Err(SubmitError::new(problems)),
             (_, parsed) => parsed.map_or(0, |Parsed { config, .. }| config.config_version),
         };
-        let found = if self.file.exists() { Some(read(&self.file)?) } else { None };
+
+        let previous = if self.file.exists() { Some(read(&self.file)?) } else { None };
         let present = match daemon.as_mut().map(Connection::configuration) {
             Some(Ok(in_force)) => Some(in_force),
             Some(Err(error)) if !is_unsupported(&error) => return Err(error.into()),
-            _ => found.clone(),
+            _ => previous.clone(),
         };
         if !is_same(present.as_deref(), old) {
             return Err(SubmitError::new(
                 "the configuration was changed in the meantime; try again with the current one",
             ));
         }
+
         let replaced =
-            ReplacedFile::replace(&self.file, found.clone(), old, new).map_err(|error| {
-                // The daemon may just have written what came into force.
-                let is_overtaken = read(&self.file).ok() != found;
+            ReplacedFile::replace(&self.file, previous.clone(), old, new).map_err(|error| {
+                // The daemon may just have stored another change in the file.
+                let is_overtaken = read(&self.file).ok() != previous;
                 let error = SubmitError::new(format!("cannot write {file}: {error}"));
                 SubmitError { is_overtaken, ..error }
             })?;
         let Some(mut daemon) = daemon else {
             let message =
                 format!("The daemon is not running here. It will read {file} when it starts.");
-            let warning = is_marked(new).then(|| STOPPED_MEMBER.to_owned());
-            let messages = [message].into_iter().chain(warning).chain(exposed_to_pause(old, new));
-            return Ok(Submitted { in_force: false, messages: messages.collect() });
+            let mut messages = vec![message];
+            if is_marked(new) {
+                messages.push(STOPPED_MEMBER.to_owned());
+            }
+            messages.extend(exposed_to_pause(old, new));
+            return Ok(Submitted { in_force: false, messages });
         };
+
         match daemon.set_config_version(version) {
             // Another change may have replaced the file before the daemon read it.
             Ok(()) if is_overtaken(&mut daemon, version, new) => Err(SubmitError::new(
                 "another change took effect first; try again with the current configuration",
             )),
             Ok(()) => {
-                let messages = replaced.notice().into_iter().chain(restart_needed(&mut daemon));
-                let messages = messages.chain(unresolved_altnames(old, new));
-                let messages = messages.chain(maintenance_changed(old, new));
-                let messages = messages.chain(encryption_ended(old, new));
-                let messages = messages.chain(secrets_at_voters(old, new));
-                let messages = messages.chain(exposed_to_pause(old, new));
-                Ok(Submitted { in_force: true, messages: messages.collect() })
+                let mut messages = Vec::from_iter(replaced.notice());
+                messages.extend(restart_needed(&mut daemon));
+                messages.extend(unresolved_altnames(old, new));
+                messages.extend(maintenance_changed(old, new));
+                messages.extend(encryption_ended(old, new));
+                messages.extend(secrets_at_voters(old, new));
+                messages.extend(exposed_to_pause(old, new));
+                Ok(Submitted { in_force: true, messages })
             }
             Err(error @ Error::Refused(_)) => {
                 let refusal = with_advice(&error);
@@ -341,24 +359,25 @@ impl Cluster {
         }
     }
 
-    /// Ends the daemon of another node, without asking the programs there. It does nothing if the
-    /// node is not a member, or if no daemon runs here.
-    ///
-    /// # Errors
-    /// The rest would have no quorum, or the daemon refuses.
+    /// Stops the daemon of another node, without asking the programs there. Does nothing if the
+    /// node is not a member, or if no daemon runs here. Fails if the others would lose quorum.
     pub(crate) fn end_node(&self, name: &str) -> Result<(), SubmitError> {
-        let Some(mut daemon) = self.daemon()? else { return Ok(()) };
-        let (status, nodes) = (daemon.status()?, daemon.nodes()?);
+        let Some(mut daemon) = self.connect_admin()? else { return Ok(()) };
+        let status = daemon.status()?;
+        let nodes = daemon.nodes()?;
         let mut members = nodes.nodes.iter().filter(|node| node.state == NodeState::Member);
         let Some(node) = members.find(|node| node.name.eq_ignore_ascii_case(name)) else {
             return Ok(());
         };
+
         if node.id == status.node {
             return Err(SubmitError::new(format!(
                 "{name} is this node: run the command on another member"
             )));
         }
-        let (left, needed) = (status.quorum.votes.saturating_sub(node.votes), status.quorum.needed);
+
+        let left = status.quorum.votes.saturating_sub(node.votes);
+        let needed = status.quorum.needed;
         if left < needed {
             return Err(SubmitError::new(format!(
                 "without {name} the others have {left} of the {needed} votes that quorum needs, so \
@@ -371,18 +390,19 @@ impl Cluster {
     /// The measured paths from this node to the other members; none if no daemon answers here.
     #[must_use]
     pub(crate) fn paths(&self) -> Vec<NetworkPath> {
-        let daemon = self.reader();
-        daemon.and_then(|mut it| it.network_paths()).map(|it| it.paths).unwrap_or_default()
+        let reply = self.connect_to_read().and_then(|mut daemon| daemon.network_paths());
+        reply.map(|reply| reply.paths).unwrap_or_default()
     }
 
     /// Who is a member now; `None` if no daemon answers here.
     #[must_use]
     pub(crate) fn membership(&self) -> Option<Membership> {
-        let mut daemon = self.reader().ok()?;
+        let mut daemon = self.connect_to_read().ok()?;
         let status = daemon.status().ok()?;
         let nodes = daemon.nodes().ok()?.nodes;
         let members = nodes.iter().filter(|node| node.state == NodeState::Member);
         let mut members: NodeSet = members.map(|node| node.id).collect();
+
         // A node without quorum keeps silent members in its view for a while (R-260), but their
         // votes do not count.
         if !status.quorum.quorate
@@ -394,6 +414,7 @@ impl Cluster {
                 }
             }
         }
+
         Some(Membership {
             members,
             votes: nodes.iter().map(|node| (node.id, node.votes)).collect(),
@@ -402,16 +423,18 @@ impl Cluster {
         })
     }
 
-    /// What the members depend on now; `None` if no daemon here has a view, or if it is too old.
+    /// The facts from which the effect of losing a node is computed. Returns `None` if no daemon
+    /// runs here, if it has no members yet, or if its release is too old to report these facts.
     #[must_use]
     pub(crate) fn redundancy(&self) -> Option<Redundancy> {
-        let mut daemon = self.reader().ok()?;
-        Some(daemon.diagnosis().ok()??.redundancy).filter(|it| !it.members.is_empty())
+        let mut daemon = self.connect_to_read().ok()?;
+        let redundancy = daemon.diagnosis().ok()??.redundancy;
+        if redundancy.members.is_empty() { None } else { Some(redundancy) }
     }
 }
 
-/// What the operator has to know about new names on further links. The names of nodes are tried by
-/// the daemon, which reports them.
+/// Warns about each new `altname`, a node's name on an additional link, that does not resolve. The
+/// main names of the nodes are left to the daemon, which checks them itself.
 fn unresolved_altnames(old: Option<&[u8]>, new: &[u8]) -> Vec<String> {
     let names = |bytes: &[u8]| -> BTreeSet<String> {
         let parsed = cman_config::parse("", bytes);
@@ -419,28 +442,35 @@ fn unresolved_altnames(old: Option<&[u8]>, new: &[u8]) -> Vec<String> {
         nodes.into_iter().flat_map(|node| node.further_names).flatten().collect()
     };
     let known = old.map(names).unwrap_or_default();
+
     let end = Instant::now() + NAMES_TIMEOUT;
     let problem = |name: &String| {
         let left = end.saturating_duration_since(Instant::now());
-        let error = addresses_of(name, left).err().filter(|_| !left.is_zero())?;
+        let error = addresses_of(name, left).err()?;
+        // A lookup that had no time left says nothing about the name.
+        if left.is_zero() {
+            return None;
+        }
         Some(format!("{error}; until then the node has no such link."))
     };
     names(new).difference(&known).filter_map(problem).collect()
 }
 
-/// What the operator has to know if this change ends the encryption.
+/// Warns if this change switches encryption off.
 fn encryption_ended(old: Option<&[u8]>, new: &[u8]) -> Option<String> {
-    let encrypts = |bytes| cman_config::parse("", bytes).is_ok_and(|it| it.config.encryption);
+    let encrypts =
+        |bytes| cman_config::parse("", bytes).is_ok_and(|parsed| parsed.config.encryption);
     (old.is_some_and(encrypts) && !encrypts(new)).then(|| {
         "Encryption is off: anyone who can send to this network can impersonate any node."
             .to_owned()
     })
 }
 
-/// MT-05: a file that an operator has copied or written may do this by accident.
+/// Tells the operator if this change begins, ends or replaces a maintenance. A file that was copied
+/// or written by hand may do that by accident (MT-05).
 fn maintenance_changed(old: Option<&[u8]>, new: &[u8]) -> Option<String> {
-    let of = |bytes| cman_config::parse("", bytes).ok()?.config.maintenance;
-    let sentence = match (old.and_then(of), of(new)) {
+    let maintenance_of = |bytes| cman_config::parse("", bytes).ok()?.config.maintenance;
+    let sentence = match (old.and_then(maintenance_of), maintenance_of(new)) {
         (None, Some(_)) => "A maintenance has begun.",
         (Some(_), None) => "The maintenance has ended.",
         (old, new) if old != new => "This replaces the earlier maintenance.",
@@ -449,26 +479,37 @@ fn maintenance_changed(old: Option<&[u8]>, new: &[u8]) -> Option<String> {
     Some(sentence.to_owned())
 }
 
-/// What the operator has to know if this change gives secrets to a node that only votes.
+/// Warns if this change gives secrets to a node that only votes, and therefore does not need them.
 fn secrets_at_voters(old: Option<&[u8]>, new: &[u8]) -> Vec<String> {
-    let sentences = |bytes: &[u8]| {
-        let mut all = BTreeSet::new();
-        let Ok(Parsed { config, fencing, .. }) = cman_config::parse("", bytes) else { return all };
-        let mut devices = config.nodes.iter().flat_map(|node| fencing.devices(node.id));
-        let has_password = devices.any(|device| device.options().any(|it| it.is_secret()));
-        let password = has_password
-            .then_some("the passwords of fence devices; see `options_file` in cluster.conf(5)");
-        let keys = config.witness.and_then(|it| it.credentials).map(|_| "the keys of the witness");
-        for node in config.nodes.iter().filter(|node| node.votes_only) {
-            let sentence = |what| format!("{} only votes, but receives {what}.", node.name);
-            all.extend(password.into_iter().chain(keys).map(sentence));
-        }
-        all
-    };
-    sentences(new).difference(&old.map(sentences).unwrap_or_default()).cloned().collect()
+    let known = old.map(warnings_about_secrets).unwrap_or_default();
+    warnings_about_secrets(new).difference(&known).cloned().collect()
 }
 
-/// What the operator has to know if a pause can destroy more data after this change.
+fn warnings_about_secrets(bytes: &[u8]) -> BTreeSet<String> {
+    let Ok(Parsed { config, fencing, .. }) = cman_config::parse("", bytes) else {
+        return BTreeSet::new();
+    };
+
+    let mut secrets = Vec::new();
+    let mut devices = config.nodes.iter().flat_map(|node| fencing.devices(node.id));
+    if devices.any(|device| device.options().any(|option| option.is_secret())) {
+        secrets.push("the passwords of fence devices; see `options_file` in cluster.conf(5)");
+    }
+    if config.witness.is_some_and(|witness| witness.credentials.is_some()) {
+        secrets.push("the keys of the witness");
+    }
+
+    let mut warnings = BTreeSet::new();
+    for node in config.nodes.iter().filter(|node| node.votes_only) {
+        for secret in &secrets {
+            warnings.insert(format!("{} only votes, but receives {secret}.", node.name));
+        }
+    }
+    warnings
+}
+
+/// Warns if this change exposes more data to corruption by a virtual machine that is paused, and
+/// later resumes its writes.
 fn exposed_to_pause(old: Option<&[u8]>, new: &[u8]) -> Option<String> {
     let parse = |bytes| cman_config::parse("", bytes).ok();
     pause_risk::warning_of_change(old.and_then(parse).as_ref(), &parse(new)?)
@@ -479,7 +520,7 @@ fn is_same(one: Option<&[u8]>, other: Option<&[u8]>) -> bool {
     one.zip(other).map_or(one == other, |(one, other)| is_same_file(one, other))
 }
 
-/// Whether another configuration of this version is in force.
+/// Whether the configuration in force has the version of `new`, but a different content.
 fn is_overtaken(daemon: &mut Connection, version: u64, new: &[u8]) -> bool {
     daemon.configuration().is_ok_and(|in_force| {
         let parsed = cman_config::parse("", &in_force);
@@ -490,49 +531,50 @@ fn is_overtaken(daemon: &mut Connection, version: u64, new: &[u8]) -> bool {
 /// The file of this node, after a new configuration was written there.
 struct ReplacedFile<'a> {
     path: &'a Path,
-    /// What it had before.
-    found: Option<Vec<u8>>,
-    /// Where that is kept, if it was neither the old configuration nor the new one.
-    kept: Option<PathBuf>,
+    /// The previous content, or `None` if there was no file.
+    previous: Option<Vec<u8>>,
+    /// The backup copy. One is made if the previous content was neither the old configuration nor
+    /// the new one.
+    backup: Option<PathBuf>,
 }
 
 impl<'a> ReplacedFile<'a> {
     fn replace(
         path: &'a Path,
-        found: Option<Vec<u8>>,
+        previous: Option<Vec<u8>>,
         old: Option<&[u8]>,
         new: &[u8],
     ) -> io::Result<Self> {
-        let is_new = found.as_deref() == Some(new);
-        let is_known = found.is_none() || is_new || is_same(found.as_deref(), old);
-        let kept = if is_known { None } else { Some(replace_file::keep(path)?) };
+        let is_new = previous.as_deref() == Some(new);
+        let is_known = previous.is_none() || is_new || is_same(previous.as_deref(), old);
+        let backup = if is_known { None } else { Some(replace_file::keep(path)?) };
         if !is_new {
             let has_secrets = cman_config::has_secrets(new);
-            replace_file::replace_config(path, found.as_deref(), new, has_secrets)?;
+            replace_file::replace_config(path, previous.as_deref(), new, has_secrets)?;
         }
-        Ok(Self { path, found, kept })
+        Ok(Self { path, previous, backup })
     }
 
-    /// What the operator has to know about the earlier content.
+    /// Tells the operator where the backup copy is, if one was made.
     fn notice(&self) -> Option<String> {
-        let (path, kept) = (self.path.display(), self.kept.as_ref()?.display());
+        let path = self.path.display();
+        let kept = self.backup.as_ref()?.display();
         Some(format!("The earlier {path} is kept as {kept}: see `cman config diff {kept}`."))
     }
 
     fn restore(self, new: &[u8]) -> io::Result<()> {
-        match &self.found {
-            Some(found) if found != new => replace_file::replace(self.path, Some(new), found)?,
+        match &self.previous {
+            Some(previous) if previous != new => {
+                replace_file::replace(self.path, Some(new), previous)?
+            }
             Some(_) => {}
             None => fs::remove_file(self.path)?,
         }
-        self.kept.map_or(Ok(()), fs::remove_file)
+        self.backup.map_or(Ok(()), fs::remove_file)
     }
 }
 
 /// Reads a configuration, up to the largest size that one can have.
-///
-/// # Errors
-/// It cannot be read.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, SubmitError> {
     let limit = u64::try_from(cman_config::FILE_SIZE_MAX).unwrap_or(u64::MAX).saturating_add(1);
     regular_file::read(path, limit).map_err(|error| {
@@ -541,7 +583,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, SubmitError> {
     })
 }
 
-/// The problems that a change causes. Notes are for the author of the file.
+/// The warnings and errors that a change has introduced. Mere notes are left out.
 #[must_use]
 pub(crate) fn new_problems<'a>(
     before: &Diagnostics,
@@ -550,29 +592,31 @@ pub(crate) fn new_problems<'a>(
     let is_known = |problem: &Diagnostic| {
         before.iter().any(|known| (known.code, &known.text) == (problem.code, &problem.text))
     };
-    let matter = after.iter().filter(|problem| problem.severity > Severity::Note);
-    matter.filter(|problem| !is_known(problem)).collect()
+    let serious = after.iter().filter(|problem| problem.severity > Severity::Note);
+    serious.filter(|problem| !is_known(problem)).collect()
 }
 
-/// The changes of the configuration in force that need a restart. Without an answer it is in force
-/// nevertheless.
+/// Returns the daemon's message if a part of the configuration in force takes effect only after a
+/// restart. If the daemon does not answer, returns `None`, because the change has still succeeded.
 pub(crate) fn restart_needed(daemon: &mut Connection) -> Option<String> {
     if let Some(diagnosis) = daemon.diagnosis().ok()? {
         let wanted = (ProblemCode::ConfigNeedsRestart, Some(daemon.status().ok()?.node));
-        return Some(diagnosis.problems.into_iter().find(|it| (it.code, it.node) == wanted)?.text);
+        let mut problems = diagnosis.problems.into_iter();
+        return Some(problems.find(|problem| (problem.code, problem.node) == wanted)?.text);
     }
-    // A daemon up to release 0.3.0 has no codes.
+
+    // A daemon up to release 0.3.0 has no diagnosis. If it needs a restart, it repeats the text of
+    // its last configuration event as an alarm.
     let alarms = daemon.status().ok()?.alarms;
     let events = daemon.past_events().ok()?;
     let announced = events.into_iter().rev().find_map(|event| match event.event {
         Event::Config(ConfigEvent { other: None, text, .. }) => Some(text),
         _ => None,
     })?;
-    // A configuration that is completely in force causes no alarm.
-    alarms.contains(&announced).then_some(announced)
+    if alarms.contains(&announced) { Some(announced) } else { None }
 }
 
-/// A daemon of an earlier release does not return its configuration.
+/// Whether the daemon is of an earlier release, which does not know the request.
 fn is_unsupported(error: &Error) -> bool {
     error.code() == Some(ErrorCode::Unsupported)
 }

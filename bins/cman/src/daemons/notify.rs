@@ -1,4 +1,11 @@
-//! `cman notify`: runs programs at events.
+//! `cman notify`: runs the operator's hook programs at each event of the cluster.
+//!
+//! One thread reads the daemon's events into a queue, and the main thread runs the programs. A
+//! program gets the event as JSON on standard input, and a summary in the environment variables
+//! `CMAN_NOTIFICATION*`.
+//!
+//! After a membership change, the members exchange their state. Until this *state transfer* is
+//! complete, it is not known whether a node has to be fenced.
 
 use crate::{
     alert,
@@ -28,16 +35,23 @@ use std::{
 
 /// How often the daemon is asked whether a state transfer has ended.
 const INTERVAL: Duration = Duration::from_millis(20);
-/// Events that wait for slow programs. Later ones are lost.
+/// How many events may wait for slow programs. Further events are dropped.
 const WAITING_EVENTS_MAX: usize = 1000;
 /// The pause before the daemon is looked for again.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long a program waits for the state transfer of a new view.
+/// How long the start of a program is delayed while a state transfer is in progress.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The input of the programs, the word for the event, and whether the node has quorum after it.
-type Notification = (Value, &'static str, bool);
+/// An event that waits for the programs.
+struct Notification {
+    /// The standard input of the programs.
+    input: Value,
+    /// The value of `CMAN_NOTIFICATION`.
+    reason: &'static str,
+    /// Whether this node has quorum after the event.
+    is_quorate: bool,
+}
 
 /// Runs all programs of the directories for each event, one after the other. Waits for the daemon
 /// whenever none runs.
@@ -46,9 +60,11 @@ pub(crate) fn run(common: &Common, args: &Notify) -> Result<(), Failure> {
         let common = common.clone();
         thread::spawn(move || alert::watch::run(&common));
     }
+
     let (queue, queued) = mpsc::sync_channel(WAITING_EVENTS_MAX);
     thread::scope(|scope| {
-        // The daemon drops a client that does not read its events, and programs may be slow.
+        // The daemon disconnects a client that does not read its events. Programs may be slow, so
+        // the events are read in a separate thread.
         let reader = scope.spawn(move || {
             loop {
                 match common.connect().and_then(|daemon| follow(common, daemon, &queue)) {
@@ -57,8 +73,10 @@ pub(crate) fn run(common: &Common, args: &Notify) -> Result<(), Failure> {
                 }
             }
         });
+
         let mut directories = Directories { paths: &args.directory, reported: BTreeSet::new() };
-        // An operator who has just added a program looks for a message now, not at the next event.
+        // Report skipped files now. An operator who has just added a program should not have to
+        // wait for the next event to learn that it will not run.
         directories.programs();
         for notification in queued {
             notify(common, args, &directories.programs(), &notification);
@@ -67,13 +85,15 @@ pub(crate) fn run(common: &Common, args: &Notify) -> Result<(), Failure> {
     })
 }
 
-/// Queues the events of one daemon. The last one is its end, also if it could not report that.
+/// Queues the events of the daemon until it ends. The last event is always a shutdown, even if the
+/// daemon has crashed.
 fn follow(
     common: &Common,
     mut daemon: Connection,
     queue: &SyncSender<Notification>,
 ) -> Result<(), Error> {
-    // The present view comes before the present quorum.
+    // A subscription reports the current members before the current quorum. So the quorum is read
+    // first, in order to be correct for that first event.
     let mut is_quorate = daemon.status()?.quorum.quorate;
     let mut names = names_of(&mut daemon)?;
     let mut events = daemon.subscribe()?;
@@ -84,14 +104,17 @@ fn follow(
             is_quorate = change.quorate;
         }
         if matches!(message.event, Event::Config(_)) {
-            // A node that was removed keeps its name for the event of its departure.
-            names.extend(common.connect().and_then(|mut it| names_of(&mut it)).unwrap_or_default());
+            // Old names are kept, because the departure of a removed node is reported later.
+            let current = common.connect().and_then(|mut daemon| names_of(&mut daemon));
+            names.extend(current.unwrap_or_default());
         }
+
         let input = json::value(Input { event: render::json::event(&message), names: &names });
-        if let Some(reason) = reason(&message.event)
-            && queue.try_send((input, reason, is_quorate && !is_end)).is_err()
-        {
-            output::remark("an event was dropped, because the programs are too slow");
+        if let Some(reason) = reason(&message.event) {
+            let notification = Notification { input, reason, is_quorate: is_quorate && !is_end };
+            if queue.try_send(notification).is_err() {
+                output::remark("an event was dropped, because the programs are too slow");
+            }
         }
         if is_end {
             return Ok(());
@@ -109,9 +132,15 @@ struct Input<'a> {
 
 /// The names of the nodes by their ids.
 fn names_of(daemon: &mut Connection) -> Result<Map<String, Value>, Error> {
-    Ok(daemon.nodes()?.nodes.into_iter().map(|it| (it.id.to_string(), it.name.into())).collect())
+    Ok(daemon
+        .nodes()?
+        .nodes
+        .into_iter()
+        .map(|node| (node.id.to_string(), node.name.into()))
+        .collect())
 }
 
+/// The shutdown event for a daemon that has closed the connection without sending one.
 fn lost_daemon() -> EventMessage {
     let text = "the connection to the daemon has ended".to_owned();
     let at = u64::try_from(clock::wall().as_nanos()).unwrap_or(u64::MAX);
@@ -123,9 +152,9 @@ fn notify(
     common: &Common,
     args: &Notify,
     programs: &[PathBuf],
-    (event, reason, is_quorate): &Notification,
+    Notification { input, reason, is_quorate }: &Notification,
 ) {
-    let input = format!("{event}\n");
+    let input = format!("{input}\n");
     for program in programs {
         let mut command = Command::new(program);
         command.env("CMAN_NOTIFICATION", reason);
@@ -138,8 +167,8 @@ fn notify(
     }
 }
 
-/// Whether this node has quorum now, and no fencing is open. The end of a state transfer is no
-/// event, so this waits a moment for it.
+/// Whether this node has quorum now, and no node is waiting to be fenced. No event announces the
+/// end of a state transfer, so this polls for it.
 fn is_safe(common: &Common) -> bool {
     let Ok(mut daemon) = common.connect() else { return false };
     let deadline = Deadline::after(Some(SYNC_TIMEOUT));
@@ -147,14 +176,15 @@ fn is_safe(common: &Common) -> bool {
     status.is_ok_and(|status| status.is_safe())
 }
 
-/// The words of the notification daemon of 2009. `None` for events that do not concern the cluster.
+/// The value of `CMAN_NOTIFICATION`, as the original `cmannotifyd` set it. Returns `None` for
+/// events at which no program runs.
 const fn reason(event: &Event) -> Option<&'static str> {
     match event {
         Event::View(_) | Event::Quorum(_) | Event::Node(_) | Event::Fencing(_) => {
             Some("CMAN_REASON_STATECHANGE")
         }
         Event::Config(_) => Some("CMAN_REASON_CONFIG_UPDATE"),
-        // A word of its own, so that programs for changes of the members do not run for it.
+        // This has its own value, so that hooks for membership changes can ignore it.
         Event::Service(_) => Some("CMAN_REASON_SERVICE"),
         Event::Shutdown(_) => Some("CMAN_REASON_TRY_SHUTDOWN"),
         _ => None,
@@ -196,7 +226,8 @@ impl Directories<'_> {
     }
 }
 
-/// Why a file is not run. The rule for names leaves out the copies of editors and package managers.
+/// Why a file is not run. The rule for names excludes the backup files of editors and package
+/// managers.
 fn why_skipped(path: &Path) -> Option<&'static str> {
     let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
     let stem = name.strip_suffix(".sh").unwrap_or(&name);
@@ -210,7 +241,7 @@ fn why_skipped(path: &Path) -> Option<&'static str> {
     }
 }
 
-/// Runs a program to its end, or ends it and everything that it started.
+/// Runs a program. If it exceeds `limit`, kills it together with the processes that it has started.
 fn execute(command: &mut Command, input: &str, limit: Duration) -> Result<(), String> {
     let input = file_with(input).map_err(|error| format!("has no input: {error}"))?;
     let started = command.stdin(input).stdout(Stdio::null()).process_group(0).spawn();

@@ -1,4 +1,9 @@
-//! `cman node confirm-off`.
+//! `cman node confirm-off`, with which the operator *declares* that absent nodes are off.
+//!
+//! The remaining members may then get quorum without these nodes, either from the *witness* (a
+//! tie-breaker on shared storage) or by lowering the expected votes. The nodes also count as
+//! fenced, so that their services can start elsewhere. A wrong declaration can corrupt shared data,
+//! so the command first makes a plan, then asks the operator, and only then carries the plan out.
 
 use super::situation;
 use crate::{
@@ -20,10 +25,11 @@ use cman_tool_support::Failure;
 use serde::Serialize;
 use std::time::Duration;
 
-/// A view follows a death or a start within this many token timeouts, also with a witness.
+/// After a node has died or started, the members agree on a new *view* (list of members) within
+/// this many failure-detection timeouts, which are called token timeouts.
 const VIEW_TOKENS: u32 = 6;
 
-/// The absent nodes do not know that this one has gone on without a majority.
+/// The absent nodes do not know that this node has continued without a majority.
 const RETURN_WARNING: &str = "Start the missing nodes only when they can reach this one. Otherwise \
     they may get a quorum of their own, and start the services without fencing this node first.";
 
@@ -45,7 +51,7 @@ pub(crate) struct Declaration<'a> {
 }
 
 impl<'a> Declaration<'a> {
-    /// Plans it for the nodes with these configured names, and changes nothing.
+    /// Plans the declaration that the `named` nodes are off. This changes nothing yet.
     pub(crate) fn prepare(
         common: &'a Common,
         named: &'a [String],
@@ -54,26 +60,32 @@ impl<'a> Declaration<'a> {
         let view_timeout = waits::usual_token(common)?.saturating_mul(VIEW_TOKENS);
         let progress = Progress::new(common.json);
         progress.set_message("Waiting until the cluster has noticed which nodes are absent");
-        // A majority without quorum is in the middle of a change.
-        let is_settled = |it: Situation| {
-            named.iter().all(|name| it.absent.iter().any(|node| node.name == *name))
-                && (it.quorate || !it.has_majority())
+
+        // Wait until the named nodes count as absent. A majority that has no quorum is in the
+        // middle of a membership change, so wait for the end of that too.
+        let is_settled = |situation: Situation| {
+            named.iter().all(|name| situation.absent.iter().any(|node| node.name == *name))
+                && (situation.quorate || !situation.has_majority())
         };
         let has_noticed = || {
-            Ok(holds(common, |it| it.epoch > 0) && situation::read(common).is_ok_and(is_settled))
+            let has_view = status_satisfies(common, |status| status.epoch > 0);
+            Ok(has_view && situation::read(common).is_ok_and(is_settled))
         };
-        let usual = Deadline::after(Some(view_timeout));
-        waits::until(common, usual, |text| progress.line(text), has_noticed)?;
+        let deadline = Deadline::after(Some(view_timeout));
+        waits::until(common, deadline, |text| progress.line(text), has_noticed)?;
+
         let plan = situation::read(common)?.plan(named, purpose).map_err(refusal)?;
         let drbd_services = situation::drbd_services(common)?;
         Ok(Self { common, named, purpose, plan, view_timeout, drbd_services })
     }
 
+    /// Whether there is anything to do. There is not if this node has quorum, and the named nodes
+    /// are fenced already.
     pub(crate) const fn is_needed(&self) -> bool {
         !self.plan.with_quorum.is_empty()
     }
 
-    /// What is at stake.
+    /// The warning that the operator has to confirm.
     pub(crate) fn danger(&self) -> String {
         let effect = if self.plan.for_quorum.is_empty() {
             "Their services start elsewhere without fencing.".to_owned()
@@ -88,12 +100,14 @@ impl<'a> Declaration<'a> {
     }
 
     pub(crate) fn carry_out(&self) -> Result<Answer, Failure> {
-        // Only now: if the operator says no, silent members can still return unharmed (R-260).
+        // Without quorum, the daemon keeps silent members in its view, so that they can return
+        // unharmed (R-260). They are removed only now, because the operator could have said no.
         self.common.connect_admin()?.remove_silent_members()?;
         self.regain_quorum()?;
         for &step in &self.plan.with_quorum {
-            self.take(step, &self.recheck()?)?;
+            self.execute(step, &self.recheck()?)?;
         }
+
         let text = format!("Confirmed as off: {}. This node has quorum.\n", self.named.join(", "));
         let json =
             Confirmed { schema: Schema, changed: self.is_needed(), declared_off: self.named };
@@ -104,22 +118,30 @@ impl<'a> Declaration<'a> {
         Ok(answer)
     }
 
-    /// The same before ids leave the configuration. With `force`, the witness may still name them.
+    /// Carries out the declaration for nodes that are about to be removed from the configuration.
+    ///
+    /// Without a majority, this then waits until the witness votes for the members, because an
+    /// absent node could otherwise still get quorum from it. `force` skips that wait.
     pub(crate) fn retire(&self, force: bool) -> Result<(), Failure> {
-        self.carry_out()?.messages.iter().for_each(|message| self.common.tell(message));
+        for message in &self.carry_out()?.messages {
+            self.common.tell(message);
+        }
         if force || self.recheck()?.has_majority() {
             return Ok(());
         }
         take::wait_for_record(self.common)
     }
 
-    /// A node may have joined or failed during the question, or during an earlier step.
+    /// Reads the situation again, and fails if the declaration is no longer possible. A node may
+    /// have joined or failed while the operator was asked, or during an earlier step.
     fn recheck(&self) -> Result<Situation, Failure> {
         let situation = situation::read(self.common)?;
         situation.plan(self.named, self.purpose).map_err(refusal)?;
         Ok(situation)
     }
 
+    /// Tries the planned steps in order until this node has quorum. If a step fails, its error is
+    /// shown as a message when the next step is tried. The error of the last step is returned.
     fn regain_quorum(&self) -> Result<(), Failure> {
         let mut result: Result<(), Failure> = Ok(());
         for &step in &self.plan.for_quorum {
@@ -130,18 +152,21 @@ impl<'a> Declaration<'a> {
             if let Err(failure) = result {
                 self.common.tell(&failure.sentence);
             }
-            result = self.take(step, &situation);
+            result = self.execute(step, &situation);
         }
         result
     }
 
-    /// Succeeds if this node has quorum after the step.
-    fn take(&self, step: Step, situation: &Situation) -> Result<(), Failure> {
+    /// Executes a step, and waits until this node has quorum.
+    fn execute(&self, step: Step, situation: &Situation) -> Result<(), Failure> {
         let common = self.common;
         match step {
             Step::TakeWitness => take::run(common, &Members::connect(common)?.voting_witness()?)?,
             Step::LowerVotes
-                if situation.quorate && situation.votes == situation.expected_votes => {}
+                if situation.quorate && situation.votes == situation.expected_votes =>
+            {
+                // The expected votes are already as low as needed.
+            }
             Step::LowerVotes => {
                 voting::connect(common)?.set_expected_votes(situation.votes)?;
                 common.tell("The cluster expects only the votes of its members.");
@@ -152,16 +177,20 @@ impl<'a> Declaration<'a> {
                 }
             }
         }
-        let has_quorum = || Ok(holds(common, |it| it.quorate && it.is_synced));
-        let usual = Deadline::after(Some(self.view_timeout));
-        if waits::until(common, usual, |text| common.tell(text), has_quorum)? {
+
+        let has_quorum =
+            || Ok(status_satisfies(common, |status| status.quorate && status.is_synced));
+        let deadline = Deadline::after(Some(self.view_timeout));
+        if waits::until(common, deadline, |text| common.tell(text), has_quorum)? {
             return Ok(());
         }
         Err(timed_out("This node has no quorum yet.", "`cman status` shows why."))
     }
 }
 
-/// A node that was absent does not know whether its DRBD copy has been given up meanwhile (DR-08).
+/// Describes the risks of getting quorum without the absent nodes. One concerns DRBD: while this
+/// node was away, a service may have been forced to start without its copy of the data. This node
+/// cannot know that, and would use its outdated copy (DR-08).
 fn effect_of_forced_quorum(drbd_services: &[String]) -> String {
     let mut effect =
         "This node gets quorum without them, starts their services, and may lack what \
@@ -193,17 +222,18 @@ fn refusal(obstacle: Obstacle) -> Failure {
     }
 }
 
-fn holds(common: &Common, condition: impl FnOnce(FencingStatus) -> bool) -> bool {
+fn status_satisfies(common: &Common, condition: impl FnOnce(FencingStatus) -> bool) -> bool {
     common.connect_admin().and_then(|mut daemon| daemon.fencing_status()).is_ok_and(condition)
 }
 
-/// Whether the removal of this node needs a declaration, and that would concern no other node.
+/// Whether the node must be declared off before it can be removed. That is so if it is the only
+/// absent node, and the members have quorum only because the witness votes for them.
 pub(crate) fn is_needed_to_remove(common: &Common, name: &str) -> bool {
-    let is_needed = |it: Situation| {
-        it.quorate
-            && it.tie_breaker == Some(TieBreaker::Witness)
-            && !it.has_majority()
-            && matches!(&*it.absent, [only] if only.name == name)
+    let is_needed = |situation: Situation| {
+        situation.quorate
+            && situation.tie_breaker == Some(TieBreaker::Witness)
+            && !situation.has_majority()
+            && matches!(&*situation.absent, [only] if only.name == name)
     };
     situation::read(common).is_ok_and(is_needed)
 }

@@ -1,4 +1,5 @@
-//! The commands for machines that are off. They act on votes, witness and fencing together.
+//! The commands that let the cluster continue without machines that are off. To do so, they may
+//! change the expected votes, take the vote of the witness, and record nodes as fenced.
 //!
 //! | module | content |
 //! |---|---|

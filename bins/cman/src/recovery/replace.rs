@@ -1,4 +1,5 @@
-//! `cman node replace`.
+//! `cman node replace`, which gives the place of a dead machine to a new one. The new machine gets
+//! a new node id, so that the old one can never join again.
 
 use super::{
     confirm_off::{Declaration, Purpose},
@@ -12,8 +13,9 @@ use crate::{
 };
 use cman_tool_support::Failure;
 
-/// Declares the node `old` off, gives its place to a new machine, and invites that. `confirm` asks
-/// the operator before the first change.
+/// Declares the node `old` off, replaces it in the configuration, and invites the new machine.
+/// `confirm` asks the operator before the first change. `force` skips the wait for the witness, as
+/// described at [`Declaration::retire`].
 pub(crate) fn run(
     common: &Common,
     cluster: &Cluster,
@@ -26,25 +28,34 @@ pub(crate) fn run(
     let config = cman_config::parse(present.name(), present.bytes())?.config;
     let address = node_addresses::of_replacement(&config, old, &new.node);
     let replace = |file: &_| cman_edit::replace_node(file, old, &new.node, address);
+
+    // Try the edit first, so that an invalid result is reported before anything changes.
     cman_config::parse(present.name(), &replace(&present)?.bytes)?;
     refuse_without_majority(common, old)?;
+
     let named = [old.to_owned()];
     let declaration = Declaration::prepare(common, &named, Purpose::Retire)?;
     confirm(&format!("The old machine can never join again. {}", declaration.danger()))?;
     declaration.retire(force)?;
+
     let changed = change::run(cluster, &Files::default(), replace)?;
-    changed.messages.iter().for_each(|message| common.tell(message));
+    for message in &changed.messages {
+        common.tell(message);
+    }
     common.tell(&format!(
         "The new machine inherits the services and the fence methods of {old}. If it has a \
          different BMC or power outlet, update that with `cman fence add`."
     ));
+
     invite::run(common, new).map_err(|failure| {
         failure
             .then(&format!("The node has been replaced. Continue with `cman invite {}`.", new.node))
     })
 }
 
-/// The new configuration would expect the votes of the other absent nodes again (CF-04).
+/// Fails if the members are not a majority and several nodes are absent. The new configuration
+/// would expect the votes of the other absent nodes again, so the members would lose quorum
+/// (CF-04).
 fn refuse_without_majority(common: &Common, name: &str) -> Result<(), Failure> {
     let situation = situation::read(common)?;
     if situation.has_majority() || situation.absent.len() <= 1 {

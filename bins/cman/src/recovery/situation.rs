@@ -1,4 +1,7 @@
-//! Reads from the daemon what a plan depends on.
+//! Reads from the daemon the facts that are needed to plan `cman node confirm-off`: which nodes are
+//! absent or not yet fenced, and how the members could get quorum.
+//!
+//! The *witness* is a tie-breaker on shared storage, which votes for one half of the nodes.
 
 use crate::ui::Common;
 use cman_client::ipc::{fencing::Standing, nodes::NodeState, problems::ProblemCode};
@@ -8,34 +11,53 @@ use cman_tool_support::Failure;
 pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
     let mut daemon = common.connect_admin()?;
     let config = cman_config::parse("cluster.conf", &daemon.configuration()?)?.config;
-    let (diagnosis, quorum) = (daemon.diagnosis()?, daemon.status()?.quorum);
-    let arbiter = diagnosis.as_ref().and_then(|diagnosis| diagnosis.arbiter.as_ref());
-    let witness_votes =
-        arbiter.is_some_and(|arbiter| arbiter.witness.is_some() && arbiter.votes > 0);
-    let problems = diagnosis.map(|it| it.problems).unwrap_or_default();
-    let (nodes, fencing) = (daemon.nodes()?.nodes, daemon.fencing_status()?);
-    // A side without quorum keeps silent members in its view for a while.
-    let is_silent =
-        |id| problems.iter().any(|it| it.code == ProblemCode::NodeSilent && it.node == Some(id));
+    let diagnosis = daemon.diagnosis()?;
+    let quorum = daemon.status()?.quorum;
+    let nodes = daemon.nodes()?.nodes;
+    let fencing = daemon.fencing_status()?;
+
+    let has_witness_vote = diagnosis
+        .as_ref()
+        .and_then(|diagnosis| diagnosis.arbiter.as_ref())
+        .is_some_and(|arbiter| arbiter.witness.is_some() && arbiter.votes > 0);
+    let problems = diagnosis.map(|diagnosis| diagnosis.problems).unwrap_or_default();
+
+    // A daemon without quorum keeps listing silent nodes as members for a while, in case they
+    // return. Here they count as absent.
+    let is_silent = |id| {
+        problems
+            .iter()
+            .any(|problem| problem.code == ProblemCode::NodeSilent && problem.node == Some(id))
+    };
     let (members, absent): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| {
-        node.id == fencing.node || node.state == NodeState::Member && !is_silent(node.id)
+        let is_this_node = node.id == fencing.node;
+        is_this_node || (node.state == NodeState::Member && !is_silent(node.id))
     });
     let absent = absent.into_iter().map(|node| {
-        let unfenced = fencing.of(node.id).filter(|it| it.standing != Standing::Fenced);
-        let unfenced_period = unfenced.map(|it| it.period);
+        let unfenced = fencing.of(node.id).filter(|entry| entry.standing != Standing::Fenced);
+        let unfenced_period = unfenced.map(|entry| entry.period);
         AbsentNode { id: node.id, name: node.name, votes: node.votes, unfenced_period }
     });
-    // Only lowered votes help a node that has no vote.
-    let has_vote = problems.iter().all(|it| it.code != ProblemCode::NoVote);
-    let witness = config.voting_witness().map(|_| TieBreaker::Witness);
-    let tie_breaker = witness.or(config.survivor_acts.then_some(TieBreaker::Fencing));
+
+    let tie_breaker = if problems.iter().any(|problem| problem.code == ProblemCode::NoVote) {
+        // A node that has lost its stored state has no vote. No tie-breaker helps then,
+        // only lowering the expected votes.
+        None
+    } else if config.voting_witness().is_some() {
+        Some(TieBreaker::Witness)
+    } else if config.survivor_acts {
+        Some(TieBreaker::Fencing)
+    } else {
+        None
+    };
+
     Ok(Situation {
         absent: absent.collect(),
         quorate: fencing.quorate,
         votes: members.iter().map(|node| node.votes).fold(0, u32::saturating_add),
         expected_votes: fencing.expected_votes,
-        tie_breaker: tie_breaker.filter(|_| has_vote),
-        rests_on_witness: witness_votes && quorum.votes == quorum.needed,
+        tie_breaker,
+        rests_on_witness: has_witness_vote && quorum.votes == quorum.needed,
     })
 }
 

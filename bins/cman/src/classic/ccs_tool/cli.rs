@@ -1,4 +1,5 @@
-//! The command line.
+//! The command line of `ccs_tool`, which edits `cluster.conf`. It accepts the options of the
+//! original tool of that name. The doc comments are the help text.
 
 use crate::config::options::{self, Diff, Explain};
 use clap::{Args, Parser, Subcommand};
@@ -242,7 +243,7 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn the_declaration_is_consistent() {
+    fn clap_accepts_the_definition_of_the_command_line() {
         Cli::command().debug_assert();
     }
 }

@@ -1,5 +1,8 @@
-//! `ccs_tool lsnode` and `ccs_tool lsfence`, with the output that scripts know. Files that cannot
-//! be used are listed as well.
+//! `ccs_tool lsnode` and `ccs_tool lsfence`, which list the nodes and the fence devices of a
+//! configuration.
+//!
+//! Scripts parse the text, so it has the format of the original tool. The XML is read directly and
+//! without validation, so that an invalid configuration can be listed too.
 
 use super::cli::List;
 use crate::{
@@ -25,9 +28,6 @@ struct NodeList<'a> {
 }
 
 /// `ccs_tool lsnode`.
-///
-/// # Errors
-/// The configuration cannot be read, or has no list of nodes.
 pub(super) fn nodes(cluster: &Cluster, args: &List) -> Result<Answer, Failure> {
     let file = files::named_or_present(cluster, args.input.file.as_deref())?;
     let document = file.document()?;
@@ -39,6 +39,7 @@ pub(super) fn nodes(cluster: &Cluster, args: &List) -> Result<Answer, Failure> {
     let nodes: Vec<_> = children(list, "clusternode").collect();
     let multicast = child(root, "cman").and_then(|cman| child(cman, "multicast"));
     let multicast = multicast.and_then(|multicast| value(multicast, "addr"));
+
     let json = NodeList {
         schema: Schema,
         file: file.name(),
@@ -47,7 +48,9 @@ pub(super) fn nodes(cluster: &Cluster, args: &List) -> Result<Answer, Failure> {
         multicast,
         nodes: nodes.iter().copied().map(node_json).collect(),
     };
-    let (name, version) = (printable(root, "name"), printable(root, "config_version"));
+
+    let name = printable(root, "name");
+    let version = printable(root, "config_version");
     let mut text = format!("\nCluster name: {name}, config_version: {version}\n\n");
     if let Some(multicast) = multicast {
         text.push_str(&format!("Multicast address for cluster: {}\n\n", clean(multicast)));
@@ -56,7 +59,8 @@ pub(super) fn nodes(cluster: &Cluster, args: &List) -> Result<Answer, Failure> {
     for node in nodes {
         let device = devices(node).next();
         let fence = device.map(|device| printable(device, "name")).unwrap_or_default();
-        let (votes, id) = (number(node, "votes").unwrap_or(1), number(node, "nodeid").unwrap_or(0));
+        let votes = number(node, "votes").unwrap_or(1);
+        let id = number(node, "nodeid").unwrap_or(0);
         let name = printable(node, "name");
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{name:<32} {votes:3}  {id:3}    {fence}");
@@ -84,14 +88,12 @@ struct DeviceList<'a> {
 }
 
 /// `ccs_tool lsfence`.
-///
-/// # Errors
-/// The configuration cannot be read.
 pub(super) fn fence_devices(cluster: &Cluster, args: &List) -> Result<Answer, Failure> {
     let file = files::named_or_present(cluster, args.input.file.as_deref())?;
     let document = file.document()?;
     let root = document.root_element();
     let devices = listed(root, "fencedevices", "fencedevice");
+
     let json = DeviceList {
         schema: Schema,
         file: file.name(),
@@ -99,9 +101,11 @@ pub(super) fn fence_devices(cluster: &Cluster, args: &List) -> Result<Answer, Fa
         config_version: number(root, "config_version"),
         fence_devices: devices.iter().copied().map(device_json).collect(),
     };
+
     let mut text = "Name             Agent\n".to_owned();
     for device in devices {
-        let (name, agent) = (printable(device, "name"), printable(device, "agent"));
+        let name = printable(device, "name");
+        let agent = printable(device, "agent");
         let _ = writeln!(text, "{name:<16} {agent}");
         if args.verbose {
             push_properties(&mut text, "  Properties: ", device, &["agent"]);
@@ -116,12 +120,13 @@ fn devices<'a, 'input>(node: Node<'a, 'input>) -> impl Iterator<Item = Node<'a, 
     methods.flat_map(|method| children(method, "device"))
 }
 
-/// The value of an attribute as the cluster suite read it: in any XML namespace.
+/// The value of an attribute. As in the original tool, its XML namespace is ignored.
 fn value<'a>(element: Node<'a, '_>, name: &str) -> Option<&'a str> {
     element.attributes().find(|found| found.name() == name).map(|found| found.value())
 }
 
-/// A number as the cluster suite read it: what stands behind its digits does not count.
+/// The numeric value of an attribute. As in the original tool, anything after the digits is
+/// ignored.
 fn number(element: Node<'_, '_>, name: &str) -> Option<u64> {
     let text = value(element, name)?.trim();
     let digits = text.find(|c: char| !c.is_ascii_digit()).map_or(text, |end| &text[..end]);
@@ -132,22 +137,25 @@ fn printable(element: Node<'_, '_>, name: &str) -> String {
     clean(value(element, name).unwrap_or(""))
 }
 
-/// Without characters that would move the cursor or colour the terminal.
+/// Replaces control characters, which could move the cursor or colour the terminal.
 fn clean(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
-/// All attributes but the name and `others`, each with a blank before it.
-fn properties(element: Node<'_, '_>, others: &[&str]) -> String {
-    let shown =
-        element.attributes().filter(|it| it.name() != "name" && !others.contains(&it.name()));
-    let shown =
-        shown.map(|it| format!(" {}={}", it.name(), clean(shown_value(it.name(), it.value()))));
-    shown.collect()
+/// Formats each attribute as ` key=value`, except for `name` and those in `omitted`.
+fn properties(element: Node<'_, '_>, omitted: &[&str]) -> String {
+    let mut text = String::new();
+    for attribute in element.attributes() {
+        let name = attribute.name();
+        if name != "name" && !omitted.contains(&name) {
+            let _ = write!(text, " {name}={}", clean(shown_value(name, attribute.value())));
+        }
+    }
+    text
 }
 
-fn push_properties(text: &mut String, title: &str, element: Node<'_, '_>, others: &[&str]) {
-    let properties = properties(element, others);
+fn push_properties(text: &mut String, title: &str, element: Node<'_, '_>, omitted: &[&str]) {
+    let properties = properties(element, omitted);
     if !properties.is_empty() {
         let _ = writeln!(text, "{title}{properties}");
     }
@@ -173,7 +181,7 @@ fn node_json<'a>(node: Node<'a, '_>) -> NodeJson<'a> {
         name: value(node, "name"),
         votes: number(node, "votes").unwrap_or(1),
         altname: child(node, "altname").and_then(|altname| value(altname, "name")),
-        fence_devices: devices(node).filter_map(|it| value(it, "name")).collect(),
+        fence_devices: devices(node).filter_map(|device| value(device, "name")).collect(),
     }
 }
 
@@ -185,8 +193,8 @@ struct DeviceJson<'a> {
 }
 
 fn device_json<'a>(device: Node<'a, '_>) -> DeviceJson<'a> {
-    let options = device.attributes().filter(|it| !["name", "agent"].contains(&it.name()));
-    let options = options.map(|it| (it.name(), shown_value(it.name(), it.value())));
+    let options = device.attributes().filter(|option| !["name", "agent"].contains(&option.name()));
+    let options = options.map(|option| (option.name(), shown_value(option.name(), option.value())));
     DeviceJson {
         name: value(device, "name"),
         agent: value(device, "agent"),

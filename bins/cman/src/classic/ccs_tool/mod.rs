@@ -1,4 +1,5 @@
-//! The program `ccs_tool`.
+//! The program `ccs_tool`, which edits `cluster.conf` with the command line of the original tool.
+//! It translates that command line into the commands of [`crate::config`].
 
 mod cli;
 mod listing;
@@ -22,28 +23,31 @@ const PROGRAM: &str = "ccs_tool";
 pub(crate) fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
     let Err(failure) = run(&args).map_err(Failure::into_classic) else { return ExitCode::SUCCESS };
-    // The JSON of this tool has the advice within the error.
+    // This tool's JSON has no separate advice, so the advice becomes part of the error text.
     if arguments::requests_json(&args) {
-        output::failure(&Failure::new(failure.to_string(), ""), true);
+        let as_json = true;
+        output::failure(&Failure::new(failure.to_string(), ""), as_json);
     } else if !failure.is_silent() {
         output::message(&format!("{PROGRAM}: {failure}"));
     }
     failure.status.into()
 }
 
-/// Does what the command line asks for.
+/// The argument of [`Answer::print`] for answers that have no JSON form.
+const AS_TEXT: bool = false;
+
 fn run(args: &[OsString]) -> Result<(), Failure> {
-    // This program is installed under two names.
+    // This program is also installed as `ccs_config_validate`, which has its own options.
     if args.first().is_some_and(|program| Path::new(program).ends_with(validate::NAME)) {
         return match arguments::read(args) {
-            Ok(options) => validate::run(&options)?.print(false),
+            Ok(options) => validate::run(&options)?.print(AS_TEXT),
             Err(error) => usage(&error, validate::WRONG_USAGE),
         };
     }
     match arguments::read(args) {
         Ok(Cli { command, run_dir, json }) => {
             let cluster = Cluster::new(run_dir, cli::configuration(), PROGRAM);
-            without_changed(execute(command, &cluster, json)?).print(json)
+            omit_changed_if_true(execute(command, &cluster, json)?).print(json)
         }
         Err(error) => usage(&error, FAILED),
     }
@@ -95,29 +99,30 @@ fn execute(command: Command, cluster: &Cluster, json: bool) -> Result<Answer, Fa
 
 fn add_node(cluster: &Cluster, args: AddNode) -> Result<Answer, Failure> {
     let fence = args.fence.as_ref().map(|device| FenceUse { device, options: &args.options });
-    let (id, votes, altname) = (args.nodeid, args.votes, args.altname.as_deref());
     let node = NewNode {
         name: &args.name,
         address: None,
-        id,
-        votes,
+        id: args.nodeid,
+        votes: args.votes,
         votes_only: args.votes_only,
-        altname,
+        altname: args.altname.as_deref(),
         fence,
     };
     change::run(cluster, &args.files.into(), |file| cman_edit::add_node(file, &node))
 }
 
-/// Scripts of this tool may take the key `changed` itself for the sign that nothing was changed.
-fn without_changed(mut answer: Answer) -> Answer {
+/// Removes `"changed": true` from the JSON. Scripts for this tool may take the mere presence of
+/// that key to mean that nothing was changed.
+fn omit_changed_if_true(mut answer: Answer) -> Answer {
     if let Some(Value::Object(fields)) = &mut answer.json {
         fields.retain(|key, value| key != "changed" || value == false);
     }
     answer
 }
 
-/// Help and version are results; everything else is wrong usage.
+/// Clap reports `--help` and `--version` as errors too. Prints their text as a normal result, and
+/// fails with `status` for a real usage error.
 fn usage(error: &clap::Error, status: u8) -> Result<(), Failure> {
     let help = arguments::usage(error).map_err(|wrong| Failure { status, ..Failure::of(wrong) })?;
-    Answer::text(help).print(false)
+    Answer::text(help).print(AS_TEXT)
 }

@@ -1,5 +1,5 @@
-//! `ccs_config_validate`: the same check with the options and the exit statuses that scripts of the
-//! cluster suite know.
+//! The program `ccs_config_validate`. It makes the same check as `ccs_tool check`, but has the
+//! options and the exit statuses of the original program, on which scripts rely.
 
 use crate::{config::check, ui::Answer};
 use clap::Parser;
@@ -7,7 +7,7 @@ use cman_config::{CONFIG_ENV, CONFIG_FILE};
 use cman_tool_support::{FAILED, Failure};
 use std::path::PathBuf;
 
-/// The name under which the program is installed for this.
+/// The executable acts as this program when it is started under this name.
 pub(super) const NAME: &str = "ccs_config_validate";
 /// The exit status for wrong usage.
 pub(super) const WRONG_USAGE: u8 = 255;
@@ -57,14 +57,12 @@ pub(super) struct Options {
     loader: Option<String>,
 }
 
-/// Validates a file, and ends with the sentence and the exit status that scripts look for.
-///
-/// # Errors
-/// When the file cannot be read.
+/// Validates a file. The last line of the output and the exit status are what scripts look for.
 pub(super) fn run(options: &Options) -> Result<Answer, Failure> {
     if options.version {
         return Ok(Answer::text(format!("{NAME} version {}\n", env!("CARGO_PKG_VERSION"))));
     }
+
     let file = options.other_file.as_ref().or(options.load_file.as_ref()).unwrap_or(&options.file);
     let outcome = check::read(file)?;
     let version = outcome.as_ref().ok().map(|parsed| parsed.config.config_version);
@@ -76,6 +74,7 @@ pub(super) fn run(options: &Options) -> Result<Answer, Failure> {
         }
         (Some(_), _) => (0, "Configuration validates".to_owned()),
     };
+
     let text = format!("{}{verdict}\n", check::problems(&outcome));
     let is_shown = !options.quiet || outcome.is_err();
     Ok(Answer { status, ..Answer::text(if is_shown { text } else { String::new() }) })
@@ -87,7 +86,7 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn the_declaration_is_consistent() {
+    fn clap_accepts_the_definition_of_the_command_line() {
         Options::command().debug_assert();
     }
 }

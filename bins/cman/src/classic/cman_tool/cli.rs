@@ -1,5 +1,7 @@
-//! The command line. The original syntax is accepted: options may precede the verb, and options
-//! that are now part of the configuration are known and explained.
+//! The command line of `cman_tool`. The doc comments are the help text.
+//!
+//! The original tool also accepted options before the verb. The module `syntax` rewrites such a
+//! command line before it is parsed with these definitions.
 
 use super::overrides::Overrides;
 use crate::{
@@ -310,19 +312,20 @@ mod tests {
     fn the_manual_has_every_verb_and_every_option() {
         let command = Cli::command();
         assert_options("every verb", &command, chapter("## DESCRIPTION"));
+
         for verb in command.get_subcommands() {
             let name = verb.get_name();
-            let names_verb = |row: &&str| {
+            let is_row_of_verb = |row: &&str| {
                 row.split('|').nth(1).is_some_and(|cell| cell.contains(&format!("`{name}`")))
             };
-            let row = chapter("## VERBS").lines().find(names_verb).expect(name);
+            let row = chapter("## VERBS").lines().find(is_row_of_verb).expect(name);
             let more = if name == "join" { chapter("## OPTIONS OF JOIN") } else { "" };
             assert_options(name, verb, &format!("{row}{more}"));
         }
     }
 
     #[test]
-    fn every_shell_learns_every_verb() {
+    fn the_completion_script_of_every_shell_has_every_verb() {
         for shell in Shell::value_variants() {
             let script =
                 String::from_utf8(cman_tool_support::arguments::completions::<Cli>(*shell))

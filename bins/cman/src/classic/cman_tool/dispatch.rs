@@ -1,4 +1,5 @@
-//! Translates the verbs of `cman_tool` into commands.
+//! Translates each verb of `cman_tool` into a call of the command that implements it. The program
+//! `cman` uses the same commands, often under other names.
 
 use super::{
     cli::{self, Cli, JoinOptions, KeyCommand, LeaveHow, Verb},
@@ -33,12 +34,13 @@ pub(super) fn run(common: &Common, verb: Verb) -> Result<(), Failure> {
         Verb::Invite(cli::Invite { node, options, keyfile }) => {
             invite::run(common, &Invite { node, votes_only: false, options, keyfile })
         }
-        Verb::Join(args) => start::run(common, &start_of(*args)?),
+        Verb::Join(args) => start::run(common, &start_options(*args)?),
         Verb::Key(KeyCommand::Rotate(args)) => key::rotate(common, &args),
         Verb::Keygen { keyfile } => keygen::run(common, &keyfile),
         Verb::Kill { name } => kill::run(common, &name),
         Verb::Leave(cli::Leave { how, wait, timeout }) => {
-            let (remove, force) = (how.contains(&LeaveHow::Remove), how.contains(&LeaveHow::Force));
+            let remove = how.contains(&LeaveHow::Remove);
+            let force = how.contains(&LeaveHow::Force);
             stop::run(common, &Stop { remove, force, wait, timeout: seconds(timeout) })
         }
         Verb::Links => links::run(common),
@@ -63,7 +65,8 @@ pub(super) fn run(common: &Common, verb: Verb) -> Result<(), Failure> {
             voting::votes(common, args.name.first().map(String::as_str), args.votes)
         }
         Verb::Wait(args) => {
-            let (goal, timeout) = (Goal::of_wait(args.quorum, args.fenced), seconds(args.timeout));
+            let goal = Goal::of_wait(args.quorum, args.fenced);
+            let timeout = seconds(args.timeout);
             wait::run(common, &Wait { goal, timeout, expects_daemon: false })
         }
         Verb::Why { node } => why::run(common, Some(&node)),
@@ -82,7 +85,8 @@ impl From<JoinOptions> for Start {
     }
 }
 
-fn start_of(args: cli::Join) -> Result<Start, Failure> {
+/// `cman_tool join` starts the daemon, so it corresponds to `cman start`.
+fn start_options(args: cli::Join) -> Result<Start, Failure> {
     let cli::Join { options, mut name, force_clean, overrides } = args;
     overrides.check()?;
     refuse_second_name(&name)?;
@@ -90,7 +94,8 @@ fn start_of(args: cli::Join) -> Result<Start, Failure> {
     Ok(Start { name: name.pop(), force_clean, overrides, ..options.into() })
 }
 
-/// In the original, each additional name selected an additional network.
+/// The original tool took each further `-n` as the node's name on another network. That is not
+/// supported, so the command fails instead of ignoring the name.
 fn refuse_second_name(names: &[String]) -> Result<(), Failure> {
     if names.len() <= 1 {
         return Ok(());

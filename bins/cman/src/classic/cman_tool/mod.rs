@@ -1,4 +1,5 @@
-//! The program `cman_tool`.
+//! The program `cman_tool`, which administers the cluster with the command line and the output of
+//! the original tool of that name.
 
 mod cli;
 mod dispatch;
@@ -18,7 +19,8 @@ use std::{
 /// Advice for an unknown verb.
 const ALL_VERBS: &str = "`cman_tool help` shows all verbs.";
 
-/// The original text of the error without a daemon. `pcs` compares the whole output with it.
+/// The original tool's message when no daemon runs. `pcs`, Pacemaker's command-line tool, compares
+/// the whole output with it, so it is printed unless a person is reading.
 const NOT_RUNNING: &str = "Cannot open connection to cman, is it running ?";
 
 pub(crate) fn main() -> ExitCode {
@@ -29,6 +31,7 @@ pub(crate) fn main() -> ExitCode {
         }
         Err(error) => (arguments::requests_json(&args), usage(&error)),
     };
+
     let Err(failure) = result.map_err(Failure::into_classic) else { return ExitCode::SUCCESS };
     if failure.is_not_running && !json && !stderr().is_terminal() {
         output::remark(NOT_RUNNING);
@@ -38,7 +41,8 @@ pub(crate) fn main() -> ExitCode {
     failure.status.into()
 }
 
-/// Help and version go to standard output; everything else is wrong usage.
+/// Clap reports `--help` and `--version` as errors too. Prints their text, and turns a real usage
+/// error into a failure.
 fn usage(error: &clap::Error) -> Result<(), Failure> {
     let text = match arguments::usage(error) {
         Ok(help) => return output::text(&help),
@@ -55,12 +59,12 @@ fn usage(error: &clap::Error) -> Result<(), Failure> {
 }
 
 fn unknown_verb(word: &str, error: &clap::Error) -> Failure {
-    let like = match error.get(ContextKind::SuggestedSubcommand) {
+    let suggestion = match error.get(ContextKind::SuggestedSubcommand) {
         Some(ContextValue::String(verb)) => Some(verb),
         Some(ContextValue::Strings(verbs)) => verbs.first(),
         _ => None,
     };
-    let advice = match like {
+    let advice = match suggestion {
         Some(verb) => format!("Did you mean `{verb}`? {ALL_VERBS}"),
         None => ALL_VERBS.to_owned(),
     };

@@ -1,4 +1,5 @@
-//! `cman_tool nodes`.
+//! `cman_tool nodes`, which lists the configured nodes and the quorum device in the format of the
+//! original tool.
 
 use super::cli::Nodes;
 use crate::{
@@ -18,12 +19,14 @@ use std::io::{IsTerminal, stdout};
 /// Shows all or some of the configured nodes.
 pub(super) fn show(common: &Common, args: &Nodes) -> Result<(), Failure> {
     let mut daemon = common.connect()?;
-    let (mut reply, mut device) = (daemon.nodes()?, daemon.quorum_device()?);
+    let mut reply = daemon.nodes()?;
+    let mut device = daemon.quorum_device()?;
     if !args.name.is_empty() {
         keep_only(&mut reply, &args.name)?;
         device = None;
     }
     let device = device.as_ref();
+
     if common.json {
         return output::json_line(&render::json::nodes(&reply, device));
     }
@@ -35,20 +38,26 @@ pub(super) fn show(common: &Common, args: &Nodes) -> Result<(), Failure> {
         let text = render::classic::node_fields(&reply, device, expected_votes, &args.format);
         return output::text(&text);
     }
+
     if reply.nodes.iter().any(|node| node.state == NodeState::Disallowed) {
         output::remark("warning: some nodes are disallowed; other nodes may show other members.");
     }
+
     // Programs rely on fixed columns; on a terminal the columns are aligned.
     let on_terminal = stdout().is_terminal();
     let widths = if on_terminal { Widths::fitting(&reply) } else { Widths::CLASSIC };
     let fencings = if args.fence { Some(fencings(&mut daemon, &reply)?) } else { None };
     let fencings = fencings.as_ref();
-    let has_links = reply.nodes.iter().any(|node| node.addresses.len() > 1);
-    let paths = match args.addresses {
-        // A daemon of an earlier release does not know them.
-        true if has_links => Some(daemon.network_paths().unwrap_or_default().paths),
-        true => Some(Vec::new()),
-        false => None,
+    let has_several_links = reply.nodes.iter().any(|node| node.addresses.len() > 1);
+
+    // The paths are present only if the addresses are to be shown.
+    let paths = if !args.addresses {
+        None
+    } else if has_several_links {
+        // A daemon of an earlier release does not report paths.
+        Some(daemon.network_paths().unwrap_or_default().paths)
+    } else {
+        Some(Vec::new())
     };
     output::text(&render::classic::nodes(&reply, device, widths, paths.as_deref(), fencings))
 }

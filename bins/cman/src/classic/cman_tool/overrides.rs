@@ -1,4 +1,6 @@
-//! Options of `cman_tool join` that override the configuration, and obsolete ones.
+//! The options of `cman_tool join` that override the configuration on this node. They are passed on
+//! to the daemon. Two options of the original tool, `-C` and `-X`, are obsolete, and are parsed
+//! only in order to explain what replaces them.
 
 use clap::Args;
 use cman_tool_support::Failure;
@@ -45,7 +47,8 @@ pub(super) struct Overrides {
     no_config: bool,
 }
 
-/// The original configuration module for `cluster.conf`, which the daemon reads itself.
+/// The original tool's `-C` selected a module that loads the configuration. This one read
+/// `cluster.conf`, as the daemon always does, so it is the only value that is accepted.
 const XML_MODULE: &str = "xmlconfig";
 
 impl Overrides {
@@ -80,9 +83,10 @@ impl Overrides {
             ("--debug", &self.debug),
         ];
         let values = values.into_iter().filter_map(|(option, value)| {
-            // In one argument, because a value may begin with a dash.
+            // The option and its value form one argument, because the value may begin with a dash.
             value.as_ref().map(|value| format!("{option}={value}").into())
         });
+
         let switches = [("--two-node", self.two_node), ("--no-realtime", self.no_realtime)];
         let switches = switches.into_iter().filter(|(_, on)| *on).map(|(option, _)| option.into());
         values.chain(switches).collect()
@@ -98,7 +102,7 @@ mod tests {
     };
     use clap::Parser;
 
-    fn joined(options: &str) -> Box<Join> {
+    fn parse_join(options: &str) -> Box<Join> {
         let line = format!("cman_tool join {options}");
         let args = translate(line.split(' ').map(OsString::from));
         let Verb::Join(join) = Cli::try_parse_from(args).unwrap().verb else {
@@ -108,7 +112,7 @@ mod tests {
     }
 
     fn refusal(options: &str) -> String {
-        joined(options).overrides.check().unwrap_err().to_string()
+        parse_join(options).overrides.check().unwrap_err().to_string()
     }
 
     #[test]
@@ -123,8 +127,9 @@ mod tests {
 
     #[test]
     fn overrides_are_passed_to_the_daemon() {
-        let join =
-            joined("-m 239.1.2.3 -2 -p 6809 -o n1-heart -N 7 -c beta -P -A -C xmlconfig -v 2 -e 3");
+        let join = parse_join(
+            "-m 239.1.2.3 -2 -p 6809 -o n1-heart -N 7 -c beta -P -A -C xmlconfig -v 2 -e 3",
+        );
         join.overrides.check().unwrap();
         assert_eq!(
             join.overrides.daemon_options(),
@@ -140,6 +145,6 @@ mod tests {
                 "--no-realtime",
             ]
         );
-        assert!(joined("-w").overrides.daemon_options().is_empty());
+        assert!(parse_join("-w").overrides.daemon_options().is_empty());
     }
 }

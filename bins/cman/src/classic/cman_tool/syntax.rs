@@ -1,4 +1,8 @@
-//! The original syntax: verbs after their options, and options that a verb ignores.
+//! Rewrites a command line of the original `cman_tool` so that Clap can parse it.
+//!
+//! The original tool parsed all options with one `getopt` loop. So options could precede the verb,
+//! and each verb silently ignored the options of other verbs. Scripts rely on both: `cman_tool -z
+//! -t 120 -w join` becomes `cman_tool join -t 120 -w`.
 
 use super::cli::Cli;
 use clap::CommandFactory;
@@ -11,14 +15,14 @@ const ORIGINAL_VERBS: [&str; 11] = [
 ];
 /// The letters of all original options without a value.
 const SWITCHES: &str = "2APSXafqwz";
-/// The letters of all options with a value: the next argument is not the verb.
+/// The letters of the options that require a value, as in `-t 60` or `-t60`.
 const WITH_VALUE: &str = "CFNceikmnoptv";
-/// The letters of options whose value can only follow directly.
+/// The letters of the options whose value must be part of the same argument, as in `-DWARN`.
 const WITH_ATTACHED_VALUE: &str = "D";
-/// Options with an optional number.
+/// The letters of the options that may be followed by a number, as in `-d` or `-d 8`.
 const WITH_NUMBER: &str = "dr";
 
-/// The role of the argument after an option.
+/// What an option expects in the argument that follows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum NextArgument {
     Nothing,
@@ -27,9 +31,8 @@ enum NextArgument {
     MaybeNumber,
 }
 
-/// The original option for help, ...
-const HELP_OF_2009: &str = "-?";
-/// ... and its replacement.
+/// The original tool's option for help, which is replaced by [`HELP_OPTION`].
+const ORIGINAL_HELP_OPTION: &str = "-?";
 const HELP_OPTION: &str = "-h";
 
 /// Prints the version instead of anything else.
@@ -49,13 +52,15 @@ fn without_ignored(args: Vec<OsString>) -> Vec<OsString> {
     let original = |verb: &&str| ORIGINAL_VERBS.contains(verb);
     let verb = args.get(1).and_then(|verb| verb.to_str()).filter(original);
     let Some(verb) = verb.and_then(|verb| command.find_subcommand(verb)) else { return args };
+
     let accepted: String = verb.get_arguments().filter_map(clap::Arg::get_short).collect();
     let ignores = |letter| {
         let known = [SWITCHES, WITH_VALUE, WITH_NUMBER, WITH_ATTACHED_VALUE];
         !accepted.contains(letter) && known.iter().any(|known| known.contains(letter))
     };
-    // Any verb accepted the words of `leave`.
+    // Every original verb accepted the arguments `remove` and `force`, which only `leave` uses.
     let ignores_words = verb.get_positionals().next().is_none();
+
     let mut kept = Vec::new();
     let mut ignore_value = false;
     for (role, arg) in roles(&args).into_iter().zip(&args) {
@@ -65,9 +70,11 @@ fn without_ignored(args: Vec<OsString>) -> Vec<OsString> {
             (Role::Value, _) if ignore_value => {}
             (Role::Word, _) if ignores_words && (arg == "remove" || arg == "force") => {}
             (Role::Option, Some(letters)) => {
-                let (rest, ignored) = without_letters(letters, ignores);
-                ignore_value = ignored;
-                kept.extend((!rest.is_empty()).then(|| format!("-{rest}").into()));
+                let (rest, may_have_ignored_value) = without_letters(letters, ignores);
+                ignore_value = may_have_ignored_value;
+                if !rest.is_empty() {
+                    kept.push(format!("-{rest}").into());
+                }
                 continue;
             }
             _ => kept.push(arg.clone()),
@@ -77,20 +84,22 @@ fn without_ignored(args: Vec<OsString>) -> Vec<OsString> {
     kept
 }
 
-/// Removes ignored letters, with their values, from letters that share a dash. Returns the rest,
-/// and whether the next argument can be the value of an ignored letter.
+/// Removes the ignored options from a group of short options, such as `zwt60` of `-zwt60`. Returns
+/// the remaining text, and whether the next argument may be the value of a removed option.
 fn without_letters(letters: &str, ignores: impl Fn(char) -> bool) -> (String, bool) {
     let mut rest = String::new();
-    for (at, letter) in letters.char_indices() {
-        let takes_value = takes_value(letter);
-        match (ignores(letter), takes_value) {
-            (true, true) => return (rest, at + letter.len_utf8() == letters.len()),
-            (true, false) => {}
-            (false, true) => {
-                rest.push_str(letters.get(at..).unwrap_or_default());
-                return (rest, false);
+    for (index, letter) in letters.char_indices() {
+        if takes_value(letter) {
+            // Whatever follows this letter in the group is its value.
+            if ignores(letter) {
+                let is_last = index + letter.len_utf8() == letters.len();
+                return (rest, is_last);
             }
-            (false, false) => rest.push(letter),
+            rest.push_str(letters.get(index..).unwrap_or_default());
+            break;
+        }
+        if !ignores(letter) {
+            rest.push(letter);
         }
     }
     (rest, false)
@@ -104,18 +113,24 @@ fn takes_value(letter: char) -> bool {
 /// Moves the verb in front of the options, as in `cman_tool -t 60 -w join`. For `help` it removes
 /// the options. As in the original, `-V` takes precedence over any verb.
 fn verb_first(args: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
-    let today = |arg| if arg == HELP_OF_2009 { HELP_OPTION.into() } else { arg };
-    let mut args: Vec<OsString> = args.into_iter().map(today).collect();
+    let replace_help_option =
+        |arg| if arg == ORIGINAL_HELP_OPTION { HELP_OPTION.into() } else { arg };
+    let mut args: Vec<OsString> = args.into_iter().map(replace_help_option).collect();
     let roles = roles(&args);
     let Some(first) = roles.iter().position(|role| *role == Role::Word) else { return args };
+
     let mut options = args.iter().zip(&roles).filter(|(_, role)| **role == Role::Option);
     if options.any(|(arg, _)| arg == VERSION) {
         return args.into_iter().take(1).chain([VERSION.into()]).collect();
     }
     if args.get(first).is_some_and(|verb| verb == HELP) {
-        let kept = |(arg, role)| matches!(role, Role::Program | Role::Word).then_some(arg);
-        return args.into_iter().zip(roles).filter_map(kept).collect();
+        let kept = args
+            .into_iter()
+            .zip(roles)
+            .filter(|(_, role)| matches!(role, Role::Program | Role::Word));
+        return kept.map(|(arg, _)| arg).collect();
     }
+
     let verb = args.remove(first);
     args.insert(1, verb);
     args
@@ -127,56 +142,63 @@ enum Role {
     Program,
     Option,
     Value,
+    /// A positional argument, such as the verb.
     Word,
 }
 
+/// Classifies each argument.
 fn roles(args: &[OsString]) -> Vec<Role> {
-    let mut next = NextArgument::Nothing;
-    let role = |(at, arg): (usize, &OsString)| {
-        if at == 0 {
-            return Role::Program;
-        }
+    let mut roles = vec![Role::Program];
+    let mut expected = NextArgument::Nothing;
+    for arg in args.iter().skip(1) {
         let bytes = arg.as_encoded_bytes();
-        let is_value = match next {
+        let is_value = match expected {
             NextArgument::Nothing => false,
             NextArgument::Value => true,
             NextArgument::MaybeNumber => bytes.iter().all(u8::is_ascii_digit),
         };
-        next = if is_value { NextArgument::Nothing } else { option(arg) };
-        match (is_value, bytes.starts_with(b"-")) {
-            (true, _) => Role::Value,
-            (false, true) => Role::Option,
-            (false, false) => Role::Word,
+        if is_value {
+            roles.push(Role::Value);
+            expected = NextArgument::Nothing;
+        } else {
+            roles.push(if bytes.starts_with(b"-") { Role::Option } else { Role::Word });
+            expected = expected_after(arg);
         }
-    };
-    args.iter().enumerate().map(role).collect()
+    }
+    roles
 }
 
-/// Several letters may share a dash, and a value may follow its letter directly: `-wt60`.
-fn option(arg: &OsStr) -> NextArgument {
+/// What `arg` expects in the next argument. Short options may be grouped, and a value may follow
+/// its letter directly, as in `-wt60`.
+fn expected_after(arg: &OsStr) -> NextArgument {
     let text = arg.to_string_lossy();
     if let Some(name) = text.strip_prefix("--") {
-        return long_option(&Cli::command(), name).unwrap_or(NextArgument::Nothing);
+        return after_long_option(&Cli::command(), name).unwrap_or(NextArgument::Nothing);
     }
     let Some(letters) = text.strip_prefix('-') else { return NextArgument::Nothing };
-    // The first letter with a value, and the text after it.
-    let taker = letters.find(takes_value).and_then(|at| letters.get(at..)).unwrap_or_default();
-    match taker.len() {
-        1 if WITH_ATTACHED_VALUE.contains(taker) => NextArgument::Nothing,
-        1 if WITH_NUMBER.contains(taker) => NextArgument::MaybeNumber,
+
+    // Find the first letter that takes a value. Only if it is also the last letter can its value be
+    // in the next argument.
+    let tail = letters.find(takes_value).and_then(|at| letters.get(at..)).unwrap_or_default();
+    match tail.len() {
+        1 if WITH_ATTACHED_VALUE.contains(tail) => NextArgument::Nothing,
+        1 if WITH_NUMBER.contains(tail) => NextArgument::MaybeNumber,
         1 => NextArgument::Value,
         _ => NextArgument::Nothing,
     }
 }
 
-/// What follows the option with this name, by its declaration in any verb.
-fn long_option(command: &clap::Command, name: &str) -> Option<NextArgument> {
-    let Some(option) = command.get_arguments().find(|it| it.get_long() == Some(name)) else {
-        return command.get_subcommands().find_map(|verb| long_option(verb, name));
+/// What the option `--name` expects in the next argument. The verb is not known yet, so this
+/// searches the options of all verbs. Returns `None` if the option is unknown or takes no value.
+fn after_long_option(command: &clap::Command, name: &str) -> Option<NextArgument> {
+    let Some(option) = command.get_arguments().find(|arg| arg.get_long() == Some(name)) else {
+        return command.get_subcommands().find_map(|verb| after_long_option(verb, name));
     };
+    if !option.get_action().takes_values() {
+        return None;
+    }
     let is_optional = option.get_num_args().is_some_and(|values| values.min_values() == 0);
-    let next = if is_optional { NextArgument::MaybeNumber } else { NextArgument::Value };
-    option.get_action().takes_values().then_some(next)
+    Some(if is_optional { NextArgument::MaybeNumber } else { NextArgument::Value })
 }
 
 #[cfg(test)]
@@ -233,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn the_value_of_an_option_is_no_verb() {
+    fn the_value_of_an_option_is_not_taken_for_the_verb() {
         assert_eq!(reordered("cman_tool -n wait kill"), "cman_tool kill -n wait");
         assert_eq!(reordered("cman_tool --run-dir -n kill"), "cman_tool kill --run-dir -n");
         assert_eq!(reordered("cman_tool --run-dir=/x status"), "cman_tool status --run-dir=/x");

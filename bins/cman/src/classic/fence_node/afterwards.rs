@@ -1,9 +1,14 @@
-//! What is left to do when a fence agent has ended.
+//! A helper process that finishes the work of `fence_node` after it has exited.
 //!
-//! `dlm_controld` looks once a second whether its agent has ended, and whenever something happens
-//! on one of its sockets. Meanwhile all programs that need a lock wait. So another process, which
-//! holds a connection to it, closes that when the agent has ended, and only then reports the
-//! fencing to the daemon: that can take seconds while the members change.
+//! `dlm_controld`, the daemon of the kernel's distributed lock manager, runs `fence_node` as its
+//! fence agent, and blocks all locking until the agent has exited. Two things would prolong that
+//! wait, so `fence_node` leaves them to a helper:
+//!
+//! - `dlm_controld` checks for the exit only once a second, or when something happens on one of its
+//!   sockets. So the helper holds a connection to it, and closes the connection as soon as
+//!   `fence_node` has exited.
+//! - The fencing must be reported to the cluster daemon, which can take seconds during a membership
+//!   change. The helper does that last.
 
 use crate::{fencing::record::Fencing, ui::messages::Messages};
 use cman_client::Connection;
@@ -25,18 +30,17 @@ use std::{
 
 /// Where `dlm_controld` accepts connections.
 const SOCKET: &str = "dlmc_sock";
-/// This program, also after its file was replaced.
+/// The path of this executable. It remains valid after an upgrade has replaced the file.
 const SELF: &str = "/proc/self/exe";
-/// The first argument of the other process.
+/// The first argument, which makes this executable act as the helper.
 const ARGUMENT: &str = "--after";
-/// How long an agent may take to end when its work is done.
+/// How long the helper waits for `fence_node` to exit.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Starts the other process. Call this last. It keeps `claim` open until the fencing is reported,
-/// so that no other program fences the node once more.
+/// Starts the helper. Call this just before exiting.
 ///
-/// # Errors
-/// If it does not start.
+/// `claim` is the connection that holds the exclusive right to fence the node. The helper keeps it
+/// open until the fencing is reported, so that no other program fences the node again.
 pub(super) fn start(fencing: Option<&Fencing>, claim: Option<Connection>) -> io::Result<()> {
     let connection = connect_lock_manager().map_or_else(|_| Stdio::null(), Stdio::from);
     let mut command = Command::new(SELF);
@@ -45,13 +49,15 @@ pub(super) fn start(fencing: Option<&Fencing>, claim: Option<Connection>) -> io:
         command.args([&node.get().to_string(), &at.to_string(), agents]).arg(run_dir);
         command.args(period.map(|period| period.to_string()));
     }
+
+    // The helper inherits the two connections as its standard input and output.
     let claim = claim.map(|claim| claim.as_fd().try_clone_to_owned()).transpose()?;
     let claim = claim.map_or_else(Stdio::null, Stdio::from);
     command.stdin(connection).stdout(claim).stderr(Stdio::null()).spawn().map(drop)
 }
 
-/// Connects without waiting. If `dlm_controld` is not running, any user can listen on its name and
-/// never accept a connection.
+/// Connects to `dlm_controld` without blocking. If it is not running, any user could listen on its
+/// abstract socket name, and never accept the connection.
 fn connect_lock_manager() -> io::Result<OwnedFd> {
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
@@ -59,24 +65,31 @@ fn connect_lock_manager() -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// What the other process does. Returns whether this is one.
+/// Does the helper's work if `args` are those of the helper, and returns whether they are.
 pub(super) fn run(args: &[OsString]) -> bool {
-    let Some((parent, fencing)) = read(args) else { return false };
+    let Some((parent, fencing)) = parse_arguments(args) else { return false };
     let end = Instant::now() + END_TIMEOUT;
     while parent_id() == parent && Instant::now() < end {
         sleep(Duration::from_millis(1));
     }
-    // This closes the connection.
+
+    // Standard input is the connection to `dlm_controld`. Replacing it closes the connection.
     let _closed = File::open("/dev/null").map(rustix::stdio::dup2_stdin);
+
     if let Some(Err(problem)) = fencing.map(|fencing| fencing.record()) {
         Messages { print: false, log: true }.write(&problem);
     }
     true
 }
 
-fn read(args: &[OsString]) -> Option<(u32, Option<Fencing>)> {
+/// Parses the arguments that [`start`] passes: the process id of `fence_node`, and the fencing to
+/// report, if any.
+fn parse_arguments(args: &[OsString]) -> Option<(u32, Option<Fencing>)> {
     let [_, argument, parent, fencing @ ..] = args else { return None };
-    let parent = parent.to_str()?.parse().ok().filter(|_| argument == ARGUMENT)?;
+    if argument != ARGUMENT {
+        return None;
+    }
+    let parent = parent.to_str()?.parse().ok()?;
     let fencing = match fencing {
         [node, at, agents, run_dir, period @ ..] => Some(Fencing {
             period: period.first().and_then(|period| period.to_str()?.parse().ok()),
@@ -95,8 +108,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_its_own_arguments_are_understood() {
-        let read = |line: &str| read(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
+    fn only_the_arguments_of_the_helper_are_parsed() {
+        let parse =
+            |line: &str| parse_arguments(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
         let fencing = Fencing {
             node: NodeId::new(2).unwrap(),
             period: Some(4),
@@ -104,10 +118,11 @@ mod tests {
             agents: "power".to_owned(),
             run_dir: PathBuf::from("/run"),
         };
-        assert_eq!(read("fence_node --after 7 2 9 power /run 4"), Some((7, Some(fencing))));
-        assert_eq!(read("fence_node --after 7"), Some((7, None)));
+
+        assert_eq!(parse("fence_node --after 7 2 9 power /run 4"), Some((7, Some(fencing))));
+        assert_eq!(parse("fence_node --after 7"), Some((7, None)));
         for other in ["fence_node", "fence_node n2", "fence_node --status n2", "a --after x"] {
-            assert_eq!(read(other), None, "{other}");
+            assert_eq!(parse(other), None, "{other}");
         }
     }
 }

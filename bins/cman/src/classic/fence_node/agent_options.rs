@@ -1,4 +1,7 @@
-//! This program as a fence agent of `dlm_controld` or Pacemaker.
+//! Lets `fence_node` act as a fence agent of `dlm_controld` or Pacemaker.
+//!
+//! These callers pass an action and a node, either as arguments or on standard input. Some actions
+//! concern the node. Others only ask about the agent itself, such as `metadata`.
 
 use super::cli::Cli;
 use crate::fencing::{request::Request, target};
@@ -15,22 +18,21 @@ use std::{
 /// What a caller wants.
 #[derive(Debug)]
 pub(super) enum Call {
-    /// Something is to be done with a node.
+    /// The caller wants a node to be fenced or unfenced, or asks for its state.
     Node(Request),
-    /// It only asks about this agent, and this is the answer.
+    /// The caller only asks about this agent, and this is the answer.
     Answered(String),
 }
 
-/// Whether this program was started as an agent. A terminal is not asked for options.
+/// Whether this program was started as an agent: either with an action, or without arguments and
+/// with its options on standard input. A terminal does not count, because that is a person.
 pub(super) fn is_agent(arguments: &[OsString]) -> bool {
-    let is_action = |it: &OsString| it == "-o" || it.to_string_lossy().starts_with("--action");
+    let is_action = |arg: &OsString| arg == "-o" || arg.to_string_lossy().starts_with("--action");
     arguments.iter().any(is_action) || (arguments.is_empty() && !io::stdin().is_terminal())
 }
 
-/// The request in these options. `defaults` contains the values of missing options.
-///
-/// # Errors
-/// When they name no node, or the configuration cannot be read.
+/// Interprets the options of an agent. `defaults` supplies the values of missing options. Fails if
+/// the action needs a node and none is named.
 pub(super) fn call(options: &Options, defaults: Cli) -> Result<Call, Failure> {
     let request = Request::from(Cli {
         node: options.node.clone(),
@@ -41,11 +43,13 @@ pub(super) fn call(options: &Options, defaults: Cli) -> Result<Call, Failure> {
         status: matches!(options.action, Action::Status | Action::Monitor),
         ..defaults
     });
+
     match (options.action, &request.node) {
         (Action::Metadata, _) => Ok(Call::Answered(metadata(&request).to_xml())),
-        (Action::List, _) => fenceable(&request).map(Call::Answered),
+        (Action::List, _) => list_fenceable_nodes(&request).map(Call::Answered),
+        // These succeed without output if the configuration can be read.
         (Action::ValidateAll, _) | (Action::Monitor, None) => {
-            fenceable(&request).map(|_| Call::Answered(String::new()))
+            list_fenceable_nodes(&request).map(|_| Call::Answered(String::new()))
         }
         _ => options.node().map(|_| Call::Node(request)),
     }
@@ -64,8 +68,8 @@ fn metadata(request: &Request) -> Metadata {
     }
 }
 
-/// A line for each node that has a method.
-fn fenceable(request: &Request) -> Result<String, Failure> {
+/// The answer to `list`: a line `NAME,` for each node that has a fence method.
+fn list_fenceable_nodes(request: &Request) -> Result<String, Failure> {
     let Parsed { config, fencing, .. } = target::read(request)?;
     let nodes = config.nodes.iter().filter(|node| !fencing.methods(node.id).is_empty());
     Ok(nodes.flat_map(|node| [node.name.as_str(), ",\n"]).collect())

@@ -1,4 +1,5 @@
-//! The command line, and the environment.
+//! The command line of `fence_node`, and its translation into a fencing request. The doc comments
+//! are the help text.
 
 use crate::fencing::request::{Action, Origin, Request};
 use clap::Parser;

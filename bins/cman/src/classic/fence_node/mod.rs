@@ -1,4 +1,8 @@
-//! The program `fence_node`.
+//! The program `fence_node`, which fences a node with the devices in `cluster.conf`.
+//!
+//! An operator calls it with a normal command line. Pacemaker and `dlm_controld` call it as a
+//! *fence agent*, with the options that all such agents have. As an agent, it starts itself once
+//! more as a helper process, which is described in [`afterwards`].
 
 mod afterwards;
 mod agent_options;
@@ -23,6 +27,7 @@ pub(crate) fn main() -> ExitCode {
     if afterwards::run(&args) {
         return ExitCode::SUCCESS;
     }
+
     let result = dispatch(&args).unwrap_or_else(|error| usage(&error));
     background_log::flush();
     let Err(failure) = result.map_err(Failure::into_classic) else { return ExitCode::SUCCESS };
@@ -30,14 +35,18 @@ pub(crate) fn main() -> ExitCode {
     failure.status.into()
 }
 
+/// The outer error means that the arguments could not be parsed. The inner result is that of the
+/// command.
 fn dispatch(args: &[OsString]) -> Result<Result<(), Failure>, clap::Error> {
     let (program, rest) = args.split_at(args.len().min(1));
     if agent_options::is_agent(rest) {
-        let (caller, log) = (parent_id(), Messages { print: false, log: true });
+        let caller = parent_id();
+        let log = Messages { print: false, log: true };
         let options =
-            Options::read("fence_node", rest).inspect_err(|it| log.write(&it.to_string()))?;
+            Options::read("fence_node", rest).inspect_err(|error| log.write(&error.to_string()))?;
         return Ok(run_as_agent(&options, arguments::read(program)?, caller));
     }
+
     Ok(match arguments::read(args)? {
         Cli { completions: Some(shell), .. } => output::text(&arguments::completions::<Cli>(shell)),
         cli @ Cli { automatic: true, .. } => fence_service::run(&cli.into()),
@@ -48,6 +57,7 @@ fn dispatch(args: &[OsString]) -> Result<Result<(), Failure>, clap::Error> {
     })
 }
 
+/// `caller` is the process id of the program that has started this agent.
 fn run_as_agent(options: &Options, defaults: Cli, caller: u32) -> Result<(), Failure> {
     let messages = Messages { print: true, log: true };
     let report = match agent_options::call(options, defaults) {
@@ -56,16 +66,19 @@ fn run_as_agent(options: &Options, defaults: Cli, caller: u32) -> Result<(), Fai
         Err(failure) => Err(failure),
     };
     let report = report.map_err(|failure| messages.write(&failure.into_classic().to_string())).ok();
+
     if options.action == Action::Status && report.as_ref().is_some_and(Report::is_off) {
         return Err(Failure::silent(IS_OFF));
     }
+
     let has_failed = report.as_ref().is_none_or(Report::has_failed);
     let Report { unrecorded, claim, .. } = report.unwrap_or_default();
     finish(unrecorded.as_ref(), claim, &messages);
     if has_failed { Err(Failure::silent(FAILED)) } else { Ok(()) }
 }
 
-/// Leaves the rest to another process, because programs wait for the end of this one.
+/// Leaves the report of the fencing to the helper process, because the caller is waiting for this
+/// process to exit. If the helper does not start, reports the fencing here.
 fn finish(unrecorded: Option<&Fencing>, claim: Option<Connection>, messages: &Messages) {
     let Err(error) = afterwards::start(unrecorded, claim) else { return };
     messages.write(&format!("Cannot start another process: {error}."));
@@ -74,7 +87,8 @@ fn finish(unrecorded: Option<&Fencing>, claim: Option<Connection>, messages: &Me
     }
 }
 
-/// Help and version are results; everything else is wrong usage.
+/// Clap reports `--help` and `--version` as errors too. Prints their text, and turns a real usage
+/// error into a failure.
 fn usage(error: &clap::Error) -> Result<(), Failure> {
     output::text(&arguments::usage(error).map_err(|wrong| Failure::new(wrong, ""))?)
 }

@@ -1,6 +1,8 @@
-//! `cman fence automatic`: fences lost nodes as [`Automatic`] decides, until it is ended.
+//! `cman fence automatic`: the service that fences the nodes that the cluster has lost.
 //!
-//! This thread only talks to the daemon. Whatever runs an agent has a thread of its own.
+//! [`Automatic`] is the state machine that decides whom to fence and when. This module feeds it
+//! with the daemon's fencing status, and executes its actions. The main thread only talks to the
+//! daemon. Each *job*, which runs a fence agent and may take long, has its own thread.
 
 mod readiness;
 
@@ -28,29 +30,31 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often this program looks whether a job has ended or a delay has passed.
+/// How often the loop runs while it waits for a job or for the end of a delay.
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
-/// How often it renews its report while nothing happens. Events come at once.
+/// How often the loop runs otherwise, to renew its reports to the daemon before they expire. An
+/// event wakes it at once.
 const IDLE_INTERVAL: Duration = Duration::from_secs(4);
 /// The pause before the next attempt to reach the daemon.
 const CONNECT_PAUSE: Duration = Duration::from_millis(250);
 
-/// Runs until a signal arrives.
-///
-/// # Errors
-/// If signals cannot be handled.
+/// Runs until a signal arrives. Connects again whenever the connection to the daemon is lost.
 pub(crate) fn run(request: &Request) -> Result<(), Failure> {
     let messages = &Messages { print: !request.json, log: false };
     let signals = &Signals::catch().map_err(unhandled)?;
-    let mut said = None;
+    let mut last_problem = None;
     thread::scope(|scope| {
         loop {
-            let result = Watch::start(request, signals, messages, scope).and_then(Watch::run);
-            let problem = result.err().map(|it| format!("No node is fenced automatically. {it}"));
-            if let Some(text) = problem.as_ref().filter(|_| problem != said) {
+            let result = Session::start(request, signals, messages, scope).and_then(Session::run);
+            let problem =
+                result.err().map(|error| format!("No node is fenced automatically. {error}"));
+            if let Some(text) = &problem
+                && problem != last_problem
+            {
                 messages.write(text);
             }
-            said = problem;
+            last_problem = problem;
+
             if signals.interrupt(CONNECT_PAUSE).map_err(unhandled)? {
                 return Ok(());
             }
@@ -58,22 +62,30 @@ pub(crate) fn run(request: &Request) -> Result<(), Failure> {
     })
 }
 
-/// The work for one incarnation of the daemon.
-struct Watch<'scope, 'env> {
+/// Why the configuration is applied. Nodes that the cluster has never seen are fenced only after a
+/// start.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    Start,
+    Change,
+}
+
+/// The state of this service during one connection to the daemon.
+struct Session<'scope, 'env> {
     scope: &'scope Scope<'scope, 'env>,
     jobs: Jobs<'env>,
     daemon: Connection,
     events: Events,
     /// The text of the configuration that `jobs` has.
-    content: Vec<u8>,
-    /// `None` if the configuration does not switch it on.
+    config_text: Vec<u8>,
+    /// `None` if the configuration does not enable automatic fencing.
     automatic: Option<Automatic>,
-    /// The attempts and probes in progress.
+    /// The jobs in progress, which fence a node or probe its fence devices.
     running: Vec<(Decision, JobThread<'scope, JobOutcome>)>,
     readiness: Readiness<'scope>,
 }
 
-impl<'scope, 'env> Watch<'scope, 'env> {
+impl<'scope, 'env> Session<'scope, 'env> {
     fn start(
         request: &'env Request,
         signals: &'env Signals,
@@ -81,28 +93,38 @@ impl<'scope, 'env> Watch<'scope, 'env> {
         scope: &'scope Scope<'scope, 'env>,
     ) -> Result<Self, Failure> {
         let open = || Connection::open(&request.run_dir, Socket::Admin, "fence_node");
-        let (events, mut daemon) = (open()?.subscribe()?, open()?);
-        let (own, content) = (daemon.fencing_status()?.node, daemon.configuration()?);
-        let parsed = Arc::new(cman_config::parse("cluster.conf", &content)?);
+        let events = open()?.subscribe()?;
+        let mut daemon = open()?;
+        let own = daemon.fencing_status()?.node;
+        let config_text = daemon.configuration()?;
+        let parsed = Arc::new(cman_config::parse("cluster.conf", &config_text)?);
+
         let jobs = Jobs { request, signals, messages, own, parsed };
-        let (running, readiness) = (Vec::new(), Readiness::new(&jobs));
-        let mut watch =
-            Self { scope, jobs, daemon, events, content, automatic: None, running, readiness };
-        watch.configure(true);
-        Ok(watch)
+        let readiness = Readiness::new(&jobs);
+        let mut session = Self {
+            scope,
+            jobs,
+            daemon,
+            events,
+            config_text,
+            automatic: None,
+            running: Vec::new(),
+            readiness,
+        };
+        session.configure(Occasion::Start);
+        Ok(session)
     }
 
-    /// Delays that have begun go on with new settings.
-    fn configure(&mut self, is_start: bool) {
-        match (
-            cman_failover_plan::fence_settings(&self.jobs.parsed, self.jobs.own),
-            &mut self.automatic,
-        ) {
+    /// Applies the configuration. An existing state machine is kept, so that the delays in
+    /// progress continue.
+    fn configure(&mut self, occasion: Occasion) {
+        let settings = cman_failover_plan::fence_settings(&self.jobs.parsed, self.jobs.own);
+        match (settings, &mut self.automatic) {
             (None, _) => self.automatic = None,
             (Some(settings), Some(automatic)) => automatic.settings = settings,
             (Some(settings), None) => {
                 self.jobs.messages.write("Lost nodes are fenced automatically.");
-                self.automatic = Some(Automatic::new(settings, is_start));
+                self.automatic = Some(Automatic::new(settings, occasion == Occasion::Start));
             }
         }
     }
@@ -110,10 +132,11 @@ impl<'scope, 'env> Watch<'scope, 'env> {
     /// Runs until a signal arrives, or the daemon ends.
     fn run(mut self) -> Result<(), Failure> {
         loop {
-            let next = Instant::now() + if self.act()? { BUSY_INTERVAL } else { IDLE_INTERVAL };
+            let is_busy = self.step()?;
+            let next = Instant::now() + if is_busy { BUSY_INTERVAL } else { IDLE_INTERVAL };
             let descriptors = [self.jobs.signals.as_fd(), self.events.as_fd()];
-            let [is_ended, has_event] = wait_for(descriptors, next).map_err(unhandled)?;
-            if is_ended || (has_event && !self.take_events()?) {
+            let [has_signal, has_event] = wait_for(descriptors, next).map_err(unhandled)?;
+            if has_signal || (has_event && !self.drain_events()?) {
                 return Ok(());
             }
             if has_event {
@@ -123,20 +146,20 @@ impl<'scope, 'env> Watch<'scope, 'env> {
     }
 
     fn follow_configuration(&mut self) -> Result<(), Failure> {
-        let content = self.daemon.configuration()?;
-        if content != self.content {
-            let parsed = Arc::new(cman_config::parse("cluster.conf", &content)?);
+        let config_text = self.daemon.configuration()?;
+        if config_text != self.config_text {
+            let parsed = Arc::new(cman_config::parse("cluster.conf", &config_text)?);
             let before = std::mem::replace(&mut self.jobs.parsed, parsed);
-            self.content = content;
-            self.configure(false);
+            self.config_text = config_text;
+            self.configure(Occasion::Change);
             self.readiness.follow_configuration(&before, &self.jobs);
         }
         Ok(())
     }
 
-    /// Reads the events that have arrived: they only say that something changed. Returns whether
-    /// the daemon goes on.
-    fn take_events(&mut self) -> Result<bool, Error> {
+    /// Discards the events that have arrived, because they only serve to wake the loop. Returns
+    /// whether the daemon is still connected.
+    fn drain_events(&mut self) -> Result<bool, Error> {
         loop {
             match self.events.next_within(Some(Duration::ZERO)) {
                 Ok(Some(_)) => {}
@@ -147,11 +170,14 @@ impl<'scope, 'env> Watch<'scope, 'env> {
         }
     }
 
-    /// Does what is due. Returns whether more may be due soon, also without an event.
-    fn act(&mut self) -> Result<bool, Error> {
+    /// Collects the finished jobs, executes the actions that are due, and reports to the daemon.
+    /// Returns whether more may become due soon, even without an event.
+    fn step(&mut self) -> Result<bool, Error> {
         let ended: Vec<_> = self.running.extract_if(.., |(_, job)| job.is_finished()).collect();
-        let (status, now) = (self.daemon.fencing_status()?, clock::now());
+        let status = self.daemon.fencing_status()?;
+        let now = clock::now();
         let mut is_busy = self.readiness.advance(self.scope, &self.jobs, &status);
+
         if let Some(automatic) = &mut self.automatic {
             for (decision, job) in ended {
                 automatic.ended(now, &decision, job.result().unwrap_or(JobOutcome::Failed));
@@ -159,17 +185,22 @@ impl<'scope, 'env> Watch<'scope, 'env> {
             let actions = automatic.decide(now, &status);
             is_busy |= automatic.is_busy(&status);
             let forecasts = automatic.forecasts(now, &status);
-            actions.into_iter().try_for_each(|action| may_be_refused(self.execute(action)))?;
-            may_be_refused(self.daemon.report_fence_forecasts(forecasts))?;
+            for action in actions {
+                ignore_refusal(self.execute(action))?;
+            }
+            ignore_refusal(self.daemon.report_fence_forecasts(forecasts))?;
         }
+
+        // After a membership change, the report waits until the members have exchanged their state.
         if status.is_synced {
-            may_be_refused(self.daemon.report_fence_check(status.node, &self.readiness.report()))?;
+            ignore_refusal(self.daemon.report_fence_check(status.node, &self.readiness.report()))?;
         }
         Ok(is_busy || !status.is_synced)
     }
 
     fn execute(&mut self, action: Action) -> Result<(), Error> {
-        let (jobs, messages) = (self.jobs.clone(), self.jobs.messages);
+        let jobs = self.jobs.clone();
+        let messages = self.jobs.messages;
         match action {
             Action::Fence(decision) => {
                 let reset_wait = self.automatic.as_ref().map(Automatic::reset_wait);
@@ -180,7 +211,10 @@ impl<'scope, 'env> Watch<'scope, 'env> {
                 let job = move || jobs.probe(decision);
                 self.running.push((decision, JobThread::start(self.scope, messages, job)));
             }
+            // The start of the cluster is over, so nodes that have not appeared count as lost.
             Action::Settle(unknown) => self.daemon.settle_fencing(jobs.own, unknown)?,
+            // In a cluster of two, the survivor takes quorum alone once its partner is fenced, and
+            // requires both votes again when the partner is back.
             Action::ActAlone => {
                 self.daemon.set_expected_votes(1)?;
                 messages.write("The other node is off: this one continues alone.");
@@ -191,7 +225,8 @@ impl<'scope, 'env> Watch<'scope, 'env> {
     }
 }
 
-/// A request that the daemon has refused is repeated at the next decision.
-fn may_be_refused(result: Result<(), Error>) -> Result<(), Error> {
+/// A refusal by the daemon is not an error, because the next step repeats the request if it is
+/// still needed. Other errors, such as a lost connection, are passed on.
+fn ignore_refusal(result: Result<(), Error>) -> Result<(), Error> {
     result.or_else(|error| if error.code().is_some() { Ok(()) } else { Err(error) })
 }

@@ -1,5 +1,10 @@
-//! Unfences this node at its start, and then checks regularly whether it could fence the others
-//! (FR-12), and whether it still has its storage (FR-15).
+//! The self-checks of the fence service, which notice a problem before a fencing is needed.
+//!
+//! If the cluster fences at the storage, a node first has to *unfence* itself, which gives it
+//! access to the shared disks. After that, two checks run regularly, each in its own thread:
+//!
+//! - whether the fence devices would let this node fence the others (FR-12);
+//! - whether this node still has access to its storage (FR-15).
 
 use crate::fencing::{
     job_thread::JobThread,
@@ -14,31 +19,35 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Each member waits this time for each node, so that a device is asked equally often in a cluster
-/// of any size.
+/// The interval between two checks of the devices is this time multiplied by the number of nodes.
+/// So a device is queried equally often in a cluster of any size.
 const INTERVAL_PER_NODE: Duration = Duration::from_secs(20);
 /// The pause after a problem, so that its alarm ends soon after the repair.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
-/// For how long an alarm shows that this node had to restore a reservation.
+/// A check restores the SCSI reservation of a shared disk if it was lost. The alarm stays for this
+/// long afterwards, so that an operator sees it.
 const RESERVATION_ALARM_TIME: Duration = Duration::from_secs(3600);
 
 /// The last result, and the next check.
 #[derive(Debug)]
 pub(super) struct Readiness<'scope> {
     result: CheckResult,
-    /// `None` while a check runs that sets the next time.
+    /// When the next job starts. This is `None` while a job runs.
     due: Option<Instant>,
+    /// The job that unfences this node or checks the devices. It yields `None` if a fencing needed
+    /// the devices meanwhile.
     job: Option<JobThread<'scope, Option<CheckResult>>>,
     /// When a check last restored a reservation.
     reserved_at: Option<Instant>,
     storage: StorageChecks,
+    /// The job that checks whether this node has access to its storage.
     storage_job: Option<JobThread<'scope, Option<bool>>>,
 }
 
 impl<'scope> Readiness<'scope> {
     pub(super) fn new(jobs: &Jobs<'_>) -> Self {
-        let is_fenced = jobs.parsed.fencing.is_unfenced_at_start(jobs.own);
-        let result = if is_fenced { CheckResult::NotUnfenced(None) } else { CheckResult::Ready };
+        let must_unfence = jobs.parsed.fencing.is_unfenced_at_start(jobs.own);
+        let result = if must_unfence { CheckResult::NotUnfenced(None) } else { CheckResult::Ready };
         Self {
             result,
             due: Some(Instant::now()),
@@ -49,7 +58,7 @@ impl<'scope> Readiness<'scope> {
         }
     }
 
-    /// What the members are told; empty if nothing is wrong.
+    /// The text that is reported to the other members. It is empty if nothing is wrong.
     pub(super) fn report(&self) -> String {
         let result = self.storage.report(clock::now(), &self.result);
         let has_reserved = self.reserved_at.is_some_and(|at| at.elapsed() < RESERVATION_ALARM_TIME);
@@ -59,10 +68,11 @@ impl<'scope> Readiness<'scope> {
         result.to_string()
     }
 
-    /// The devices may have changed.
+    /// Schedules a check at once, because the new configuration may have other devices.
     pub(super) fn follow_configuration(&mut self, before: &Parsed, jobs: &Jobs<'_>) {
-        // A new device gives this node no access until it has unfenced itself there. That must not
-        // be mistaken for a fencing, which would stop the services on all nodes.
+        // A new device gives this node no access until the node has unfenced itself there. That
+        // must not be mistaken for a fencing, which would stop the services on all nodes. So start
+        // over with unfencing, unless the node has really been cut off from its storage.
         let [old, new] = [before, &jobs.parsed]
             .map(|parsed| parsed.fencing.of(jobs.own).map(|node| &node.unfence));
         if old != new && !self.storage.is_cut_off() {
@@ -71,7 +81,8 @@ impl<'scope> Readiness<'scope> {
         self.due = Some(Instant::now());
     }
 
-    /// Takes the result of a job, and starts the next one if it is due. Returns whether one runs.
+    /// Collects the results of finished jobs, and starts the jobs that are due. Returns whether a
+    /// job is running.
     pub(super) fn advance<'env>(
         &mut self,
         scope: &'scope Scope<'scope, 'env>,
@@ -79,46 +90,62 @@ impl<'scope> Readiness<'scope> {
         status: &FencingStatus,
     ) -> bool {
         if let Some(job) = self.job.take_if(|job| job.is_finished()) {
-            let found = job.result().flatten();
-            if matches!(&found, Some(CheckResult::Impaired(why)) if why == RESERVATION_WAS_LOST) {
-                self.reserved_at = Some(Instant::now());
-            }
-            let pause = match found {
-                Some(CheckResult::Ready) if self.result.needs_unfencing() => Duration::ZERO,
-                Some(CheckResult::Ready) => {
-                    INTERVAL_PER_NODE * u32::try_from(status.nodes.len()).unwrap_or(1)
-                }
-                _ => RETRY_PAUSE,
-            };
-            self.due.get_or_insert(Instant::now() + pause);
-            if let Some(result) = found.filter(|result| *result != self.result) {
-                let text = if result == CheckResult::Ready {
-                    "no problem is left"
-                } else {
-                    &result.to_string()
-                };
-                jobs.messages.write(&format!("Check of this node: {text}."));
-                self.result = result;
-            }
+            self.handle_result(job.result().flatten(), jobs, status);
         }
-        let unfences = self.result.needs_unfencing();
-        let may_start = self.job.is_none() && (!unfences || status.may_unfence());
-        if self.due.take_if(|due| may_start && *due <= Instant::now()).is_some() {
+
+        let must_unfence = self.result.needs_unfencing();
+        let may_start = self.job.is_none() && (!must_unfence || status.may_unfence());
+        if may_start && self.due.is_some_and(|due| due <= Instant::now()) {
+            self.due = None;
             let jobs = jobs.clone();
             self.job = Some(JobThread::start(scope, jobs.messages, move || {
-                if !unfences {
+                if !must_unfence {
                     return jobs.check_devices();
                 }
-                Some(jobs.unfence().map_or_else(
-                    |why| CheckResult::NotUnfenced(Some(why)),
-                    |()| CheckResult::Ready,
-                ))
+                Some(match jobs.unfence() {
+                    Ok(()) => CheckResult::Ready,
+                    Err(why) => CheckResult::NotUnfenced(Some(why)),
+                })
             }));
         }
-        if !unfences {
+
+        if !must_unfence {
             self.check_storage(scope, jobs, status);
         }
         self.job.is_some() || self.storage_job.is_some()
+    }
+
+    /// Stores the result of a job, logs it if it has changed, and schedules the next job.
+    fn handle_result(
+        &mut self,
+        found: Option<CheckResult>,
+        jobs: &Jobs<'_>,
+        status: &FencingStatus,
+    ) {
+        if matches!(&found, Some(CheckResult::Impaired(why)) if why == RESERVATION_WAS_LOST) {
+            self.reserved_at = Some(Instant::now());
+        }
+
+        let pause = match found {
+            // The node has just unfenced itself, so the first check of the devices follows at once.
+            Some(CheckResult::Ready) if self.result.needs_unfencing() => Duration::ZERO,
+            Some(CheckResult::Ready) => {
+                INTERVAL_PER_NODE * u32::try_from(status.nodes.len()).unwrap_or(1)
+            }
+            _ => RETRY_PAUSE,
+        };
+        // A change of the configuration may have scheduled a job already.
+        self.due.get_or_insert(Instant::now() + pause);
+
+        if let Some(result) = found.filter(|result| *result != self.result) {
+            let text = if result == CheckResult::Ready {
+                "no problem is left"
+            } else {
+                &result.to_string()
+            };
+            jobs.messages.write(&format!("Check of this node: {text}."));
+            self.result = result;
+        }
     }
 
     fn check_storage<'env>(
@@ -132,6 +159,7 @@ impl<'scope> Readiness<'scope> {
             self.storage_job = None;
             return;
         }
+
         self.storage.observe(status, jobs.quorate_since(), jobs.parsed.config.two_node);
         if let Some(job) = self.storage_job.take_if(|job| job.is_finished()) {
             let was_cut_off = self.storage.is_cut_off();
@@ -142,6 +170,7 @@ impl<'scope> Readiness<'scope> {
                 _ => {}
             }
         }
+
         if self.storage_job.is_none()
             && let Some(job) = self.storage.begin_if_due(clock::now(), status)
         {
@@ -157,7 +186,7 @@ mod tests {
     use super::CheckResult::{self, *};
 
     #[test]
-    fn each_result_has_its_report() {
+    fn each_result_is_printed_and_parsed_back() {
         for (text, result) in [
             ("", Ready),
             ("it can fence each member, but x", Impaired("x".into())),
