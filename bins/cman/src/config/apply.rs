@@ -1,4 +1,8 @@
-//! `cman config apply`: a file that states how the configuration should be.
+//! `cman config apply`: makes the configuration of the cluster match a file.
+//!
+//! Such a file usually comes from version control, and is applied again and again. It need not have
+//! the values that cman generates, such as node ids, nor temporary state such as a drained node.
+//! These are carried over from the present configuration.
 
 use super::{
     change, check, compare, explain_distance::warning_of_change, options::Files, pause_risk,
@@ -15,17 +19,16 @@ use cman_types::limits::NODES_MAX;
 use serde::Serialize;
 
 #[derive(Serialize)]
-struct Planned {
+struct DryRunJson {
     schema: Schema,
     changed: bool,
 }
 
-/// Makes a file the configuration of the cluster, unless that has the same settings. `confirm`
-/// decides whether a dangerous change may be made. `try_out` gets the present and the next file,
-/// and fails if the change would break a service.
+/// Makes a file the configuration of the cluster, unless that has the same settings. After a
+/// failure, nothing has changed.
 ///
-/// # Errors
-/// The file cannot be used, or the cluster refuses it. Nothing has changed then.
+/// `confirm` asks the operator about a dangerous change. `try_out` gets the present and the next
+/// configuration, and fails if the change would break a service.
 pub(crate) fn run(
     cluster: &Cluster,
     new: &EditableFile,
@@ -35,49 +38,66 @@ pub(crate) fn run(
 ) -> Result<Answer, Failure> {
     let apply = || {
         let present = match cluster.configuration() {
-            Err(_) if !cluster.file().exists() => return first(cluster, new, is_dry_run),
+            Err(_) if !cluster.file().exists() => return write_first(cluster, new, is_dry_run),
             present => present?.config,
         };
+        // A file that was copied from redacted output would replace the secrets with `***`.
         cman_edit::refuse_masks(present.bytes(), new.bytes()).map_err(Failure::of)?;
-        let written_for = cman_edit::level_written_for(new)?;
-        let (new, outdated) = &complete(&present, new)?;
-        let (new, later) = &cman_edit::keep_later_settings(&present, new, written_for)?;
-        let (new, kept) = &cman_edit::keep_maintenance(&present, new)?;
-        let (new, names) = &cman_edit::keep_step_names(&present, new)?;
-        let differences = cman_edit::changed_settings(&present, new)?;
+
+        let (new, notes) = carry_over(&present, new)?;
+        let differences = cman_edit::changed_settings(&present, &new)?;
         let successor =
-            cman_edit::spread_new_services(&present, cman_edit::succeed(&present, new)?)?;
+            cman_edit::spread_new_services(&present, cman_edit::succeed(&present, &new)?)?;
         let after = cman_config::parse(new.name(), &successor.bytes)?;
         shell_commands::refuse_new_mistakes(Some(&present), &after.config)?;
-        let before = cman_config::parse("", present.bytes());
+
         let mut answer = if differences.is_empty() {
             change::unchanged()
         } else if is_dry_run {
-            let mut messages = Vec::new();
-            if let Ok(before) = before {
-                let warnings = submit::new_problems(&before.warnings, &after.warnings);
-                messages.extend(warnings.into_iter().map(check::problem_text));
-                messages.extend(warning_of_change(cluster, &before.config, &after.config));
-                messages.extend(pause_risk::warning_of_change(Some(&before), &after));
-            }
-            Answer { messages, ..Answer::new("", Planned { schema: Schema, changed: true }) }
+            let messages = dry_run_warnings(cluster, &present, &after);
+            Answer { messages, ..Answer::new("", DryRunJson { schema: Schema, changed: true }) }
         } else {
             try_out(present.bytes(), &successor.bytes)?;
-            confirm_dangers(present.bytes(), &successor.bytes, &confirm)?;
+            confirm_removals(present.bytes(), &successor.bytes, &confirm)?;
             change::finish(cluster, &Files::default(), &present, &successor)?
         };
-        answer.messages.extend_from_slice(outdated);
-        answer.messages.extend_from_slice(later);
-        answer.messages.extend_from_slice(kept);
-        answer.messages.extend_from_slice(names);
+
+        answer.messages.extend(notes);
         answer.text = differences.iter().map(compare::line).collect::<String>().into_bytes();
         Ok(answer.with_fields(compare::as_json(&differences)))
     };
+    // If another change reaches the cluster first, this one is made again on top of it.
     submit::repeat_overtaken(apply, |failure: &Failure| failure.is_overtaken)
 }
 
-/// Fills in the values that cman generates. Returns the file, and a sentence for each outdated one.
-fn complete(
+/// Completes `new` with what only the present configuration has. Returns the file, and notes for
+/// the operator.
+fn carry_over(
+    present: &EditableFile,
+    new: &EditableFile,
+) -> Result<(EditableFile, Vec<String>), Failure> {
+    // A file that was written for an older feature level cannot know the newer settings, so it must
+    // not remove them.
+    let written_for = cman_edit::level_written_for(new)?;
+    let (new, id_notes) = fill_in_generated(present, new)?;
+    let (new, setting_notes) = cman_edit::keep_later_settings(present, &new, written_for)?;
+    let (new, state_notes) = cman_edit::keep_maintenance(present, &new)?;
+    let (new, step_notes) = cman_edit::keep_step_names(present, &new)?;
+    Ok((new, [id_notes, setting_notes, state_notes, step_notes].concat()))
+}
+
+/// The warnings that the change would print if it were made.
+fn dry_run_warnings(cluster: &Cluster, present: &EditableFile, after: &Parsed) -> Vec<String> {
+    let Ok(before) = cman_config::parse("", present.bytes()) else { return Vec::new() };
+    let warnings = submit::new_problems(&before.warnings, &after.warnings);
+    let mut messages: Vec<_> = warnings.into_iter().map(check::problem_text).collect();
+    messages.extend(warning_of_change(cluster, &before.config, &after.config));
+    messages.extend(pause_risk::warning_of_change(Some(&before), after));
+    messages
+}
+
+/// Fills in the values that cman generates. Returns the file, and a note for each outdated node id.
+fn fill_in_generated(
     present: &EditableFile,
     new: &EditableFile,
 ) -> Result<(EditableFile, Vec<String>), Failure> {
@@ -92,56 +112,67 @@ fn complete(
     Ok(cman_edit::fill_in_generated(present, new)?)
 }
 
-/// Asks before a file that an operator has written takes something away.
-pub(super) fn confirm_dangers(
+/// Asks the operator to confirm a change that removes something important. An outdated copy of the
+/// configuration may lack it by accident.
+pub(super) fn confirm_removals(
     old: &[u8],
     new: &[u8],
     confirm: impl Fn(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let [Ok(before), Ok(after)] = [old, new].map(|it| cman_config::parse("", it)) else {
+    let [Ok(before), Ok(after)] = [old, new].map(|bytes| cman_config::parse("", bytes)) else {
         return Ok(());
     };
-    let dangers = dangers(&before, &after);
-    if dangers.is_empty() {
+    let removals = removals(&before, &after);
+    if removals.is_empty() {
         return Ok(());
     }
-    // A warning may be the cause, such as that of a second list, which does not count.
+
+    // New warnings are shown too, because they may explain the removal. For example, a second list
+    // of nodes is ignored.
     let warnings = submit::new_problems(&before.warnings, &after.warnings);
     let warnings = warnings.into_iter().map(check::problem_text);
-    confirm(&warnings.chain([dangers.join(" ")]).collect::<Vec<_>>().join("\n"))
+    confirm(&warnings.chain([removals.join(" ")]).collect::<Vec<_>>().join("\n"))
 }
 
-/// What a file takes away that an older copy may merely lack, one sentence each.
-fn dangers(before: &Parsed, after: &Parsed) -> Vec<String> {
-    let (mut removed, mut unfenced) = (Vec::new(), Vec::new());
+/// One sentence for each kind of important thing that `before` has and `after` lacks.
+fn removals(before: &Parsed, after: &Parsed) -> Vec<String> {
+    let mut removed_nodes = Vec::new();
+    let mut unfenced_nodes = Vec::new();
     for node in &before.config.nodes {
-        let is_fenced = |file: &Parsed| !file.fencing.methods(node.id).is_empty();
+        let has_fencing = |file: &Parsed| !file.fencing.methods(node.id).is_empty();
         if after.config.node(node.id).is_none() {
-            removed.push(&*node.name);
-        } else if is_fenced(before) && !is_fenced(after) {
-            unfenced.push(&*node.name);
+            removed_nodes.push(&*node.name);
+        } else if has_fencing(before) && !has_fencing(after) {
+            unfenced_nodes.push(&*node.name);
         }
     }
-    let sentence = |nodes: &[&str], begin, end| {
-        (!nodes.is_empty()).then(|| format!("This file removes {begin}{}{end}.", nodes.join(", ")))
-    };
-    let removed = sentence(&removed, "", " from the cluster");
-    let has_witness = |file: &Parsed| file.config.voting_witness().is_some();
-    let witness = (has_witness(before) && !has_witness(after))
-        .then(|| "This file removes the witness.".to_owned());
-    let alert = (before.config.alert.is_some() && after.config.alert.is_none())
-        .then(|| "This file removes the alert command.".to_owned());
-    let services = before.config.services.iter().map(|service| &*service.name);
-    let ended = services.filter(|name| after.config.services.iter().all(|it| it.name != *name));
-    let ended = sentence(&ended.collect::<Vec<_>>(), "and stops these services: ", "");
-    [removed, sentence(&unfenced, "all fencing of ", ""), witness, alert, ended]
-        .into_iter()
-        .flatten()
-        .collect()
+
+    let mut removed_services: Vec<_> =
+        before.config.services.iter().map(|service| &*service.name).collect();
+    removed_services.retain(|name| after.config.services.iter().all(|kept| kept.name != *name));
+
+    let mut sentences = Vec::new();
+    if !removed_nodes.is_empty() {
+        sentences.push(format!("This file removes {} from the cluster.", removed_nodes.join(", ")));
+    }
+    if !unfenced_nodes.is_empty() {
+        sentences.push(format!("This file removes all fencing of {}.", unfenced_nodes.join(", ")));
+    }
+    if before.config.voting_witness().is_some() && after.config.voting_witness().is_none() {
+        sentences.push("This file removes the witness.".to_owned());
+    }
+    if before.config.alert.is_some() && after.config.alert.is_none() {
+        sentences.push("This file removes the alert command.".to_owned());
+    }
+    if !removed_services.is_empty() {
+        let names = removed_services.join(", ");
+        sentences.push(format!("This file removes and stops these services: {names}."));
+    }
+    sentences
 }
 
 #[derive(Serialize)]
-struct First {
+struct FirstConfigJson {
     schema: Schema,
     file: String,
     changed: bool,
@@ -153,11 +184,12 @@ struct First {
 }
 
 /// Gives a machine its first configuration.
-fn first(cluster: &Cluster, new: &EditableFile, is_dry_run: bool) -> Result<Answer, Failure> {
+fn write_first(cluster: &Cluster, new: &EditableFile, is_dry_run: bool) -> Result<Answer, Failure> {
     let no_cluster = EditableFile::read("", b"<cluster/>")?;
-    let (new, _) = complete(&no_cluster, new)?;
+    let (new, _) = fill_in_generated(&no_cluster, new)?;
     let config = cman_config::parse(new.name(), new.bytes())?.config;
     shell_commands::refuse_new_mistakes(None, &config)?;
+
     let version = config.config_version;
     let file = cluster.file().display().to_string();
     let messages = if is_dry_run {
@@ -165,7 +197,8 @@ fn first(cluster: &Cluster, new: &EditableFile, is_dry_run: bool) -> Result<Answ
     } else {
         cluster.submit(None, new.bytes())?.messages
     };
-    let json = First {
+
+    let json = FirstConfigJson {
         schema: Schema,
         file,
         changed: true,

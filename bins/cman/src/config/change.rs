@@ -1,4 +1,5 @@
-//! Changes a configuration: reads it, changes it, checks the result, writes it, and reports.
+//! The steps that all commands share which change a configuration: read it, edit it, check the
+//! result, write it, and report what has happened.
 
 use crate::{
     config::{
@@ -13,7 +14,9 @@ use cman_edit::{EditError, EditableFile, Edited};
 use cman_tool_support::Failure;
 use serde::Serialize;
 
-/// Removes a node. With `force`, its daemon is ended if it refuses.
+/// Removes a node from the configuration. The node refuses its own removal if programs there need
+/// the cluster, and also counts as refusing if it does not answer. With `force`, its daemon is then
+/// ended, and the removal is repeated.
 pub(crate) fn remove_node(
     cluster: &Cluster,
     files: &Files,
@@ -21,7 +24,6 @@ pub(crate) fn remove_node(
     force: bool,
 ) -> Result<Answer, Failure> {
     let remove = || run(cluster, files, |file| cman_edit::remove_node(file, name));
-    // The node itself refuses if programs there need the cluster, or if it does not answer.
     match remove() {
         Err(refusal) if force && RefusedBy(name).is_named_in(&refusal.to_string()) => {
             cluster.end_node(name)?;
@@ -31,7 +33,8 @@ pub(crate) fn remove_node(
     }
 }
 
-/// Makes a change, on top of all changes that come first.
+/// Makes a change. If another change reaches the cluster first, this one is made again on top of
+/// it.
 pub(crate) fn run(
     cluster: &Cluster,
     files: &Files,
@@ -48,8 +51,8 @@ pub(crate) fn run(
 
 /// Reads the configuration to change.
 pub(crate) fn read(cluster: &Cluster, files: &Files) -> Result<EditableFile, Failure> {
-    let of_this_node = files.quietly.then(|| cluster.file());
-    files::named_or_present(cluster, files.input.as_deref().or(of_this_node))
+    let local_file = if files.quietly { Some(cluster.file()) } else { None };
+    files::named_or_present(cluster, files.input.as_deref().or(local_file))
 }
 
 #[derive(Serialize)]
@@ -71,11 +74,11 @@ struct NodeJson<'a> {
     name: &'a str,
 }
 
-/// Checks the changed configuration, and writes it where it belongs.
+/// Checks the edited configuration, and writes it to the place that `files` names. After a failure,
+/// nothing has changed.
 ///
-/// # Errors
-/// It cannot be used while the old one can, or it cannot be written, or the cluster refuses it.
-/// Nothing has changed then.
+/// A valid configuration must stay valid. An invalid one may stay invalid, so that it can be built
+/// up or repaired in several steps.
 pub(crate) fn finish(
     cluster: &Cluster,
     files: &Files,
@@ -85,6 +88,8 @@ pub(crate) fn finish(
     if files.output.is_none() && edited.bytes == old.bytes() {
         return Ok(unchanged());
     }
+
+    // Text that was copied from redacted output would replace a secret with `***`.
     cman_edit::refuse_masks(old.bytes(), &edited.bytes).map_err(Failure::of)?;
     let before = cman_config::parse(old.name(), old.bytes());
     let after = cman_config::parse(old.name(), &edited.bytes);
@@ -94,34 +99,43 @@ pub(crate) fn finish(
     if let Ok(after) = &after {
         shell_commands::refuse_new_mistakes(Some(old), &after.config)?;
     }
-    let new = submit::new_problems(check::problems(&before), check::problems(&after));
-    let configs = before.as_ref().ok().zip(after.as_ref().ok());
-    let warning =
-        configs.and_then(|(old, new)| warning_of_change(cluster, &old.config, &new.config));
+    let new_problems = submit::new_problems(check::problems(&before), check::problems(&after));
+    let distance_warning = match (&before, &after) {
+        (Ok(before), Ok(after)) => warning_of_change(cluster, &before.config, &after.config),
+        _ => None,
+    };
+
     let written = write(cluster, files, old, &edited.bytes)?;
-    let nodes = edited.nodes.iter();
-    let numbered = nodes.clone().map(|node| format!("Node {} now has id {}", node.name, node.id));
-    let mut messages: Vec<String> = numbered.chain(edited.notes.iter().cloned()).collect();
-    if let Some(Submitted { in_force, messages: more }) = &written.submitted {
-        let is_in_force = format!("Configuration version {} is in force.", edited.config_version);
-        messages.extend(in_force.then_some(is_in_force).into_iter().chain(more.iter().cloned()));
-        messages.extend(warning);
+
+    let mut messages = Vec::new();
+    for node in &edited.nodes {
+        messages.push(format!("Node {} now has id {}", node.name, node.id));
+    }
+    messages.extend_from_slice(&edited.notes);
+    if let Some(submitted) = &written.submitted {
+        if submitted.in_force {
+            messages.push(format!("Configuration version {} is in force.", edited.config_version));
+        }
+        messages.extend_from_slice(&submitted.messages);
+        messages.extend(distance_warning);
     }
     if after.is_err() {
         messages.push(format!("{} cannot be used yet; see `cman config check`.", old.name()));
     }
+
     let json = Changed {
         schema: Schema,
         file: written.file,
         config_version: edited.config_version,
         in_force: written.submitted.map(|submitted| submitted.in_force),
-        nodes: nodes.map(|node| NodeJson { id: node.id, name: &node.name }).collect(),
+        nodes: edited.nodes.iter().map(|node| NodeJson { id: node.id, name: &node.name }).collect(),
         messages: messages.clone(),
-        diagnostics: new.iter().copied().map(check::problem_json).collect(),
+        diagnostics: new_problems.iter().copied().map(check::problem_json).collect(),
         document: written.document.as_ref().map(EditableFile::text),
         changed: true,
     };
-    messages.extend(new.into_iter().map(check::problem_text));
+    // The JSON has the problems as `diagnostics`, so only the text gets them as messages.
+    messages.extend(new_problems.into_iter().map(check::problem_text));
     let text = written.document.as_ref().map(EditableFile::bytes).unwrap_or_default();
     Ok(Answer { messages, ..Answer::new(text, json) })
 }
@@ -148,6 +162,7 @@ struct Written {
     document: Option<EditableFile>,
 }
 
+/// Writes the new configuration to a file or to standard output, or sends it to the cluster.
 fn write(
     cluster: &Cluster,
     files: &Files,
@@ -157,6 +172,7 @@ fn write(
     let input = files.input.as_deref();
     let output = files.output.as_deref().or(input);
     let mut written = Written { file: old.name().to_owned(), submitted: None, document: None };
+
     match output {
         Some(path) if !files::is_standard(path) => {
             // A file that is read and written must not have changed in the meantime.
@@ -167,6 +183,7 @@ fn write(
         None if files.quietly => files::write(cluster.file(), Some(old.bytes()), new)?,
         None => written.submitted = Some(cluster.submit(Some(old.bytes()), new)?),
     }
+
     if files.submit && output.is_some() {
         let present = cluster.configuration().ok();
         let present = present.as_ref().map(|present| present.config.bytes());

@@ -37,7 +37,7 @@ pub(crate) fn run(file: &Path) -> Result<Answer, Failure> {
     Ok(report(&read(file)?))
 }
 
-/// The same with the advice that only `cman config check` gives.
+/// Like [`run`], but adds the advice that `cman config check` gives and `ccs_tool check` does not.
 pub(crate) fn run_with_advice(file: &Path) -> Result<Answer, Failure> {
     let outcome = read(file)?;
     let mut answer = report(&outcome);
@@ -69,10 +69,12 @@ fn report(outcome: &Outcome) -> Answer {
         diagnostics: problems.iter().map(problem_json).collect(),
         omitted: problems.omitted(),
     };
+
     let mut answer = Answer::new(text(outcome), json).with_verdict(outcome.is_ok());
+    // Some combinations of settings are valid, but their failovers are not tested by the simulator.
     let unsimulated = outcome.as_ref().ok().and_then(combinations::warning);
     answer.messages.extend(unsimulated.map(|text| format!("warning: {text}")));
-    if config.is_some_and(|it| it.has_quorumd && it.quorum_device.is_none()) {
+    if config.is_some_and(|config| config.has_quorumd && config.quorum_device.is_none()) {
         answer.messages.push(QUORUM_DISK_NOTE.to_owned());
     }
     answer
@@ -97,16 +99,20 @@ fn text(outcome: &Outcome) -> String {
         ),
         Err(_) => "cannot be used".to_owned(),
     };
-    let counts = [Severity::Error, Severity::Warning, Severity::Note].map(|severity| {
+
+    let mut counts = Vec::new();
+    for severity in [Severity::Error, Severity::Warning, Severity::Note] {
         let count = problems.iter().filter(|problem| problem.severity == severity).count();
-        (count > 0).then(|| counted(count, &severity.to_string()))
-    });
-    let counts = counts.into_iter().flatten().collect::<Vec<_>>().join(", ");
-    let counts = if counts.is_empty() { counts } else { format!(" ({counts})") };
+        if count > 0 {
+            counts.push(counted(count, &severity.to_string()));
+        }
+    }
+    let counts =
+        if counts.is_empty() { String::new() } else { format!(" ({})", counts.join(", ")) };
     format!("{problems}{}: {verdict}{counts}\n", problems.file_name())
 }
 
-/// A number with its noun.
+/// For example "1 node" or "3 nodes".
 pub(crate) fn counted(count: usize, noun: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{count} {noun}{plural}")
@@ -120,7 +126,7 @@ pub(crate) const fn problems(outcome: &Outcome) -> &Diagnostics {
     }
 }
 
-/// A problem without its place, for operators who did not write the file.
+/// A problem without its line and column, for operators who did not write the file themselves.
 pub(crate) fn problem_text(problem: &Diagnostic) -> String {
     let Diagnostic { severity, code, message, help, .. } = problem;
     format!("{severity}[{code}]: {message}\n  help: {help}")
@@ -139,16 +145,16 @@ pub(crate) struct ProblemJson<'a> {
 }
 
 pub(crate) fn problem_json(problem: &Diagnostic) -> ProblemJson<'_> {
-    // The file as a whole has no place.
-    let place = |value: usize| Some(value).filter(|&value| value > 0);
+    // A problem of the file as a whole has the position 0, which becomes `null`.
+    let position = |value: usize| Some(value).filter(|&value| value > 0);
     ProblemJson {
         code: problem.code.as_str(),
         severity: problem.severity.to_string(),
         message: &problem.message,
         help: &problem.help,
-        line: place(problem.line),
-        column: place(problem.column),
-        length: place(problem.length),
+        line: position(problem.line),
+        column: position(problem.column),
+        length: position(problem.length),
         text: &problem.text,
     }
 }

@@ -20,9 +20,6 @@ struct Compared<'a> {
 }
 
 /// Lists all differences. The exit status is 0 if there is none.
-///
-/// # Errors
-/// A configuration cannot be read.
 pub(crate) fn run(cluster: &Cluster, args: &Diff) -> Result<Answer, Failure> {
     let (old, new) = match &args.second {
         Some(second) => (files::editable(&args.first)?, files::editable(second)?),
@@ -57,7 +54,7 @@ pub(crate) fn as_json(differences: &[Difference]) -> Differences {
     Differences { differences: differences.iter().cloned().map(json).collect() }
 }
 
-/// One line: `+` is new, `-` is gone, `~` has another value.
+/// Formats a difference as a line that begins with `+` (added), `-` (removed) or `~` (changed).
 pub(crate) fn line(difference: &Difference) -> String {
     let path = &difference.path;
     let value =

@@ -1,4 +1,4 @@
-//! Converts from and to `corosync.conf`.
+//! Converts between cman's `cluster.conf`, which is XML, and the `corosync.conf` of corosync.
 
 use super::files;
 use crate::{
@@ -14,10 +14,7 @@ use cman_tool_support::Failure;
 use serde::Serialize;
 use std::{io::ErrorKind, path::Path};
 
-/// Converts a configuration in the direction that its content gives.
-///
-/// # Errors
-/// The configuration cannot be read or used, or the result not be written.
+/// Converts a `cluster.conf` to a `corosync.conf` or the reverse, depending on what the input is.
 pub(crate) fn run(
     cluster: &Cluster,
     file: Option<&Path>,
@@ -32,10 +29,7 @@ pub(crate) fn run(
     conversion.write(output)
 }
 
-/// Makes a `corosync.conf` of a `cluster.conf`.
-///
-/// # Errors
-/// As for [`run`].
+/// Converts a `cluster.conf` to a `corosync.conf`.
 pub(crate) fn export(
     cluster: &Cluster,
     file: Option<&Path>,
@@ -45,36 +39,36 @@ pub(crate) fn export(
     Conversion::to_corosync(&file)?.write(output)
 }
 
-/// Makes the file of this node, or `output`, of a `corosync.conf` or of an old `cluster.conf`. The
-/// exit status is 0 if the result can be used.
-///
-/// # Errors
-/// The file cannot be read, this node has a configuration, or the result cannot be written.
+/// Converts a `corosync.conf` or an old `cluster.conf`, and writes the result to `output`. Without
+/// `output`, the result becomes this node's configuration, unless the node has one already. The
+/// exit status is 0 if the result is valid.
 pub(crate) fn import(
     cluster: &Cluster,
     file: &Path,
     output: Option<&Path>,
 ) -> Result<Answer, Failure> {
     let mut conversion = Conversion::to_cman(&files::editable(file)?, import_corosync)?;
-    let (is_valid, own) = (conversion.json.valid, cluster.file());
+    let is_valid = conversion.json.valid;
     if output.is_some() {
         return Ok(conversion.write(output)?.with_verdict(is_valid));
     }
+
+    let own_file = cluster.file();
     let verdict = if is_valid {
-        replace_file::create(own, &conversion.bytes).map_err(|error| match error.kind() {
+        replace_file::create(own_file, &conversion.bytes).map_err(|error| match error.kind() {
             ErrorKind::AlreadyExists => Failure::new(
-                format!("{} already exists and will not be overwritten.", own.display()),
+                format!("{} already exists and will not be overwritten.", own_file.display()),
                 "Move it away, or write another file with --output and use `cman config apply`.",
             ),
-            _ => files::cannot_write(own, &error),
+            _ => files::cannot_write(own_file, &error),
         })?;
-        format!("Wrote {}. Do the same on each node, then run `cman start`.", own.display())
+        format!("Wrote {}. Do the same on each node, then run `cman start`.", own_file.display())
     } else {
         "Nothing was written. Use --output FILE to save the result and complete it by hand."
             .to_owned()
     };
     conversion.messages.push(verdict);
-    Ok(conversion.answer(false).with_verdict(is_valid))
+    Ok(conversion.answer_without_text().with_verdict(is_valid))
 }
 
 fn is_xml(file: &EditableFile) -> bool {
@@ -85,7 +79,7 @@ fn is_xml(file: &EditableFile) -> bool {
 struct Conversion {
     bytes: Vec<u8>,
     json: ConversionJson,
-    /// What has no equivalent, and the problems of the result.
+    /// The settings that could not be converted, and the problems of the result.
     messages: Vec<String>,
 }
 
@@ -108,9 +102,9 @@ struct ConversionJson {
 impl Conversion {
     fn new(file: &EditableFile, format: &'static str, converted: Converted) -> Self {
         let Converted { text, not_converted } = converted;
-        let setting = |it: &NotConverted| LostSetting {
-            setting: it.setting.clone(),
-            reason: it.reason.clone(),
+        let setting = |lost: &NotConverted| LostSetting {
+            setting: lost.setting.clone(),
+            reason: lost.reason.clone(),
         };
         let json = ConversionJson {
             schema: Schema,
@@ -120,8 +114,9 @@ impl Conversion {
             valid: true,
             not_converted: not_converted.iter().map(setting).collect(),
         };
-        let lost = |it: &NotConverted| format!("{}: {} {}", file.name(), it.setting, it.reason);
-        let messages = not_converted.iter().map(lost).collect();
+        let message =
+            |lost: &NotConverted| format!("{}: {} {}", file.name(), lost.setting, lost.reason);
+        let messages = not_converted.iter().map(message).collect();
         Self { bytes: text.into_bytes(), json, messages }
     }
 
@@ -129,30 +124,38 @@ impl Conversion {
         Ok(Self::new(file, "corosync.conf", to_corosync(file)?))
     }
 
+    /// Converts a `corosync.conf` with `convert`. An old `cluster.conf` only gets the node ids that
+    /// it lacks.
     fn to_cman(
         file: &EditableFile,
         convert: fn(&EditableFile) -> Result<Converted, EditError>,
     ) -> Result<Self, Failure> {
         let mut result = if is_xml(file) {
-            let bytes = cman_edit::add_node_ids(file, 1, None)?.bytes;
+            let first_id = 1;
+            let bytes = cman_edit::add_node_ids(file, first_id, None)?.bytes;
             let text = EditableFile::read(file.name(), &bytes)?.text().to_owned();
-            // The bytes keep the encoding that the file declares.
+            // `text` is UTF-8, but the file has to keep the encoding that it declares.
             let converted = Converted { text, not_converted: Vec::new() };
             Self { bytes, ..Self::new(file, "cluster.conf", converted) }
         } else {
             Self::new(file, "cluster.conf", convert(file)?)
         };
-        // A corosync.conf may lack what a cluster needs.
+
+        // A `corosync.conf` may lack settings that cman needs, so the result is validated.
         match cman_config::parse("result", &result.bytes) {
             Ok(Parsed { config, warnings, .. }) => {
                 let warnings = warnings.to_string().trim_end().to_owned();
-                result.messages.extend(Some(warnings).filter(|text| !text.is_empty()));
-                result.messages.extend((!is_xml(file)).then(|| format!(
-                    "cman uses the UDP ports {} and {}. A firewall that was made for corosync 3 \
-                     blocks the first one.",
-                    config.data_port(),
-                    config.port
-                )));
+                if !warnings.is_empty() {
+                    result.messages.push(warnings);
+                }
+                if !is_xml(file) {
+                    result.messages.push(format!(
+                        "cman uses the UDP ports {} and {}. A firewall that was made for corosync \
+                         3 blocks the first one.",
+                        config.data_port(),
+                        config.port
+                    ));
+                }
             }
             Err(problems) => {
                 result.messages.push(format!("{problems}The result cannot be used yet."));
@@ -164,15 +167,16 @@ impl Conversion {
 
     /// Writes the result to a file, or else to standard output.
     fn write(self, output: Option<&Path>) -> Result<Answer, Failure> {
-        let output = output.filter(|path| !files::is_standard(path));
-        if let Some(path) = output {
-            files::write(path, None, &self.bytes)?;
+        match output {
+            Some(path) if !files::is_standard(path) => {
+                files::write(path, None, &self.bytes)?;
+                Ok(self.answer_without_text())
+            }
+            _ => Ok(Answer { messages: self.messages, ..Answer::new(self.bytes, self.json) }),
         }
-        Ok(self.answer(output.is_none()))
     }
 
-    fn answer(self, with_text: bool) -> Answer {
-        let text = if with_text { self.bytes } else { Vec::new() };
-        Answer { messages: self.messages, ..Answer::new(text, self.json) }
+    fn answer_without_text(self) -> Answer {
+        Answer { messages: self.messages, ..Answer::new("", self.json) }
     }
 }

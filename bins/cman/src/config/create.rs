@@ -15,7 +15,8 @@ use cman_types::FeatureLevel;
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt::Write, fs, io::ErrorKind, net::IpAddr, time::Duration};
 
-/// Two nodes cannot know which of them is alive.
+/// The advice for a cluster of two nodes. Neither node can tell whether the other one is dead or
+/// only cut off, so there is no failover without a tie-breaker.
 pub(crate) const TWO_NODES: &str = "To get failover without a third machine, wait until both are \
     running. Then add a shared disk, a bucket or a shared directory as a tie-breaker (`cman \
     witness add URL`), and set up fencing (`cman fence watchdog`): see cman-two-nodes(7).";
@@ -29,19 +30,20 @@ struct Created<'a> {
     diagnostics: Vec<check::ProblemJson<'a>>,
 }
 
-/// Writes a new configuration.
-///
-/// # Errors
-/// The file exists or cannot be written, or the configuration could not be used.
+/// Writes a new configuration. An existing file is never overwritten.
 pub(crate) fn run(args: &Create) -> Result<Answer, Failure> {
-    // Scripts run this command on every node, so the file must not depend on what a name means.
+    // Scripts run this command on every node and expect identical files. A name may resolve
+    // differently on each node, so no addresses are written.
     let text = text(args, &BTreeMap::new());
     let file = args.file.display().to_string();
-    // Without nodes it cannot be used yet, and says so.
+    // A file without nodes is invalid, but is written anyway, because nodes can be added later.
     let parsed = cman_config::parse(&file, text.as_bytes());
-    if let (false, Err(problems)) = (args.nodes.is_empty(), &parsed) {
+    if let Err(problems) = &parsed
+        && !args.nodes.is_empty()
+    {
         return Err(Failure::of(problems));
     }
+
     if files::is_standard(&args.file) {
         return Ok(Answer::text(text));
     }
@@ -51,6 +53,7 @@ pub(crate) fn run(args: &Create) -> Result<Answer, Failure> {
         )),
         _ => files::cannot_write(&args.file, &error),
     })?;
+
     let warnings = check::problems(&parsed).iter();
     let warnings = warnings.filter(|problem| problem.severity == Severity::Warning);
     let json = Created {
@@ -60,9 +63,12 @@ pub(crate) fn run(args: &Create) -> Result<Answer, Failure> {
         nodes: args.nodes.len(),
         diagnostics: warnings.clone().map(check::problem_json).collect(),
     };
+
     let mut messages: Vec<String> = warnings.map(check::problem_text).collect();
     messages.extend(own_address_problem(&args.nodes).map(|problem| format!("warning: {problem}")));
-    messages.extend((args.nodes.len() == 2).then(|| TWO_NODES.to_owned()));
+    if args.nodes.len() == 2 {
+        messages.push(TWO_NODES.to_owned());
+    }
     messages.push(AUTOMATIC_FENCING.to_owned());
     messages.push(match args.nodes.len() {
         0 => format!("{file} has no nodes yet; add them with `cman node add`."),
@@ -71,8 +77,8 @@ pub(crate) fn run(args: &Create) -> Result<Answer, Failure> {
     Ok(Answer { messages, ..Answer::new("", json) })
 }
 
-/// Why the daemon could not start on this machine, if one of the nodes has its name. Debian's
-/// installer gives each machine an address that others do not reach.
+/// Checks whether this machine is one of the nodes, and its name resolves to a loopback address.
+/// Debian's installer sets machines up like that, and the daemon could not start then.
 fn own_address_problem(nodes: &[String]) -> Option<ResolveError> {
     let host = fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
     let node = nodes.iter().find(|node| *node == host.trim())?;
@@ -91,6 +97,7 @@ pub(crate) fn text(args: &Create, addresses: &BTreeMap<String, IpAddr>) -> Strin
     let tolerance = args.tolerance.map(|time| format!(" tolerance=\"{}\"", time.as_millis()));
     let attributes = format!("config_version=\"1\"{level}{}", tolerance.unwrap_or_default());
     let mut text = format!("<?xml version=\"1.0\"?>\n<cluster name=\"{name}\" {attributes}>\n");
+
     if args.two_node {
         text.push_str("  <cman two_node=\"1\" expected_votes=\"1\"/>\n");
     }
@@ -108,6 +115,7 @@ pub(crate) fn text(args: &Create, addresses: &BTreeMap<String, IpAddr>) -> Strin
         }
         text.push_str("  </clusternodes>\n");
     }
+
     let daemon = format!("<fence_daemon automatic=\"1\" post_join_delay=\"{NEW_JOIN_DELAY}\"/>");
     format!("{text}  {daemon}\n  <fencedevices/>\n</cluster>\n")
 }

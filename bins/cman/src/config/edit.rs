@@ -1,8 +1,11 @@
-//! `cman config edit`, `ccs_tool edit` and `ccs_tool update`: apply a configuration that an
-//! operator wrote.
+//! `cman config edit`, `ccs_tool edit` and `ccs_tool update`: replace the configuration with a text
+//! that an operator has written.
+//!
+//! The editor works on a copy of the configuration, the *draft*. Its `config_version` has already
+//! been raised, because the cluster accepts only newer versions.
 
 use crate::{
-    config::{apply::confirm_dangers, change, check, files, options::Files, shell_commands},
+    config::{apply::confirm_removals, change, check, files, options::Files, shell_commands},
     submit::{self, Cluster},
     ui::{Answer, json::Schema},
 };
@@ -20,15 +23,16 @@ use std::{
 
 /// The editor, unless the environment names another one.
 const EDITOR: &str = "vi";
-/// A draft may contain passwords.
+/// Only its owner may read a draft, because it may contain passwords.
 const DRAFT_MODE: u32 = 0o600;
+/// Stands for the version of a file that is invalid or missing.
+const NO_VERSION: u64 = 0;
 
-/// Lets the operator change the configuration in an editor. The text has the next version already.
-/// `confirm` and `try_out` are as for `config apply`.
+/// Lets the operator change the configuration in an editor. If the result cannot be applied, the
+/// draft is kept.
 ///
-/// # Errors
-/// The editor fails, or the result cannot be used. Then the configuration is as before, and the
-/// text of the operator is kept.
+/// `confirm` asks the operator about a dangerous change. `try_out` gets the present and the next
+/// configuration, and fails if the change would break a service.
 pub(crate) fn edit(
     cluster: &Cluster,
     files: &Files,
@@ -39,66 +43,94 @@ pub(crate) fn edit(
     if is_for_cluster {
         cluster.check_permission()?;
     }
+
     let old = change::read(cluster, files)?;
-    // The operator may want to correct a file that is no XML.
+    // Raising the version fails if the file is not XML. The operator may want to repair just that.
     let raised = cman_edit::raise_version(&old).map(|edited| edited.bytes);
-    let text = raised.unwrap_or_else(|_| old.bytes().to_vec());
-    let draft = write_draft(cluster, &text)?;
+    let initial_text = raised.unwrap_or_else(|_| old.bytes().to_vec());
+    let draft = write_draft(cluster, &initial_text)?;
+
     let result = run_editor(&draft).and_then(|()| {
-        let new = files::editable(&draft)?;
-        let bytes = if new.bytes() == text {
-            old.bytes().to_vec()
-        } else {
-            // What is no XML is reported below.
-            let completed = cman_edit::keep_removed_ids(&old, &new).ok().flatten();
-            completed.unwrap_or_else(|| new.bytes().to_vec())
-        };
-        let edited = EditableFile::read(new.name(), &bytes)?;
-        let (bytes, notes) = match cman_edit::keep_step_names(&old, &edited) {
-            Ok((named, notes)) if !notes.is_empty() => (named.bytes().to_vec(), notes),
-            _ => (bytes, Vec::new()),
-        };
-        let config_version = version_of(&bytes);
-        // What cannot be used has another problem.
-        if config_version > 0 && bytes != old.bytes() {
-            check_version(&new, config_version, version_of(old.bytes()))?;
+        let edited = read_draft(&draft, &initial_text, &old)?;
+        confirm_unknown_names(old.bytes(), &edited.bytes, &confirm)?;
+        try_out(old.bytes(), &edited.bytes)?;
+        // Scripts that were written for release 0.3.0 do not pass `--yes`, and must keep working.
+        // They edit the present text, so their removals are deliberate, unless a new warning
+        // suggests that the edit went wrong.
+        if stdin().is_terminal() || has_new_warnings(old.bytes(), &edited.bytes) {
+            confirm_removals(old.bytes(), &edited.bytes, confirm)?;
         }
-        confirm_unknown_names(old.bytes(), &bytes, &confirm)?;
-        try_out(old.bytes(), &bytes)?;
-        // Scripts for release 0.3.0 do not pass `--yes`. They edit the present text, so a removal
-        // is deliberate, unless a new warning suggests that the edit went wrong.
-        if stdin().is_terminal() || has_new_warnings(old.bytes(), &bytes) {
-            confirm_dangers(old.bytes(), &bytes, confirm)?;
-        }
-        let edited = Edited { bytes, config_version, nodes: Vec::new(), notes };
         change::finish(cluster, files, &old, &edited)
     });
-    // Only a text that would be lost otherwise is kept.
-    if result.is_ok() || fs::read(&draft).is_ok_and(|new| new == text) {
+
+    // The draft is needed only if it has changes that were not applied.
+    if result.is_ok() || fs::read(&draft).is_ok_and(|text| text == initial_text) {
         let _gone = fs::remove_file(&draft);
         return result;
     }
     result.map_err(|failure| {
-        let draft = draft.display();
-        let is_newer = |present: &[u8]| version_of(present) > version_of(old.bytes());
-        if is_for_cluster && cluster.configuration().is_ok_and(|it| is_newer(it.config.bytes())) {
-            return Failure::of(format!(
-                "{failure}\nYour text is in {draft}. It lacks a change that was made in the \
-                 meantime, so edit the configuration again, and copy your part from there."
-            ));
+        if is_for_cluster {
+            with_recovery_advice(&failure, cluster, &old, &draft)
+        } else {
+            Failure::of(format!("{failure}\nYour text is in {}.", draft.display()))
         }
-        let advising = |command: &str| {
-            let advice = format!(": correct it, run `{command} {draft}`, and delete it");
-            let advice = if is_for_cluster { advice } else { String::new() };
-            Failure::of(format!("{failure}\nYour text is in {draft}{advice}."))
-        };
-        advising("cman config apply").with_classic_advice(advising("ccs_tool update").advice)
     })
 }
 
-/// Creates the file for the editor. It remains after a failure, so it belongs next to the
-/// configuration, where `cman reset` deletes it. The temporary directory is for operators who set
-/// `TMPDIR`, or who cannot write there.
+/// Reads what the operator has saved, and completes it with the values that cman maintains itself.
+fn read_draft(draft: &Path, initial_text: &[u8], old: &EditableFile) -> Result<Edited, Failure> {
+    let new = files::editable(draft)?;
+    let bytes = if new.bytes() == initial_text {
+        // Nothing was edited, so the version must not rise either.
+        old.bytes().to_vec()
+    } else {
+        // This step and the next fail if the text is not XML, which `change::finish` reports.
+        let completed = cman_edit::keep_removed_ids(old, &new).ok().flatten();
+        completed.unwrap_or_else(|| new.bytes().to_vec())
+    };
+    let completed = EditableFile::read(new.name(), &bytes)?;
+    let (bytes, notes) = match cman_edit::keep_step_names(old, &completed) {
+        Ok((named, notes)) if !notes.is_empty() => (named.bytes().to_vec(), notes),
+        _ => (bytes, Vec::new()),
+    };
+
+    let config_version = version_of(&bytes);
+    if config_version != NO_VERSION && bytes != old.bytes() {
+        check_version(&new, config_version, version_of(old.bytes()))?;
+    }
+    Ok(Edited { bytes, config_version, nodes: Vec::new(), notes })
+}
+
+/// Tells the operator how to get the changes in the draft into the cluster after all.
+fn with_recovery_advice(
+    failure: &Failure,
+    cluster: &Cluster,
+    old: &EditableFile,
+    draft: &Path,
+) -> Failure {
+    let draft = draft.display();
+    let is_outdated = cluster
+        .configuration()
+        .is_ok_and(|present| version_of(present.config.bytes()) > version_of(old.bytes()));
+    if is_outdated {
+        return Failure::of(format!(
+            "{failure}\nYour text is in {draft}. It lacks a change that was made in the meantime, \
+             so edit the configuration again, and copy your part from there."
+        ));
+    }
+
+    let advising = |command: &str| {
+        Failure::of(format!(
+            "{failure}\nYour text is in {draft}: correct it, run `{command} {draft}`, and delete \
+             it."
+        ))
+    };
+    advising("cman config apply").with_classic_advice(advising("ccs_tool update").advice)
+}
+
+/// Creates the draft. It may be left behind after a failure, so it belongs next to the
+/// configuration, where `cman reset` deletes it. The temporary directory is used only if `TMPDIR`
+/// is set, or if the operator cannot write next to the configuration.
 fn write_draft(cluster: &Cluster, text: &[u8]) -> Result<PathBuf, Failure> {
     let name = format!("cluster.conf.{}.draft", std::process::id());
     let beside = cluster.file().with_file_name(&name);
@@ -118,33 +150,34 @@ fn has_new_warnings(old: &[u8], new: &[u8]) -> bool {
     !submit::new_problems(&before.warnings, &after.warnings).is_empty()
 }
 
-/// A mistyped name removes its setting, and causes only a warning.
+/// Asks before an unknown element or attribute is added. The parser only warns of it, but it may be
+/// a typo that silently removes a setting.
 fn confirm_unknown_names(
     old: &[u8],
     new: &[u8],
     confirm: impl Fn(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let [Ok(before), Ok(after)] = [old, new].map(|it| cman_config::parse("", it)) else {
+    let [Ok(before), Ok(after)] = [old, new].map(|bytes| cman_config::parse("", bytes)) else {
         return Ok(());
     };
     let warnings = submit::new_problems(&before.warnings, &after.warnings).into_iter();
-    let unknown =
-        warnings.filter(|it| matches!(it.code, Code::UnknownAttribute | Code::UnknownElement));
+    let unknown = warnings
+        .filter(|warning| matches!(warning.code, Code::UnknownAttribute | Code::UnknownElement));
     let lines: Vec<_> = unknown.map(check::problem_text).collect();
     if lines.is_empty() { Ok(()) } else { confirm(&lines.join("\n")) }
 }
 
-/// The version of a file; 0 if it cannot be used.
 fn version_of(bytes: &[u8]) -> u64 {
-    cman_config::parse("", bytes).map_or(0, |parsed| parsed.config.config_version)
+    cman_config::parse("", bytes).map_or(NO_VERSION, |parsed| parsed.config.config_version)
 }
 
-/// Runs the editor as other programs do: by the shell, because `EDITOR` may have options.
+/// Runs the editor through the shell, because `VISUAL` or `EDITOR` may include options.
 fn run_editor(draft: &Path) -> Result<(), Failure> {
     let mut named = ["VISUAL", "EDITOR"].iter().filter_map(env::var_os);
     let editor = named.find(|name| !name.is_empty()).unwrap_or_else(|| EDITOR.into());
     let mut script = editor.clone();
     script.push(" \"$1\"");
+
     let status = Command::new("/bin/sh").arg("-c").arg(script).arg("sh").arg(draft).status();
     let editor = editor.display();
     match status {
@@ -161,7 +194,8 @@ fn check_version(new: &EditableFile, version: u64, present: u64) -> Result<(), F
     if version > present {
         return Ok(());
     }
-    let (name, next) = (new.name(), present.saturating_add(1));
+    let name = new.name();
+    let next = present.saturating_add(1);
     Err(Failure::of(format!(
         "{name} has version {version}, and the present configuration has version {present}.\nIt \
          may lack newer changes: see `cman config diff {name}`. Then write \
@@ -178,10 +212,8 @@ struct Updated {
     schema: Schema,
 }
 
-/// Makes a file the configuration of the cluster.
-///
-/// # Errors
-/// It cannot be used or is not newer, or the cluster refuses it. Nothing has changed then.
+/// `ccs_tool update`: makes a file the configuration of the cluster, if it has a higher version.
+/// After a failure, nothing has changed.
 pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> {
     let new = files::editable(file)?;
     let version = cman_config::parse(new.name(), new.bytes())?.config.config_version;
@@ -189,23 +221,30 @@ pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> 
         Err(_) if !cluster.file().exists() => None,
         found => Some(found?.config),
     };
+
+    // A file that was written for an older feature level must neither lower the level, nor remove
+    // the newer settings.
     let (new, notes) = match &old {
         Some(old) => {
             let written_for = cman_edit::level_written_for(&new)?;
-            let (new, later) = cman_edit::keep_later_settings(old, &new, written_for)?;
-            let (new, names) = cman_edit::keep_step_names(old, &cman_edit::keep_level(old, &new)?)?;
-            (new, [later, names].concat())
+            let (new, setting_notes) = cman_edit::keep_later_settings(old, &new, written_for)?;
+            let (new, step_notes) =
+                cman_edit::keep_step_names(old, &cman_edit::keep_level(old, &new)?)?;
+            (new, [setting_notes, step_notes].concat())
         }
         None => (new, Vec::new()),
     };
-    // A higher level can bring settings into effect that the first check has ignored.
+
+    // The file is parsed again, because a higher feature level can bring settings into effect that
+    // were ignored the first time.
     let parsed = cman_config::parse(new.name(), new.bytes())?;
     shell_commands::refuse_new_mistakes(old.as_ref(), &parsed.config)?;
     let old = old.as_ref().map(EditableFile::bytes);
-    let present = old.map_or(0, version_of);
+    let present = old.map_or(NO_VERSION, version_of);
     if old != Some(new.bytes()) {
         check_version(&new, version, present)?;
     }
+
     let mut submitted = cluster.submit(old, new.bytes())?;
     submitted.messages.extend(notes);
     let json = Updated {

@@ -1,12 +1,20 @@
-//! Compares the token with the measured round trips, for `explain` and for changes.
+//! Warns if the nodes are too far apart for the *token timeout*, which is how long a member may be
+//! silent before it counts as dead.
+//!
+//! The protocol needs several round trips within that time. So the timeout is compared with the
+//! round trips that the daemon has measured.
 
+use super::node_names;
 use crate::submit::Cluster;
 use cman_client::ipc::NetworkPath;
-use cman_config::{Config, shown};
+use cman_config::Config;
 use cman_quorum::Timing;
 use cman_types::{NodeId, Span};
 use core::time::Duration;
 use std::collections::BTreeMap;
+
+/// The timeout that a warning suggests is rounded up to a multiple of this.
+const SUGGESTION_STEP_MS: u128 = 100;
 
 /// The member with the longest round trip from this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,37 +27,37 @@ impl Farthest {
     /// Heartbeats travel on all links, so the shortest path to each member counts.
     pub(super) fn of(paths: &[NetworkPath]) -> Option<Self> {
         let mut shortest = BTreeMap::new();
-        for (node, us) in paths.iter().filter_map(|path| Some((path.node, path.latency_us?))) {
-            shortest
-                .entry(node)
-                .and_modify(|least: &mut u64| *least = us.min(*least))
-                .or_insert(us);
+        for path in paths {
+            let Some(micros) = path.latency_us else { continue };
+            let least = shortest.entry(path.node).or_insert(micros);
+            *least = micros.min(*least);
         }
-        let (node, us) = shortest.into_iter().max_by_key(|(_, us)| *us)?;
-        Some(Self { node, round_trip: Duration::from_micros(us) })
+
+        let (node, micros) = shortest.into_iter().max_by_key(|(_, micros)| *micros)?;
+        Some(Self { node, round_trip: Duration::from_micros(micros) })
     }
 
-    /// A line for the operator if the token is too short.
+    /// A line for the operator if the token timeout of `config` is too short for this member.
     pub(super) fn warning(self, config: &Config) -> Option<String> {
-        let borne = Timing::new(config.token).round_trip_max();
-        if self.round_trip <= borne {
+        let tolerated = Timing::new(config.token).round_trip_max();
+        if self.round_trip <= tolerated {
             return None;
         }
-        let name =
-            config.node(self.node).map_or_else(|| self.node.to_string(), |it| shown(&it.name));
-        let needed = config.token.mul_f64(self.round_trip.div_duration_f64(borne));
+
+        let name = node_names::name(config, self.node);
+        let needed = config.token.mul_f64(self.round_trip.div_duration_f64(tolerated));
         Some(format!(
             "Distance:   the token timeout is too short: the round trip to {name} takes {}, but \
              only {} is tolerated; set `token` to more than {}\n",
             Span(self.round_trip),
-            Span(borne),
-            needed.as_millis().next_multiple_of(100)
+            Span(tolerated),
+            needed.as_millis().next_multiple_of(SUGGESTION_STEP_MS)
         ))
     }
 }
 
-/// A warning if a change shortens the token too much. It has to be asked for before the change:
-/// afterwards a distant node is no member, and cannot be measured.
+/// A warning if a change shortens the token timeout too much. Call this before the change is made,
+/// because a distant node may then drop out of the cluster, and can no longer be measured.
 pub(super) fn warning_of_change(cluster: &Cluster, old: &Config, new: &Config) -> Option<String> {
     if new.token >= old.token {
         return None;
@@ -86,14 +94,22 @@ mod tests {
         Farthest::of(paths)?.warning(&cman_config::parse("", text.as_bytes()).unwrap().config)
     }
 
+    /// Node 2 has a fast link and a slow one. Node 3 has a link of 101 ms, and one that is down.
+    fn paths() -> [NetworkPath; 4] {
+        [path(2, 0, Some(1)), path(2, 1, Some(400)), path(3, 0, Some(101)), path(3, 1, None)]
+    }
+
     #[test]
-    fn the_token_has_to_bear_the_best_path_to_the_farthest_member() {
-        let paths =
-            [path(2, 0, Some(1)), path(2, 1, Some(400)), path(3, 0, Some(101)), path(3, 1, None)];
-        assert_eq!(warning(1800, &paths), None);
-        assert_eq!(warning(300, &paths[3..]), None);
+    fn the_token_timeout_must_cover_the_best_path_to_the_farthest_member() {
+        assert_eq!(warning(1800, &paths()), None);
+
         let expected = "Distance:   the token timeout is too short: the round trip to n3 takes \
                         101 ms, but only 25 ms is tolerated; set `token` to more than 1300\n";
-        assert_eq!(warning(300, &paths).unwrap(), expected);
+        assert_eq!(warning(300, &paths()).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_link_that_is_down_causes_no_warning() {
+        assert_eq!(warning(300, &[path(3, 1, None)]), None);
     }
 }

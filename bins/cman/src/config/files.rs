@@ -4,6 +4,7 @@ use crate::{
     submit::{self, Cluster},
     ui::output,
 };
+use cman_config::Parsed;
 use cman_edit::EditableFile;
 use cman_io::replace_file;
 use cman_tool_support::Failure;
@@ -17,11 +18,13 @@ pub(crate) fn is_standard(path: &Path) -> bool {
     path == Path::new("-")
 }
 
-/// The name of a file for messages, and its content.
+/// Returns the name by which messages refer to the file, and its content.
 pub(crate) fn read(path: &Path) -> Result<(String, Vec<u8>), Failure> {
     if !is_standard(path) {
         return Ok((path.to_string_lossy().into_owned(), submit::read(path)?));
     }
+
+    // One byte more than the limit lets the parser notice that the input is too long.
     let limit = u64::try_from(cman_config::FILE_SIZE_MAX).unwrap_or(u64::MAX).saturating_add(1);
     let mut bytes = Vec::new();
     let read = io::stdin().lock().take(limit).read_to_end(&mut bytes);
@@ -42,13 +45,21 @@ pub(crate) fn named_or_present(
 ) -> Result<EditableFile, Failure> {
     let Some(file) = file else {
         let present = cluster.configuration()?;
-        present.notice.iter().for_each(|notice| output::message(notice));
+        if let Some(notice) = &present.notice {
+            output::message(notice);
+        }
         return Ok(present.config);
     };
     editable(file)
 }
 
-/// Replaces a file, unless it has changed since it had the content `old`.
+/// Reads and validates the configuration of the cluster.
+pub(super) fn parse_present(cluster: &Cluster) -> Result<Parsed, Failure> {
+    let file = named_or_present(cluster, None)?;
+    Ok(cman_config::parse(file.name(), file.bytes())?)
+}
+
+/// Replaces a file. If `old` is given, this fails unless the file still has that content.
 pub(crate) fn write(path: &Path, old: Option<&[u8]>, new: &[u8]) -> Result<(), Failure> {
     replace_file::replace_config(path, old, new, cman_config::has_secrets(new))
         .map_err(|error| cannot_write(path, &error))

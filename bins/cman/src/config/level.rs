@@ -1,4 +1,5 @@
-//! `cman config level`.
+//! `cman config level`: shows or raises the *feature level*, which is the number in the
+//! configuration that says which features the cluster may use. All nodes must support that level.
 
 use crate::{
     config::{change, files, options::Files},
@@ -39,6 +40,5 @@ pub(crate) fn raise(cluster: &Cluster, level: FeatureLevel) -> Result<Answer, Fa
 }
 
 fn present_level(cluster: &Cluster) -> Result<FeatureLevel, Failure> {
-    let file = files::named_or_present(cluster, None)?;
-    Ok(cman_config::parse(file.name(), file.bytes())?.config.feature_level)
+    Ok(files::parse_present(cluster)?.config.feature_level)
 }

@@ -5,22 +5,25 @@
 //! | [`options`] | the options of the commands |
 //! | [`check`] | validates a file without a daemon |
 //! | [`create`] | a new configuration |
-//! | [`change`] | adds and removes nodes and fence devices |
-//! | [`node_addresses`] | the addresses of nodes, which spare a boot the name server |
-//! | [`wrong_options`] | the problems of a change, in the words of its command line |
+//! | [`change`] | the steps that all changes share: read, edit, check and write |
+//! | [`node_addresses`] | the addresses of nodes, which let them boot without a name server |
+//! | [`wrong_options`] | reports an invalid change in terms of its command line |
 //! | [`shell_commands`] | mistakes in the alert command and in the checks of services |
-//! | [`obeyed_files`] | files that root obeys, and that another user can change |
-//! | [`edit`] | a configuration that an operator wrote |
-//! | [`apply`] | a file that states how the configuration should be |
+//! | [`shell_programs`] | the programs that such a command runs |
+//! | [`obeyed_files`] | files that root runs or trusts, and that another user can change |
+//! | [`edit`] | changes the configuration in an editor, or replaces it with a newer version |
+//! | [`apply`] | makes the configuration match a file |
 //! | [`level`] | shows and raises the feature level |
 //! | [`show`], [`query`], [`compare`] | show a configuration, a part of it, and differences |
 //! | [`convert`] | from and to `corosync.conf` |
-//! | [`explain`], [`survival`] | which losses and partitions the cluster survives |
-//! | [`explain_distance`] | whether the token bears the round trips |
+//! | [`explain`], [`explain_question`] | which failures the cluster survives |
+//! | [`explain_quorum`], [`survival`] | which nodes keep quorum after a failure |
+//! | [`explain_distance`] | whether the nodes are too far apart for the timeouts |
 //! | [`explain_fencing`] | when nodes are fenced or reset |
+//! | [`failover_times`] | how long the stages of a failover take |
 //! | [`tolerance`], [`watchdog_timeout`] | which interruptions do no harm, and what that costs |
 //! | [`pause_risk`] | the warning that a watchdog cannot fence a paused virtual machine |
-//! | [`files`] | the files that commands name |
+//! | [`files`], [`node_names`] | the files and the nodes that commands name |
 
 pub(crate) mod apply;
 pub(crate) mod change;
@@ -31,10 +34,14 @@ pub(crate) mod create;
 pub(crate) mod edit;
 pub(crate) mod explain;
 mod explain_distance;
-pub(crate) mod explain_fencing;
+mod explain_fencing;
+mod explain_question;
+mod explain_quorum;
+pub(crate) mod failover_times;
 pub(crate) mod files;
 pub(crate) mod level;
 pub(crate) mod node_addresses;
+pub(crate) mod node_names;
 pub(crate) mod obeyed_files;
 pub(crate) mod options;
 pub(crate) mod pause_risk;

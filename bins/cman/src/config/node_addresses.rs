@@ -28,7 +28,9 @@ pub(crate) fn of_new_node(config: &Config, name: &str) -> Option<IpAddr> {
     choose(name, &addresses_of_all(&[name]), family)
 }
 
-/// The address of the machine that takes the place of the node `old_name`.
+/// The address of the machine that replaces the node `old_name`. It inherits the old address,
+/// unless it has another name, and the addresses in the configuration just repeat what the names
+/// resolve to. In that case the new name decides.
 pub(crate) fn of_replacement(config: &Config, old_name: &str, new_name: &str) -> NewAddress {
     let has_written_address = |node: &NodeConfig| {
         node.name == old_name && node.address.is_some() && node.written_address().is_some()
@@ -61,6 +63,7 @@ pub(crate) fn of_restored_cluster(config: &Config) -> BTreeMap<String, IpAddr> {
     config.nodes.iter().filter_map(new_address).collect()
 }
 
+/// The first address of `name` in this family that other machines can reach.
 fn choose(name: &str, resolved: &BTreeMap<String, Vec<IpAddr>>, family: Family) -> Option<IpAddr> {
     if !is_host_name(name) {
         return None;

@@ -1,7 +1,9 @@
-//! Warns of files that root runs or obeys, and that another user can change.
+//! Warns of files that root *obeys*, and that another user can change. Root obeys the programs that
+//! cman runs for it, and the files from which cman takes its settings and its state. Whoever can
+//! change such a file can gain root's privileges.
 //!
-//! These are only warnings, because a cluster that has such a file must keep running. They concern
-//! the files of this node.
+//! These are only warnings, because a cluster that has such a file must keep running. Only the
+//! files of this node are examined.
 
 use super::shell_programs::programs_in;
 use crate::{cluster::options::HOOK_DIRECTORIES, fencing::agent};
@@ -25,12 +27,14 @@ const OWN_DIRECTORIES: [&str; 2] = ["/run/cman", "/var/lib/cman"];
 /// The options of fence agents that name a command.
 const SCRIPT_OPTIONS: [&str; 2] = ["password_script", "passwd_script"];
 
-/// A path, and the use that root makes of it.
+/// A path, and what root uses it for.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Use {
+    /// The purpose as the warning names it, such as "the alert command".
     role: String,
     path: PathBuf,
-    /// The command that runs the file. Changing the command repeats the warning.
+    /// The shell command that runs the file. It is part of the comparison, so that the warning is
+    /// repeated when the command changes.
     command: Option<String>,
 }
 
@@ -59,6 +63,7 @@ pub(crate) fn all_warnings(file: Option<&Path>, parsed: &Parsed) -> Vec<String> 
     if parsed.config.keyfile.is_none() && Path::new(KEY_FILE).exists() {
         uses.insert(Use::new("the cluster key", KEY_FILE));
     }
+
     for path in OWN_DIRECTORIES.iter().map(Path::new).filter(|path| path.exists()) {
         uses.insert(Use::new("the state of cman", path));
     }
@@ -69,6 +74,7 @@ pub(crate) fn all_warnings(file: Option<&Path>, parsed: &Parsed) -> Vec<String> 
             uses.extend(entries.map(|entry| Use::new(role, entry.path())));
         }
     }
+
     uses.iter().filter_map(Use::warning).chain(foreign_links(parsed)).collect()
 }
 
@@ -84,6 +90,7 @@ pub(crate) fn warning(role: &str, path: &Path) -> Option<String> {
     Use::new(role, path).warning()
 }
 
+/// The files and programs that a configuration names.
 fn named_in(Parsed { config, fencing, .. }: &Parsed) -> BTreeSet<Use> {
     let mut uses = BTreeSet::new();
     uses.extend(config.keyfile.iter().map(|path| Use::new("the cluster key", path)));
@@ -120,7 +127,8 @@ fn named_in(Parsed { config, fencing, .. }: &Parsed) -> BTreeSet<Use> {
     uses
 }
 
-/// The keeper refuses a mount whose path has a link of another user (KP-32).
+/// Warns of mounts whose paths lead through a symbolic link of another user. That user could
+/// redirect the mount, so the service would be refused on this node (KP-32).
 fn foreign_links(parsed: &Parsed) -> Vec<String> {
     let mut warnings = Vec::new();
     for service in &parsed.config.services {
@@ -136,6 +144,7 @@ fn foreign_links(parsed: &Parsed) -> Vec<String> {
     warnings
 }
 
+/// The programs that a shell command runs.
 fn run_by(role: &str, command: &str) -> Vec<Use> {
     let paths = programs_in(command).into_iter().filter_map(|name| find_program(&name));
     paths.map(|path| Use { command: Some(command.to_owned()), ..Use::new(role, path) }).collect()

@@ -1,30 +1,32 @@
-//! The options of the commands. Those that all command lines spell alike are declared here, too.
+//! The options of the commands that work on the configuration. `cman` and the classic `ccs_tool`
+//! both have such commands, and share the Clap definitions where their options are the same.
 
 use clap::Args;
 use cman_types::FeatureLevel;
 use std::{path::PathBuf, time::Duration};
 
-/// The configuration that a command changes; by default that of the running cluster.
+/// Where a command reads the configuration that it changes, and where it writes the result. By
+/// default it changes the configuration of the running cluster.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Files {
-    /// The file to read instead; `-` is standard input.
+    /// Read this file instead of the configuration of the cluster; `-` is standard input.
     pub(crate) input: Option<PathBuf>,
-    /// The file for the result; `-` is standard output.
+    /// Write the result to this file instead of back to its source; `-` is standard output.
     pub(crate) output: Option<PathBuf>,
-    /// Whether only the file of this node changes.
+    /// Change only the file of this node, without telling the cluster.
     pub(crate) quietly: bool,
-    /// Whether the cluster gets the result although a file is given.
+    /// Send the result to the cluster too, even though it is written to a file.
     pub(crate) submit: bool,
 }
 
-/// A new cluster.
+/// The settings of a new cluster.
 #[derive(Debug)]
 pub(crate) struct Create {
     pub(crate) name: String,
     /// Its nodes, with the ids 1, 2 and so on.
     pub(crate) nodes: Vec<String>,
     pub(crate) two_node: bool,
-    /// Those of the nodes that only vote.
+    /// The nodes that only vote, and run no services.
     pub(crate) votes_only: Vec<String>,
     pub(crate) feature_level: FeatureLevel,
     /// How long an interruption is tolerated.

@@ -14,7 +14,8 @@ use std::collections::BTreeSet;
 
 const MANUAL: &str = "\"Paused virtual machines\" in cman-watchdog(7)";
 
-/// The guard protects this program by default, so its name does not show that it is installed.
+/// The guard is the program that holds the watchdog, and has a list of programs to protect. This
+/// one is on the list by default, so its name does not show that it is installed.
 const DEFAULT_PROGRAM: &str = "pacemakerd";
 
 /// The warning for a change from `old` to `new`, if it exposes something that was not exposed
@@ -102,7 +103,7 @@ impl<'a> Exposure<'a> {
         exposure.programs.extend(programs.filter(|program| *program != DEFAULT_PROGRAM));
 
         for service in &config.services {
-            // A service that has only one node has no successor to write beside.
+            // If a service can run on only one node, no other node can take its disk over.
             let candidates = config.nodes.iter().filter(|node| service.is_meant_for(node));
             if service.fencing && candidates.count() > 1 {
                 for node in nodes.iter().filter(|node| service.is_meant_for(node)) {
@@ -123,7 +124,7 @@ impl<'a> Exposure<'a> {
         }
     }
 
-    /// Whether something is exposed that is not in `earlier`.
+    /// Whether this exposes something that `earlier` did not.
     fn exceeds(&self, earlier: &Self) -> bool {
         !(self.nodes.is_subset(&earlier.nodes)
             && self.programs.is_subset(&earlier.programs)

@@ -1,4 +1,8 @@
 //! `cman config get` and `ccs_tool query`: print what an XPath expression selects.
+//!
+//! The configuration is parsed by `roxmltree`, but the XPath library `sxd_xpath` needs a tree of
+//! its own. So the elements are copied into such a tree, and their positions in the file are
+//! remembered.
 
 use crate::{
     config::files,
@@ -17,7 +21,8 @@ use sxd_document::{
 };
 use sxd_xpath::{Context, Factory, Value, nodeset::Node};
 
-/// The longest expression, in bytes, and the deepest element: the library uses the stack for both.
+// The XPath library recurses over the expression and over the document. To rule out a stack
+// overflow, both are limited, and the library runs in a thread with a large stack.
 const EXPRESSION_BYTES_MAX: usize = 1000;
 const DEPTH_MAX: usize = 1000;
 const STACK_BYTES: usize = 256 << 20;
@@ -29,22 +34,19 @@ struct Selected<'a> {
     values: Vec<String>,
 }
 
-/// Lists what each expression selects, one line for each.
-///
-/// # Errors
-/// The configuration cannot be read, or an expression is wrong or selects nothing.
+/// Prints each selected value on a line. An expression that selects nothing is an error.
 pub(crate) fn run(
     cluster: &Cluster,
     file: Option<&Path>,
     expressions: &[String],
 ) -> Result<Answer, Failure> {
     let file = files::named_or_present(cluster, file)?;
-    let too_long = expressions.iter().find(|it| it.len() > EXPRESSION_BYTES_MAX);
-    if too_long.is_some() {
+    if expressions.iter().any(|expression| expression.len() > EXPRESSION_BYTES_MAX) {
         return Err(Failure::of(format!(
             "an expression has more than {EXPRESSION_BYTES_MAX} bytes; ask for less at once"
         )));
     }
+
     let values = thread::scope(|scope| {
         let evaluate = || evaluate(&file, expressions);
         let thread = thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, evaluate);
@@ -52,6 +54,7 @@ pub(crate) fn run(
             thread.map_err(|error| Failure::of(format!("cannot start a thread: {error}")))?;
         thread.join().unwrap_or_else(|_| Err(Failure::of("the expression cannot be evaluated")))
     })?;
+
     let text: String = values.iter().map(|value| format!("{value}\n")).collect();
     Ok(Answer::new(text, Selected { schema: Schema, file: file.name(), values }))
 }
@@ -59,13 +62,15 @@ pub(crate) fn run(
 fn evaluate(file: &EditableFile, expressions: &[String]) -> Result<Vec<String>, Failure> {
     let document = file.document()?;
     let package = Package::new();
-    let places = copy(&document, package.as_document())?;
+    let positions = copy(&document, package.as_document())?;
+
     let mut values = Vec::new();
     for expression in expressions {
-        let xpath = Factory::new().build(expression).map_err(|error| wrong(expression, &error))?;
-        let xpath = xpath.ok_or_else(|| wrong(expression, &"it is empty"))?;
+        let xpath =
+            Factory::new().build(expression).map_err(|error| invalid(expression, &error))?;
+        let xpath = xpath.ok_or_else(|| invalid(expression, &"it is empty"))?;
         let found = xpath.evaluate(&Context::new(), package.as_document().root());
-        let nodes = match found.map_err(|error| wrong(expression, &error))? {
+        let nodes = match found.map_err(|error| invalid(expression, &error))? {
             Value::Nodeset(nodes) => nodes,
             other => {
                 values.push(other.into_string());
@@ -78,17 +83,19 @@ fn evaluate(file: &EditableFile, expressions: &[String]) -> Result<Vec<String>, 
                 "XPath expression {expression}: it selects nothing in {file}"
             )));
         }
-        // As in the cluster suite, attributes of any name are shown with their names.
+
+        // A wildcard selects attributes of any name, so their names are printed too, as the
+        // original `ccs_tool` did.
         let with_names = expression.contains("@*");
         let mut nodes: Vec<Node<'_>> = nodes.iter().collect();
-        nodes.sort_by_cached_key(|node| places.offset(node));
-        values.extend(nodes.into_iter().map(|node| places.text(node, with_names, file.text())));
+        nodes.sort_by_cached_key(|node| positions.sort_key(node));
+        values.extend(nodes.into_iter().map(|node| positions.text(node, with_names, file.text())));
     }
     Ok(values)
 }
 
-/// The library names the problem only.
-fn wrong(expression: &str, problem: &dyn Display) -> Failure {
+/// Adds an example of a valid expression to the library's terse error.
+fn invalid(expression: &str, problem: &dyn Display) -> Failure {
     Failure::of(format!(
         "XPath expression {expression}: {problem}; expected one such as \
          //clusternode[@name=\"n1\"]/@nodeid"
@@ -100,16 +107,18 @@ fn wrong(expression: &str, problem: &dyn Display) -> Failure {
 struct ElementPositions<'d>(HashMap<Element<'d>, (Range<usize>, Vec<String>)>);
 
 impl ElementPositions<'_> {
-    /// The order of the file. The XPath library does not keep that of attributes.
-    fn offset(&self, node: &Node<'_>) -> (usize, usize) {
+    /// Sorts nodes into the order of the file, because the XPath library does not keep the order of
+    /// attributes. The key is the offset of the element, and then 0 for the element itself or the
+    /// number of the attribute.
+    fn sort_key(&self, node: &Node<'_>) -> (usize, usize) {
         let (element, name) = match node {
             Node::Element(element) => (Some(*element), None),
             Node::Attribute(found) => (found.parent(), Some(found.name().local_part())),
             _ => (None, None),
         };
-        let place = element.and_then(|element| self.0.get(&element));
-        place.map_or((0, 0), |(range, attributes)| {
-            let position = attributes.iter().position(|known| Some(known.as_str()) == name);
+        let known = element.and_then(|element| self.0.get(&element));
+        known.map_or((0, 0), |(range, attributes)| {
+            let position = attributes.iter().position(|attribute| Some(attribute.as_str()) == name);
             (range.start, position.map_or(0, |position| position + 1))
         })
     }
@@ -131,14 +140,15 @@ impl ElementPositions<'_> {
 
 /// Copies the elements into the tree of the XPath library. Returns where each stands in the file.
 fn copy<'d>(from: &Document<'_>, to: dom::Document<'d>) -> Result<ElementPositions<'d>, Failure> {
-    let mut places = ElementPositions::default();
-    let mut open = vec![(from.root_element(), None::<Element<'d>>, 0)];
-    while let Some((element, parent, depth)) = open.pop() {
+    let mut positions = ElementPositions::default();
+    let mut pending = vec![(from.root_element(), None::<Element<'d>>, 0)];
+    while let Some((element, parent, depth)) = pending.pop() {
         if depth > DEPTH_MAX {
             return Err(Failure::of(format!(
                 "elements are nested more than {DEPTH_MAX} levels deep; is this the right file?"
             )));
         }
+
         let copied = to.create_element(element.tag_name().name());
         for attribute in element.attributes() {
             copied.set_attribute_value(attribute.name(), attribute.value());
@@ -147,11 +157,13 @@ fn copy<'d>(from: &Document<'_>, to: dom::Document<'d>) -> Result<ElementPositio
             Some(parent) => parent.append_child(copied),
             None => to.root().append_child(copied),
         }
+
         let attributes = element.attributes().map(|attribute| attribute.name().to_owned());
-        places.0.insert(copied, (element.range(), attributes.collect()));
-        let inner = element.children().filter(roxmltree::Node::is_element);
-        let inner: Vec<_> = inner.map(|inner| (inner, Some(copied), depth + 1)).collect();
-        open.extend(inner.into_iter().rev());
+        positions.0.insert(copied, (element.range(), attributes.collect()));
+
+        // The children are pushed in reverse, so that they are popped in the order of the file.
+        let children = element.children().filter(roxmltree::Node::is_element);
+        pending.extend(children.rev().map(|child| (child, Some(copied), depth + 1)));
     }
-    Ok(places)
+    Ok(positions)
 }

@@ -13,12 +13,14 @@ pub(crate) fn refuse_new_mistakes(old: Option<&EditableFile>, new: &Config) -> R
     let document = old.and_then(|old| old.document().ok());
     let root = document.as_ref().map(|document| document.root_element());
     let is_same = |old: Option<&str>, new: &str| old.is_some_and(|old| old.trim() == new.trim());
+
     if let Some(alert) = &new.alert {
         let former = root.and_then(|root| find::child(root, "alert")?.attribute("command"));
         if !is_same(former, &alert.command) {
             refuse_bad_alert(&alert.command)?;
         }
     }
+
     let old_services = root.map_or_else(Vec::new, |root| find::listed(root, "services", "service"));
     for service in &new.services {
         let name = service.name.as_str();
@@ -48,7 +50,8 @@ pub(crate) fn refuse_bad_alert(command: &str) -> Result<(), Failure> {
             "Nothing was changed. Try `cman alert set 'curl -fsS --data-binary @- \"URL\"'`.",
         ));
     }
-    // The shell would run the first part in the background, and report success.
+
+    // At an unquoted `&`, the shell would run the first part in the background, and report success.
     let has_ampersand = |word: &str| word.replace("\\&", "").replace("&&", "").contains('&');
     if words.any(|word| is_url(word) && has_ampersand(word)) {
         return Err(Failure::new(
@@ -76,7 +79,9 @@ pub(crate) fn refuse_bad_syntax(kind: &str, command: &str) -> Result<(), Failure
              command.",
         ));
     }
-    // The command is not an argument, because every user can read those.
+
+    // `sh -n` only checks the syntax. The command is passed in the environment, because every user
+    // can read the arguments of a process.
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", r#"printf '%s\n' "$CMAN_CHECK" | /bin/sh -n"#]).env("CMAN_CHECK", command);
     // The shell's own message is dropped, because it may quote a password.

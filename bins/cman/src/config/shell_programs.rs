@@ -16,6 +16,8 @@ const LAUNCHERS: &[&str] = &[
 const SEPARATORS: [char; 7] = ['\n', ';', '&', '|', '(', ')', '`'];
 const EXECUTE_PERMISSIONS: u32 = 0o111;
 
+/// The names or paths of the programs that `command` runs. After a `cd DIRECTORY`, `./NAME` is
+/// resolved to that directory.
 pub(super) fn programs_in(command: &str) -> Vec<String> {
     let mut programs = Vec::new();
     let mut directory = None;

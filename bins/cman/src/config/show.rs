@@ -1,4 +1,4 @@
-//! `cman config show`.
+//! `cman config show`: prints the configuration of the cluster.
 
 use super::files;
 use crate::{

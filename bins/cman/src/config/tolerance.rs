@@ -1,10 +1,14 @@
-//! `cman config tolerate`, and what commands say about the tolerance for interruptions (R-262).
+//! `cman config tolerate`, and what other commands say about the tolerance.
+//!
+//! The *tolerance* is the longest interruption that has no effect on the cluster, be it a network
+//! outage or a pause of a machine (R-262). It lengthens the *token timeout*, after which a silent
+//! node counts as dead. So a higher tolerance makes every failover slower, and the texts name both
+//! times.
 
 use crate::{
     config::{
         change,
-        explain::timing,
-        explain_fencing::{agent_clause, times},
+        failover_times::{takeover_times, timing, uses_fence_device},
         files,
         options::Files,
         survival::{Electorate, Survival},
@@ -24,13 +28,15 @@ use serde::Serialize;
 /// The tolerance of a new cluster.
 pub(crate) const OF_NEW_CLUSTERS: Duration = Duration::from_secs(5);
 
-/// `WatchdogSec` of `cman.service`.
+/// systemd restarts a daemon that has not reported for this long (`WatchdogSec` in `cman.service`).
 const DAEMON_WATCHDOG: Duration = Duration::from_secs(30);
 
-/// Reads a tolerance from the command line.
+const NANOS_PER_MILLI: u32 = 1_000_000;
+
+/// Reads a tolerance from the command line. It must be a whole number of milliseconds.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     let is_valid = |time: &Duration| {
-        TOLERANCES.contains(time) && time.subsec_nanos().is_multiple_of(1_000_000)
+        TOLERANCES.contains(time) && time.subsec_nanos().is_multiple_of(NANOS_PER_MILLI)
     };
     let time = duration::parse(text).ok().filter(is_valid);
     time.ok_or_else(|| "expected a time from 1s to 5m, such as 5s".to_owned())
@@ -45,7 +51,7 @@ struct Shown {
 
 /// Prints the tolerance in force, and what it costs.
 pub(crate) fn show(cluster: &Cluster) -> Result<Answer, Failure> {
-    let parsed = present(cluster)?;
+    let parsed = files::parse_present(cluster)?;
     let timing = timing(&parsed.config);
     let json = Shown {
         schema: Schema,
@@ -55,14 +61,16 @@ pub(crate) fn show(cluster: &Cluster) -> Result<Answer, Failure> {
     Ok(Answer::new(summary(&parsed), json))
 }
 
-/// Changes the tolerance of the cluster, and with it a watchdog timeout that nobody has chosen.
+/// Changes the tolerance of the cluster. The timeout of the watchdog changes with it, unless the
+/// operator has chosen that timeout.
 pub(crate) fn set(
     common: &Common,
     cluster: &Cluster,
     tolerance: Duration,
 ) -> Result<Answer, Failure> {
     let timeout_of = |parsed: &Parsed| parsed.config.guard.as_ref().map(|guard| guard.timeout);
-    // This reads without a notice about a differing file, because the change prints that.
+    // `files::parse_present` would print a notice if this node's file differs from the
+    // configuration in force. The change below prints that notice already.
     let old_file = cluster.configuration()?.config;
     let old_timeout = cman_config::parse("", old_file.bytes()).ok().as_ref().and_then(timeout_of);
     let armed = ArmedNodes::now(common);
@@ -71,7 +79,7 @@ pub(crate) fn set(
         change::run(cluster, &Files::default(), |file| cman_edit::set_tolerance(file, tolerance))?;
 
     // The change is done, so a failure to read it back is no failure of the command.
-    let Ok(parsed) = present(cluster) else { return Ok(answer) };
+    let Ok(parsed) = files::parse_present(cluster) else { return Ok(answer) };
     answer.messages.extend(summary(&parsed).lines().map(str::to_owned));
     if let Some(old_timeout) = old_timeout
         && timeout_of(&parsed) != Some(old_timeout)
@@ -82,11 +90,6 @@ pub(crate) fn set(
         }
     }
     Ok(answer)
-}
-
-fn present(cluster: &Cluster) -> Result<Parsed, Failure> {
-    let file = files::named_or_present(cluster, None)?;
-    Ok(cman_config::parse(file.name(), file.bytes())?)
 }
 
 /// The tolerance together with the failover time, and a line for each exception.
@@ -105,6 +108,7 @@ pub(super) fn summary(parsed: &Parsed) -> String {
     )];
     lines.extend(pause_limits(config, Some("any `cman run` jobs".to_owned()), timing.tolerance));
     lines.extend(watchdog_timeout::shortfall(config));
+
     let has_long_token = config.token > TOKEN_DEFAULT;
     if has_long_token && config.tolerance.is_none() && !config.services.is_empty() {
         lines.push(
@@ -123,13 +127,15 @@ pub(super) fn summary(parsed: &Parsed) -> String {
     lines.join("\n") + "\n"
 }
 
+/// Says how long the cluster, or its slowest service, needs to recover from the death of one node.
 fn after_power_cut(parsed: &Parsed) -> String {
     let config = &parsed.config;
-    let times = times(parsed);
+    let times = takeover_times(parsed);
     let losses = Electorate::new(parsed, None).losses_survived(Survival::NeedsTieBreaker);
     if losses.unwrap_or(0) == 0 {
         return "A power cut of one node can stop the cluster.".to_owned();
     }
+
     let can_move = |service: &&ServiceConfig| {
         service.enabled && config.nodes.iter().filter(|node| service.is_meant_for(node)).count() > 1
     };
@@ -137,20 +143,25 @@ fn after_power_cut(parsed: &Parsed) -> String {
     let Some(slowest) = services.max_by_key(|service| times.of_service(config, service)) else {
         return format!("After a power cut, the others go on after {}.", Span(times.detection));
     };
+
     let waits_for_fencing = slowest.fencing || config.survivor_acts;
     if waits_for_fencing && times.fencing.is_none() {
         return format!("After a power cut, {} waits until the node is fenced.", slowest.name);
     }
-    let has_agent = waits_for_fencing && !agent_clause(parsed).is_empty();
+
+    let has_agent = waits_for_fencing && uses_fence_device(parsed);
     let time = Span(times.of_service(config, slowest));
-    // The agent runs while the service is given its time to stop.
+    // The fence agent runs while the cluster waits for the old service to stop, so only a slow
+    // agent adds to the time.
     let agent = if has_agent { ", or later if the fence agent is slow" } else { "" };
     format!("After a power cut, {} starts on another node in about {time}{agent}.", slowest.name)
 }
 
-/// A sentence for each thing that happens to a machine which is paused for less than `tolerance`.
-/// A snapshot may freeze the processes of a machine while its timers run on. `jobs` names the jobs
-/// that are concerned, if there can be any.
+/// The exceptions to the tolerance: one sentence for each timer that expires during a shorter
+/// pause.
+///
+/// A snapshot may freeze the processes of a virtual machine while its timers keep running. `jobs`
+/// describes the `cman run` jobs that such a pause would end, if there can be any.
 pub(crate) fn pause_limits(
     config: &Config,
     jobs: Option<String>,
@@ -160,18 +171,24 @@ pub(crate) fn pause_limits(
     if let Some(jobs) = jobs {
         limits.push((STOP_TIME, format!("ends {jobs}")));
     }
-    let unfenced = config.services.iter().filter(|it| it.unit().is_some() && !it.fencing);
+
+    let unfenced =
+        config.services.iter().filter(|service| service.unit().is_some() && !service.fencing);
     let unfenced: Vec<_> = unfenced.map(|service| service.name.clone()).collect();
     if !unfenced.is_empty() {
         let effect =
             format!("stops its services, because there is no fencing for {}", listed(&unfenced));
-        limits.push((longest_keeper_pause(config.timeouts(), true), effect));
+        let has_unfenced_unit = true;
+        limits.push((longest_keeper_pause(config.timeouts(), has_unfenced_unit), effect));
     }
+
     if let Some(settings) = &config.guard {
         let limit = watchdog_timeout::pause_limit(settings);
         limits.push((limit, "may be reset by its watchdog".to_owned()));
     }
-    // The daemon reports to systemd twice in that time.
+
+    // The daemon reports to systemd twice per timeout, so half of the timeout may have passed when
+    // the pause begins.
     limits.push((DAEMON_WATCHDOG / 2, "may restart its daemon".to_owned()));
 
     limits.retain(|(limit, _)| *limit < tolerance);
@@ -205,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_summary_has_both_times_and_the_limits_of_a_pause() {
+    fn the_summary_names_the_tolerance_the_failover_time_and_the_exceptions() {
         let database = "<services><service name='db' unit='postgresql'/></services>";
         let expected = "\
 Interruptions of up to 5 s do no harm. After a power cut, db starts on another node in about 14 s.
@@ -230,12 +247,14 @@ The watchdog timeout of 5 s does not cover a pause of 5 s. To raise it, run `cma
     fn only_limits_below_the_tolerance_are_named() {
         let services = "<services><service name='web' unit='nginx' fencing='off'/></services>";
         let config = parsed(1, 1000, services).config;
+        // The last word of each sentence shows which limit it is about.
         let last_words = |seconds| {
             let jobs = Some("backup".to_owned());
             let sentences = pause_limits(&config, jobs, Duration::from_secs(seconds));
             let last_word = |text: &String| text.rsplit(' ').next().unwrap().to_owned();
             sentences.iter().map(last_word).collect::<Vec<_>>()
         };
+
         assert_eq!(last_words(2), [""; 0]);
         assert_eq!(last_words(16), ["backup.", "web.", "watchdog.", "daemon."]);
     }
@@ -249,7 +268,7 @@ The watchdog timeout of 5 s does not cover a pause of 5 s. To raise it, run `cma
     }
 
     #[test]
-    fn the_unit_has_the_time_that_is_named() {
+    fn the_daemon_watchdog_matches_the_systemd_unit() {
         let unit = include_str!("../../../../packaging/cman.service");
         assert!(unit.contains(&format!("\nWatchdogSec={}\n", DAEMON_WATCHDOG.as_secs())));
     }

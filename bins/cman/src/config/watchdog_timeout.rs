@@ -1,7 +1,12 @@
-//! What commands say about the timeout of the watchdog, which follows the tolerance.
+//! What commands say about the timeout of the watchdog.
+//!
+//! The *guard* of each node renews the watchdog at short intervals, which it cannot do while the
+//! machine is paused. So the timeout has to exceed the *tolerance*, which is the longest pause that
+//! must do no harm. But a longer timeout also delays every failover that waits for the
+//! watchdog.
 
 use crate::{
-    config::{explain::timing, explain_fencing::times},
+    config::failover_times::{takeover_times, timing},
     ui::{Common, deadline::Deadline},
 };
 use cman_client::ipc::fencing::{FencingStatus, Standing};
@@ -15,15 +20,15 @@ use core::time::Duration;
 const REARM_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The shortest pause with a running clock after which the watchdog may reset its machine. The last
-/// renewal can be one interval old when the pause begins.
+/// The shortest pause after which the watchdog may reset its machine, if the clock keeps running.
+/// The last renewal can be one interval old when the pause begins.
 pub(super) fn pause_limit(settings: &GuardConfig) -> Duration {
     settings.timeout.saturating_sub(guard::INTERVAL)
 }
 
 /// Says how long a failover takes if it waits for the watchdog.
 pub(crate) fn failover_time(parsed: &Parsed) -> Option<String> {
-    let times = times(parsed);
+    let times = takeover_times(parsed);
     let time = Span(times.guard_fallback.or(times.fencing)?);
     Some(format!("After a power cut, a failover that waits for the watchdog takes about {time}."))
 }
@@ -31,7 +36,7 @@ pub(crate) fn failover_time(parsed: &Parsed) -> Option<String> {
 /// Says what to do if the watchdog can reset a machine during a pause within the tolerance.
 pub(crate) fn shortfall(config: &Config) -> Option<String> {
     let settings = config.guard.as_ref()?;
-    // A maintenance is over too soon to be worth a change of the watchdog.
+    // A maintenance raises the tolerance too briefly to be worth a change of the watchdog.
     let tolerance = timing(&Config { maintenance: None, ..config.clone() }).tolerance;
     if pause_limit(settings) >= tolerance {
         return None;
@@ -54,10 +59,11 @@ pub(crate) fn shortfall(config: &Config) -> Option<String> {
     ))
 }
 
-/// The nodes that their watchdogs could fence at one moment.
+/// The nodes whose watchdogs counted as a fence method when this value was created.
 ///
-/// A watchdog counts only while it has the settings in force (FR-09). So a new timeout takes this
-/// fence method from a node whose driver refuses it, and from a lost node that is not fenced yet.
+/// A watchdog counts only while it uses the configured settings (FR-09). So after a change of the
+/// timeout, it no longer counts on a node whose driver refuses the new value, nor on a lost node
+/// that has not been fenced yet.
 #[derive(Debug)]
 pub(super) struct ArmedNodes(NodeSet);
 
@@ -120,8 +126,13 @@ mod tests {
     use cman_service::keeper::{GuardSigns, GuardWatch};
     use cman_types::Instant;
 
-    /// The pause begins just before a renewal is due, and the clock of the machine is as
-    /// fast as the protocol allows. Afterwards the keeper runs before the guard does.
+    /// A tolerated pause must neither reset the machine nor stop its services. The *keeper*
+    /// runs the services, and gives them up if it sees that the guard no longer renews the
+    /// watchdog.
+    ///
+    /// This is the worst case: the pause begins just before a renewal is due, the clock of the
+    /// machine is as fast as the protocol allows, and afterwards the keeper runs before the guard
+    /// does.
     #[test]
     fn the_watchdog_the_guard_and_the_keeper_outlast_a_tolerated_pause() {
         const STOP_TIME: Duration = Duration::from_secs(2);
@@ -132,6 +143,7 @@ mod tests {
             let resumed_at = renewed_at + INTERVAL + pause;
             assert!(resumed_at < renewed_at + timeout, "{tolerance:?}");
 
+            // The keeper wakes up first, and still sees the renewal from before the pause.
             let signs =
                 |renewal| GuardSigns { has_died: false, reset_due_at: Some(renewal + timeout) };
             let mut watch = GuardWatch::default();
@@ -139,11 +151,16 @@ mod tests {
             watch.observe(resumed_at, signs(renewed_at));
             assert!(!watch.begin_due_withdrawal(resumed_at) && !watch.awaits_reset());
 
-            // The lease outlasts the pause, so the guard finds the node with quorum both times.
+            // The node keeps its quorum during a tolerated pause, so the guard renews the watchdog
+            // both before and after it.
             let mut guard = Guard::new(Instant::ZERO, STOP_TIME, timeout);
             for now in [renewed_at, resumed_at] {
-                assert_eq!(guard.decide(now, now, || true), Decision::Renew);
+                let quorate_at = now;
+                let programs_run = || true;
+                assert_eq!(guard.decide(now, quorate_at, programs_run), Decision::Renew);
             }
+
+            // The keeper sees the new renewal.
             watch.observe(resumed_at, signs(resumed_at));
             assert!(!watch.is_reset_impending(resumed_at));
         }

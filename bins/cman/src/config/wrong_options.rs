@@ -1,11 +1,13 @@
-//! Problems of a configuration that a command has made. The operator has written options, not XML.
+//! Reports that a command would make the configuration invalid. The operator has typed options and
+//! has not written any XML, so each error names the option that has caused it instead of a line.
 
 use super::check::problem_text;
 use cman_config::{Diagnostics, Severity};
 use cman_edit::{EditableFile, find::place_of};
 use cman_tool_support::Failure;
 
-/// Refuses a change that makes a usable configuration unusable.
+/// Refuses a change that makes a valid configuration invalid. The classic tools have other options,
+/// so their message shows the lines of the file.
 pub(crate) fn refuse(old: &EditableFile, new: &[u8]) -> Result<(), Failure> {
     let file = old.name();
     match cman_config::parse(file, new) {
@@ -28,14 +30,20 @@ fn text(content: &[u8], problems: &Diagnostics) -> String {
     let file = EditableFile::read("", content).ok();
     let document = file.as_ref().and_then(|file| file.document().ok());
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
-    let line = |problem| {
-        let option = document.as_ref().and_then(|it| option_of(place_of(it, problem)?));
-        option.map(|it| it + ": ").unwrap_or_default() + &problem_text(problem) + "\n"
-    };
-    errors.map(line).collect()
+
+    let mut text = String::new();
+    for error in errors {
+        let place = document.as_ref().and_then(|document| place_of(document, error));
+        if let Some(option) = place.and_then(option_of) {
+            text.push_str(&format!("{option}: "));
+        }
+        text.push_str(&problem_text(error));
+        text.push('\n');
+    }
+    text
 }
 
-/// The option that sets an attribute of an element.
+/// The option that sets an attribute. `place` is the name of the element and that of the attribute.
 fn option_of(place: (&str, &str)) -> Option<String> {
     let option = match place {
         ("service", attribute) if attribute != "name" => &service_option(attribute),

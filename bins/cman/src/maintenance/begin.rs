@@ -1,11 +1,13 @@
-//! `cman maintenance begin`.
+//! `cman maintenance begin`: announces planned work, by adding a maintenance to the configuration.
+//!
+//! A maintenance *covers* services, which are then not monitored. It can also announce a network
+//! outage. The cluster then lengthens its timeouts and its *leases*, which are the times for which
+//! a node may act without hearing from the others. The price is a slower failover after a real
+//! failure.
 
 use super::{OUTAGES, POLL_INTERVAL, diagnosis, limits};
 use crate::{
-    config::{
-        explain::timing,
-        explain_fencing::{agent_clause, replacement_time},
-    },
+    config::failover_times::{agent_clause, replacement_time, timing},
     service::Services,
     submit::Cluster,
     ui::{
@@ -42,7 +44,7 @@ const TRY_LATER: &str = "Nothing was changed. Try again when `cman status` shows
 #[derive(Args, Debug)]
 pub(crate) struct Begin {
     /// The longest network outage to tolerate, from 10s to 10m [default: 2m]
-    #[arg(long, value_name = "TIME", value_parser = outage)]
+    #[arg(long, value_name = "TIME", value_parser = parse_outage)]
     outage: Option<Duration>,
     /// Only stop monitoring this service, and keep the normal timeouts; may be repeated
     #[arg(long = "service", value_name = "NAME", value_delimiter = ',', conflicts_with = "outage")]
@@ -59,7 +61,7 @@ pub(crate) struct Begin {
     timeout: Duration,
 }
 
-fn outage(text: &str) -> Result<Duration, String> {
+fn parse_outage(text: &str) -> Result<Duration, String> {
     let time = duration::parse(text).ok().filter(|time| OUTAGES.contains(time));
     time.ok_or_else(|| "expected a time from 10s to 10m, such as 90s".to_owned())
 }
@@ -85,27 +87,31 @@ impl Begin {
         let present = planned.config.maintenance.take();
         let level = planned.config.feature_level;
         let is_alone = needs_no_network(&diagnosis(&mut daemon)?);
+
         if present.is_none() && !is_alone && self.is_unspecified_at_terminal(common) {
             planned.config.maintenance = Some(self.maintenance(None, is_alone, level));
-            confirm(&kinds_of_work(&Takeover::of(&planned, Duration::ZERO)))?;
+            confirm(&kinds_of_work(&FailoverTimes::of(&planned, Duration::ZERO)))?;
         }
-        // The length of the maintenance counts from the answer, which may have taken a while.
+
+        // The end is computed anew, because the operator may have taken a while to confirm.
         let wanted = self.maintenance(present, is_alone, level);
         refuse_unsettled(&mut daemon, &wanted)?;
         let deadline = Deadline::after(Some(self.timeout));
         let answer = Services::new(common, cluster, self.timeout).begin_maintenance(&wanted)?;
         let status = wait_for_leases(&mut daemon, deadline)?;
+
         let parsed = cman_config::parse("cluster.conf", &daemon.configuration()?)?;
         let limits = limits::that_apply(&mut daemon, &parsed.config, &status)?;
-        let tail = Duration::from_millis(diagnosis(&mut daemon)?.normal_in_ms);
-        let takeover = Takeover::of(&parsed, tail);
+        let earlier_leases = Duration::from_millis(diagnosis(&mut daemon)?.normal_in_ms);
+        let takeover = FailoverTimes::of(&parsed, earlier_leases);
+
         let json = Begun {
             maintenance: MaintenanceJson::new(&status),
-            takeover_ms: takeover.meanwhile.as_millis(),
+            takeover_ms: takeover.during_maintenance.as_millis(),
             normal_takeover_ms: takeover.normal.as_millis(),
             limits: &limits,
         };
-        let text = format!("{}\n{}\n", promise(&status), takeover.sentence()).into_bytes();
+        let text = format!("{}\n{}\n", describe(&status), takeover.sentence()).into_bytes();
         let answer = answer.with_fields(json);
         Ok(Answer { text, messages: limits, ..answer })
     }
@@ -117,7 +123,8 @@ impl Begin {
         is_interactive && !common.json && self.outage.is_none() && self.services.is_empty()
     }
 
-    /// MT-07
+    /// Builds the maintenance that the options ask for (MT-07). `present` is the one in force, and
+    /// `is_alone` says that this node needs no network to keep its quorum.
     fn maintenance(
         &self,
         present: Option<Maintenance>,
@@ -128,53 +135,67 @@ impl Begin {
         names.sort();
         names.dedup();
         let until = (clock::wall() + self.length).as_secs() + 1;
-        let extended = present.filter(|_| names.is_empty() && self.outage.is_none());
-        let mut wanted = extended.unwrap_or_else(|| Maintenance {
-            token: None,
-            tolerance: None,
-            until,
-            services: if names.is_empty() { Covered::All } else { Covered::Named(names) },
-            reason: String::new(),
-        });
+
+        // Without `--service` and `--outage`, the command just extends the present maintenance.
+        let mut wanted = match present {
+            Some(present) if names.is_empty() && self.outage.is_none() => present,
+            _ => Maintenance {
+                token: None,
+                tolerance: None,
+                until,
+                services: if names.is_empty() { Covered::All } else { Covered::Named(names) },
+                reason: String::new(),
+            },
+        };
         wanted.until = until;
         if let Some(reason) = &self.reason {
             wanted.reason.clone_from(reason);
         }
+
+        // Work that is not limited to some services may interrupt the network.
         let needs_default =
             wanted.services == Covered::All && wanted.outage().is_none() && !is_alone;
-        match self.outage.or(needs_default.then_some(DEFAULT_OUTAGE)) {
+        match self.outage {
             Some(outage) => wanted.with_outage(outage, level),
+            None if needs_default => wanted.with_outage(DEFAULT_OUTAGE, level),
             None => wanted,
         }
     }
 }
 
-/// A sole member keeps the vote of a witness by itself (W-11), but not that of another device.
+/// Whether this node keeps its quorum during any network outage. That is so if it is the only
+/// member, and the cluster has either no quorum device or a witness. A sole member keeps the vote
+/// of a witness without reaching it (W-11).
 fn needs_no_network(diagnosis: &Diagnosis) -> bool {
     diagnosis.redundancy.members.len() == 1
-        && diagnosis.arbiter.as_ref().is_none_or(|it| it.witness.is_some())
+        && diagnosis.arbiter.as_ref().is_none_or(|device| device.witness.is_some())
 }
 
-/// MT-01
+/// Refuses to begin while a node is being fenced, or a covered service is starting or stopping. The
+/// failover in progress would be slowed down, and nothing would react to a failed start (MT-01).
 fn refuse_unsettled(daemon: &mut Connection, wanted: &Maintenance) -> Result<(), Failure> {
     use ServiceState::{Starting, Stopping, Waiting};
     let mut problems = diagnosis(daemon)?.problems.into_iter();
-    let open = [ProblemCode::FencingOpen, ProblemCode::FencingFailed];
-    if let Some(fencing) = problems.find(|problem| open.contains(&problem.code)) {
+    let fencing_codes = [ProblemCode::FencingOpen, ProblemCode::FencingFailed];
+    if let Some(fencing) = problems.find(|problem| fencing_codes.contains(&problem.code)) {
         return Err(Failure::new(
             format!("A maintenance cannot begin while a node has to be fenced: {}.", fencing.text),
             TRY_LATER,
         ));
     }
-    let mut covered = daemon.services()?.into_iter().filter(|it| wanted.covers(&it.name));
-    if let Some(service) = covered.find(|it| matches!(it.state, Starting | Stopping | Waiting)) {
+
+    let mut covered = daemon.services()?.into_iter().filter(|service| wanted.covers(&service.name));
+    if let Some(service) =
+        covered.find(|service| matches!(service.state, Starting | Stopping | Waiting))
+    {
         let state = ServiceRow::new(&service, &daemon.nodes()?.nodes).sentence();
         return Err(Failure::new(format!("{state}."), TRY_LATER));
     }
     Ok(())
 }
 
-/// MT-02
+/// Waits until the lease of every member is long enough to outlast the outage. The next line of the
+/// operator's script may pull the cable (MT-02).
 fn wait_for_leases(
     daemon: &mut Connection,
     deadline: Deadline,
@@ -185,6 +206,7 @@ fn wait_for_leases(
     if status.unprepared.is_empty() {
         return Ok(status);
     }
+
     let nodes = daemon.nodes()?.nodes;
     let names: Vec<_> = status.unprepared.iter().map(|id| name(*id, &nodes)).collect();
     Err(timed_out(
@@ -193,8 +215,9 @@ fn wait_for_leases(
     ))
 }
 
-/// The default slows every failover down, which most kinds of work do not need (MT-07).
-fn kinds_of_work(default: &Takeover) -> String {
+/// The text that an operator has to confirm who has not said what kind of work is planned. The
+/// default slows every failover down, which most kinds of work do not need (MT-07).
+fn kinds_of_work(default: &FailoverTimes) -> String {
     format!(
         "There are three kinds of planned work:
 
@@ -214,7 +237,7 @@ You have not chosen one, so this prepares for a network outage of up to {}.
     )
 }
 
-fn promise(status: &MaintenanceStatus) -> String {
+fn describe(status: &MaintenanceStatus) -> String {
     let mut lines = vec![format!("The maintenance lasts until {}.", time::local(status.until))];
     if let Some(outage) = status.outage_ms.map(Duration::from_millis) {
         lines.push(format!("Network outages of up to {} are tolerated.", Span(outage)));
@@ -227,32 +250,37 @@ fn promise(status: &MaintenanceStatus) -> String {
     lines.join("\n")
 }
 
-/// What a real death costs.
-struct Takeover {
-    meanwhile: Duration,
+/// How long a failover takes if a machine really fails.
+struct FailoverTimes {
+    during_maintenance: Duration,
     normal: Duration,
+    /// The words to append if the time of a fence agent comes on top.
     agent: &'static str,
 }
 
-impl Takeover {
-    /// `tail`: for how long the leases of an earlier token still run.
-    fn of(parsed: &Parsed, tail: Duration) -> Self {
+impl FailoverTimes {
+    /// `earlier_leases` is the time for which the leases of an earlier, longer timeout are still
+    /// running. A failover has to wait for those too.
+    fn of(parsed: &Parsed, earlier_leases: Duration) -> Self {
         let mut afterwards = parsed.clone();
         afterwards.config.maintenance = None;
-        let [long, normal] = [parsed, &afterwards].map(replacement_time);
-        let long = long + tail.saturating_sub(timing(&parsed.config).token);
-        // Over minutes, the errors of clocks and short stalls add up to seconds.
-        let meanwhile = normal + timing(&parsed.config).lengthened(long.saturating_sub(normal));
-        Self { meanwhile, normal, agent: agent_clause(parsed) }
+        let normal = replacement_time(&afterwards);
+
+        let timing = timing(&parsed.config);
+        let long = replacement_time(parsed) + earlier_leases.saturating_sub(timing.token);
+        // The extra wait gets a margin. Over minutes, clock errors and short stalls add up to
+        // seconds.
+        let during_maintenance = normal + timing.lengthened(long.saturating_sub(normal));
+        Self { during_maintenance, normal, agent: agent_clause(parsed) }
     }
 
     fn sentence(&self) -> String {
-        if self.meanwhile == self.normal {
+        if self.during_maintenance == self.normal {
             return "If a machine fails in the meantime, failover takes the usual time.".to_owned();
         }
         format!(
             "If a machine fails in the meantime, failover takes {} s instead of {:.1} s{}.",
-            self.meanwhile.as_secs_f64().ceil(),
+            self.during_maintenance.as_secs_f64().ceil(),
             self.normal.as_secs_f64(),
             self.agent
         )

@@ -1,4 +1,7 @@
-//! `cman maintenance end`.
+//! `cman maintenance end`: ends the maintenance, and waits until failover is as fast as usual.
+//!
+//! The normal timeouts do not apply at once. The nodes have granted each other long leases during
+//! the maintenance, and these have to run out first.
 
 use super::{POLL_INTERVAL, diagnosis};
 use crate::{
@@ -35,10 +38,12 @@ struct Ended {
 
 impl End {
     pub(crate) fn run(&self, common: &Common, cluster: Cluster) -> Result<Answer, Failure> {
-        let (mut daemon, deadline) = (common.connect_admin()?, Deadline::after(Some(self.timeout)));
+        let mut daemon = common.connect_admin()?;
+        let deadline = Deadline::after(Some(self.timeout));
         let services = Services::new(common, cluster, self.timeout);
         let mut answer = services.end_maintenance(!self.no_wait)?;
-        let mut left = normal_in(&mut daemon)?;
+
+        let mut left = time_until_normal(&mut daemon)?;
         if !self.no_wait && !left.is_zero() {
             common.tell(&format!("{} Waiting.", sentence(left)));
             let progress = Progress::new(common.json);
@@ -48,15 +53,16 @@ impl End {
                 }
                 progress.set_message(sentence(left));
                 deadline.sleep(POLL_INTERVAL);
-                left = normal_in(&mut daemon)?;
+                left = time_until_normal(&mut daemon)?;
             }
         }
+
         answer.text.extend(format!("{}\n", sentence(left)).bytes());
         Ok(answer.with_fields(Ended { normal_in_ms: left.as_millis() }))
     }
 }
 
-fn normal_in(daemon: &mut Connection) -> Result<Duration, Failure> {
+fn time_until_normal(daemon: &mut Connection) -> Result<Duration, Failure> {
     let diagnosis = diagnosis(daemon)?;
     if diagnosis.maintenance.is_some() {
         return Err(Failure::new("Another maintenance has begun.", "See `cman status`."));

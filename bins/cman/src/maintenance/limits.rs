@@ -1,8 +1,9 @@
-//! The exceptions to what `cman maintenance begin` promises.
+//! The caveats that `cman maintenance begin` prints. The command promises that an outage of a
+//! certain length does no harm, but some clusters have exceptions to that.
 
 use super::{diagnosis, waits::slow_failover};
 use crate::{
-    config::{explain::timing, tolerance::pause_limits},
+    config::{failover_times::timing, tolerance::pause_limits},
     locks::job_mark::LockNote,
 };
 use cman_client::{
@@ -15,7 +16,7 @@ use cman_types::Span;
 use cman_verdict::words::listed;
 use core::time::Duration;
 
-/// The group of Pacemaker's controllers.
+/// The process group that Pacemaker's controllers join. If it exists, Pacemaker is running.
 const PACEMAKER_GROUP: &str = "crmd";
 
 const PACEMAKER: &str = "Pacemaker's monitors have their own time limits. To suspend them, run \
@@ -26,7 +27,7 @@ const ALONE: &str = "This node is the only member and does not need the network,
 const WITNESS: &str = "The members need the witness for their quorum, so its storage must stay \
                        reachable during the outage.";
 
-/// A sentence for each limit that this cluster has during the maintenance.
+/// Returns a sentence for each caveat that applies to this cluster.
 pub(super) fn that_apply(
     daemon: &mut Connection,
     config: &Config,
@@ -34,28 +35,50 @@ pub(super) fn that_apply(
 ) -> Result<Vec<String>, Failure> {
     let mut limits = Vec::new();
     let diagnosis = diagnosis(daemon)?;
-    let delayed = diagnosis.problems.iter().filter(|it| it.code == ProblemCode::VoteDelayed);
-    limits.extend(delayed.map(|it| format!("Do not stop any node yet: {}.", it.text)));
+    for problem in &diagnosis.problems {
+        if problem.code == ProblemCode::VoteDelayed {
+            limits.push(format!("Do not stop any node yet: {}.", problem.text));
+        }
+    }
+
+    // An earlier maintenance may have had even longer timeouts, whose leases are still running.
     let earlier_leases = Duration::from_millis(diagnosis.normal_in_ms);
     if earlier_leases > timing(config).token {
         limits.push(slow_failover(earlier_leases));
     }
-    if let Some(whole) = config.maintenance.as_ref().filter(|it| it.services == Covered::All) {
-        limits.extend(whole.outage().is_none().then(|| ALONE.to_owned()));
-        limits.extend(status.needs_witness.then(|| WITNESS.to_owned()));
+
+    if let Some(maintenance) = &config.maintenance
+        && maintenance.services == Covered::All
+    {
+        // Such a maintenance announces an outage by default, unless this node is the only member.
+        if maintenance.outage().is_none() {
+            limits.push(ALONE.to_owned());
+        }
+        if status.needs_witness {
+            limits.push(WITNESS.to_owned());
+        }
     }
+
+    // The remaining caveats apply only if an outage has been announced.
     let Some(outage) = status.outage_ms.map(Duration::from_millis) else { return Ok(limits) };
-    let has_pacemaker = daemon.groups()?.iter().any(|it| it.group.to_string() == PACEMAKER_GROUP);
-    let held = daemon.locks()?.into_iter().filter(|lock| lock.token.is_some());
-    let jobs = held.filter(|lock| LockNote::of(lock).is_job).map(|it| it.terms.name.to_string());
     if diagnosis.redundancy.members.len() == 1 {
         let wait = Span(timing(config).lease);
         limits.push(format!("If this node restarts, it has no quorum for about {wait}."));
     }
-    limits.extend(has_pacemaker.then(|| PACEMAKER.to_owned()));
-    let jobs: Vec<_> = jobs.collect();
-    let jobs =
-        (!jobs.is_empty()).then(|| format!("its `cman run` jobs, currently {}", listed(&jobs)));
-    limits.extend(pause_limits(config, jobs, outage));
+    if daemon.groups()?.iter().any(|entry| entry.group.to_string() == PACEMAKER_GROUP) {
+        limits.push(PACEMAKER.to_owned());
+    }
+    limits.extend(pause_limits(config, describe_jobs(daemon)?, outage));
     Ok(limits)
+}
+
+/// Names the running `cman run` jobs, if there are any. Each of them holds a lock.
+fn describe_jobs(daemon: &mut Connection) -> Result<Option<String>, Failure> {
+    let held = daemon.locks()?.into_iter().filter(|lock| lock.token.is_some());
+    let of_jobs = held.filter(|lock| LockNote::of(lock).is_job);
+    let names: Vec<_> = of_jobs.map(|lock| lock.terms.name.to_string()).collect();
+    if names.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(format!("its `cman run` jobs, currently {}", listed(&names))))
 }

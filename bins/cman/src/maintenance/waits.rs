@@ -1,8 +1,12 @@
-//! What other commands say about the waits that a long token causes (MT-06).
+//! Explains the long waits that a maintenance causes in other commands, so that they do not look
+//! like a hang (MT-06).
+//!
+//! A maintenance can raise the *token timeout*, after which a silent node counts as dead, to many
+//! minutes. The cluster then takes that long to remove a dead node, or to count a new vote.
 
 use super::POLL_INTERVAL;
 use crate::{
-    config::explain::timing,
+    config::failover_times::timing,
     ui::{Common, deadline::Deadline},
 };
 use cman_client::ipc::{
@@ -17,17 +21,19 @@ fn diagnosis(common: &Common) -> Option<Diagnosis> {
     common.connect_if_responsive()?.diagnosis().ok()?
 }
 
-fn is_slow(diagnosis: &Diagnosis) -> bool {
+/// Whether longer timeouts than usual are in force, or still have an effect.
+fn has_long_timeouts(diagnosis: &Diagnosis) -> bool {
     diagnosis.normal_in_ms > 0
-        || diagnosis.maintenance.as_ref().is_some_and(|it| it.outage_ms.is_some())
+        || diagnosis.maintenance.as_ref().is_some_and(|maintenance| maintenance.outage_ms.is_some())
 }
 
+/// What the cluster is waiting for at the moment, if that can take long.
 fn present_wait(common: &Common) -> Option<Problem> {
     let diagnosis = diagnosis(common)?;
-    let is_slow = is_slow(&diagnosis);
+    let has_long_timeouts = has_long_timeouts(&diagnosis);
     diagnosis.problems.into_iter().find(|problem| match problem.code {
         ProblemCode::NodeLate | ProblemCode::VoteDelayed => true,
-        ProblemCode::ViewChangeWaits => is_slow,
+        ProblemCode::ViewChangeWaits => has_long_timeouts,
         _ => false,
     })
 }
@@ -42,28 +48,34 @@ pub(super) fn slow_failover(left: Duration) -> String {
     format!("The earlier, longer timeouts still slow down a failover for {}.", Span(left))
 }
 
-/// The token without a maintenance.
+/// The token timeout that the cluster has when there is no maintenance.
 pub(crate) fn usual_token(common: &Common) -> Result<Duration, Failure> {
     let mut daemon = common.connect_admin()?;
-    if daemon.diagnosis()?.is_some_and(|it| it.maintenance.is_some()) {
+    if daemon.diagnosis()?.is_some_and(|diagnosis| diagnosis.maintenance.is_some()) {
         let config = cman_config::parse("cluster.conf", &daemon.configuration()?)?.config;
         return Ok(timing(&config).usual_token);
     }
     Ok(Duration::from_millis(daemon.status()?.promise.token_ms))
 }
 
-/// Returns whether `condition` holds in time. Each long wait is named once, and the `usual` time
-/// begins anew after it.
+/// Waits until `condition` holds, and returns `false` if that takes too long.
+///
+/// `usual` is the deadline under normal timeouts. While the cluster itself is in a long wait,
+/// `tell` reports that wait once, and the deadline keeps starting over.
 pub(crate) fn until(
     common: &Common,
     usual: Deadline,
     tell: impl Fn(&str),
     mut condition: impl FnMut() -> Result<bool, Failure>,
 ) -> Result<bool, Failure> {
-    let (length, mut deadline, mut named) = (usual.left(), usual, None);
+    let length = usual.left();
+    let mut deadline = usual;
+    let mut last_reported = None;
+
     while !condition()? {
         if let Some(wait) = present_wait(common) {
-            if named.replace(wait.code) != Some(wait.code) {
+            if last_reported != Some(wait.code) {
+                last_reported = Some(wait.code);
                 tell(&format!("Waiting: {}.", wait.text));
             }
             deadline = Deadline::after(length);
@@ -75,13 +87,20 @@ pub(crate) fn until(
     Ok(true)
 }
 
-/// What an operator has to know who has just fenced the node with this name.
+/// A note for an operator who has just fenced the node `name`. Under long timeouts, the node still
+/// counts as a member for a while, so its services do not move yet.
 pub(crate) fn after_fencing(common: &Common, name: &str) -> Option<String> {
-    let Diagnosis { problems, redundancy, .. } = diagnosis(common).filter(is_slow)?;
+    let Diagnosis { problems, redundancy, .. } = diagnosis(common).filter(has_long_timeouts)?;
     let nodes = common.connect_admin().ok()?.nodes().ok()?.nodes;
-    let id = nodes.iter().find(|it| it.name == name && redundancy.members.contains(&it.id))?.id;
-    let late = problems.iter().find(|it| it.code == ProblemCode::NodeLate && it.node == Some(id));
-    let why = late
-        .map_or("the maintenance timeout has to expire first; see `cman status`", |it| &it.text);
+    let member =
+        nodes.iter().find(|node| node.name == name && redundancy.members.contains(&node.id))?;
+
+    let is_about_member = |problem: &&Problem| {
+        problem.code == ProblemCode::NodeLate && problem.node == Some(member.id)
+    };
+    let why = match problems.iter().find(is_about_member) {
+        Some(problem) => &problem.text,
+        None => "the maintenance timeout has to expire first; see `cman status`",
+    };
     Some(format!("No node takes over yet: {why}."))
 }
