@@ -1,4 +1,8 @@
-//! Publishes the notices of this process, and reads those of all nodes.
+//! Exchanges *notices* between the nodes that send alerts. A notice is, for example, a node's offer
+//! to be the sender, or the result of a test.
+//!
+//! Each notice travels as a lock request. The cluster shows all requests to all members in the same
+//! order, and withdraws them when their process or their node dies.
 
 use crate::ui::{Common, output};
 use cman_client::{
@@ -31,16 +35,21 @@ impl Board {
         Ok(self.daemon.locks_below(PREFIX)?)
     }
 
-    /// Makes these the notices of this process. One that stays keeps its place in the order.
+    /// Replaces the notices of this process with `wanted`. A notice that is already published is
+    /// left alone, so that it keeps its place in the order.
     pub(super) fn publish(&mut self, wanted: &[Notice]) -> Result<(), Failure> {
+        // Forget the requests that have ended, so that they are made again if they are still
+        // wanted.
         while let Some(event) = self.session.next_event(Some(Duration::ZERO))? {
             if matches!(event.change, LockChange::Refused(_) | LockChange::Released) {
                 self.published.retain(|(_, request)| *request != event.id);
             }
         }
+
         for (_, request) in self.published.extract_if(.., |(notice, _)| !wanted.contains(notice)) {
             self.session.release(request)?;
         }
+
         for notice in wanted {
             if self.published.iter().all(|(published, _)| published != notice) {
                 let terms = LockMessage::Alert(notice.clone()).encode().map_err(Failure::of)?;

@@ -1,4 +1,8 @@
-//! Runs the alert command (AL-07, AL-10).
+//! Runs the alert command, which is a shell command that the operator has configured (AL-07).
+//!
+//! The command gets the message as data, through standard input, a file and the environment, so the
+//! shell never interprets it. The command itself may contain a password, so errors must not repeat
+//! it (AL-10).
 
 use super::message::Message;
 use crate::{
@@ -19,9 +23,9 @@ use std::{
 
 /// A command that takes longer is killed.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
-/// Further writes to standard error fail.
+/// How much the command may write to standard error. Further writes fail.
 const ERROR_BYTES_MAX: u64 = 1 << 20;
-/// The lines of standard error that explain a failure, from its end.
+/// How many of the last lines of standard error are shown to explain a failure.
 const ERROR_LINES: usize = 3;
 
 /// Sends a message. The error is a clause for operators, without secrets.
@@ -33,6 +37,7 @@ pub(super) fn send(command: &str, message: &Message, timeout: Duration) -> Resul
         Some(status) => format!("the command failed ({status})"),
         None => format!("the command did not finish within {}", Span(timeout)),
     };
+
     let errors = errors.text(&possible_secrets(command));
     let lines: Vec<_> = errors.lines().collect();
     let details = lines[lines.len().saturating_sub(ERROR_LINES)..].join("; ");
@@ -43,20 +48,23 @@ pub(super) fn send(command: &str, message: &Message, timeout: Duration) -> Resul
     })
 }
 
-/// All files are in memory, so that a node with a full disk can still report it.
+/// Returns the exit status, which is `None` after a timeout, and what the command wrote to standard
+/// error. All files are in memory, so that a node with a full disk can still send alerts.
 fn execute(
     command: &str,
     message: &Message,
     timeout: Duration,
 ) -> io::Result<(Option<ExitStatus>, Printed)> {
     let json = file_with(&format!("{}\n", json::value(message)))?;
-    // `mail` leaves a process behind that does the delivery, and a closed pipe could kill that.
+    // Standard error is a file rather than a pipe. `mail` leaves a process behind that does the
+    // delivery, and a closed pipe could kill that process.
     let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
     let mut errors = File::from(memfd_create("errors", flags)?);
     errors.set_len(ERROR_BYTES_MAX)?;
     fcntl_add_seals(&errors, SealFlags::GROW)?;
 
-    // Every user can read the arguments of a process, but not its environment.
+    // The command is passed in the environment, because every user can read the arguments of a
+    // process.
     let mut child = Command::new("/bin/sh")
         .args(["-c", "eval \"unset CMAN_COMMAND; $CMAN_COMMAND\""])
         .env("CMAN_COMMAND", command)
@@ -83,12 +91,17 @@ fn execute(
 /// token. Only the names of the programs are kept, for messages such as "mail: not found".
 fn possible_secrets(command: &str) -> Vec<&str> {
     let arguments = command.split(" | ").flat_map(|stage| {
+        // The first word of a stage is the program, unless it is an assignment or a URL.
         let words = stage.split_whitespace().enumerate();
         words.filter(|(index, word)| *index > 0 || word.contains(['=', ':'])).map(|(_, word)| word)
     });
     let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_".contains(letter);
     let parts = arguments.flat_map(|word| word.split(is_separator).chain([word]));
-    parts.filter(|part| is_worth_hiding(part, false)).chain(secrets_within(command)).collect()
+    let is_known_secret = false;
+    parts
+        .filter(|part| is_worth_hiding(part, is_known_secret))
+        .chain(secrets_within(command))
+        .collect()
 }
 
 #[cfg(test)]
@@ -102,7 +115,8 @@ mod tests {
         send(command, &Message::test(&origin, Health::Warning), timeout)
     }
 
-    /// AL-10
+    /// The cluster's name contains shell syntax, which must arrive unchanged in all three places
+    /// (AL-10).
     #[test]
     fn the_message_reaches_the_command_as_data() {
         let command = r#"read -r first && test "$first $CMAN_HEALTH" = "$CMAN_SUBJECT 1" &&
@@ -110,18 +124,20 @@ mod tests {
         assert_eq!(run(command, COMMAND_TIMEOUT), Ok(()));
     }
 
-    /// AL-10
+    /// The error is shown to operators, so it must not reveal a secret of the command (AL-10).
     #[test]
     fn an_error_names_the_program_but_no_token() {
         let error = run("ls /no/such/hook/T0KEN?x=hush", COMMAND_TIMEOUT).unwrap_err();
         assert!(error.contains("ls: ") && !error.contains("T0KEN") && !error.contains("hush"));
+
         let error = run("true | https://hook.invalid/T0KEN", COMMAND_TIMEOUT).unwrap_err();
         assert!(!error.contains("T0KEN"), "{error}");
+
         let error = run("no-such-mailer root", COMMAND_TIMEOUT).unwrap_err();
         assert!(error.contains("no-such-mailer"), "{error}");
     }
 
-    /// AL-07
+    /// A faulty command must neither block the sender nor fill its memory (AL-07).
     #[test]
     fn a_command_that_hangs_or_floods_fails() {
         let error = run("sleep 600", Duration::from_millis(50)).unwrap_err();

@@ -24,8 +24,8 @@ pub(super) struct StartWatch {
 }
 
 impl StartWatch {
-    /// Does one round of work while no daemon answers. `of_last_daemon` is the sender of a daemon
-    /// that has crashed or hangs, which has to be reported whatever systemd says.
+    /// Does one round of work while no daemon answers. `of_last_daemon` is the sender that was in
+    /// use if a daemon has crashed or hangs. Such a fault is reported whatever systemd says.
     pub(super) fn step(&mut self, common: &Common, of_last_daemon: Option<&mut Sender>) {
         if let Some(sender) = of_last_daemon {
             self.update_reason(common);
@@ -51,7 +51,7 @@ impl StartWatch {
         self.sender.take()
     }
 
-    /// Returns whether the daemon is meant to run.
+    /// Asks systemd why the daemon has not started. Returns whether systemd is trying to start it.
     fn update_reason(&mut self, common: &Common) -> bool {
         let Some(start) = unit::pending_start(common) else {
             self.reason = None;

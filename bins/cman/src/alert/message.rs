@@ -1,4 +1,9 @@
 //! The text and the JSON of an alert.
+//!
+//! An alert has a *headline* with the present health of the cluster, and a *report* of what has
+//! changed since the last alert. The report lists *problems*, such as an absent node, and
+//! *outages*, which are times in which a service was down. An outage is a *failover* if the service
+//! has moved to another node.
 
 use crate::ui::json::Schema;
 use cman_client::ipc::{
@@ -15,9 +20,10 @@ use jiff::Timestamp;
 use serde::{Serialize, Serializer};
 use std::time::Duration;
 
-/// Chat services refuse long messages. The JSON has all entries.
+/// Each section of the text is cut after this many lines, because chat services refuse long
+/// messages. The JSON has all entries.
 const SECTION_LINES_MAX: usize = 12;
-/// How much of a cause or a problem a subject has.
+/// The text of a cause or a problem is cut to this length in the subject.
 const SUBJECT_DETAIL_CHARS: usize = 120;
 
 /// Where a message comes from.
@@ -29,13 +35,13 @@ pub(super) struct Origin {
     pub(super) nodes: Vec<NodeStatus>,
 }
 
-/// The verdict at the time of a message.
+/// The state of the cluster at the time of a message.
 #[derive(Debug)]
 pub(super) struct Headline {
     pub(super) health: Health,
     pub(super) title: &'static str,
     pub(super) explanation: String,
-    /// These have the last lines that failed units have logged.
+    /// The state of each service, which includes the last log lines of its failed units.
     pub(super) services: Vec<ServiceForecast>,
 }
 
@@ -133,6 +139,7 @@ impl Message {
             service: problem.service.clone(),
             text: problem.text.clone(),
         };
+
         let failover = |outage: &ServiceOutage| {
             let (from, to) = outage.failover()?;
             Some(FailoverJson {
@@ -144,6 +151,7 @@ impl Message {
                 cause: outage.cause.clone(),
             })
         };
+
         let outage = |outage: &ServiceOutage| OutageJson {
             service: outage.service.clone(),
             number: outage.number,
@@ -151,7 +159,9 @@ impl Message {
             outage_ms: outage.length().unwrap_or_default().as_millis(),
             cause: outage.cause.clone(),
         };
-        let (subject, body) = (subject(headline, report, nodes), body(headline, report, nodes));
+
+        let subject = subject(headline, report, nodes);
+        let body = body(headline, report, nodes);
         Self {
             problems: report.problems.iter().map(problem).collect(),
             failovers: report.outages.iter().filter_map(failover).collect(),
@@ -164,19 +174,25 @@ impl Message {
 /// Says what has happened, and whether it is over, for those who read nothing else.
 fn subject(headline: &Headline, report: &Report, nodes: &[NodeStatus]) -> String {
     let Headline { health, title, explanation, .. } = headline;
-    // Good news from before must not lead a message about an outage.
-    if let Some(last) = report.outages.last().filter(|_| *health != Health::Critical) {
+    // An outage that has ended leads the subject, unless the cluster is in a critical state now.
+    // Good news would be misleading then.
+    if *health != Health::Critical
+        && let Some(last) = report.outages.last()
+    {
         let outages = describe_outages(&report.outages, nodes);
         return format!("{title}: {outages}: {}. {explanation}", shortened(&last.cause));
     }
-    // The explanation covers these.
+
+    // Otherwise one problem is named. The explanation already mentions absent nodes and lost
+    // quorum.
     let is_detail = |entry: &&Entry| match entry.change {
         Change::New | Change::Open => {
             !matches!(entry.problem.code, ProblemCode::NodeAbsent | ProblemCode::NoQuorum)
         }
         Change::Resolved | Change::Passed => *health != Health::Critical,
     };
-    // An overlap comes first, because its data can be saved only if somebody acts soon.
+    // An overlap, in which a service ran on two nodes, has priority. Its data can be saved only if
+    // somebody acts soon.
     let details = report.problems.iter().filter(is_detail);
     let detail = details
         .min_by_key(|entry| entry.problem.code != ProblemCode::ServiceOverlap)
@@ -200,6 +216,7 @@ fn describe_outages(outages: &[ServiceOutage], nodes: &[NodeStatus]) -> String {
         let longest = Span(lengths().max().unwrap_or_default());
         return format!("{} were down for up to {longest}", listed(&services));
     };
+
     let length = match outages.len() {
         1 => format!("for {}", Span(lengths().sum())),
         count => format!("{count} times, for {} in all", Span(lengths().sum())),
@@ -222,6 +239,7 @@ const fn label(change: Change) -> &'static str {
 }
 
 fn body(headline: &Headline, report: &Report, nodes: &[NodeStatus]) -> String {
+    // Consecutive outages of one service with the same cause share a line.
     let series = report.outages.chunk_by(|a, b| a.service == b.service && a.cause == b.cause);
     let outages = series.filter_map(|series| {
         let last = series.last()?;
@@ -229,17 +247,21 @@ fn body(headline: &Headline, report: &Report, nodes: &[NodeStatus]) -> String {
         Some(format!("{}: {} (until {end})", describe_outages(series, nodes), last.cause))
     });
     let mut text = section("Outage:", outages.collect());
-    // The record has the length of an outage. The time for which the sender saw it is shorter.
+
+    // A service that was down appears both as an outage and as a problem that has ended. The
+    // problem is left out, because only the outage has the true length.
     let is_recorded = |Entry { change, problem, .. }: &Entry| {
         problem.code == ProblemCode::ServiceDown
             && matches!(change, Change::Resolved | Change::Passed)
-            && report.outages.iter().any(|it| problem.service.as_ref() == Some(&it.service))
+            && report.outages.iter().any(|outage| problem.service.as_ref() == Some(&outage.service))
     };
     for change in [Change::New, Change::Open, Change::Resolved, Change::Passed] {
-        let entries = report.problems.iter().filter(|it| it.change == change && !is_recorded(it));
+        let entries =
+            report.problems.iter().filter(|entry| entry.change == change && !is_recorded(entry));
         text += &section(label(change), entries.map(|entry| line(entry, nodes)).collect());
     }
     text += &section("Log:", log_lines(headline, report, nodes));
+
     let advice = match report.outages.first() {
         Some(outage) => {
             format!("For details, run `cman status` and `cman why {}`.", outage.service)
@@ -254,9 +276,12 @@ fn body(headline: &Headline, report: &Report, nodes: &[NodeStatus]) -> String {
 fn log_lines(headline: &Headline, report: &Report, nodes: &[NodeStatus]) -> Vec<String> {
     let is_named = |service: &&ServiceForecast| {
         report.outages.iter().any(|outage| outage.service == service.name)
-            || report.problems.iter().any(|it| it.problem.service.as_ref() == Some(&service.name))
+            || report
+                .problems
+                .iter()
+                .any(|entry| entry.problem.service.as_ref() == Some(&service.name))
     };
-    let failures = headline.services.iter().filter(is_named).flat_map(|it| &it.failures);
+    let failures = headline.services.iter().filter(is_named).flat_map(|service| &service.failures);
     failures
         .flat_map(|failure| {
             failure.log.iter().map(|line| format!("{}: {line}", name(failure.node, nodes)))
@@ -272,23 +297,24 @@ fn section(label: &str, mut lines: Vec<String>) -> String {
     lines.iter().map(|line| format!("{label:<10}{line}\n")).collect()
 }
 
+/// Describes a problem. A `Resolved` problem has ended after an alert announced it. A `Passed`
+/// problem has come and gone since the last alert.
 fn line(Entry { change, problem, lasted }: &Entry, nodes: &[NodeStatus]) -> String {
     let lasted = Span(Duration::from_secs(lasted.as_secs().max(1)));
     match change {
         Change::New => problem.text.clone(),
         Change::Open => format!("{} (noticed {lasted} ago)", problem.text),
-        // The record of an outage has its true length.
-        _ if problem.code == ProblemCode::ServiceDown => noun(problem, nodes),
-        // The text would repeat advice that is out of date, and may be dangerous by now. The
-        // problem may have begun before this node became the sender.
+        // No duration is given, because the sender may have seen only a part of the outage.
+        _ if problem.code == ProblemCode::ServiceDown => name_of_ended_problem(problem, nodes),
+        // The problem's own text has advice that is out of date, and may be dangerous by now. It
+        // says "at least", because the problem may have begun before this node became the sender.
         Change::Resolved | Change::Passed => {
-            format!("{}, after at least {lasted}", noun(problem, nodes))
+            format!("{}, after at least {lasted}", name_of_ended_problem(problem, nodes))
         }
     }
 }
 
-/// Names a problem that is over.
-fn noun(problem: &Problem, nodes: &[NodeStatus]) -> String {
+fn name_of_ended_problem(problem: &Problem, nodes: &[NodeStatus]) -> String {
     let node = problem.node.map(|node| name(node, nodes));
     match (problem.code, node, &problem.service) {
         (ProblemCode::NodeAbsent, Some(node), _) => format!("the absence of {node}"),

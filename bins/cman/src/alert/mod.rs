@@ -1,4 +1,5 @@
-//! Tells the operator about failures. The rules are in [`cman_verdict::alerts`].
+//! Tells the operator about failures, by running the alert command of the configuration. The rules
+//! for what is sent when, and by which node, are in [`cman_verdict::alerts`].
 //!
 //! | module | content |
 //! |---|---|

@@ -1,4 +1,9 @@
-//! Feeds the schedule with verdicts, sends what is due, and answers tests.
+//! Sends the alerts of this node, and answers `cman alert test`.
+//!
+//! Every node offers to send alerts, by publishing a notice on the [`Board`]. The node with the
+//! oldest offer is the sender, and the others stand by, unless they have no quorum. The sender
+//! passes the cluster's problems and outages to a [`Schedule`], which decides when a message is
+//! due.
 
 use super::{
     board::Board,
@@ -33,10 +38,11 @@ use std::{
 /// After a failure of the command, the other nodes get this long to try (AL-07).
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
-/// The part that this node plays in sending alerts.
+/// The state of alerting on this node.
 pub(super) struct Sender {
     config: AlertConfig,
     schedule: Schedule,
+    /// The nodes that were added recently, and whose absence is no failure.
     newcomers: Newcomers,
     origin: Origin,
     /// When and why the last run of the command failed; `None` after a success.
@@ -67,7 +73,8 @@ impl Sender {
         node.clone_into(&mut self.origin.node);
     }
 
-    /// Does one round of work. `config_version` is the version that its settings come from.
+    /// Does one round of work. `config_version` is the version of the configuration from which the
+    /// alert command comes.
     pub(super) fn step(&mut self, board: &mut Board, config_version: u64) -> Result<(), Failure> {
         let status = board.daemon.status()?;
         self.origin.cluster = status.cluster;
@@ -81,8 +88,10 @@ impl Sender {
             self.schedule.stand_by(clock::now());
             return Ok(());
         }
+
         let headline = self.observe(&mut board.daemon)?;
-        // The next sender must not repeat them (AL-08).
+        // Outages are marked as reported in the cluster, so that the next sender does not repeat
+        // them (AL-08).
         for outage in self.send_if_due(&headline) {
             board.daemon.mark_reported(&outage)?;
         }
@@ -101,10 +110,12 @@ impl Sender {
                 format!("{node} cannot run services, because its daemon is not running or hangs")
             }
         };
+
         let problem = Problem::new(ProblemCode::NoQuorum, text)
             .advising(&format!(". On {node}, run"), "systemctl status cman");
         self.schedule.on_verdict(clock::now(), &[problem], &PlannedWork::default());
         self.schedule.on_outages(&[]);
+
         let explanation = format!("cman is not working on {node}. Other nodes may be fine.");
         self.send_if_due(&Headline {
             health: Health::Critical,
@@ -114,30 +125,37 @@ impl Sender {
         });
     }
 
+    /// Passes the present problems and outages to the schedule, and returns the headline for a
+    /// message.
     fn observe(&mut self, daemon: &mut Connection) -> Result<Headline, Failure> {
         let overview = Overview::read(daemon)?;
         let fencing = daemon.fencing_status()?;
+
+        // A node that has left cleanly, or that has yet to join, is absent on purpose.
         let left = fencing.with(Standing::Left).map(|left| left.node);
         let newcomers = self.newcomers.among(&overview.nodes);
         let work = PlannedWork::of(&overview.facts(), left.chain(newcomers));
+
         let verdict = overview.verdict();
         let problems: Vec<_> =
             verdict.problems.iter().map(|finding| finding.problem.clone()).collect();
         self.schedule.on_verdict(clock::now(), &problems, &work);
-        // A node that is cut off would only repeat what the sender has reported.
+
+        // A node without quorum reports no outages, because the sender among the other nodes does
+        // that.
         let is_quorate = overview.status.quorum.quorate;
         self.schedule.on_outages(if is_quorate { &overview.outages } else { &[] });
+
         self.origin.nodes.clone_from(&overview.nodes);
-        let (title, explanation) = (verdict.title(), verdict.explanation());
         Ok(Headline {
             health: verdict.health,
-            title,
-            explanation,
+            title: verdict.title(),
+            explanation: verdict.explanation(),
             services: overview.forecast.services.clone(),
         })
     }
 
-    /// Returns the outages that a message has reported.
+    /// Sends a message if one is due, and returns the outages that it has reported.
     fn send_if_due(&mut self, headline: &Headline) -> Vec<ServiceOutage> {
         if let Some(report) = self.schedule.poll(clock::now())
             && !self.has_just_failed()
@@ -162,6 +180,7 @@ impl Sender {
         });
         let open: BTreeSet<_> = answerable.collect();
         self.tests.retain(|id, _| open.contains(id));
+
         if self.tests.len() < open.len() {
             let health = Overview::read(daemon)?.verdict().health;
             let outcome = self.send(&Message::test(&self.origin, health));
@@ -186,6 +205,8 @@ impl Sender {
         self.failure.as_ref().is_some_and(|(at, _)| clock::now().since(*at) < RETRY_PAUSE)
     }
 
+    /// What this node has to publish. It withdraws its offer for a while after a failure, so that
+    /// another node takes over.
     fn notices(&self) -> Vec<Notice> {
         let mut notices = Vec::new();
         if !self.has_just_failed() {

@@ -1,4 +1,8 @@
-//! `cman alert test`: lets every member send a test message (AL-09).
+//! `cman alert test`: lets every member send a test message, because any of them may have to send
+//! the real alerts (AL-09).
+//!
+//! The command publishes a request on the [`Board`], where the nodes exchange notices. The *sender*
+//! on each member runs the alert command, and publishes the outcome there.
 
 use super::{board::Board, configuration, delivery::COMMAND_TIMEOUT};
 use crate::ui::{Answer, Common, json::Schema, progress::Progress};

@@ -1,4 +1,5 @@
-//! Follows the daemon and its configuration, and drives the sender.
+//! The thread that sends alerts. It keeps a connection to the daemon, creates a [`Sender`] while
+//! the configuration has an alert command, and lets it work at regular intervals.
 
 use super::{board::Board, configuration, failed_start::StartWatch, sender::Sender};
 use crate::ui::{Common, output};
@@ -12,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The time between two verdicts, and between two attempts to reach the daemon.
+/// The time between two rounds of the sender, and between two attempts to reach the daemon.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Why a wait for the daemon's events has ended.
@@ -31,7 +32,8 @@ pub(crate) fn run(common: &Common) {
     let mut logged = String::new();
     loop {
         match follow(common, &mut sender, &mut start_watch) {
-            // The other nodes report a node that stays away (AL-05).
+            // A clean stop is no fault. If the node stays away, the other nodes report that
+            // (AL-05).
             Ok(()) => sender = None,
             Err(failure) => {
                 if !failure.is_not_running && failure.sentence != logged {
@@ -56,7 +58,8 @@ fn follow(
         *sender = Some(of_failed_start);
     }
     serve(common, &mut events, sender).or_else(|failure| {
-        // A request also fails if the daemon is just leaving. Its last event shows that.
+        // A request also fails if the daemon is in the middle of a clean stop. Its remaining events
+        // show whether that is the case.
         loop {
             match wait(&mut events, Some(INTERVAL)) {
                 Ok(Wakeup::Left) => return Ok(()),
@@ -67,6 +70,8 @@ fn follow(
     })
 }
 
+/// Drives the sender, and replaces it when its settings change. Returns when the node has left the
+/// cluster.
 fn serve(common: &Common, events: &mut Events, sender: &mut Option<Sender>) -> Result<(), Failure> {
     let mut board = None;
     loop {
@@ -79,12 +84,14 @@ fn serve(common: &Common, events: &mut Events, sender: &mut Option<Sender>) -> R
         } else if board.is_none() {
             board = Some(Board::open(common)?);
         }
+
         loop {
             if let Some((sender, board)) = sender.as_mut().zip(board.as_mut()) {
                 sender.step(board, config.config_version)?;
             }
             // Without an alert, only a new configuration gives this thread any work.
-            match wait(events, sender.is_some().then_some(INTERVAL))? {
+            let timeout = if sender.is_some() { Some(INTERVAL) } else { None };
+            match wait(events, timeout)? {
                 Wakeup::Timeout => {}
                 Wakeup::Reconfigured => break,
                 Wakeup::Left => return Ok(()),

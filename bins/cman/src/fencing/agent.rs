@@ -1,4 +1,8 @@
-//! Runs fence agents: options as `key=value` lines on standard input, exit status 0 is success.
+//! Runs a *fence agent*, which is the program that controls a fence device such as a power switch.
+//!
+//! An agent reads its options as `key=value` lines from standard input, and exits with status 0 on
+//! success. It is ended early, together with the processes that it has started, if it exceeds its
+//! time limit, if this program gets a signal, or if its [`Supervisor`] no longer allows it to run.
 
 use crate::fencing::{
     printed::{OUTPUT_BYTES_MAX, Printed},
@@ -29,10 +33,10 @@ const AGENT_DIRS: &str = ":/usr/sbin:/sbin";
 /// How long an agent may take to end on request, before it is killed.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often the supervisor is asked during a delay, and while an agent runs.
+/// How often the supervisor is asked while an agent runs, or while a fencing waits to start one.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Beginnings of the variables that callers set for this program only. With those of Pacemaker, the
-/// standard agents switch their own time limits off.
+/// The prefixes of environment variables that are meant for this program, and that agents must not
+/// inherit. If the standard agents see Pacemaker's variables, they disable their own time limits.
 const CALLER_VARIABLES: [&str; 5] = ["PCMK_", "OCF_", "HA_", "CRM_", "NOTIFY_SOCKET"];
 
 /// When a supervisor is asked.
@@ -44,17 +48,18 @@ pub(crate) enum Moment {
     During,
 }
 
-/// Decides whether agents may act.
+/// Decides whether an agent may start or continue. A fencing takes seconds, and its reason can
+/// disappear in that time, for example because the node rejoins.
 pub(crate) trait Supervisor {
-    /// The error is the reason why they may not, as a clause.
+    /// Returns an error if the agent must not run. Its text is a clause that can follow "because".
     fn check(&mut self, moment: Moment) -> Result<(), String>;
 
-    /// Whether the node is fenced only because it is absent.
+    /// Whether the reason for the fencing is that the node is not a member of the cluster.
     fn is_victim_absent(&self) -> bool {
         false
     }
 
-    /// Whether the agent runs on after a signal, and after the end of the calling program.
+    /// Whether the agent keeps running even after a signal, or after the calling program has ended.
     fn must_finish(&self) -> bool {
         false
     }
@@ -67,18 +72,18 @@ impl<F: FnMut(Moment) -> Result<(), String>> Supervisor for F {
 }
 
 /// The supervisor that allows everything.
-pub(crate) const fn always(_: Moment) -> Result<(), String> {
+pub(crate) const fn allow_always(_: Moment) -> Result<(), String> {
     Ok(())
 }
 
 /// How an agent ended.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// By itself.
+    /// It exited by itself.
     Ended(ExitStatus),
     /// It took longer than this, and was ended.
     TimedOut(Duration),
-    /// A signal ended this program, which ended the agent.
+    /// This program got a signal, and has ended the agent.
     Interrupted,
     /// The supervisor has ended it, for this reason.
     Revoked(String),
@@ -112,7 +117,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// A run of an agent.
+/// The description of one run of an agent.
 #[derive(Debug)]
 pub(crate) struct Run<'a> {
     pub(crate) program: &'a str,
@@ -122,102 +127,126 @@ pub(crate) struct Run<'a> {
     pub(crate) input: &'a str,
     /// Whether what it writes to standard error is part of its output.
     pub(crate) with_errors: bool,
+    /// How long the agent may take.
     pub(crate) limit: Duration,
+}
+
+struct RunningAgent {
+    group: ProcessGroup,
+    child: Child,
+    output: PipeReader,
 }
 
 impl Run<'_> {
     /// Runs the agent to its end, and returns what it printed.
     pub(crate) fn execute(&self, signals: &Signals) -> (Outcome, Printed) {
-        self.execute_within(Some(signals), &mut always, || self.limit)
+        self.execute_supervised(Some(signals), &mut allow_always, || self.limit)
     }
 
-    /// The same for an agent that may need longer than the limit: `longer` returns another one.
-    /// Without `signals`, no signal ends it.
-    pub(crate) fn execute_within(
+    /// Like [`Self::execute`], but ends the agent if `supervisor` objects. If `signals` is `None`,
+    /// signals do not end the agent.
+    ///
+    /// When the time limit is reached, `extended_limit` is called once, and may return a higher
+    /// limit.
+    pub(crate) fn execute_supervised(
         &self,
         signals: Option<&Signals>,
         supervisor: &mut dyn Supervisor,
-        longer: impl FnOnce() -> Duration,
+        extended_limit: impl FnOnce() -> Duration,
     ) -> (Outcome, Printed) {
         let mut printed = Printed::default();
         if let Err(why) = supervisor.check(Moment::Before) {
             return (Outcome::Revoked(why), printed);
         }
         let outcome = match self.start() {
-            Ok(started) => self.watch(started, signals, supervisor, longer, &mut printed),
+            Ok(started) => self.watch(started, signals, supervisor, extended_limit, &mut printed),
             Err(error) => Err(error),
         };
         (outcome.unwrap_or_else(Outcome::NotStarted), printed)
     }
 
-    fn start(&self) -> io::Result<(ProcessGroup, Child, PipeReader)> {
+    fn start(&self) -> io::Result<RunningAgent> {
         let (reader, writer) = io::pipe()?;
         ioctl_fionbio(&reader, true)?;
         let errors = if self.with_errors { writer.try_clone()?.into() } else { Stdio::null() };
+
         let mut command = Command::new(self.program);
         command
             .args(self.arguments)
             .env("PATH", search_path())
             .envs(self.variables.iter().copied());
         for (name, _) in std::env::vars_os() {
-            if CALLER_VARIABLES.iter().any(|start| name.to_string_lossy().starts_with(start)) {
+            if CALLER_VARIABLES.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
                 command.env_remove(name);
             }
         }
-        let ((stdin, mut feed), input) = (io::pipe()?, self.input.to_owned());
-        // Writing blocks while the agent does not read, and it need not read at all. The thread
-        // starts first, because an agent must not run without its options.
+
+        let (stdin, mut feed) = io::pipe()?;
+        let input = self.input.to_owned();
+        // Writing blocks if the agent does not read, so a thread does it. The thread is started
+        // first, because that can fail, and an agent must not run without its options.
         thread::Builder::new().spawn(move || feed.write_all(input.as_bytes()))?;
         command.stdin(stdin).stdout(writer).stderr(errors);
-        // Processes that the agent starts end with it.
+
+        // With a group of its own, the agent can be ended together with the processes that it
+        // starts.
         let group = ProcessGroup::new()?;
         let child = group.spawn(&mut command)?;
-        Ok((group, child, reader))
+        Ok(RunningAgent { group, child, output: reader })
     }
 
-    /// Reads the output until the agent ends or has to be ended. Processes that it started may
-    /// still hold the pipe, so the end of the output is not awaited.
+    /// Reads the output until the agent ends or has to be ended. This does not wait for the end of
+    /// the output, because processes that the agent has started may keep the pipe open.
     fn watch(
         &self,
-        (group, mut child, mut output): (ProcessGroup, Child, PipeReader),
+        RunningAgent { group, mut child, mut output }: RunningAgent,
         signals: Option<&Signals>,
         supervisor: &mut dyn Supervisor,
-        longer: impl FnOnce() -> Duration,
+        extended_limit: impl FnOnce() -> Duration,
         printed: &mut Printed,
     ) -> io::Result<Outcome> {
-        let pid = Pid::from_child(&child);
-        let ended = pidfd_open(pid, PidfdFlags::empty())?;
-        let (start, mut limit, mut longer) = (Instant::now(), self.limit, Some(longer));
-        let (mut is_open, mut next_check) = (true, start + CHECK_INTERVAL);
-        let signals = signals.map_or(ended.as_fd(), AsFd::as_fd);
+        // This descriptor becomes readable when the agent exits. It also takes the place of any
+        // descriptor that must not be polled, because `wait_for` needs a fixed number of them.
+        let exit_fd = pidfd_open(Pid::from_child(&child), PidfdFlags::empty())?;
+        let signal_fd = signals.map_or(exit_fd.as_fd(), AsFd::as_fd);
+
+        let start = Instant::now();
+        let mut next_check = start + CHECK_INTERVAL;
+        let mut limit = self.limit;
+        let mut extended_limit = Some(extended_limit);
+        let mut is_output_open = true;
         let outcome = loop {
-            // A closed pipe is always readable.
-            let source = if is_open { output.as_fd() } else { ended.as_fd() };
-            let [has_ended, _, interrupted] =
-                wait_for([ended.as_fd(), source, signals], next_check)?;
-            is_open = is_open && read_available(&mut output, printed)?;
-            if has_ended || interrupted && child.try_wait()?.is_some() {
+            // A closed pipe is always readable, so polling it would make this loop spin.
+            let output_fd = if is_output_open { output.as_fd() } else { exit_fd.as_fd() };
+            let [has_exited, _, interrupted] =
+                wait_for([exit_fd.as_fd(), output_fd, signal_fd], next_check)?;
+            is_output_open = is_output_open && read_available(&mut output, printed)?;
+
+            if has_exited || (interrupted && child.try_wait()?.is_some()) {
                 return Ok(Outcome::Ended(child.wait()?));
             }
             if interrupted {
                 break Outcome::Interrupted;
             }
+
             if Instant::now() >= next_check {
                 if let Err(why) = supervisor.check(Moment::During) {
-                    // An agent that is asked to end could still switch the node off.
+                    // After a mere SIGTERM, the agent could still switch the node off.
                     group.signal(Signal::KILL);
                     break Outcome::Revoked(why);
                 }
                 next_check = Instant::now() + CHECK_INTERVAL;
             }
+
             if start.elapsed() >= limit {
-                match longer.take().map(|longer| longer()) {
-                    Some(longer) if longer > limit => limit = longer,
+                match extended_limit.take().map(|compute| compute()) {
+                    Some(extended) if extended > limit => limit = extended,
                     _ => break Outcome::TimedOut(limit),
                 }
             }
         };
-        end_group(&mut child, &group, &ended)?;
+
+        end_group(&mut child, &group, &exit_fd)?;
         read_available(&mut output, printed)?;
         Ok(outcome)
     }
@@ -255,26 +284,26 @@ pub(crate) fn file_version(agent: &str) -> Option<FileVersion> {
     Some(FileVersion { inode: file.ino(), changed: (file.ctime(), file.ctime_nsec()) })
 }
 
-/// The program with this name or path.
+/// Finds the program with this name or path.
 pub(crate) fn path_of(agent: &str) -> Option<PathBuf> {
-    // A path replaces the directory.
+    // If `agent` is an absolute path, `join` ignores the directory.
     let is_program = |path: &PathBuf| path.is_file() && access(path, Access::EXEC_OK).is_ok();
     std::env::split_paths(&search_path()).map(|directory| directory.join(agent)).find(is_program)
 }
 
-/// Whether the file of an agent shows that it knows `-o metadata`. A script that ignores its
+/// Whether the file of an agent shows that it supports `-o metadata`. A script that ignores its
 /// arguments may fence a node whenever it runs, so it must not run for a routine check.
 pub(crate) fn knows_metadata(agent: &str) -> bool {
     let content = path_of(agent).and_then(|path| fs::read(path).ok()).unwrap_or_default();
     let content = String::from_utf8_lossy(&content);
-    // The standard agents have it from their library.
+    // The standard agents get this action from the Python library `fencing`, which they import.
     ["metadata", "<resource-agent", "from fencing"].iter().any(|sign| content.contains(sign))
 }
 
-/// Reads what is there. Returns whether more may come.
+/// Reads the output that is available without blocking. Returns whether the pipe is still open.
 fn read_available(output: &mut PipeReader, printed: &mut Printed) -> io::Result<bool> {
     let mut bytes = [0; 4096];
-    // An agent that prints without end must not keep us from looking at the time.
+    // The loop is limited, so that an agent that prints without end cannot outlast its time limit.
     for _ in 0..OUTPUT_BYTES_MAX / bytes.len() {
         match output.read(&mut bytes) {
             Ok(0) => return Ok(false),
@@ -288,12 +317,13 @@ fn read_available(output: &mut PipeReader, printed: &mut Printed) -> io::Result<
 }
 
 /// Ends an agent and everything that it started.
-fn end_group(child: &mut Child, group: &ProcessGroup, ended: &OwnedFd) -> io::Result<()> {
+fn end_group(child: &mut Child, group: &ProcessGroup, exit_fd: &OwnedFd) -> io::Result<()> {
     group.signal(Signal::TERM);
-    let [_has_ended] = wait_for([ended.as_fd()], Instant::now() + END_TIMEOUT)?;
+    let [_has_ended] = wait_for([exit_fd.as_fd()], Instant::now() + END_TIMEOUT)?;
     group.signal(Signal::KILL);
-    let [has_ended] = wait_for([ended.as_fd()], Instant::now() + END_TIMEOUT)?;
-    // A process that waits for a dead disk ends when it can.
+    let [has_ended] = wait_for([exit_fd.as_fd()], Instant::now() + END_TIMEOUT)?;
+    // Even SIGKILL does not end a process that hangs on a dead disk, so such a process is left
+    // behind.
     if has_ended {
         child.wait()?;
     }
@@ -321,18 +351,23 @@ mod tests {
     const LONG: Duration = Duration::from_secs(60);
 
     #[test]
-    fn an_agent_reads_its_options_and_its_status_counts() {
+    fn an_agent_reads_its_options_and_its_output_is_kept() {
         let (outcome, text) = run("cat; echo problem >&2", "port=1\naction=off\n", LONG);
         assert!(outcome.is_success(), "{outcome}");
         assert_eq!(text, "port=1\naction=off\nproblem");
+    }
+
+    #[test]
+    fn the_outcome_says_how_an_agent_has_failed() {
         let (outcome, _) = run("exit 3", "", LONG);
         assert_eq!((outcome.is_success(), outcome.to_string()), (false, "exit status 3".into()));
+
         let (outcome, _) = run("kill -9 $$", "", LONG);
         assert_eq!(outcome.to_string(), "killed by signal 9");
     }
 
     #[test]
-    fn options_need_not_be_read() {
+    fn an_agent_need_not_read_its_options() {
         let (outcome, _) = run("exit 0", &"x=1\n".repeat(100_000), LONG);
         assert!(outcome.is_success(), "{outcome}");
     }
@@ -346,7 +381,8 @@ mod tests {
         assert!(start.elapsed() < Duration::from_secs(30));
         let (begin, child) = text.split_once('\n').unwrap();
         assert_eq!(begin, "begin");
-        // It is killed, and gone as soon as it runs again.
+
+        // The child has been sent SIGKILL, but may need a moment to die.
         let is_gone = || {
             let stat = fs::read_to_string(format!("/proc/{child}/stat")).unwrap_or_default();
             stat.is_empty() || stat.contains(") Z ")
@@ -369,7 +405,7 @@ mod tests {
             limit: Duration::from_millis(50),
         };
         let (outcome, _) =
-            run.execute_within(Some(&Signals::catch().unwrap()), &mut always, || LONG);
+            run.execute_supervised(Some(&Signals::catch().unwrap()), &mut allow_always, || LONG);
         assert!(outcome.is_success(), "{outcome}");
     }
 
@@ -383,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn output_without_end_does_not_stop_the_clock() {
+    fn an_agent_that_prints_without_end_times_out() {
         let (outcome, text) = run("while :; do echo line; done", "", Duration::from_millis(300));
         assert!(matches!(outcome, Outcome::TimedOut(_)), "{outcome}");
         assert!(text.ends_with("line") && text.len() < OUTPUT_BYTES_MAX);

@@ -1,4 +1,8 @@
-//! Runs an agent for a device, and reports it. All requests use this.
+//! Runs the agent of a configured fence device, and adds the result to a report.
+//!
+//! This module prepares the input of the agent, chooses its time limit, and hides secrets in its
+//! output. Fencing, unfencing and status queries all use it, and add their own methods to
+//! [`AgentRunner`] in their modules.
 
 use crate::{
     fencing::{
@@ -33,6 +37,9 @@ use std::{
 /// seconds just to start.
 const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(40);
 
+/// The exit status with which the action `status` reports that the node is off.
+pub(crate) const STATUS_OFF: i32 = 2;
+
 /// Runs the fence agents for one node, and collects their results in a report.
 #[derive(Debug)]
 pub(crate) struct AgentRunner<'a> {
@@ -40,13 +47,14 @@ pub(crate) struct AgentRunner<'a> {
     pub(crate) target: &'a Target,
     pub(crate) signals: &'a Signals,
     pub(crate) messages: &'a Messages,
-    /// The process that has started this one as its agent, and waits for the result.
+    /// The id of the parent process, if this program itself runs as a fence agent of Pacemaker or
+    /// of `dlm_controld`.
     pub(crate) caller: Option<u32>,
     pub(crate) report: Report,
 }
 
 impl AgentRunner<'_> {
-    /// Adds a step to the report, and does not run it.
+    /// Adds a step to the report of a dry run.
     pub(crate) fn plan(&mut self, step: StepReport) {
         if !is_installed(&step.agent) {
             self.warn(missing(&step.agent));
@@ -55,7 +63,7 @@ impl AgentRunner<'_> {
         self.report.steps.push(step);
     }
 
-    /// The devices of a method; `None`, and reported, if it cannot be used.
+    /// The devices of a method. If the method cannot be used, this warns and returns `None`.
     pub(crate) fn devices<'m>(&mut self, method: &'m FenceMethod) -> Option<&'m [FenceDevice]> {
         let name = &method.name;
         let warn = |reason| self.warn(format!("Method {name} cannot be used: {reason}."));
@@ -70,17 +78,21 @@ impl AgentRunner<'_> {
         supervisor: &mut dyn Supervisor,
     ) -> Outcome {
         let mut variables = vec![(RUN_DIR_ENV, self.request.run_dir.as_os_str())];
-        variables.extend(supervisor.is_victim_absent().then_some((ONLY_ABSENT_ENV, "1".as_ref())));
-        let (local, problem) = match options_file::read(device) {
-            Ok(local) => (local, None),
-            Err(problem) => (Vec::new(), Some(problem)),
+        if supervisor.is_victim_absent() {
+            variables.push((ONLY_ABSENT_ENV, "1".as_ref()));
+        }
+
+        let (file_options, file_error) = match options_file::read(device) {
+            Ok(options) => (options, None),
+            Err(error) => (Vec::new(), Some(error)),
         };
         if let Some(warning) = options_file::exposure(device)
             && !self.report.warnings.contains(&warning)
         {
             self.warn(warning);
         }
-        let input = input(device, &local, &self.target.node.name, step.action.as_deref());
+
+        let input = input(device, &file_options, &self.target.node.name, step.action.as_deref());
         let run = Run {
             program: device.agent(),
             arguments: &[],
@@ -89,38 +101,56 @@ impl AgentRunner<'_> {
             with_errors: true,
             limit: self.request.timeout.unwrap_or(AGENT_TIME_LIMIT),
         };
+
         let start = Instant::now();
-        // Most agents end long before their description would matter.
-        let longer = || match self.request.timeout {
+        let (outcome, printed) = match file_error {
+            None => self.execute(&run, device, supervisor),
+            Some(error) => (Outcome::NotStarted(error), Printed::default()),
+        };
+        step.end(&outcome, without_secrets(&printed, device, &file_options), start.elapsed());
+
+        self.write_messages(&step, &outcome);
+        self.report.steps.push(step);
+        outcome
+    }
+
+    fn execute(
+        &self,
+        run: &Run<'_>,
+        device: &FenceDevice,
+        supervisor: &mut dyn Supervisor,
+    ) -> (Outcome, Printed) {
+        // The metadata of an agent can justify a higher time limit. Getting it is slow, so that is
+        // done only if the agent reaches the default limit.
+        let extended_limit = || match self.request.timeout {
             Some(_) => run.limit,
             None => limit_of(device, describe(device, self.signals).as_ref()),
         };
-        let (signals, caller) =
-            if supervisor.must_finish() { (None, None) } else { (Some(self.signals), self.caller) };
-        let mut supervisor = |moment| match caller {
-            Some(caller) if caller != parent_id() => {
-                Err("the calling program has ended".to_owned())
+        if supervisor.must_finish() {
+            return run.execute_supervised(None, supervisor, extended_limit);
+        }
+
+        let mut while_caller_waits = |moment| {
+            if self.caller.is_some_and(|caller| caller != parent_id()) {
+                return Err("the calling program has ended".to_owned());
             }
-            _ => supervisor.check(moment),
+            supervisor.check(moment)
         };
-        let (outcome, printed) = match problem {
-            None => run.execute_within(signals, &mut supervisor, longer),
-            Some(problem) => (Outcome::NotStarted(problem), Printed::default()),
-        };
-        step.end(&outcome, without_secrets(&printed, device, &local), start.elapsed());
-        let is_answer = step.action.as_deref() == Some("status")
-            && matches!(&outcome, Outcome::Ended(status) if status.code() == Some(2));
-        if (!outcome.is_success() && !is_answer)
-            || self.request.verbose
-            || self.request.origin == Origin::Automatic
-        {
+        run.execute_supervised(Some(self.signals), &mut while_caller_waits, extended_limit)
+    }
+
+    /// Reports a step that has failed. Other steps are reported with `--verbose`, and in the log of
+    /// automatic fencing.
+    fn write_messages(&self, step: &StepReport, outcome: &Outcome) {
+        let reports_off = step.action.as_deref() == Some("status")
+            && matches!(outcome, Outcome::Ended(status) if status.code() == Some(STATUS_OFF));
+        let has_failed = !outcome.is_success() && !reports_off;
+        if has_failed || self.request.verbose || self.request.origin == Origin::Automatic {
             self.messages.write(&step.message());
         }
-        if matches!(&outcome, Outcome::NotStarted(error) if error.kind() == ErrorKind::NotFound) {
-            self.messages.write(&missing(device.agent()));
+        if matches!(outcome, Outcome::NotStarted(error) if error.kind() == ErrorKind::NotFound) {
+            self.messages.write(&missing(&step.agent));
         }
-        self.report.steps.push(step);
-        outcome
     }
 
     /// Reports a problem that does not prevent the work.
@@ -130,8 +160,8 @@ impl AgentRunner<'_> {
     }
 }
 
-/// What an agent says about itself. The answer is kept until the agent's file changes, because the
-/// standard agents need as long for it as for a question to their device.
+/// The metadata of a device's agent. It is cached until the agent's file changes, because the
+/// standard agents need as long to print it as to query their device.
 pub(crate) fn describe(device: &FenceDevice, signals: &Signals) -> Option<Description> {
     static KNOWN: Mutex<BTreeMap<String, (FileVersion, Description)>> = Mutex::new(BTreeMap::new());
     let known = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
@@ -141,12 +171,14 @@ pub(crate) fn describe(device: &FenceDevice, signals: &Signals) -> Option<Descri
     {
         return Some(description.clone());
     }
+
     let description = request_description(device, signals)?;
     known().insert(device.agent().to_owned(), (version, description.clone()));
     Some(description)
 }
 
-/// Makes an agent describe itself. Without options it can do nothing else.
+/// Runs the agent with `-o metadata`. It gets none of the options of the device, so an agent that
+/// ignores its arguments does not know what to fence.
 fn request_description(device: &FenceDevice, signals: &Signals) -> Option<Description> {
     let run = Run {
         program: device.agent(),
@@ -157,14 +189,19 @@ fn request_description(device: &FenceDevice, signals: &Signals) -> Option<Descri
         limit: DESCRIPTION_TIMEOUT,
     };
     let (outcome, printed) = run.execute(signals);
-    Description::read(&printed.all()).filter(|_| outcome.is_success())
+    if outcome.is_success() { Description::read(&printed.all()) } else { None }
 }
 
 /// The input of an agent: an option on each line.
-fn input(device: &FenceDevice, local: &[FenceOption], node: &str, action: Option<&str>) -> String {
+fn input(
+    device: &FenceDevice,
+    file_options: &[FenceOption],
+    node: &str,
+    action: Option<&str>,
+) -> String {
     let mut input = String::new();
     // Writing to a string cannot fail.
-    for option in local.iter().chain(device.options()) {
+    for option in file_options.iter().chain(device.options()) {
         let _ = writeln!(input, "{}={}", option.name, storage::value_for_agent(device, option));
     }
     if device.options().all(|option| option.name != "nodename") {
@@ -176,9 +213,13 @@ fn input(device: &FenceDevice, local: &[FenceOption], node: &str, action: Option
     input
 }
 
-fn without_secrets(printed: &Printed, device: &FenceDevice, local: &[FenceOption]) -> String {
-    // Any value in the file may be a password, but not a switch such as `lanplus=1`.
-    let secrets = device.options().filter(|option| option.is_secret()).chain(local);
+fn without_secrets(
+    printed: &Printed,
+    device: &FenceDevice,
+    file_options: &[FenceOption],
+) -> String {
+    // Any value in the options file may be a password, except for a flag such as `lanplus=1`.
+    let secrets = device.options().filter(|option| option.is_secret()).chain(file_options);
     let secrets = secrets.filter(|option| is_worth_hiding(&option.value, option.is_secret()));
     let secrets: Vec<&str> = secrets.map(|option| option.value.as_str()).collect();
     printed.text(&secrets)

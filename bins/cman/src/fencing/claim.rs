@@ -1,5 +1,13 @@
-//! Makes sure that no two programs fence a node at the same time (FR-07), and that the decision to
-//! fence it still holds (FR-10).
+//! Supervises one attempt to fence a node.
+//!
+//! The *claim* is the exclusive right to fence a node, so that no two programs do it at the same
+//! time. The daemon grants it, and it has to be renewed (FR-07).
+//!
+//! The *decision* records the state of the cluster in which the fencing was decided. The attempt
+//! ends if the decision no longer holds, for example because the node has rejoined (FR-10).
+//!
+//! A node may also be fenced by its own *guard*, which promises to stop the node's programs, or to
+//! let the watchdog reset it, within a certain time. The attempt can keep track of that time.
 
 use crate::fencing::agent::{Moment, Supervisor};
 use cman_client::{
@@ -15,37 +23,37 @@ use std::{
     time::Duration,
 };
 
-/// The longest time for a reply of the daemon. After that a request is carried out all the same,
-/// because programs wait for it.
+/// How long to wait for a reply of the daemon. A fencing that was requested goes ahead without a
+/// reply, because other programs are waiting for it.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A connection to the daemon.
 pub(crate) fn connect(run_dir: &Path) -> Result<Connection, Error> {
     Connection::open_within(run_dir, Socket::Admin, "fence_node", TIMEOUT)
 }
 
-/// The state of fencing; `None` without an answer.
+/// The daemon's fencing status, or `None` if it does not answer.
 pub(crate) fn status(run_dir: &Path) -> Option<FencingStatus> {
     connect(run_dir).and_then(|mut daemon| daemon.fencing_status()).ok()
 }
 
-/// Whether a member may have been dead for long (MT-06).
+/// Whether a member has been silent for unusually long. During a maintenance, a dead node can stay
+/// a member for minutes (MT-06).
 pub(crate) fn is_late(run_dir: &Path, node: NodeId) -> bool {
     let diagnosis = connect(run_dir).and_then(|mut daemon| daemon.diagnosis()).ok().flatten();
-    let mut problems = diagnosis.iter().flat_map(|it| &it.problems);
-    problems.any(|it| it.code == ProblemCode::NodeLate && it.node == Some(node))
+    let mut problems = diagnosis.iter().flat_map(|diagnosis| &diagnosis.problems);
+    problems.any(|problem| problem.code == ProblemCode::NodeLate && problem.node == Some(node))
 }
 
 /// Why this program does not have the claim.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refusal {
-    /// The node was fenced since it went down, or need not be.
+    /// The node has been fenced already, or needs no fencing.
     Needless,
-    /// Another program fences the node.
+    /// Another program is fencing the node.
     Taken,
-    /// The daemon will answer soon.
+    /// The daemon is busy, so the request should be repeated.
     Busy,
-    /// There is no answer.
+    /// The daemon did not answer, or has failed for another reason.
     Unknown,
 }
 
@@ -56,14 +64,15 @@ pub(crate) struct Claim {
     node: NodeId,
     /// `None` if no daemon answered at the beginning.
     decision: Option<Decision>,
-    /// No other program fences the node as long as this connection renews the claim.
+    /// The connection that holds the claim, once it has been granted.
     pub(crate) held: Option<Connection>,
-    /// The last verdict. A decision that has ended once does not hold again.
-    verdict: Result<(), String>,
-    /// The fence service has been timing the guard since the loss. Each check continues that.
+    /// The result of the last check. Once it is an error, it stays one.
+    last_check: Result<(), String>,
+    /// Measures how long the cluster has waited for the guard. The fence service starts it when the
+    /// node is lost, and each check continues it.
     pub(crate) reset_wait: Option<ResetWait>,
-    /// What the guard of the node had promised at the last check.
-    promise: Option<Duration>,
+    /// The time within which the guard has promised to stop its node, as of the last check.
+    guard_time: Option<Duration>,
 }
 
 impl Claim {
@@ -74,27 +83,28 @@ impl Claim {
             node,
             decision,
             held: None,
-            verdict: Ok(()),
+            last_check: Ok(()),
             reset_wait: None,
-            promise: None,
+            guard_time: None,
         }
     }
 
-    /// How long the guard of the node still needed at the last check. `None` if it has promised
-    /// nothing, or if this attempt does not time it.
+    /// How much longer the guard needed at the last check. `None` if it has promised nothing, or if
+    /// this attempt does not measure that time.
     pub(crate) fn guard_time_left(&self) -> Option<Duration> {
-        Some(self.reset_wait.as_ref()?.remaining(self.promise?))
+        Some(self.reset_wait.as_ref()?.remaining(self.guard_time?))
     }
 
-    fn time_guard(&mut self, status: &FencingStatus) {
+    fn update_guard_wait(&mut self, status: &FencingStatus) {
         let guard_ms = status.of(self.node).and_then(|victim| victim.guard_ms);
-        self.promise = guard_ms.map(|ms| Duration::from_millis(ms.into()));
+        self.guard_time = guard_ms.map(|ms| Duration::from_millis(ms.into()));
         if let Some(wait) = &mut self.reset_wait {
             wait.observe(clock::now(), Epoch(status.epoch), status.quorate && status.is_synced);
         }
     }
 
-    /// The membership period to which the fencing belongs.
+    /// The *membership period* in which the fencing was decided. A new period begins whenever a
+    /// node joins, so it tells one loss of a node from the next.
     pub(crate) fn period(&self) -> Option<u64> {
         self.decision.map(|decision| decision.victim().period)
     }
@@ -108,6 +118,7 @@ impl Claim {
         let was_held = self.held.is_some();
         let daemon = self.held.take().or_else(|| connect(&self.run_dir).ok());
         let mut daemon = daemon.ok_or(Refusal::Unknown)?;
+
         match daemon.start_fencing(self.node, self.is_automatic()) {
             Ok(()) => {}
             Err(error) if error.is_busy() && was_held => {}
@@ -123,23 +134,27 @@ impl Claim {
     /// Tells all members that the node could not be fenced.
     pub(crate) fn report_failure(&mut self, problem: &str) {
         if let Some(mut daemon) = self.held.take() {
-            // The end of the connection says the same, without the reason.
+            // An error does no harm: closing the connection also reports the failure, only without
+            // the reason.
             let _unknown = daemon.fencing_failed(self.node, problem);
         }
     }
 
-    /// The cluster acts by itself only on what it knows. A request goes on without an answer.
+    /// Checks that the decision still holds, and renews the claim. If the daemon does not answer,
+    /// an automatic fencing ends, but one that was requested goes on.
     fn ask_daemon(&mut self, moment: Moment) -> Result<(), String> {
         let Some(decision) = self.decision else { return Ok(()) };
-        let status = status(&self.run_dir).inspect(|status| self.time_guard(status));
-        let verdict = match (status, moment) {
+        let status = status(&self.run_dir).inspect(|status| self.update_guard_wait(status));
+        let validity = match (status, moment) {
             (Some(status), Moment::Before) => decision.may_begin(&status),
             (Some(status), Moment::During) => decision.may_continue(&status),
             (None, _) if self.is_automatic() => return Err("the daemon does not answer".to_owned()),
             (None, _) => Ok(()),
         };
-        verdict.map_err(|revoked| revoked.to_string())?;
-        if self.held.is_some() && self.take().is_err() && self.is_automatic() {
+        validity.map_err(|revoked| revoked.to_string())?;
+
+        let is_claim_lost = self.held.is_some() && self.take().is_err();
+        if is_claim_lost && self.is_automatic() {
             return Err("the claim of this node has ended".to_owned());
         }
         Ok(())
@@ -148,10 +163,10 @@ impl Claim {
 
 impl Supervisor for Claim {
     fn check(&mut self, moment: Moment) -> Result<(), String> {
-        if self.verdict.is_ok() {
-            self.verdict = self.ask_daemon(moment);
+        if self.last_check.is_ok() {
+            self.last_check = self.ask_daemon(moment);
         }
-        self.verdict.clone()
+        self.last_check.clone()
     }
 
     fn is_victim_absent(&self) -> bool {

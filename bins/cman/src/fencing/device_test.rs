@@ -1,4 +1,7 @@
-//! Tests the fence devices of several nodes, without fencing any.
+//! Tests fence devices by asking them for the state of their nodes. No node is fenced.
+//!
+//! A node can also be fenced by its own *guard*, which is the program that holds its watchdog. A
+//! guard is *armed* when it has told the cluster that it holds a working watchdog.
 
 use super::{
     agent_runs::AgentRunner,
@@ -15,21 +18,20 @@ use cman_tool_support::{Failure, background_log};
 use serde::Serialize;
 use std::time::Duration;
 
-/// The interval at which starting guards are looked for.
-const INTERVAL: Duration = Duration::from_millis(100);
+const GUARD_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a node may take to unfence itself at a device that has just been added.
 const UNFENCING_TIMEOUT: Duration = Duration::from_secs(30);
 const UNFENCING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the devices have answered.
+/// The results of a test.
 #[derive(Default, Debug)]
 pub(crate) struct Tested {
     /// The nodes whose devices work.
     pub(crate) working: Vec<String>,
-    /// A sentence for each other node.
+    /// A sentence for each node whose test has failed.
     pub(crate) problems: Vec<String>,
-    /// A line for each answer.
+    /// A line for each answer of a device.
     pub(crate) text: String,
     reports: Vec<Report>,
 }
@@ -50,9 +52,6 @@ impl Tested {
 }
 
 /// Tests the named nodes, or all that have a method.
-///
-/// # Errors
-/// A node is unknown, or there is nothing to test.
 pub(crate) fn devices(request: &Request, names: &[String]) -> Result<Tested, Failure> {
     let parsed = target::read(request)?;
     let Parsed { config, fencing, .. } = &parsed;
@@ -67,17 +66,18 @@ pub(crate) fn devices(request: &Request, names: &[String]) -> Result<Tested, Fai
     ask(request, &parsed, &nodes, None)
 }
 
-/// Tests a device that has just been added to a node. Storage reports the node as off until it
-/// has unfenced itself there, so that answer is only believed after a while.
+/// Tests a device that has just been added to a node.
 ///
-/// # Errors
-/// The node is unknown.
+/// A device that fences at the storage reports the node as off until the node has *unfenced*
+/// itself, which means that it has registered with the disks. So the test is repeated for a while
+/// if it gets that answer.
 pub(crate) fn new_device(request: &Request, name: &str, device: &str) -> Result<Tested, Failure> {
     let parsed = target::read(request)?;
     let node = target::node(&parsed.config, name, Prefer::Name)?;
     let is_meant = |found: &FenceDevice| found.name() == device;
     let mut devices = parsed.fencing.devices(node.id);
     let is_storage = devices.any(|found| is_meant(found) && found.has_storage_agent());
+
     let is_final = |tested: &Tested| {
         let mut steps = tested.reports.iter().flat_map(|report| &report.steps);
         let is_off = !tested.problems.is_empty() && steps.any(|step| step.state == Some("off"));
@@ -87,13 +87,12 @@ pub(crate) fn new_device(request: &Request, name: &str, device: &str) -> Result<
     Deadline::after(Some(UNFENCING_TIMEOUT)).poll(UNFENCING_INTERVAL, test, is_final)
 }
 
-/// Waits until the guard of each working member holds its watchdog, and tests their methods.
-///
-/// # Errors
-/// No daemon runs.
+/// Waits until the guards of all members are armed, and then tests the methods that use them. Nodes
+/// that only vote are left out.
 pub(crate) fn guards(request: &Request, deadline: Deadline) -> Result<Tested, Failure> {
     let parsed = target::read(request)?;
     let mut daemon = claim::connect(&request.run_dir)?;
+
     let progress = Progress::new(request.json);
     progress.set_message("Waiting until the guard of each node holds its watchdog");
     let are_armed = |status: &FencingStatus| {
@@ -101,12 +100,14 @@ pub(crate) fn guards(request: &Request, deadline: Deadline) -> Result<Tested, Fa
         let mut members = members.filter(|member| member.standing == Standing::Member);
         status.is_synced && members.all(|member| member.guard_ms.is_some())
     };
-    let status = deadline.poll(INTERVAL, || daemon.fencing_status(), are_armed)?;
+    let status = deadline.poll(GUARD_POLL_INTERVAL, || daemon.fencing_status(), are_armed)?;
     drop(progress);
-    let (mut armed, mut problems) = (Vec::new(), Vec::new());
+
+    let mut armed = Vec::new();
+    let mut problems = Vec::new();
     for node in parsed.config.working_nodes() {
         let name = &node.name;
-        match status.of(node.id).filter(|it| it.standing == Standing::Member) {
+        match status.of(node.id).filter(|state| state.standing == Standing::Member) {
             Some(member) if member.guard_ms.is_some() => armed.push(node),
             Some(_) => problems.push(format!(
                 "The guard of {name} holds no watchdog, or one that has failed its test: \
@@ -115,12 +116,14 @@ pub(crate) fn guards(request: &Request, deadline: Deadline) -> Result<Tested, Fa
             None => problems.push(format!("{name} is absent, so its guard was not tested.")),
         }
     }
+
     let mut tested = ask(request, &parsed, &armed, Some(&|device| device.agent() == GUARD_AGENT))?;
     tested.problems.extend(problems);
     Ok(tested)
 }
 
-/// Asks the devices of each node for its state. `only` selects methods by one of their devices.
+/// Asks the devices of each node for its state. If `only` is given, just those methods are tested
+/// that have a device which it accepts.
 fn ask(
     request: &Request,
     parsed: &Parsed,
@@ -134,14 +137,21 @@ fn ask(
         if signals.interrupt(Duration::ZERO).map_err(signals::unhandled)? {
             return Err(Failure::new("The test was interrupted.", ""));
         }
-        let (mut target, report) = (Target::of(parsed, node), Report::new(node, false));
-        only.into_iter().for_each(|is_meant| target.keep_methods_with(is_meant));
+
+        let mut target = Target::of(parsed, node);
+        if let Some(is_meant) = only {
+            target.keep_methods_with(is_meant);
+        }
+        let is_dry_run = false;
+        let report = Report::new(node, is_dry_run);
         let mut runner =
             AgentRunner { request, target: &target, signals, messages, caller: None, report };
         let result = runner.status().and_then(|()| check_state(&runner));
         let mut report = runner.report;
-        (report.request, report.done) = ("status", result.is_ok());
+        report.request = "status";
+        report.done = result.is_ok();
         tested.text.extend(report.steps.iter().map(|step| line(&node.name, step)));
+
         match result {
             Ok(()) => tested.working.push(node.name.clone()),
             Err(failure) => {
@@ -155,21 +165,24 @@ fn ask(
     Ok(tested)
 }
 
-/// A device that reports a member as off controls another machine, and would fence that one.
+/// Fails if a device reports a running member as off. A power switch that does so probably controls
+/// another machine, and would fence the wrong one.
 fn check_state(runner: &AgentRunner<'_>) -> Result<(), Failure> {
-    let is_member = runner.state().is_some_and(|it| it.standing == Standing::Member);
-    let off = runner.report.steps.iter().find(|step| is_member && step.state == Some("off"));
-    off.map_or(Ok(()), |StepReport { device, agent, .. }| {
-        let name = &runner.target.node.name;
-        let hint = if is_storage_agent(agent) {
-            format!(
-                ", so it cannot write to the disks: `journalctl -u cman-fence` on {name} says why."
-            )
-        } else {
-            ", but it runs: is the port right?".to_owned()
-        };
-        Err(Failure::new(format!("{device} reports {name} as off{hint}"), ""))
-    })
+    let is_member = runner.state().is_some_and(|state| state.standing == Standing::Member);
+    if !is_member {
+        return Ok(());
+    }
+    let Some(step) = runner.report.steps.iter().find(|step| step.state == Some("off")) else {
+        return Ok(());
+    };
+
+    let name = &runner.target.node.name;
+    let hint = if is_storage_agent(&step.agent) {
+        format!(", so it cannot write to the disks: `journalctl -u cman-fence` on {name} says why.")
+    } else {
+        ", but it runs: is the port right?".to_owned()
+    };
+    Err(Failure::new(format!("{} reports {name} as off{hint}", step.device), ""))
 }
 
 fn line(node: &str, step: &StepReport) -> String {

@@ -1,4 +1,11 @@
-//! Fences a node by its methods, or shows how.
+//! Fences a node, or shows in a dry run how that would be done.
+//!
+//! A node has a list of *methods*, which are tried in order until one succeeds. A method has one or
+//! more devices, such as the outlets of two power supplies, and all of them must succeed. Its
+//! *steps* first switch all devices off, and then switch them on again if the node is to reboot.
+//!
+//! The [`Claim`] is the exclusive right to fence the node. It also checks that the reason for the
+//! fencing still holds, and ends the attempt otherwise.
 
 use crate::fencing::{
     agent::{CHECK_INTERVAL, Moment, Outcome, Supervisor},
@@ -13,16 +20,22 @@ use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT};
 use cman_tool_support::Failure;
 use std::{collections::BTreeMap, fs, time::Instant};
 
-const NOT_FENCED: &str = "is not fenced, but has a device that";
+/// Whether the node has been fenced by the time that its devices are switched on again.
+#[derive(Clone, Copy)]
+enum Completion {
+    Fenced,
+    Aborted,
+}
 
 /// The default actions of the agents, by their names. Unlike [`describe`], this also remembers that
 /// an agent has failed to describe itself, so that one fencing waits for it only once.
-type UsualActions = BTreeMap<String, Option<String>>;
+type DefaultActions = BTreeMap<String, Option<String>>;
 
-/// Supervises the steps that give a node its power back: it only renews the claim (FR-10).
-struct PowerReturn<'a>(&'a mut Claim);
+/// Supervises the steps that switch the power on again. It keeps renewing the claim, but never ends
+/// an agent, because the node would then stay without power (FR-10).
+struct PowerOnSupervisor<'a>(&'a mut Claim);
 
-impl Supervisor for PowerReturn<'_> {
+impl Supervisor for PowerOnSupervisor<'_> {
     fn check(&mut self, moment: Moment) -> Result<(), String> {
         self.0.check(moment).or(Ok(()))
     }
@@ -42,12 +55,15 @@ impl<'a> AgentRunner<'a> {
                 claim.report_failure(&self.report.problems());
             }
         })?;
+
         let agents = agents_of(method);
         self.report.text = format!("{name} was fenced by {agents} (method {}).\n", method.name);
         self.report.method = Some(method.name.clone());
         let fencing =
             Fencing::now(target.node.id, claim.period(), agents, self.request.run_dir.clone());
         if self.caller.is_some() {
+            // This program runs as the fence agent of another one, which should get its result at
+            // once. So the fencing is recorded afterwards, and the claim is kept until then.
             self.report.claim = claim.held;
             self.report.unrecorded = Some(fencing);
         } else {
@@ -58,17 +74,19 @@ impl<'a> AgentRunner<'a> {
 
     /// Tries the methods in their order, and returns the first one that succeeds.
     fn first_success(&mut self, claim: &mut Claim) -> Result<&'a FenceMethod, Failure> {
-        let (target, mut usual) = (self.target, UsualActions::new());
+        let target = self.target;
+        let mut defaults = DefaultActions::new();
         for method in target.methods()? {
             let devices = match &method.devices {
                 Ok(devices) => devices,
                 Err(reason) => {
-                    let (method, name) = (&method.name, &target.node.name);
+                    let method = &method.name;
+                    let name = &target.node.name;
                     self.warn(format!("Method {method} of {name} cannot be used: {reason}."));
                     continue;
                 }
             };
-            let steps = self.steps(devices, &mut usual);
+            let steps = self.steps(devices, &mut defaults);
             if self.try_method(method, &steps, claim)? {
                 return Ok(method);
             }
@@ -78,39 +96,46 @@ impl<'a> AgentRunner<'a> {
 
     /// Shows how the node would be fenced. Only descriptions are requested from agents.
     pub(crate) fn plan_fence(&mut self) -> Result<(), Failure> {
-        let (target, mut usual) = (self.target, UsualActions::new());
+        let target = self.target;
+        let mut defaults = DefaultActions::new();
         for method in target.methods()? {
             self.report.text.push_str(&format!("method {}:\n", method.name));
             let Some(devices) = self.devices(method) else { continue };
-            for step in self.steps(devices, &mut usual) {
+            for step in self.steps(devices, &mut defaults) {
                 self.plan(planned(method, &step));
             }
         }
         Ok(())
     }
 
-    /// The steps of a method. Each agent describes itself once at most.
-    fn steps(&mut self, devices: &'a [FenceDevice], usual: &mut UsualActions) -> Vec<Step<'a>> {
+    /// The steps of a method. Each agent is asked for its metadata at most once.
+    fn steps(
+        &mut self,
+        devices: &'a [FenceDevice],
+        defaults: &mut DefaultActions,
+    ) -> Vec<Step<'a>> {
         plan::steps(devices, |device| {
-            let known = usual.entry(device.agent().to_owned());
-            known.or_insert_with(|| self.usual_action(device)).clone()
+            let known = defaults.entry(device.agent().to_owned());
+            known.or_insert_with(|| self.default_action(device)).clone()
         })
     }
 
     /// The default action of the agent of this device.
-    fn usual_action(&mut self, device: &FenceDevice) -> Option<String> {
-        let usual = describe(device, self.signals).and_then(|description| description.usual);
-        if usual.is_none() {
+    fn default_action(&mut self, device: &FenceDevice) -> Option<String> {
+        let action =
+            describe(device, self.signals).and_then(|description| description.default_action);
+        if action.is_none() {
             let agent = device.agent();
             self.warn(format!(
                 "`{agent} -o metadata` contains no default action: the agent switches off, \
                  and not on again."
             ));
         }
-        usual
+        action
     }
 
-    /// Runs the steps of a method. Returns whether the node is fenced.
+    /// Runs the steps of a method. Returns whether the node is fenced, or an error if the whole
+    /// attempt has to end.
     fn try_method(
         &mut self,
         method: &FenceMethod,
@@ -120,28 +145,32 @@ impl<'a> AgentRunner<'a> {
         let name = &self.target.node.name;
         let (off, on) = steps.split_at(steps.partition_point(|step| step.must_succeed));
         for (index, step) in off.iter().enumerate() {
-            self.wait_for_delay(step, claim).inspect_err(|_| {
-                if index > 0 {
-                    self.switch_on(method, on, claim, NOT_FENCED);
+            // If the attempt ends halfway, the devices that are off are switched on again. A
+            // healthy machine must not be left with only one of its power supplies.
+            let is_partly_off = index > 0;
+            if let Err(failure) = self.wait_for_delay(step, claim) {
+                if is_partly_off {
+                    self.switch_on(method, on, claim, Completion::Aborted);
                 }
-            })?;
+                return Err(failure);
+            }
             if step.device.agent() == GUARD_AGENT && self.wait_for_guard(claim) {
                 continue;
             }
+
             match self.switch_off(method, step, claim) {
                 Some(outcome) if outcome.is_success() => {}
                 Some(Outcome::Interrupted) => {
                     // The agent may have switched off before it was ended.
-                    self.switch_on(method, on, claim, NOT_FENCED);
+                    self.switch_on(method, on, claim, Completion::Aborted);
                     let sentence =
                         format!("Interrupted: it is not known whether {name} is fenced.");
                     return Err(Failure::new(sentence, "Fence it again."));
                 }
                 Some(Outcome::Revoked(why)) => {
                     self.report.was_revoked = true;
-                    // A healthy machine must not be left with one of its power supplies.
-                    if index > 0 {
-                        self.switch_on(method, on, claim, NOT_FENCED);
+                    if is_partly_off {
+                        self.switch_on(method, on, claim, Completion::Aborted);
                     }
                     let sentence = format!("The fencing of {name} was ended, because {why}.");
                     return Err(Failure::new(sentence, ""));
@@ -155,12 +184,14 @@ impl<'a> AgentRunner<'a> {
                 }
             }
         }
-        self.switch_on(method, on, claim, "is fenced, but");
+
+        self.switch_on(method, on, claim, Completion::Fenced);
         Ok(true)
     }
 
-    /// Runs a step that fences the node, and returns how it has ended. Returns `None`, and reports
-    /// the reason, if it is a step at the storage that does not count (FR-15).
+    /// Runs a step that fences the node, and returns how it has ended. A step at the storage counts
+    /// only if the disks really keep the node out (FR-15). Otherwise this reports the reason, and
+    /// returns `None`.
     fn switch_off(
         &mut self,
         method: &FenceMethod,
@@ -180,9 +211,11 @@ impl<'a> AgentRunner<'a> {
         }
     }
 
-    /// Waits for the rest of the time that the guard has promised, and returns whether it has
-    /// passed (FR-09). Otherwise the guard's agent has to run: it times the guard from the
-    /// beginning, or reports why that is not possible.
+    /// The guard of a node promises to stop that node within a certain time after the node has been
+    /// lost. This waits for the rest of that time, and returns whether it has passed (FR-09).
+    ///
+    /// If it returns `false`, the guard's agent has to run. That agent waits for the full time, or
+    /// reports why the guard cannot be relied on.
     fn wait_for_guard(&self, claim: &mut Claim) -> bool {
         while claim.check(Moment::Before).is_ok()
             && let Some(left) = claim.guard_time_left()
@@ -197,7 +230,8 @@ impl<'a> AgentRunner<'a> {
         false
     }
 
-    /// Waits for the delay of a step, or until the decision no longer holds.
+    /// Waits for the configured delay of a step, or until the reason for the fencing no longer
+    /// holds.
     fn wait_for_delay(&self, step: &Step<'_>, claim: &mut Claim) -> Result<(), Failure> {
         let end = Instant::now() + step.delay;
         while Instant::now() < end && claim.check(Moment::Before).is_ok() {
@@ -209,30 +243,37 @@ impl<'a> AgentRunner<'a> {
         Ok(())
     }
 
-    /// Runs the steps that give a node its power back, whether the decision holds or not.
+    /// Runs the steps that give a node its power back, even if the fencing has been revoked.
     fn switch_on(
         &mut self,
         method: &FenceMethod,
         steps: &[Step<'_>],
         claim: &mut Claim,
-        state: &str,
+        completion: Completion,
     ) {
-        let mut renewing = PowerReturn(claim);
+        let state = match completion {
+            Completion::Fenced => "is fenced, but",
+            Completion::Aborted => "is not fenced, but has a device that",
+        };
+        let mut supervisor = PowerOnSupervisor(claim);
         for step in steps {
-            if !self.run(planned(method, step), step.device, &mut renewing).is_success() {
-                let (name, device) = (&self.target.node.name, step.device.name());
+            if !self.run(planned(method, step), step.device, &mut supervisor).is_success() {
+                let name = &self.target.node.name;
+                let device = step.device.name();
                 self.warn(format!("{name} {state} stays off: switch it on at {device}."));
             }
         }
     }
 
     fn not_fenced(&self) -> Failure {
-        let (name, id) = (&self.target.node.name, self.target.node.id.get());
+        let name = &self.target.node.name;
+        let id = self.target.node.id.get();
         let acknowledge = format!(
             " If {name} is certainly off, `dlm_tool fence_ack {id}` lets the lock manager continue \
              without it."
         );
         let acknowledge = if has_lockspace() { acknowledge } else { String::new() };
+
         let advice = |command: &str| {
             format!(
                 "Solve the problems that are reported; `{command} {name}` tries the devices and \
@@ -257,7 +298,8 @@ fn planned(method: &FenceMethod, step: &Step<'_>) -> StepReport {
     StepReport::planned(Some(&method.name), step.device, step.action.as_deref(), step.delay)
 }
 
-/// Whether the lock manager of the kernel has a lockspace here, so that it waits for the fencing.
+/// Whether the kernel's lock manager (DLM) is in use on this node. It blocks until the fencing is
+/// done.
 fn has_lockspace() -> bool {
     fs::read_dir("/sys/kernel/dlm").is_ok_and(|mut lockspaces| lockspaces.next().is_some())
 }

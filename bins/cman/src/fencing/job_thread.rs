@@ -1,5 +1,5 @@
-//! The thread of a job. A node that is short of processes may be unable to start it, and that must
-//! not end the fence service.
+//! A thread in which the fence service runs fence agents. A node that has run out of processes may
+//! be unable to start the thread, and that must not end the service.
 
 use crate::ui::messages::Messages;
 use std::thread::{Builder, Scope, ScopedJoinHandle};

@@ -1,5 +1,10 @@
 //! The jobs for which [the fence service](crate::daemons::fence_service) runs agents: fencing a
-//! node, asking its devices, and unfencing this node.
+//! lost node, checking the fence devices, and unfencing this node.
+//!
+//! A node is fenced by the first of its *methods* that succeeds, and each method has one or more
+//! devices. Some devices fence at the storage, by removing the node's SCSI reservation key from the
+//! disks. To *unfence* a node is to register its key again. A *claim* is the exclusive right to
+//! fence a node.
 
 use crate::{
     fencing::{
@@ -22,7 +27,8 @@ use cman_config::{FenceMethod, GUARD_AGENT, Parsed};
 use cman_io::lease_page::LeaseReader;
 use cman_quorum::ResetWait;
 use cman_replicated::fencing::{
-    Decision, FencingStatus, Standing, automatic::JobOutcome, storage_checks::StorageJob,
+    Decision, FencingStatus, NodeFencing, Standing, automatic::JobOutcome,
+    storage_checks::StorageJob,
 };
 use cman_types::{Instant, NodeId};
 use std::{
@@ -34,26 +40,31 @@ use std::{
     time::Duration,
 };
 
-/// A device may serve one caller at a time, so it is asked again after this pause.
+/// A device may serve only one caller at a time, so a failed query is repeated after a pause. The
+/// pause is 1 to [`PAUSE_VARIANTS`] times this long, depending on the node, so that two nodes do
+/// not collide again.
 const SECOND_TRY_PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_VARIANTS: u32 = 3;
 
 /// What a check of the devices reports after it has repaired a disk.
 pub(crate) const RESERVATION_WAS_LOST: &str =
     "a disk had lost its reservation, so fenced nodes could write to it until it was restored";
 
-/// What a job needs.
+/// What all jobs need.
 #[derive(Clone, Debug)]
 pub(crate) struct Jobs<'a> {
     pub(crate) request: &'a Request,
     pub(crate) signals: &'a Signals,
     pub(crate) messages: &'a Messages,
+    /// This node.
     pub(crate) own: NodeId,
     /// The configuration in force.
     pub(crate) parsed: Arc<Parsed>,
 }
 
 impl Jobs<'_> {
-    /// The devices are those of `--config`, if that is given.
+    /// A node with its fence methods. They come from the file that `--config` names, if there is
+    /// one.
     fn target(&self, node: NodeId) -> Option<Target> {
         let named = self.request.config.as_ref().and_then(|_| target::read(self.request).ok());
         let parsed = named.as_ref().unwrap_or(&self.parsed);
@@ -65,32 +76,47 @@ impl Jobs<'_> {
         AgentRunner { request, target, signals, messages, caller: None, report: Report::default() }
     }
 
-    /// Ends agents when this does not hold, or when the daemon does not answer.
-    fn as_long_as(&self, holds: impl Fn(&FencingStatus) -> bool) -> impl Supervisor {
+    /// A supervisor that ends an agent when `holds` becomes false, or when the daemon does not
+    /// answer.
+    fn supervisor_while(&self, holds: impl Fn(&FencingStatus) -> bool) -> impl Supervisor {
         move |_| {
             let status = claim::status(&self.request.run_dir).filter(&holds);
             status.map(drop).ok_or_else(|| "the cluster has changed".to_owned())
         }
     }
 
-    /// Fences a node, if no other program does.
+    /// A supervisor that ends a routine query as soon as any node is being fenced. A device may
+    /// serve only one caller at a time, and a fencing is more urgent.
+    fn supervisor_while_idle(&self) -> impl Supervisor {
+        self.supervisor_while(|status| !status.nodes.iter().any(|node| node.is_claimed))
+    }
+
+    /// Fences a node, unless another program is doing that. `reset_wait` measures how long the
+    /// cluster has waited for the node's *guard*, which stops the node or resets it by its
+    /// watchdog.
     pub(crate) fn fence(&self, decision: Decision, reset_wait: Option<ResetWait>) -> JobOutcome {
         let node = decision.victim().node;
         let Some(target) = self.target(node) else { return JobOutcome::Failed };
         let mut claim = Claim::new(&self.request.run_dir, node, Some(decision));
-        // Two nodes alone cannot rely on a guard. Its agent runs there, and reports that.
-        claim.reset_wait = reset_wait.filter(|_| !self.parsed.config.two_node);
+        // With `two_node`, a node that is cut off may continue alone, so the other one cannot rely
+        // on its guard. The guard's agent has to run in that case, and reports the problem.
+        if !self.parsed.config.two_node {
+            claim.reset_wait = reset_wait;
+        }
         if claim.take().is_err() || claim.check(Moment::Before).is_err() {
             return JobOutcome::Finished;
         }
-        let is_unknown = decision.victim().incarnation == 0;
-        let why = if is_unknown { "has not joined since the cluster started" } else { "was lost" };
+
+        let has_never_joined = decision.victim().incarnation == 0;
+        let why =
+            if has_never_joined { "has not joined since the cluster started" } else { "was lost" };
         self.messages.write(&format!("{} {why}, and is fenced now.", target.node.name));
         let mut runner = self.runner(&target, self.messages);
         let result = runner.fence(claim);
         let text =
             result.as_ref().map_or_else(ToString::to_string, |()| runner.report.text.clone());
         self.messages.write(text.trim_end());
+
         if result.is_ok() || runner.report.was_revoked {
             JobOutcome::Finished
         } else {
@@ -98,30 +124,37 @@ impl Jobs<'_> {
         }
     }
 
-    /// Checks that the devices of some method answer. All methods are asked at once, because
-    /// the management board of a machine without power is silent for a long time.
+    /// Checks whether the devices of some method answer, without fencing the node. If none do, the
+    /// problem is reported to the cluster.
+    ///
+    /// All methods are asked at once, because the management board of a machine without power is
+    /// silent for a long time.
     pub(crate) fn probe(&self, decision: Decision) -> JobOutcome {
         let node = decision.victim().node;
         let Some(target) = self.target(node) else { return JobOutcome::Failed };
+
         let is_reached = AtomicBool::new(false);
         let ask = |method: &FenceMethod| {
-            let mut is_needed = self.as_long_as(|status| {
+            let mut supervisor = self.supervisor_while(|status| {
                 decision.may_begin(status).is_ok() && !is_reached.load(Ordering::Relaxed)
             });
-            let problem = self.problem_of(&target, method, &mut is_needed, || false);
+            let must_be_on = || false;
+            let problem = self.problem_of(&target, method, &mut supervisor, must_be_on);
             is_reached.fetch_or(problem.is_none(), Ordering::Relaxed);
             problem
         };
+
         let methods = target.methods().unwrap_or_default().iter();
         let problem = thread::scope(|scope| {
-            let switches = methods.filter(|method| method.works_without_quorum());
+            let usable = methods.filter(|method| method.works_without_quorum());
             let start = |method| JobThread::start(scope, self.messages, move || ask(method));
-            let asking: Vec<_> = switches.map(start).collect();
+            let asking: Vec<_> = usable.map(start).collect();
             asking.into_iter().find_map(|thread| thread.result().flatten())
         });
         if is_reached.into_inner() {
             return JobOutcome::Finished;
         }
+
         let mut claim = Claim::new(&self.request.run_dir, node, Some(decision));
         if claim.check(Moment::Before).is_ok() && claim.take().is_ok() {
             claim.report_failure(&problem.unwrap_or_default());
@@ -129,7 +162,8 @@ impl Jobs<'_> {
         JobOutcome::Failed
     }
 
-    /// Why a method would fail. `must_be_on`: whether the node is known to run.
+    /// Asks the devices of a method, and returns why the method would fail. `must_be_on` says
+    /// whether the node is known to be running, so that a device must not report it as off.
     fn problem_of(
         &self,
         target: &Target,
@@ -141,77 +175,105 @@ impl Jobs<'_> {
             Ok(devices) => devices,
             Err(reason) => return Some(format!("method {} cannot be used: {reason}", method.name)),
         };
+
         let mut runner = self.runner(target, SILENT);
         devices.iter().find_map(|device| {
             let (name, agent) = (device.name(), device.agent());
             if !is_installed(agent) {
                 return Some(format!("the agent {agent} is not installed"));
             }
-            // The daemon knows the guards itself.
-            match (agent != GUARD_AGENT)
-                .then(|| runner.ask(Some(&method.name), device, supervisor))?
-            {
+            // The daemon raises its own alarm for a missing guard.
+            if agent == GUARD_AGENT {
+                return None;
+            }
+
+            match runner.ask(Some(&method.name), device, supervisor) {
                 Answer::Failed => Some(runner.report.problems()),
                 Answer::Off if must_be_on() => {
                     Some(format!("{name} reports it as off, but it runs"))
                 }
-                // After a loss it is worth an attempt all the same.
+                // This is a problem only in a routine check. If the node is lost, the agent is
+                // worth a try even without its metadata.
                 Answer::Undescribed if must_be_on() => Some(format!("`{agent} -o metadata` fails")),
                 _ => None,
             }
         })
     }
 
-    /// Whether this node could fence the others (FR-12).
-    /// `None` if a fencing needed the devices meanwhile.
+    /// Checks whether this node could fence the others (FR-12). Returns `None` if the check had to
+    /// give way to a real fencing.
     pub(crate) fn check_devices(&self) -> Option<CheckResult> {
-        if self.parsed.config.node(self.own).is_some_and(|it| !self.parsed.fencing.is_done_by(it)) {
+        let Parsed { config, fencing, .. } = &*self.parsed;
+        // A node that only votes may be exempt from fencing others.
+        if config.node(self.own).is_some_and(|own| !fencing.is_done_by(own)) {
             return Some(CheckResult::Ready);
         }
-        let mut is_calm = self.as_long_as(|status| !status.nodes.iter().any(|it| it.is_claimed));
-        let others = self.parsed.config.nodes.iter().filter(|node| node.id != self.own);
+
+        let mut supervisor = self.supervisor_while_idle();
         let mut impairment = None;
         let mut has_reserved = false;
+        let others = config.nodes.iter().filter(|node| node.id != self.own);
         for target in others.filter_map(|node| self.target(node.id)) {
-            let (id, name) = (target.node.id, &target.node.name);
-            let member = || {
-                claim::status(&self.request.run_dir)?
-                    .of(id)
-                    .copied()
-                    .filter(|it| it.standing == Standing::Member)
-            };
-            // A node is off at its storage from its start until it has unfenced itself.
-            let must_be_on = || {
-                member().is_some_and(|it| !it.is_fenced_member)
-                    && !self.parsed.fencing.is_unfenced_at_start(id)
-                    && !claim::is_late(&self.request.run_dir, id)
-            };
-            let (mut failure, mut has_method) = (None, false);
+            let mut first_problem = None;
+            let mut has_working_method = false;
             for method in target.methods().unwrap_or_default() {
-                let mut ask = || {
-                    self.problem_of(&target, method, &mut is_calm, must_be_on).or_else(|| {
-                        self.reservation_problem(method, &mut is_calm, &mut has_reserved)
-                    })
-                };
-                let pause = SECOND_TRY_PAUSE * (1 + self.own.get() % 3);
-                let first = ask().filter(|_| !self.signals.interrupt(pause).unwrap_or_default());
-                if let Some(problem) = first.and_then(|_| ask()) {
-                    is_calm.check(Moment::During).ok()?;
-                    failure.get_or_insert(problem);
-                } else {
-                    has_method = true;
+                match self.lasting_problem(&target, method, &mut supervisor, &mut has_reserved) {
+                    Some(problem) => {
+                        // The query may have failed only because the supervisor has ended it.
+                        supervisor.check(Moment::During).ok()?;
+                        first_problem.get_or_insert(problem);
+                    }
+                    None => has_working_method = true,
                 }
             }
-            let Some(problem) = failure else { continue };
-            if !has_method && member().is_some() {
+
+            let Some(problem) = first_problem else { continue };
+            let name = &target.node.name;
+            if !has_working_method && self.member_state(target.node.id).is_some() {
                 return Some(CheckResult::Problem(format!("it cannot fence {name}: {problem}")));
             }
             impairment.get_or_insert(format!("a method for {name} fails: {problem}"));
         }
+
         if has_reserved {
             impairment.get_or_insert(RESERVATION_WAS_LOST.to_owned());
         }
         Some(impairment.map_or(CheckResult::Ready, CheckResult::Impaired))
+    }
+
+    /// Returns why a method would fail, if it fails two checks in a row. Sets `has_reserved` if a
+    /// disk had to be repaired.
+    fn lasting_problem(
+        &self,
+        target: &Target,
+        method: &FenceMethod,
+        supervisor: &mut dyn Supervisor,
+        has_reserved: &mut bool,
+    ) -> Option<String> {
+        let mut find_problem = || {
+            self.problem_of(target, method, supervisor, || self.must_be_on(target.node.id))
+                .or_else(|| self.reservation_problem(method, supervisor, has_reserved))
+        };
+        let _first_problem = find_problem()?;
+
+        let pause = SECOND_TRY_PAUSE * (1 + self.own.get() % PAUSE_VARIANTS);
+        let is_interrupted = self.signals.interrupt(pause).unwrap_or_default();
+        if is_interrupted { None } else { find_problem() }
+    }
+
+    /// The fencing state of a node, if it is a member.
+    fn member_state(&self, node: NodeId) -> Option<NodeFencing> {
+        let status = claim::status(&self.request.run_dir)?;
+        status.of(node).copied().filter(|state| state.standing == Standing::Member)
+    }
+
+    /// Whether working devices would certainly report this node as on. That is not so for a member
+    /// that has just been fenced or has long been silent, nor for a node that unfences itself when
+    /// it starts, because its storage reports it as off until then.
+    fn must_be_on(&self, node: NodeId) -> bool {
+        self.member_state(node).is_some_and(|state| !state.is_fenced_member)
+            && !self.parsed.fencing.is_unfenced_at_start(node)
+            && !claim::is_late(&self.request.run_dir, node)
     }
 
     /// Why the disks of a method would not keep a fenced node out. A missing reservation is created
@@ -240,13 +302,14 @@ impl Jobs<'_> {
         None
     }
 
-    /// Since when this node has had quorum. Unlike a status, this also shows a short interruption
-    /// between two looks.
+    /// Since when this node has had quorum without a break. Unlike polling the status, this also
+    /// reveals a short loss of quorum.
     pub(crate) fn quorate_since(&self) -> Option<Instant> {
         LeaseReader::open(&self.request.run_dir).ok()?.quorate_since()
     }
 
-    /// Returns what [`Self::has_storage_access`] finds at the end of the job.
+    /// Checks whether this node has access to its storage, and first unfences it if `job` says so.
+    /// Returns `None` if the answer is unknown.
     pub(crate) fn check_storage(&self, job: StorageJob) -> Option<bool> {
         if job == StorageJob::UnfenceAndAsk {
             match self.restore_key() {
@@ -262,7 +325,7 @@ impl Jobs<'_> {
     ///
     /// A virtual machine that was fenced during a pause believes the same if its clock stood still,
     /// because its lease has not ended. So the other members first have to show that they are still
-    /// in this node's view (FR-15).
+    /// in the same membership as this node (FR-15).
     fn restore_key(&self) -> Result<(), String> {
         let Some(epoch) = roll_call::confirmed_epoch(&self.request.run_dir) else {
             return Err("This node has no key at its storage, and may have been fenced".to_owned());
@@ -276,13 +339,11 @@ impl Jobs<'_> {
     fn has_storage_access(&self) -> Option<bool> {
         let target = self.target(self.own)?;
         let mut runner = self.runner(&target, SILENT);
-        // A device may serve one caller at a time, and a fencing is more urgent.
-        let mut is_calm =
-            self.as_long_as(|status| !status.nodes.iter().any(|node| node.is_claimed));
+        let mut supervisor = self.supervisor_while_idle();
         let mut has_access = Some(true);
         for device in target.unfence_devices().ok()? {
-            is_calm.check(Moment::Before).ok()?;
-            match runner.ask_about_access(device, &mut is_calm) {
+            supervisor.check(Moment::Before).ok()?;
+            match runner.ask_about_access(device, &mut supervisor) {
                 Answer::Off => return Some(false),
                 Answer::Failed | Answer::Undescribed => has_access = None,
                 Answer::On | Answer::Reachable | Answer::NotAsked => {}
@@ -299,7 +360,7 @@ impl Jobs<'_> {
     fn unfence_while(&self, holds: impl Fn(&FencingStatus) -> bool) -> Result<(), String> {
         let Some(target) = self.target(self.own) else { return Ok(()) };
         let mut runner = self.runner(&target, self.messages);
-        let result = runner.unfence(&mut self.as_long_as(holds));
+        let result = runner.unfence(&mut self.supervisor_while(holds));
         result.map_err(|failure| failure.sentence.trim_end_matches('.').to_owned())
     }
 }

@@ -1,4 +1,4 @@
-//! `cman fence list`: the methods of each node.
+//! `cman fence list`: shows the fence methods of each node, in the order in which they are tried.
 
 use super::{request::Request, target};
 use crate::ui::{Answer, json::Schema};
@@ -23,7 +23,8 @@ struct Listing<'a> {
     nodes: Vec<NodeJson<'a>>,
 }
 
-/// What the group `cman` may read of the configuration in force.
+/// The configuration in force with its secrets hidden. Users in the group `cman` may read that,
+/// even though they cannot read the file.
 fn without_secrets(request: &Request) -> Option<Parsed> {
     if request.config.is_some() {
         return None;
@@ -33,12 +34,10 @@ fn without_secrets(request: &Request) -> Option<Parsed> {
 }
 
 /// Lists the methods of each node in their order, without secrets.
-///
-/// # Errors
-/// The configuration cannot be used.
 pub(crate) fn run(request: &Request) -> Result<Answer, Failure> {
     let Parsed { config, fencing, .. } =
         target::read(request).or_else(|failure| without_secrets(request).ok_or(failure))?;
+
     let is_automatic = fencing.automatic.is_some();
     let mut lines =
         vec![format!("Automatic fencing is {}.", if is_automatic { "on" } else { "off" })];
@@ -51,6 +50,7 @@ pub(crate) fn run(request: &Request) -> Result<Answer, Failure> {
         )
     }));
     lines.extend(config.nodes.iter().flat_map(|node| node_lines(node, fencing.methods(node.id))));
+
     let node_json = |node: &NodeConfig| {
         let methods = fencing.methods(node.id).iter().map(method_json).collect();
         NodeJson { id: node.id.get(), name: node.name.clone(), methods }
@@ -60,12 +60,13 @@ pub(crate) fn run(request: &Request) -> Result<Answer, Failure> {
     Ok(Answer::new(text, Listing { schema: Schema, automatic: is_automatic, nodes }))
 }
 
-/// Names the method that is tried before the one with this device. If it is left from another
-/// machine, it reports a fencing that has not happened.
+/// A warning for an operator who has just added `device` to a node, if another method is tried
+/// first. That method may be left over from a replaced machine, and would then report a fencing
+/// that has not happened.
 pub(crate) fn earlier_method(parsed: &Parsed, node: &str, device: &str) -> Option<String> {
-    let id = parsed.config.nodes.iter().find(|it| it.name == node)?.id;
+    let id = parsed.config.nodes.iter().find(|configured| configured.name == node)?.id;
     let FenceMethod { name, devices } = parsed.fencing.methods(id).first()?;
-    let is_other = |it: &FenceDevice| it.name() != device && it.agent() != GUARD_AGENT;
+    let is_other = |other: &FenceDevice| other.name() != device && other.agent() != GUARD_AGENT;
     devices.iter().flatten().all(is_other).then(|| {
         format!(
             "The method {name} is tried first. If it no longer belongs to this machine, run `cman \
@@ -82,6 +83,7 @@ fn node_lines(node: &NodeConfig, methods: &[FenceMethod]) -> Vec<String> {
             if node.votes_only { " (votes only)" } else { "" }
         )];
     }
+
     let line = |FenceMethod { name: method, devices }: &FenceMethod| match devices {
         Ok(devices) => {
             let devices: Vec<String> = devices.iter().map(device_text).collect();
@@ -93,7 +95,8 @@ fn node_lines(node: &NodeConfig, methods: &[FenceMethod]) -> Vec<String> {
 }
 
 fn device_text(device: &FenceDevice) -> String {
-    let options = device.options().map(|it| format!(" {}={}", it.name, it.shown_value()));
+    let options =
+        device.options().map(|option| format!(" {}={}", option.name, option.shown_value()));
     format!("{} ({}{})", device.name(), device.agent(), options.collect::<String>())
 }
 
@@ -113,7 +116,8 @@ struct MethodJson<'a> {
 
 fn method_json(method: &FenceMethod) -> MethodJson<'_> {
     let device_json = |device: &FenceDevice| {
-        let options = device.options().map(|it| (it.name.clone(), it.shown_value().into()));
+        let options =
+            device.options().map(|option| (option.name.clone(), option.shown_value().into()));
         let options = options.collect();
         DeviceJson { name: device.name().to_owned(), agent: device.agent().to_owned(), options }
     };

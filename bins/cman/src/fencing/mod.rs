@@ -1,4 +1,7 @@
-//! The commands that fence a node by the methods of cluster.conf.
+//! Fences nodes with the devices that `cluster.conf` configures.
+//!
+//! Each node has a list of *methods*, which are tried in order. A method uses one or more
+//! *devices*, and each device is controlled by a program, its *agent*.
 //!
 //! | module | content |
 //! |---|---|
@@ -9,12 +12,12 @@
 //! | [`plan`] | decides in which order a method uses its devices, without I/O |
 //! | [`agent_runs`] | runs an agent for a device, and reports it |
 //! | [`options_file`] | the options of a device that only this node has |
-//! | [`fence`], [`unfence`], [`status`] | one module for each request |
+//! | [`fence`], [`unfence`], [`status`] | one module for each kind of request |
 //! | [`agent`], [`process_group`], [`signals`], [`time_limit`] | run an agent, and end it |
 //! | [`description`], [`printed`] | the metadata and the output of an agent |
 //! | [`record`] | reports a fencing to the daemon |
-//! | [`claim`] | one program at a time fences a node, while the decision holds |
-//! | [`requests`] | an administrator or a program wants a node fenced |
+//! | [`claim`] | lets only one program fence a node, and only while there is a reason |
+//! | [`requests`] | the checks before a fencing that was requested, and its manual confirmation |
 //! | [`jobs`], [`job_thread`] | what the fence service does with agents, and in which threads |
 //! | [`pacemaker`] | the command that sets Pacemaker up |
 //! | `storage` | when a fencing by SCSI reservations counts |
@@ -47,7 +50,5 @@ pub(crate) mod signals;
 mod status;
 mod storage;
 pub(crate) mod target;
-#[cfg(test)]
-mod test_support;
 pub(crate) mod time_limit;
 mod unfence;

@@ -1,9 +1,14 @@
-//! Options of a fence device that stay out of the configuration, and so off nodes that only vote.
+//! Reads the `options_file` of a fence device. This local file has options, such as a password,
+//! that stay out of the configuration. Every node gets the configuration, including nodes that only
+//! vote and should not know the password.
 
 use cman_config::{FenceDevice, FenceOption};
 use cman_formats::fence_options::{BYTES_MAX, parse};
 use cman_io::regular_file;
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
+
+const PERMISSION_BITS: u32 = 0o777;
+const GROUP_AND_OTHER_BITS: u32 = 0o077;
 
 /// The options in the file of a device; none if it names no file.
 pub(super) fn read(device: &FenceDevice) -> io::Result<Vec<FenceOption>> {
@@ -32,8 +37,8 @@ pub(super) fn merged(device: &FenceDevice) -> FenceDevice {
 /// A warning if users other than its owner have access to the file of a device.
 pub(super) fn exposure(device: &FenceDevice) -> Option<String> {
     let path = device.options_file()?;
-    let mode = fs::metadata(path).ok()?.mode() & 0o777;
-    (mode & 0o077 != 0).then(|| {
+    let mode = fs::metadata(path).ok()?.mode() & PERMISSION_BITS;
+    (mode & GROUP_AND_OTHER_BITS != 0).then(|| {
         format!(
             "The options_file {path} has mode {mode:04o}, so other users of this node have access \
              to its passwords. Run `chmod 600 {path}`."

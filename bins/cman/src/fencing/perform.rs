@@ -1,4 +1,5 @@
-//! Carries out a request for one node, and reports its result.
+//! Carries out a request to fence, unfence or query one node, and prints the result. This is the
+//! entry point for `cman fence` and for `fence_node`.
 
 use super::{
     agent_runs::AgentRunner,
@@ -10,7 +11,7 @@ use super::{
 use crate::ui::{messages::Messages, output};
 use cman_tool_support::{FAILED, Failure, background_log};
 
-/// The name of the node that a request of an administrator means.
+/// The configured name of the node that an administrator's request refers to.
 pub(crate) fn node_name(request: &Request) -> Result<String, Failure> {
     Ok(Target::find(request, Prefer::Name)?.node.name)
 }
@@ -21,10 +22,11 @@ pub(crate) fn run(request: &Request) -> Result<(), Failure> {
     if report.has_failed() { Err(Failure::silent(FAILED)) } else { Ok(()) }
 }
 
-/// Carries out a request, and prints its result. `caller` has started this program as its agent.
+/// Carries out a request, prints its result, and returns it. `caller` is the id of the process that
+/// has started this program as its fence agent, if one has.
 ///
-/// # Errors
-/// The work cannot begin, and nothing was printed. Later failures are in the report.
+/// An error means that the work could not begin, and that nothing was printed. Later failures are
+/// in the report.
 pub(crate) fn report(
     request: &Request,
     caller: Option<u32>,
@@ -34,6 +36,7 @@ pub(crate) fn report(
     let report = Report::new(&target.node, request.dry_run);
     let mut runner =
         AgentRunner { request, target: &target, signals: &signals, messages, caller, report };
+
     let (name, result) = match request.action {
         Action::Unfence => ("unfence", runner.unfence_on_request()),
         Action::Status => ("status", runner.status()),
@@ -41,6 +44,7 @@ pub(crate) fn report(
         Action::Fence => ("fence", runner.fence_on_request()),
         Action::Confirm => ("fence", runner.acknowledge()),
     };
+
     let mut report = runner.report;
     report.request = name;
     match result {
@@ -56,7 +60,7 @@ pub(crate) fn report(
     Ok(report)
 }
 
-/// What was done counts, not whether it can be printed.
+/// A failure to print is only reported. It must not turn a successful fencing into a failed one.
 fn print(report: &Report, json: bool, messages: &Messages) {
     background_log::flush();
     let printed = if json { output::json_line(report) } else { output::text(&report.text) };
@@ -67,7 +71,7 @@ fn print(report: &Report, json: bool, messages: &Messages) {
 }
 
 fn prepare(request: &Request, is_agent: bool) -> Result<(Target, Signals), Failure> {
-    // dlm_controld knows nodes by their ids.
+    // `dlm_controld` runs this program as its agent, and refers to nodes by their ids.
     let target = Target::find(request, if is_agent { Prefer::Id } else { Prefer::Name })?;
     Ok((target, Signals::catch().map_err(signals::unhandled)?))
 }

@@ -1,4 +1,5 @@
-//! Decides in which order a method uses its devices.
+//! Plans the steps of a fence method: which of its devices are switched off and on, and in which
+//! order.
 
 use cman_config::FenceDevice;
 use std::time::Duration;
@@ -10,22 +11,23 @@ pub(crate) struct Step<'c> {
     pub(crate) device: &'c FenceDevice,
     /// The action of the agent; `None` for the default of the device.
     pub(crate) action: Option<String>,
-    /// How long to wait before.
+    /// How long to wait before the step.
     pub(crate) delay: Duration,
-    /// Whether the node is not fenced if this fails. It stays fenced if it cannot be switched on
-    /// again.
+    /// Whether the fencing fails if this step does. A node is fenced even if it cannot be switched
+    /// on again.
     pub(crate) must_succeed: bool,
 }
 
 /// The steps of a method. A single device performs the configured action, or its default.
 ///
-/// Several devices are switched off one after another before any is switched on: a node with two
-/// power supplies that restart in turn would never lose power. A device that usually switches off
-/// and does not restart the node, like a switch of a storage network, is not switched on again.
-/// `usual` returns the default action of the agent of a device; `None` if it cannot be found.
+/// Several devices are all switched off before any is switched on, because a node with two power
+/// supplies that restart one after the other would never lose power. A device whose action is
+/// `off`, such as a switch of a storage network, is not switched on again.
+///
+/// `default_action` returns the default action of a device's agent, or `None` if that is unknown.
 pub(crate) fn steps(
     devices: &[FenceDevice],
-    mut usual: impl FnMut(&FenceDevice) -> Option<String>,
+    mut default_action: impl FnMut(&FenceDevice) -> Option<String>,
 ) -> Vec<Step<'_>> {
     let step = |device, action: Option<&str>| Step {
         device,
@@ -36,9 +38,11 @@ pub(crate) fn steps(
     if let [device] = devices {
         return vec![step(device, device.action())];
     }
-    let (mut off, mut on) = (Vec::new(), Vec::new());
+
+    let mut off = Vec::new();
+    let mut on = Vec::new();
     for device in devices {
-        let action = device.action().map(str::to_owned).or_else(|| usual(device));
+        let action = device.action().map(str::to_owned).or_else(|| default_action(device));
         let action = action.as_deref();
         if !matches!(action, Some("on" | "enable")) {
             let action = action.filter(|action| *action != "reboot").unwrap_or("off");
@@ -56,12 +60,34 @@ pub(crate) fn steps(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fencing::test_support::devices;
 
-    fn actions(method: &str, usual: &[(&str, Option<&str>)]) -> Vec<String> {
+    /// The devices of a method that is written in short: `a b=off` has the device `a`, and the
+    /// device `b` with the action `off`. The device `a` has the agent `agent_a`, and so on.
+    fn devices(method: &str) -> Vec<FenceDevice> {
+        let device = |text: &str| match text.split_once('=') {
+            Some((name, action)) => format!("<device name='{name}' action='{action}'/>"),
+            None => format!("<device name='{text}'/>"),
+        };
+        let used: String = method.split(' ').map(device).collect();
+        let defined = ["a", "b", "c"]
+            .map(|name| format!("<fencedevice name='{name}' agent='agent_{name}'/>"))
+            .concat();
+        let text = format!(
+            "<cluster name='a' config_version='1'><clusternodes><clusternode name='n1' nodeid='1'>\
+             <fence><method>{used}</method></fence></clusternode></clusternodes>\
+             <fencedevices>{defined}</fencedevices></cluster>"
+        );
+
+        let parsed = cman_config::parse("cluster.conf", text.as_bytes()).unwrap();
+        parsed.fencing.methods(parsed.config.nodes[0].id)[0].devices.clone().unwrap()
+    }
+
+    /// The steps of a method as `DEVICE:ACTION`, given the default action of each agent. `-` stands
+    /// for the default action, and `?` marks a step that may fail.
+    fn actions(method: &str, defaults: &[(&str, Option<&str>)]) -> Vec<String> {
         let devices = devices(method);
-        let usual = |device: &FenceDevice| {
-            let (_, action) = usual.iter().find(|(agent, _)| *agent == device.agent()).unwrap();
+        let defaults = |device: &FenceDevice| {
+            let (_, action) = defaults.iter().find(|(agent, _)| *agent == device.agent()).unwrap();
             action.map(str::to_owned)
         };
         let text = |step: &Step<'_>| {
@@ -69,7 +95,7 @@ mod tests {
             let optional = if step.must_succeed { "" } else { "?" };
             format!("{}:{action}{optional}", step.device.name())
         };
-        steps(&devices, usual).iter().map(text).collect()
+        steps(&devices, defaults).iter().map(text).collect()
     }
 
     #[test]
@@ -80,21 +106,21 @@ mod tests {
 
     #[test]
     fn all_supplies_are_off_before_one_is_on() {
-        let usual = [("agent_a", Some("reboot")), ("agent_b", Some("reboot"))];
-        assert_eq!(actions("a b", &usual), ["a:off", "b:off", "a:on?", "b:on?"]);
+        let defaults = [("agent_a", Some("reboot")), ("agent_b", Some("reboot"))];
+        assert_eq!(actions("a b", &defaults), ["a:off", "b:off", "a:on?", "b:on?"]);
         assert_eq!(actions("a=reboot b=reboot", &[]), ["a:off", "b:off", "a:on?", "b:on?"]);
         assert_eq!(actions("a=off a=on b=off b=on", &[]), ["a:off", "b:off", "a:on?", "b:on?"]);
     }
 
     #[test]
-    fn what_is_usually_off_stays_off() {
-        let usual = [("agent_a", Some("reboot")), ("agent_b", Some("off")), ("agent_c", None)];
-        assert_eq!(actions("a b c", &usual), ["a:off", "b:off", "c:off", "a:on?"]);
+    fn a_device_stays_off_unless_its_default_action_is_reboot() {
+        let defaults = [("agent_a", Some("reboot")), ("agent_b", Some("off")), ("agent_c", None)];
+        assert_eq!(actions("a b c", &defaults), ["a:off", "b:off", "c:off", "a:on?"]);
     }
 
     #[test]
-    fn only_several_devices_need_descriptions() {
-        let described = |method| {
+    fn default_actions_are_looked_up_only_if_a_method_has_several_devices() {
+        let looked_up = |method| {
             let mut names = Vec::new();
             steps(&devices(method), |device| {
                 names.push(device.name().to_owned());
@@ -102,8 +128,8 @@ mod tests {
             });
             names
         };
-        assert_eq!(described("b"), [""; 0]);
-        assert_eq!(described("a b=off"), ["a"]);
-        assert_eq!(described("a b"), ["a", "b"]);
+        assert_eq!(looked_up("b"), [""; 0]);
+        assert_eq!(looked_up("a b=off"), ["a"]);
+        assert_eq!(looked_up("a b"), ["a", "b"]);
     }
 }

@@ -1,13 +1,14 @@
-//! The output of an agent, without secrets.
+//! Collects the output of a fence agent or another command, and prepares it for messages without
+//! revealing secrets.
 
 use cman_types::secret::HIDDEN;
 
-/// The most that is kept, from the beginning.
+/// Output beyond this size is dropped.
 pub(crate) const OUTPUT_BYTES_MAX: usize = 64 << 10;
-/// The lines that are shown, from the end: there an agent names its problem.
+/// How many lines a message shows. They are the last ones, because an agent names its problem at
+/// the end.
 const LINES_MAX: usize = 10;
 
-/// The output of an agent.
 #[derive(Default, Debug)]
 pub(crate) struct Printed {
     bytes: Vec<u8>,
@@ -15,7 +16,6 @@ pub(crate) struct Printed {
 }
 
 impl Printed {
-    /// Adds output.
     pub(crate) fn push(&mut self, bytes: &[u8]) {
         let room = OUTPUT_BYTES_MAX - self.bytes.len();
         self.is_cut |= bytes.len() > room;
@@ -30,16 +30,20 @@ impl Printed {
     /// The last lines for people, without these secrets and without control characters.
     pub(crate) fn text(&self, secrets: &[&str]) -> String {
         let mut text = self.all();
-        // The last line may end within a secret.
+        // If the output was cut in the middle of a secret, the rest would not be recognised. So the
+        // incomplete line is dropped.
         if self.is_cut {
             text.truncate(text.rfind('\n').unwrap_or(0));
         }
-        let mut secrets: Vec<&str> = secrets.iter().copied().filter(|it| !it.is_empty()).collect();
-        // One may be the beginning of another.
+
+        let mut secrets: Vec<&str> =
+            secrets.iter().copied().filter(|secret| !secret.is_empty()).collect();
+        // The longest secrets are hidden first, because one secret may be the beginning of another.
         secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         for secret in secrets {
             text = text.replace(secret, HIDDEN);
         }
+
         let printable = |c: char| if c.is_control() { ' ' } else { c };
         let lines = text.lines().map(|line| line.chars().map(printable).collect::<String>());
         let lines: Vec<String> =

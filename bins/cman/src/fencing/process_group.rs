@@ -7,10 +7,12 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-/// The leader of the group waits for the end of its input, which only this program holds open.
+/// The shell script that leads the group. It waits for the end of its input, which is a pipe that
+/// only this program holds open, and then kills the whole group.
 const LEADER: &str = "trap '' TERM HUP INT; read -r nothing; kill -s KILL 0";
 
-/// Its other processes go on when it is dropped.
+/// The value holds the leader. Dropping it ends only the leader, and lets the other processes
+/// continue.
 #[derive(Debug)]
 pub(crate) struct ProcessGroup(Child);
 
@@ -28,13 +30,14 @@ impl ProcessGroup {
 
     /// Sends a signal to all of its processes.
     pub(crate) fn signal(&self, signal: Signal) {
-        // The leader is not awaited yet, so no other group has its number.
+        // The leader has not been reaped yet, so its id cannot have passed to another group.
         let _gone = kill_process_group(Pid::from_child(&self.0), signal);
     }
 }
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        let _ended = (self.0.kill(), self.0.wait());
+        let _killed = self.0.kill();
+        let _reaped = self.0.wait();
     }
 }

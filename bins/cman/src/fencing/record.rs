@@ -11,7 +11,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The longest delay, also of a caller that waits for the end of the fencing.
+/// How long to keep trying. It is short, because a caller may be waiting for the end of the
+/// fencing.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a reply that the daemon is busy.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -20,7 +21,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Fencing {
     pub(crate) node: NodeId,
-    /// Its membership period when the fencing began, if that is known (FR-01).
+    /// The *membership period* in which the fencing began, if that is known (FR-01). A new period
+    /// begins whenever a node joins, so a late report cannot be mistaken for the fencing of a later
+    /// loss.
     pub(crate) period: Option<u64>,
     /// When, in seconds since 1970.
     pub(crate) at: u64,
@@ -36,7 +39,7 @@ impl Fencing {
         Self { node, period, at: clock::wall().as_secs(), agents, run_dir }
     }
 
-    /// Reports it. An error says that it is not recorded, and why.
+    /// Reports the fencing to the daemon. The error says why it is not recorded.
     pub(crate) fn record(&self) -> Result<(), String> {
         let end = Instant::now() + TIMEOUT;
         loop {
@@ -59,7 +62,8 @@ impl Fencing {
 
 /// Reports that an administrator has confirmed that a node is off.
 pub(crate) fn confirmed(run_dir: &Path, node: NodeId, period: Option<u64>) -> Result<(), Failure> {
-    // With a claim the members report an event, also for a node that they have never seen.
+    // The claim is the exclusive right to fence the node. With it, the members report the fencing
+    // as an event even if they have never seen the node.
     let mut claim = Claim::new(run_dir, node, None);
     let _taken = claim.take();
     let fencing = Fencing::now(node, period, "administrator".to_owned(), run_dir.to_owned());

@@ -1,4 +1,5 @@
-//! The result of a request, as text and as JSON. The keys are documented in cman-json(7) and stay.
+//! The result of a request to fence, unfence or query a node, as text and as JSON. The keys of the
+//! JSON are documented in cman-json(7), and must not change.
 
 use crate::{
     fencing::{agent::Outcome, record::Fencing},
@@ -10,7 +11,6 @@ use cman_tool_support::Failure;
 use serde::Serialize;
 use std::{fmt::Write, time::Duration};
 
-/// The whole result.
 #[derive(Default, Debug, Serialize)]
 pub(crate) struct Report {
     schema: Schema,
@@ -24,13 +24,15 @@ pub(crate) struct Report {
     pub(crate) method: Option<String>,
     /// Whether all members have stored the fencing.
     pub(crate) recorded: bool,
-    /// What is still to be reported to them.
+    /// A fencing that still has to be reported to the members.
     #[serde(skip)]
     pub(crate) unrecorded: Option<Fencing>,
-    /// Keeps other programs from fencing the node until then.
+    /// The connection that keeps other programs from fencing the node until `unrecorded` is
+    /// reported.
     #[serde(skip)]
     pub(crate) claim: Option<Connection>,
-    /// Whether it ended because the decision no longer held.
+    /// Whether the fencing was ended because its reason had gone, for example because the node had
+    /// rejoined.
     #[serde(skip)]
     pub(crate) was_revoked: bool,
     pub(crate) steps: Vec<StepReport>,
@@ -40,7 +42,7 @@ pub(crate) struct Report {
     error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     advice: Option<String>,
-    /// Why a method did not count, although none of its agents has failed.
+    /// Why a fencing at the storage did not count, although no agent has failed.
     #[serde(skip)]
     pub(crate) doubt: Option<String>,
     /// The result as text, for standard output.
@@ -50,8 +52,7 @@ pub(crate) struct Report {
 
 impl Report {
     pub(crate) fn new(node: &NodeConfig, dry_run: bool) -> Self {
-        let (node, node_id) = (node.name.clone(), node.id.get());
-        Self { node, node_id, dry_run, ..Self::default() }
+        Self { node: node.name.clone(), node_id: node.id.get(), dry_run, ..Self::default() }
     }
 
     /// Each device that has failed, with the cause that its agent has printed.
@@ -68,7 +69,9 @@ impl Report {
 
     /// Whether the devices were asked, and all say that the node is off.
     pub(crate) fn is_off(&self) -> bool {
-        self.done && !self.steps.is_empty() && self.steps.iter().all(|it| it.state == Some("off"))
+        self.done
+            && !self.steps.is_empty()
+            && self.steps.iter().all(|step| step.state == Some("off"))
     }
 
     pub(crate) const fn has_failed(&self) -> bool {
@@ -89,15 +92,15 @@ pub(crate) struct StepReport {
     pub(crate) method: Option<String>,
     pub(crate) device: String,
     pub(crate) agent: String,
-    /// `null` for what is usual for the device.
+    /// `null` for the default action of the device.
     pub(crate) action: Option<String>,
-    /// The seconds to wait before.
+    /// The seconds to wait before the step.
     pub(crate) delay: u64,
     /// The options of the agent, without secrets.
     pub(crate) options: Vec<String>,
     /// `null` if it is only planned.
     pub(crate) done: Option<bool>,
-    /// `on` or `off`, if that was the question.
+    /// The answer to a status query: `on` or `off`.
     pub(crate) state: Option<&'static str>,
     /// Why it is not done.
     pub(crate) problem: Option<String>,
@@ -107,7 +110,6 @@ pub(crate) struct StepReport {
 }
 
 impl StepReport {
-    /// A step that is planned.
     pub(crate) fn planned(
         method: Option<&str>,
         device: &FenceDevice,
@@ -127,7 +129,7 @@ impl StepReport {
         }
     }
 
-    /// Adds how it ended.
+    /// Records how the step has ended.
     pub(crate) fn end(&mut self, outcome: &Outcome, output: String, took: Duration) {
         self.done = Some(outcome.is_success());
         self.problem = (!outcome.is_success()).then(|| outcome.to_string());
@@ -172,11 +174,12 @@ impl StepReport {
     }
 }
 
-/// The last line of an agent that says something. The standard agents end many errors with a hint
-/// at their usage, and begin each with the time, which would make every repetition a new problem.
+/// Finds the cause of a failure in an agent's output, which is usually the last line. The standard
+/// agents end many errors with a usage hint, which is skipped. They also begin each line with the
+/// time, which is removed so that a repeated failure does not look like a new problem.
 fn cause_in(output: &str) -> Option<&str> {
-    let is_telling = |line: &&str| !line.is_empty() && !line.ends_with("'-h' for usage");
-    let line = output.lines().map(str::trim).rfind(is_telling)?;
+    let is_informative = |line: &&str| !line.is_empty() && !line.ends_with("'-h' for usage");
+    let line = output.lines().map(str::trim).rfind(is_informative)?;
     let is_time = |text: &str| text.chars().all(|c| c.is_ascii_digit() || " -:,".contains(c));
     match line.split_once(" ERROR: ") {
         Some((time, cause)) if is_time(time) => Some(cause),

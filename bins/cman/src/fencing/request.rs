@@ -1,4 +1,4 @@
-//! What is to be done with the fence devices, and how.
+//! A request to fence, unfence or query a node, with the options of the command that has made it.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -9,18 +9,20 @@ pub(crate) enum Action {
     #[default]
     Status,
     Fence,
-    /// Records that it is off, without any device.
+    /// Records the operator's word that the node is off, without using a device.
     Confirm,
+    /// Gives a fenced node its access back.
     Unfence,
 }
 
 /// Where a request comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) enum Origin {
-    /// `cman fence`, with which a script needs `force` as a person does.
+    /// `cman fence`. It refuses a dangerous request without `force`, whether a person or a script
+    /// runs it.
     #[default]
     Cman,
-    /// `fence_node`, as a command or as an agent.
+    /// `fence_node`, run as a command or as the fence agent of another program.
     Classic,
     /// The daemon that fences lost nodes.
     Automatic,
@@ -44,5 +46,6 @@ pub(crate) struct Request {
     pub(crate) json: bool,
     /// The configuration, instead of the one in force.
     pub(crate) config: Option<PathBuf>,
+    /// The directory with the daemon's sockets.
     pub(crate) run_dir: PathBuf,
 }

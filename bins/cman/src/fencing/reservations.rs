@@ -114,7 +114,7 @@ impl Disk<'_> {
         loop {
             tries += 1;
             let (outcome, printed) =
-                run.execute_within(Some(self.signals), supervisor, || self.time_limit);
+                run.execute_supervised(Some(self.signals), supervisor, || self.time_limit);
             match outcome {
                 Outcome::Ended(status) if status.success() => return Ok(printed.all()),
                 Outcome::Ended(_) if tries < TRIES_MAX => {}

@@ -1,6 +1,7 @@
 //! Shows, without relying on a clock, that the other members have not gone on without this node.
 //!
-//! The node sends a safe message, which is delivered when all members have received it, or else
+//! A *view* is a list of members that the nodes have agreed on, and its *epoch* is its number. This
+//! node sends a *safe* message, which is delivered only when all members have received it, or else
 //! when the view ends (P4). If the view is still the same after the delivery, every member was in
 //! that view after the message was sent.
 

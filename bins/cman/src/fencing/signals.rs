@@ -19,8 +19,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Readable once a signal has arrived. From then on this program ends only by itself: an agent that
-/// runs must be ended too.
+/// A socket that becomes readable once a signal has arrived. The signals no longer end this program
+/// by themselves, because it has to end its running agents first.
 #[derive(Debug)]
 pub(crate) struct Signals(UnixStream);
 
@@ -34,7 +34,7 @@ impl Signals {
         Ok(Self(reader))
     }
 
-    /// Waits, and returns whether a signal has arrived.
+    /// Waits for up to `delay`, and returns whether a signal has arrived.
     pub(crate) fn interrupt(&self, delay: Duration) -> io::Result<bool> {
         let [arrived] = wait_for([self.0.as_fd()], Instant::now() + delay)?;
         Ok(arrived)
@@ -52,8 +52,8 @@ impl AsFd for Signals {
     }
 }
 
-/// Waits until one of these descriptors is readable or closed, but not beyond `end`. Returns which
-/// are.
+/// Waits until one of these descriptors is readable or closed, but not beyond `end`. Returns for
+/// each descriptor whether it is.
 pub(crate) fn wait_for<const N: usize>(
     descriptors: [BorrowedFd<'_>; N],
     end: Instant,

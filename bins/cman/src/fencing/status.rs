@@ -1,8 +1,11 @@
-//! Asks the fence devices of a node for its state.
+//! Asks the fence devices of a node whether the node is on or off.
+//!
+//! An agent that does not know the action `status` might fence the node instead. So an agent is
+//! asked only if its metadata lists a harmless action.
 
 use crate::fencing::{
-    agent::{Outcome, Supervisor, always, is_installed, knows_metadata, missing},
-    agent_runs::{AgentRunner, describe},
+    agent::{Outcome, Supervisor, allow_always, is_installed, knows_metadata, missing},
+    agent_runs::{AgentRunner, STATUS_OFF, describe},
     report::StepReport,
     request::Origin,
 };
@@ -12,7 +15,7 @@ use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT};
 use cman_tool_support::Failure;
 use std::{fmt::Write, time::Duration};
 
-/// For routine questions, whose answers would only fill the log.
+/// Discards all messages. This is for routine queries, whose answers would only fill the log.
 pub(crate) const SILENT: &Messages = &Messages { print: false, log: false };
 
 /// What a device says about a node.
@@ -20,11 +23,11 @@ pub(crate) const SILENT: &Messages = &Messages { print: false, log: false };
 pub(crate) enum Answer {
     On,
     Off,
-    /// It answers, and does not tell the state.
+    /// The device answers, but does not tell the state.
     Reachable,
-    /// Its agent is not known to have a harmless action.
+    /// The agent is not known to have a harmless action, so it was not run.
     NotAsked,
-    /// Its agent fails to describe itself.
+    /// The agent fails to print its metadata.
     Undescribed,
     Failed,
 }
@@ -47,6 +50,7 @@ impl AgentRunner<'_> {
                 }
             }
         }
+
         let name = &target.node.name;
         if queried.is_empty() {
             let sentence = format!("{name} has no fence device that could be asked.");
@@ -70,27 +74,32 @@ impl AgentRunner<'_> {
             return Answer::NotAsked;
         }
         let Some(description) = describe(device, self.signals) else { return Answer::Undescribed };
-        let Some(action) = ["status", "monitor"].into_iter().find(|it| description.has(it)) else {
+        let Some(action) = ["status", "monitor"].into_iter().find(|action| description.has(action))
+        else {
             return Answer::NotAsked;
         };
+
         let planned = StepReport::planned(method, device, Some(action), Duration::ZERO);
         let Outcome::Ended(status) = self.run(planned, device, supervisor) else {
             return Answer::Failed;
         };
         match (action, status.code()) {
             ("status", Some(0)) => Answer::On,
-            ("status", Some(2)) => Answer::Off,
+            ("status", Some(STATUS_OFF)) => Answer::Off,
             (_, Some(0)) => Answer::Reachable,
             _ => Answer::Failed,
         }
     }
 
-    /// Reports the answer of one device. Returns whether there is one.
+    /// Asks one device, and adds its answer to the report. Returns whether the device is usable.
     fn device_status(&mut self, method: &FenceMethod, device: &FenceDevice) -> bool {
         let agent = device.agent();
-        let state = match self.ask(Some(&method.name), device, &mut always) {
+        let state = match self.ask(Some(&method.name), device, &mut allow_always) {
+            // The guard is the program that holds a node's watchdog. Its agent can fence the node
+            // only if the cluster knows that the guard is armed.
             Answer::On
-                if agent == GUARD_AGENT && self.state().is_some_and(|it| it.guard_ms.is_none()) =>
+                if agent == GUARD_AGENT
+                    && self.state().is_some_and(|node| node.guard_ms.is_none()) =>
             {
                 let name = &self.target.node.name;
                 let is_member = self.state().is_some_and(|node| node.standing == Standing::Member);
@@ -116,13 +125,13 @@ impl AgentRunner<'_> {
                 return false;
             }
         };
+
         if let Some(step) = self.report.steps.last_mut() {
             step.state = state;
         }
         let shown = state.unwrap_or("reachable");
-        let line = (&method.name, device.name(), device.agent());
         // Writing to a string cannot fail.
-        let _ = writeln!(self.report.text, "{}: {} ({}): {shown}", line.0, line.1, line.2);
+        let _ = writeln!(self.report.text, "{}: {} ({agent}): {shown}", method.name, device.name());
         true
     }
 }

@@ -1,9 +1,10 @@
 //! Makes sure that a fencing by `fence_mpath` or `fence_scsi` keeps its victim out (FR-15).
 //!
-//! These agents report success as soon as no disk has the victim's key. But a disk without a
-//! reservation lets every machine write, with or without a key. So the agent's word is not enough:
-//! the fencing counts only if each disk then shows a reservation, and no key of the victim. To keep
-//! the failover, the fencing node first creates any reservation that is missing.
+//! Each node registers a *key* with the shared disks, and these agents fence a node by removing its
+//! key. They report success as soon as no disk has the victim's key. But a disk rejects machines
+//! without a key only while some machine holds a SCSI *reservation* on it. So the fencing counts
+//! only if each disk then shows a reservation, and no key of the victim. The fencing node first
+//! creates any reservation that is missing, so that the failover can still succeed.
 
 use super::{
     agent::{Moment, Outcome, Supervisor},
@@ -90,7 +91,8 @@ impl<'a> AgentRunner<'a> {
             return Ok(outcome);
         }
 
-        // Whatever lets a running agent finish (FR-10) also lets its result be checked.
+        // A running agent may finish in some cases in which no new one may start (FR-10). These
+        // checks belong to that run, so they are supervised like a running agent.
         let supervisor = &mut |_| supervisor.check(Moment::During);
         for disk in &disks {
             self.require_victim_locked_out(disk, supervisor)?;
@@ -138,7 +140,8 @@ impl<'a> AgentRunner<'a> {
         disks(device).into_iter().map(disk).collect()
     }
 
-    /// Does what cannot be left to the agent, provided that this node's key is known.
+    /// Reserves the disk and removes the victim's key, in the cases in which the agent would do
+    /// that unsafely. Both steps need this node's key, so they are skipped if that is unknown.
     fn prepare_disk(
         &self,
         disk: &Disk<'_>,
@@ -167,7 +170,8 @@ impl<'a> AgentRunner<'a> {
         Ok(())
     }
 
-    /// The reservation is read last, because it ends if its holder gives up its key.
+    /// Fails unless the disk has a reservation and no key of the victim. The reservation is read
+    /// last, because it ends if its holder gives up its key.
     fn require_victim_locked_out(
         &self,
         disk: &Disk<'_>,
@@ -203,8 +207,8 @@ impl<'a> AgentRunner<'a> {
         worst
     }
 
-    /// A node that has lost its own key may have been fenced itself, and must not run an agent that
-    /// could register that key again.
+    /// Fails if the disks no longer have the key of this node. It may then have been fenced itself,
+    /// and must not run an agent that could register its key again.
     fn require_own_key(
         &self,
         own: &Target,
@@ -235,8 +239,8 @@ impl<'a> AgentRunner<'a> {
         Ok(())
     }
 
-    /// A key is registered over the paths of the machine on which the agent runs. Unfencing another
-    /// node would therefore give its key to this machine.
+    /// Refuses to unfence another node at the storage. A key is registered over the paths of the
+    /// machine on which the agent runs, so this machine would get the other node's key.
     pub(super) fn ensure_key_is_own(&self) -> Result<(), Failure> {
         let devices = self.target.unfence_devices().unwrap_or_default();
         let node = &self.target.node;

@@ -1,4 +1,4 @@
-//! The configuration, and the node that is meant.
+//! Reads the configuration, and finds the node that a request to fence, unfence or query is about.
 
 use crate::fencing::{
     claim,
@@ -20,12 +20,14 @@ pub(crate) const NO_METHOD: &str =
 pub(crate) struct Target {
     pub(crate) node: NodeConfig,
     /// Whether the cluster has `two_node`, whose nodes fence without quorum.
-    pub(crate) is_of_pair: bool,
+    pub(crate) is_two_node: bool,
     methods: Vec<FenceMethod>,
+    /// The devices that give the node its access back, or the reason why they cannot be used.
     unfence: Uses,
 }
 
-/// Whether a number stands for the node with this name or with this id, if there are both.
+/// A node can be given by its name or by its id, and a name may be a number too. This says which
+/// meaning wins if both match a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Prefer {
     Name,
@@ -34,9 +36,6 @@ pub(crate) enum Prefer {
 
 impl Target {
     /// Finds the node in the configuration.
-    ///
-    /// # Errors
-    /// When the file cannot be used, or does not have the node.
     pub(crate) fn find(request: &Request, prefer: Prefer) -> Result<Self, Failure> {
         let parsed = read(request)?;
         let node = match &request.node {
@@ -54,28 +53,26 @@ impl Target {
 
     /// The node of this machine, if its daemon is running.
     pub(crate) fn own(request: &Request) -> Option<Self> {
-        let (id, parsed) = (claim::status(&request.run_dir)?.node, read(request).ok()?);
+        let id = claim::status(&request.run_dir)?.node;
+        let parsed = read(request).ok()?;
         Some(Self::of(&parsed, parsed.config.node(id)?))
     }
 
     /// A node of this configuration.
     pub(crate) fn of(parsed: &Parsed, node: &NodeConfig) -> Self {
-        let (methods, unfence) = parsed.fencing.of(node.id).map_or_else(
-            || (Vec::new(), Ok(Vec::new())),
-            |found| (found.methods.clone(), found.unfence.clone()),
-        );
-        Self { node: node.clone(), is_of_pair: parsed.config.two_node, methods, unfence }
+        let fencing = parsed.fencing.of(node.id);
+        let methods = fencing.map_or_else(Vec::new, |fencing| fencing.methods.clone());
+        let unfence = fencing.map_or_else(|| Ok(Vec::new()), |fencing| fencing.unfence.clone());
+        Self { node: node.clone(), is_two_node: parsed.config.two_node, methods, unfence }
     }
 
-    /// Forgets the methods that have no such device.
+    /// Keeps only the methods that have a device which `is_meant` accepts.
     pub(crate) fn keep_methods_with(&mut self, is_meant: impl Fn(&FenceDevice) -> bool) {
         self.methods.retain(|method| method.devices.iter().flatten().any(&is_meant));
     }
 
-    /// The ways to fence the node, at least one.
-    ///
-    /// # Errors
-    /// When there is none.
+    /// The methods that fence the node, in the order in which they are tried. Fails if there is
+    /// none.
     pub(crate) fn methods(&self) -> Result<&[FenceMethod], Failure> {
         if self.methods.is_empty() {
             let name = &self.node.name;
@@ -88,9 +85,6 @@ impl Target {
     }
 
     /// The devices that give the node access again; may be none.
-    ///
-    /// # Errors
-    /// When one of them cannot be used.
     pub(crate) fn unfence_devices(&self) -> Result<&[FenceDevice], Failure> {
         self.unfence.as_deref().map_err(|reason| {
             let sentence = format!("{} cannot be unfenced: {reason}.", self.node.name);
@@ -99,7 +93,8 @@ impl Target {
     }
 }
 
-/// The configuration that is used.
+/// Reads the file that the request names. Without one, this reads the daemon's configuration, or
+/// else the default file.
 pub(crate) fn read(request: &Request) -> Result<Parsed, Failure> {
     let path = request.config.as_deref().unwrap_or(Path::new(CONFIG_FILE));
     let name = path.to_string_lossy();
@@ -130,16 +125,21 @@ fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {
     })
 }
 
+/// Finds a node by its id or its name. The name may lack the domain, as long as only one node
+/// matches.
 pub(crate) fn node<'c>(
     config: &'c Config,
     name: &str,
     prefer: Prefer,
 ) -> Result<&'c NodeConfig, Failure> {
     let by_id = || config.nodes.iter().find(|node| node.id.get().to_string() == name);
-    if let Some(node) = by_id().filter(|_| prefer == Prefer::Id) {
+    if prefer == Prefer::Id
+        && let Some(node) = by_id()
+    {
         return Ok(node);
     }
-    let nodes = match config.node_of_host(name) {
+
+    let candidates = match config.node_of_host(name) {
         OwnNode::Is(node) => return Ok(node),
         OwnNode::OneOf(nodes) => nodes,
         OwnNode::Unknown => match by_id() {
@@ -147,7 +147,7 @@ pub(crate) fn node<'c>(
             None => config.nodes.iter().collect(),
         },
     };
-    let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+    let names: Vec<&str> = candidates.iter().map(|node| node.name.as_str()).collect();
     Err(Failure::new(
         format!("It is not clear which node {} is.", name.escape_debug()),
         format!("Name one of {}.", names.join(", ")),
@@ -174,8 +174,14 @@ mod tests {
         let text = cman_config::template("a", &[(1, "2"), (2, "n2.lab"), (3, "n3")], None);
         let config = cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config;
         let id = |name, prefer| node(&config, name, prefer).map(|node| node.id.get());
-        assert_eq!((id("2", Prefer::Name), id("2", Prefer::Id)), (Ok(1), Ok(2)));
-        assert_eq!((id("3", Prefer::Name), id("n2", Prefer::Id)), (Ok(3), Ok(2)));
+
+        assert_eq!(id("2", Prefer::Name), Ok(1));
+        assert_eq!(id("2", Prefer::Id), Ok(2));
+
+        // The preference does not matter if only one meaning matches.
+        assert_eq!(id("3", Prefer::Name), Ok(3));
+        assert_eq!(id("n2", Prefer::Id), Ok(2));
+
         let failure = id("n4", Prefer::Name).unwrap_err();
         assert!(failure.sentence.contains("n4") && failure.advice.contains("2, n2.lab, n3"));
     }

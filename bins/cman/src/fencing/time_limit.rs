@@ -1,4 +1,4 @@
-//! How long an agent may take.
+//! Computes how long a fence agent may take, from the timeouts that the agent applies itself.
 
 use crate::fencing::description::Description;
 use cman_config::FenceDevice;
@@ -7,31 +7,37 @@ use std::time::Duration;
 
 /// The highest limit that options can lead to.
 const LIMIT_MAX: Duration = Duration::from_secs(3600);
-/// An agent that gives up by itself reports why, so it gets some more time.
-const RESERVE_SECONDS: u64 = 10;
+/// An agent that gives up by itself reports why, so it gets a little more time than it allows
+/// itself.
+const MARGIN_SECONDS: u64 = 10;
+/// A reboot switches the node off and on.
+const ACTIONS_PER_REBOOT: u64 = 2;
 
-/// The limit for the agent of this device: twice the times that it allows itself, because a restart
-/// is two actions. They are the defaults in its description, unless the device has its own.
+/// The time limit for the agent of this device. It allows for all timeouts and waits of the agent,
+/// in both actions of a reboot. Their values are the device's options, or else the defaults in the
+/// agent's metadata.
 pub(crate) fn limit_of(device: &FenceDevice, description: Option<&Description>) -> Duration {
     let own = device.options().map(|option| (option.name.as_str(), option.value.as_str()));
     let own: Vec<_> = own.filter(|(name, _)| is_time(name)).collect();
     let is_own = |name: &str| own.iter().any(|(own, _)| same_name(own, name));
+
     let defaults = description.into_iter().flat_map(|description| &description.defaults);
     let defaults = defaults.map(|(name, value)| (name.as_str(), value.as_str()));
     let defaults = defaults.filter(|(name, _)| is_time(name) && !is_own(name));
+
     let times = own.iter().copied().chain(defaults).map(|(_, value)| seconds(value));
-    let allowed = times.fold(0, u64::saturating_add).saturating_mul(2);
-    Duration::from_secs(allowed.saturating_add(RESERVE_SECONDS)).clamp(AGENT_TIME_LIMIT, LIMIT_MAX)
+    let allowed = times.fold(0, u64::saturating_add).saturating_mul(ACTIONS_PER_REBOOT);
+    Duration::from_secs(allowed.saturating_add(MARGIN_SECONDS)).clamp(AGENT_TIME_LIMIT, LIMIT_MAX)
 }
 
-/// Options such as `power_timeout` and `power_wait`.
+/// Whether an option is a time, such as `power_timeout` or `power_wait`.
 fn is_time(option: &str) -> bool {
     let last = option.rsplit(['_', '-']).next();
-    // It is a switch.
+    // `disable_timeout` is a flag, despite its name.
     matches!(last, Some("timeout" | "wait")) && !option.starts_with("disable")
 }
 
-/// Agents accept both spellings.
+/// Agents accept both `-` and `_` in the name of an option.
 fn same_name(one: &str, other: &str) -> bool {
     one.replace('-', "_") == other.replace('-', "_")
 }
@@ -67,7 +73,10 @@ mod tests {
         assert_eq!(limit("", &cloud), 2 * 530 + 10);
         assert_eq!(limit("shell-timeout=\"20s\"", &cloud), 2 * 50 + 10);
         assert_eq!(limit("power_wait=\"120\"", &[]), 2 * 120 + 10);
+
+        // Without any valid time, the lowest limit applies.
         assert_eq!(limit("timeout=\"x\"", &[("disable_timeout", "600")]), 60);
+        // An absurd time is cut to the highest limit.
         assert_eq!(limit("power_wait=\"999999999999\"", &cloud), 3600);
     }
 }

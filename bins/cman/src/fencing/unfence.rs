@@ -1,7 +1,8 @@
-//! Gives a node access again after it was fenced.
+//! *Unfences* a node: gives it back the access, usually to shared storage, that a fencing has taken
+//! away.
 
 use crate::fencing::{
-    agent::{Supervisor, always},
+    agent::{Supervisor, allow_always},
     agent_runs::AgentRunner,
     claim,
     report::StepReport,
@@ -11,28 +12,30 @@ use cman_tool_support::Failure;
 use std::time::Duration;
 
 impl AgentRunner<'_> {
-    /// Unfences the node for an administrator or a program. The members learn of it first, so that
-    /// none takes a node with access for fenced (FR-03).
+    /// Unfences the node for an administrator or a program. The members are told first, so that
+    /// none of them regards a node as fenced that has access again (FR-03).
     pub(crate) fn unfence_on_request(&mut self) -> Result<(), Failure> {
         self.ensure_key_is_own()?;
-        let gives_access =
-            !self.request.dry_run && self.target.unfence_devices().is_ok_and(|it| !it.is_empty());
-        if gives_access && self.state().is_some_and(|it| it.standing == Standing::Fenced) {
+
+        let gives_access = !self.request.dry_run
+            && self.target.unfence_devices().is_ok_and(|devices| !devices.is_empty());
+        if gives_access && self.state().is_some_and(|state| state.standing == Standing::Fenced) {
             let name = &self.target.node.name;
-            self.object(
+            self.refuse_unless_forced(
                 format!(
                     "{name} has not returned since it was fenced: its old programs may write again."
                 ),
                 "Restart it first, or add --force.",
             )?;
         }
+
         if !self.request.dry_run
             && let Ok(mut daemon) = claim::connect(&self.request.run_dir)
             && let Err(error) = daemon.report_unfencing(self.target.node.id)
         {
             self.warn(format!("The unfencing is not recorded. {error}"));
         }
-        self.unfence(&mut always)
+        self.unfence(&mut allow_always)
     }
 
     /// Gives the node access again. All devices are tried, even if one fails.
@@ -50,6 +53,7 @@ impl AgentRunner<'_> {
                 failed.push(device.name());
             }
         }
+
         if self.request.dry_run {
             return Ok(());
         }

@@ -1,8 +1,13 @@
-//! `cman witness add`: proves a store, and gives it the vote (W-09).
+//! `cman witness add`: tests a store, and makes it the witness of the cluster (W-09).
 //!
-//! The other nodes need the credentials for their part of the proof, and only the configuration
-//! carries secrets safely. So the witness enters it on trial, and gets its vote with a second
-//! change.
+//! The *witness* is a tie-breaker. It is a log in a *store*, which is a bucket, a shared directory
+//! or a shared disk. The store must let only one of several nodes create a name, or both halves of
+//! a split cluster could get the vote. So all nodes test it together in a *trial*, in which they
+//! race to create the same names.
+//!
+//! The other nodes need the credentials for the trial, and only the configuration carries secrets
+//! safely. So the witness is first added without a vote, and gets its vote with a second change. If
+//! the cluster has this witness already, the command only updates its settings.
 
 use super::{
     members::{Member, Members},
@@ -73,7 +78,7 @@ struct Added {
     reads_per_month_per_node: u64,
 }
 
-/// `confirm` decides whether a disk may be written.
+/// `confirm` asks the operator before a disk is written.
 pub(crate) fn run(
     common: &Common,
     cluster: &Cluster,
@@ -88,29 +93,49 @@ pub(crate) fn run(
     if present.is_none() && asked.location.kind == StoreKind::Disk {
         confirm(&disk_question(&asked.location.local_path()))?;
     }
+
+    // Test the store from this node.
     let purpose = if present.is_some() { Purpose::PresentLog } else { Purpose::NewLog };
     let mut witness = present.cloned().unwrap_or(asked);
     let prepared =
         prepare::run(common, args.credentials.as_deref(), &args.access, purpose, &mut witness);
-    let mut delay = prepared.map_err(|it| refused(&witness, it))?;
+    let mut delay = prepared.map_err(|failure| refused(&witness, failure))?;
     if args.ping.is_some() || args.no_ping {
         witness.ping = args.ping;
     }
+
+    // Test a new store from all nodes.
     if present.is_none() {
-        witness.trial = Some(members.of(&witness.id)?.iter().map(|it| it.id).collect());
-        set(common, cluster, &witness)?;
+        witness.trial = Some(members.of(&witness.id)?.iter().map(|member| member.id).collect());
+        configure(common, cluster, &witness)?;
         common.tell("Testing it from all nodes at once.");
-        let tried = run_trial(&mut members, &witness).map_err(|it| refused(&witness, it));
-        delay = delay.max(tried.map_err(|failure| end_trial(cluster, failure))?);
+        let longest_delay = run_trial(&mut members, &witness)
+            .map_err(|failure| remove_after_failed_trial(cluster, refused(&witness, failure)))?;
+        delay = delay.max(longest_delay);
     }
-    // An operator may have raised it.
-    let poll_before = present.map(|it| it.poll).unwrap_or_default();
+
+    // Give the witness its vote. A slower store is polled less often. The interval is never
+    // shortened, because an operator may have raised it on purpose.
     let is_disk = witness.location.kind == StoreKind::Disk;
     let poll = trial::poll_for(if is_disk { trial::delay_of_disk(delay) } else { delay });
-    (witness.trial, witness.poll) = (None, poll.max(poll_before));
-    let changed = set(common, cluster, &witness)?;
+    witness.poll = poll.max(present.map(|present| present.poll).unwrap_or_default());
+    witness.trial = None;
+    let changed = configure(common, cluster, &witness)?;
     wait_for_votes(&mut members, &witness)?;
-    let parsed = members.configuration()?;
+
+    Ok(answer(cluster, &members.configuration()?, witness, delay, changed))
+}
+
+/// Says what the cluster survives now, and what load the witness puts on its store. `delay` is the
+/// time that the store takes to answer.
+fn answer(
+    cluster: &Cluster,
+    parsed: &Parsed,
+    witness: WitnessConfig,
+    delay: Duration,
+    changed: bool,
+) -> Answer {
+    let delay_ms = delay.as_secs_f64() * 1e3;
     let reads = trial::reads_per_month(witness.poll, delay);
     let requests = match witness.location.kind {
         StoreKind::Disk => format!("{:.1} reads per second", reads as f64 / MONTH_SECONDS),
@@ -118,28 +143,30 @@ pub(crate) fn run(
     };
     let text = format!(
         "The witness {} votes for all members.\n{}Requests:   {requests} from each node; the store \
-         answers in {:.1} ms\n",
+         answers in {delay_ms:.1} ms\n",
         witness.location,
-        explain::survival(&parsed, cluster.membership().as_ref()),
-        delay.as_secs_f64() * 1e3,
+        explain::survival(parsed, cluster.membership().as_ref()),
     );
+
     let added = Added {
         schema: Schema,
         changed,
         config_version: parsed.config.config_version,
         url: witness.location.to_string(),
         id: witness.id,
-        delay_ms: delay.as_secs_f64() * 1e3,
+        delay_ms,
         poll_ms: witness.poll.as_millis(),
         reads_per_month_per_node: reads,
     };
-    let lacks_level = parsed.config.feature_level < FeatureLevel::SOLE_VOTE;
-    let messages = lacks_level.then(|| LEVEL_NOTE.to_owned()).into_iter().collect();
-    Ok(Answer { messages, ..Answer::new(text, added) })
+    let mut answer = Answer::new(text, added);
+    if parsed.config.feature_level < FeatureLevel::SOLE_VOTE {
+        answer.messages.push(LEVEL_NOTE.to_owned());
+    }
+    answer
 }
 
 fn disk_question(path: &str) -> String {
-    let is_stable = ["/dev/disk/", "/dev/mapper/"].iter().any(|it| path.starts_with(it));
+    let is_stable = ["/dev/disk/", "/dev/mapper/"].iter().any(|prefix| path.starts_with(prefix));
     let remark = " The path must refer to the same disk on all nodes, even after a reboot, like \
                   those in /dev/disk/by-id.";
     format!(
@@ -150,13 +177,16 @@ fn disk_question(path: &str) -> String {
 }
 
 impl Add {
-    /// The witness of the command line, with placeholders for what the test of the store yields.
+    /// The witness that the command line describes. Its id and its credentials are placeholders
+    /// until the store has been tested.
     fn witness(&self) -> Result<WitnessConfig, Failure> {
         let wrong = |what, why| {
             let examples = "`cman help witness add` has examples.";
             Failure::new(format!("The {what} cannot be used: {why}."), examples)
         };
-        let is_disk = || fs::metadata(&self.url).is_ok_and(|it| it.file_type().is_block_device());
+
+        let is_disk =
+            || fs::metadata(&self.url).is_ok_and(|file| file.file_type().is_block_device());
         let scheme = match self.url.starts_with('/') {
             true if is_disk() || self.url.starts_with("/dev/disk/") => "disk://",
             true => "file://",
@@ -167,6 +197,7 @@ impl Add {
         if let Some(endpoint) = &self.endpoint {
             location.check_endpoint(endpoint).map_err(|why| wrong("endpoint", why))?;
         }
+
         match (location.kind.is_bucket(), &self.credentials) {
             (false, Some(_)) => Err(wrong("credentials file", "only a bucket needs one")),
             (false, None) if self.access != Access::default() => {
@@ -186,8 +217,8 @@ impl Add {
     }
 }
 
-/// Refuses what can be known without the store. Returns the witness whose settings change, if the
-/// cluster has this one already.
+/// Makes the checks that need no access to the store. If the cluster has this witness already,
+/// returns its present settings.
 fn check_cluster<'c>(
     members: &mut Members,
     cluster: &Cluster,
@@ -195,14 +226,17 @@ fn check_cluster<'c>(
     new: &WitnessConfig,
 ) -> Result<Option<&'c WitnessConfig>, Failure> {
     let present = config.voting_witness();
-    let is_other = |it: &&WitnessConfig| {
-        it.location != new.location || (new.endpoint.is_some() && it.endpoint != new.endpoint)
+    let is_other = |present: &&WitnessConfig| {
+        present.location != new.location
+            || (new.endpoint.is_some() && present.endpoint != new.endpoint)
     };
     if let Some(other) = present.filter(is_other) {
-        let server = other.endpoint.as_ref().map(|it| format!(" at {it}")).unwrap_or_default();
+        let server =
+            other.endpoint.as_ref().map(|endpoint| format!(" at {endpoint}")).unwrap_or_default();
         let text = format!("The cluster already has a witness: {}{server}.", other.location);
         return Err(Failure::new(text, "Remove it first, with `cman witness remove`."));
     }
+
     let edited = cman_edit::set_witness(&cluster.configuration()?.config, new)?;
     if let Err(problems) = cman_config::parse("", &edited.bytes) {
         let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
@@ -212,18 +246,25 @@ fn check_cluster<'c>(
             errors.join("\n"),
         ));
     }
+
     let running = members.of(&new.id)?;
-    let absent = config.nodes.iter().find(|node| running.iter().all(|it| it.id != node.id));
-    if let Some(node) = absent.filter(|_| present.is_none()) {
+    let absent = config.nodes.iter().find(|node| running.iter().all(|member| member.id != node.id));
+    if present.is_none()
+        && let Some(node) = absent
+    {
         let text = format!("{} is absent, and all nodes have to test the witness.", node.name);
         return Err(Failure::new(text, "Start it, or remove it with `cman node remove`."));
     }
-    // The votes of a former quorum disk would keep a survivor from replacing its partner.
-    let (expected, votes) = (config.expected_votes, config.nodes.iter().map(|it| it.votes).sum());
+
+    // `expected_votes` may still include the votes of a former quorum disk. A surviving node could
+    // then not get quorum, even with the witness.
+    let expected = config.expected_votes;
+    let votes = config.nodes.iter().map(|node| node.votes).sum();
     if new.location.kind == StoreKind::Disk && expected > votes {
         let text = format!("The cluster expects {expected} votes, but its nodes have {votes}.");
         return Err(Failure::new(text, "Remove `expected_votes` with `cman config edit`."));
     }
+
     if config.nodes.len() < 2 {
         let advice = "Add the second node first, with `cman invite NODE`.";
         return Err(Failure::new("A single node needs no witness.", advice));
@@ -236,48 +277,65 @@ fn refused(witness: &WitnessConfig, why: Failure) -> Failure {
     Failure { sentence, ..why }
 }
 
-/// Returns whether that has changed the configuration.
-fn set(common: &Common, cluster: &Cluster, witness: &WitnessConfig) -> Result<bool, Failure> {
-    let answer = change::run(cluster, &Files::default(), |it| cman_edit::set_witness(it, witness))?;
-    answer.messages.iter().for_each(|message| common.tell(message));
+/// Writes the witness into the configuration, and returns whether that has changed anything.
+fn configure(common: &Common, cluster: &Cluster, witness: &WitnessConfig) -> Result<bool, Failure> {
+    let answer =
+        change::run(cluster, &Files::default(), |file| cman_edit::set_witness(file, witness))?;
+    for message in &answer.messages {
+        common.tell(message);
+    }
     Ok(answer.json.is_some_and(|json| json["changed"] == true))
 }
 
-/// Waits for the races of all nodes, judges them, and returns the longest delay.
+/// Waits until all nodes have run their races, and checks that the results are consistent. Returns
+/// the longest time that the store has taken to answer any node.
 fn run_trial(members: &mut Members, witness: &WitnessConfig) -> Result<Duration, Failure> {
-    let (mut steps, mut deadline) = (0, Deadline::in_seconds(STEP_TIMEOUT_S));
     let nodes = witness.trial.clone().unwrap_or_default();
+    let mut steps_seen = 0;
+    let mut deadline = Deadline::in_seconds(STEP_TIMEOUT_S);
     loop {
-        let mut all = members.of(&witness.id)?;
-        all.retain(|member| nodes.contains(member.id));
-        if all.len() < nodes.len() {
+        let mut testers = members.of(&witness.id)?;
+        testers.retain(|member| nodes.contains(member.id));
+        if testers.len() < nodes.len() {
             return Err(Failure::of("a node has left during the test"));
         }
-        let reports: Vec<&Report> = all.iter().filter_map(|it| it.report.as_ref()).collect();
-        let wins: Vec<&[u8]> = reports.iter().filter_map(|it| it.wins.as_deref()).collect();
-        if wins.len() == all.len() {
+
+        // A node reports which races it has won when it has finished all of them.
+        let reports: Vec<&Report> =
+            testers.iter().filter_map(|tester| tester.report.as_ref()).collect();
+        let wins: Vec<&[u8]> = reports.iter().filter_map(|report| report.wins.as_deref()).collect();
+        if wins.len() == testers.len() {
             trial::judge(wins.into_iter()).map_err(Failure::of)?;
-            return Ok(reports.iter().filter_map(|it| it.delay).max().unwrap_or_default());
+            return Ok(reports.iter().filter_map(|report| report.delay).max().unwrap_or_default());
         }
-        let done = reports.iter().map(|report| report.steps).sum();
-        if done > steps {
-            (steps, deadline) = (done, Deadline::in_seconds(STEP_TIMEOUT_S));
+
+        let steps = reports.iter().map(|report| report.steps).sum();
+        if steps > steps_seen {
+            steps_seen = steps;
+            deadline = Deadline::in_seconds(STEP_TIMEOUT_S);
         }
-        let failed = all.iter().find(|it| it.report.is_some() && it.problem().is_some());
-        let slowest = || all.iter().min_by_key(|it| it.report.as_ref().map(|it| it.steps));
-        if let Some(member) = failed.or_else(|| slowest().filter(|_| deadline.has_passed())) {
-            return Err(Failure::of(on_node(member, "the store does not answer")));
+
+        // The trial fails at a node that reports a problem, or after a timeout at the slowest node.
+        let mut failed =
+            testers.iter().find(|tester| tester.report.is_some() && tester.problem().is_some());
+        if failed.is_none() && deadline.has_passed() {
+            failed = testers
+                .iter()
+                .min_by_key(|tester| tester.report.as_ref().map(|report| report.steps));
+        }
+        if let Some(member) = failed {
+            return Err(Failure::of(problem_on(member, "the store does not answer")));
         }
         deadline.sleep(REPORT_INTERVAL);
     }
 }
 
-fn on_node(member: &Member, otherwise: &str) -> String {
+fn problem_on(member: &Member, otherwise: &str) -> String {
     format!("on {}, {}", member.name, member.problem().unwrap_or(otherwise))
 }
 
-/// Removes the witness that has failed its trial.
-fn end_trial(cluster: &Cluster, failure: Failure) -> Failure {
+/// Removes the witness from the configuration again, and says so in the advice of `failure`.
+fn remove_after_failed_trial(cluster: &Cluster, failure: Failure) -> Failure {
     let advice = match change::run(cluster, &Files::default(), cman_edit::remove_witness) {
         Ok(_) => "The witness was removed again, and the votes are unchanged.".to_owned(),
         Err(error) => {
@@ -290,6 +348,7 @@ fn end_trial(cluster: &Cluster, failure: Failure) -> Failure {
     Failure { advice, ..failure }
 }
 
+/// Whether some member announces that its vote from the witness is too new to count.
 fn is_any_vote_new(members: &mut Members) -> Result<bool, Failure> {
     let mut problems = members.daemon.diagnosis()?.into_iter().flat_map(|found| found.problems);
     Ok(problems.any(|problem| problem.code == ProblemCode::WitnessVoteNew))
@@ -297,23 +356,25 @@ fn is_any_vote_new(members: &mut Members) -> Result<bool, Failure> {
 
 /// Returns when the vote counts on all members.
 fn wait_for_votes(members: &mut Members, witness: &WitnessConfig) -> Result<(), Failure> {
-    let promise = members.daemon.status()?.promise;
-    let deadline = vote_deadline(witness, promise.token_ms);
-    // Members of release 0.6.0 and earlier do not announce whether their vote counts yet.
-    let counts_after = witness.poll * 5 / 2 + Duration::from_millis(promise.token_ms);
-    let mut since = Instant::now();
+    let token_ms = members.daemon.status()?.promise.token_ms;
+    let deadline = vote_deadline(witness, token_ms);
+    // A new vote counts after about two and a half poll intervals and a token timeout. Members of
+    // release 0.6.0 and earlier do not announce that wait, so it is timed here as well.
+    let counts_after = witness.poll * 5 / 2 + Duration::from_millis(token_ms);
+    let mut all_ready_since = Instant::now();
+
     loop {
         let all = members.of(&witness.id)?;
-        match all.iter().find(|it| !it.could_take_over()) {
-            None if since.elapsed() < counts_after => {}
+        match all.iter().find(|member| !member.could_take_over()) {
+            None if all_ready_since.elapsed() < counts_after => {}
             None if !deadline.has_passed() && is_any_vote_new(members)? => {}
             None => return Ok(()),
             Some(member) if deadline.has_passed() => {
-                let text = on_node(member, "it has no vote");
+                let text = problem_on(member, "it has no vote");
                 let advice = "It stays in the configuration: see `cman witness status`.";
                 return Err(Failure::new(format!("The witness does not work yet: {text}"), advice));
             }
-            Some(_) => since = Instant::now(),
+            Some(_) => all_ready_since = Instant::now(),
         }
         thread::sleep(REPORT_INTERVAL);
     }

@@ -1,4 +1,8 @@
-//! `cman witness keys`: replaces the keys of a bucket, also without quorum (W-13).
+//! `cman witness keys`: replaces the access keys of the bucket that holds the witness.
+//!
+//! Expired keys can cost a node its quorum, and the configuration cannot be changed without quorum.
+//! So a node without quorum first uses the new keys locally, and stores them in the configuration
+//! once quorum is back (W-13).
 
 use super::{
     members::Members,
@@ -30,11 +34,16 @@ pub(crate) fn run(common: &Common, cluster: &Cluster, args: &Keys) -> Result<Ans
         let kind = if witness.location.kind == StoreKind::Disk { "disk" } else { "directory" };
         return Err(Failure::new(format!("The witness is a {kind}, which has no keys."), ""));
     }
+
     let has_quorum = members.daemon.status()?.quorum.quorate;
     let purpose = if has_quorum { Purpose::PresentLog } else { Purpose::LocalUse };
     prepare::run(common, args.file.as_deref(), &args.access, purpose, &mut witness).map_err(
-        |it| Failure { sentence: format!("The keys were not replaced: {}", it.sentence), ..it },
+        |failure| Failure {
+            sentence: format!("The keys were not replaced: {}", failure.sentence),
+            ..failure
+        },
     )?;
+
     if !has_quorum {
         common.tell(
             "This node uses the new keys. Waiting for quorum to store them in the configuration.",
@@ -47,7 +56,8 @@ pub(crate) fn run(common: &Common, cluster: &Cluster, args: &Keys) -> Result<Ans
             ));
         }
     }
+
     let answer =
-        change::run(cluster, &Files::default(), |it| cman_edit::set_witness(it, &witness))?;
+        change::run(cluster, &Files::default(), |file| cman_edit::set_witness(file, &witness))?;
     Ok(Answer { text: "The witness uses the new keys.\n".into(), ..answer })
 }

@@ -1,4 +1,8 @@
-//! Reads from the daemon what the members report about the witness.
+//! Reads what the members report about the witness.
+//!
+//! The witness is a tie-breaker, which consists of a log in a *store* such as a bucket. On each
+//! member, the program `cman-witness` reads that log, and tells the daemon whether the member has
+//! the vote. The daemons pass these reports on to each other.
 
 use crate::ui::Common;
 use cman_client::{Connection, Error, ipc::nodes::NodeState};
@@ -13,23 +17,24 @@ pub(super) struct Member {
     pub(super) name: String,
     /// Whether the witness votes for it.
     pub(super) has_vote: bool,
-    /// `None` if no program reports about this witness there.
+    /// `None` if `cman-witness` does not report on this witness there.
     pub(super) report: Option<Report>,
 }
 
 impl Member {
+    /// Whether the member could get quorum through the witness if the other half failed.
     pub(super) fn could_take_over(&self) -> bool {
         self.has_vote
             && self.report.is_some()
-            && !self.kind().is_some_and(ProblemKind::prevents_takeover)
+            && !self.problem_kind().is_some_and(ProblemKind::prevents_takeover)
     }
 
-    /// The kind of the problem that its program reports.
-    pub(super) fn kind(&self) -> Option<ProblemKind> {
+    pub(super) fn problem_kind(&self) -> Option<ProblemKind> {
         Some(self.report.as_ref()?.problem.as_ref()?.kind)
     }
 
-    /// Whether its vote needs no store (W-11).
+    /// Whether the log names only this member, which then keeps the vote even if the store fails
+    /// (W-11).
     pub(super) fn is_sole(&self) -> bool {
         self.has_vote && self.report.as_ref().is_some_and(|report| report.is_sole)
     }
@@ -37,13 +42,13 @@ impl Member {
     /// What is wrong there, as a clause.
     pub(super) fn problem(&self) -> Option<&str> {
         match &self.report {
-            Some(report) => report.problem.as_ref().map(|it| &*it.text),
+            Some(report) => report.problem.as_ref().map(|problem| &*problem.text),
             None => Some("it is not contacting the witness: start cman-witness.service there"),
         }
     }
 }
 
-/// The connection to the daemon.
+/// A connection to the daemon, through which the reports are read.
 pub(crate) struct Members {
     pub(super) daemon: Connection,
     is_admin: bool,
@@ -54,7 +59,8 @@ impl Members {
         Ok(Self { daemon: common.connect_admin()?, is_admin: true })
     }
 
-    /// Also works for the group `cman`, which gets the configuration without its secrets.
+    /// Connects as an administrator if possible. Users in the group `cman` may connect too, but get
+    /// the configuration without its secrets.
     pub(super) fn connect_to_read(common: &Common) -> Result<Self, Error> {
         match Self::connect(common) {
             Err(Error::Forbidden { .. }) => Ok(Self { daemon: common.connect()?, is_admin: false }),

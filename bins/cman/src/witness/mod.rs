@@ -1,8 +1,13 @@
-//! The commands about the witness. `cman-witness` does all that needs the store.
+//! The `cman witness` commands.
+//!
+//! The *witness* is a tie-breaker that needs no server. It is a log in a *store*, which is a
+//! bucket, a shared directory or a shared disk. The last record of the log names the nodes that
+//! have its vote. These commands never access the store themselves, but run the program
+//! `cman-witness`.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`add`] | proves a store, and gives it the vote |
+//! | [`add`] | tests a store, and gives it the vote |
 //! | [`keys`] | replaces the keys of a bucket |
 //! | [`remove`] | removes the witness, and closes its log |
 //! | [`new_vote`] | waits for the vote of a node that has started |

@@ -1,5 +1,8 @@
-//! Waits until the vote of the witness counts on a node that has started. Before that, the stop of
-//! the other node would interrupt quorum.
+//! Lets `cman start` wait until the vote of the witness counts on this node.
+//!
+//! The witness is the tie-breaker that lets half of the nodes keep quorum. Its vote takes a moment
+//! to count on a node that has just started. If the operator stopped the other node before then,
+//! quorum would be interrupted.
 
 use super::{members::Members, take::vote_deadline};
 use crate::ui::{Common, deadline::Deadline, progress::Progress};
@@ -9,13 +12,15 @@ use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// The problems that each start passes through, and those that need an operator.
-const PASSING: [ProblemCode; 3] =
+/// The problems that occur during every start, and end by themselves.
+const TRANSIENT: [ProblemCode; 3] =
     [ProblemCode::WitnessNotAsked, ProblemCode::WitnessBehind, ProblemCode::WitnessVoteNew];
+/// The problems that need an operator.
 const LASTING: [ProblemCode; 3] =
     [ProblemCode::WitnessUnreachable, ProblemCode::WitnessDenied, ProblemCode::WitnessFailing];
 
-/// A witness that does not work is only a warning: the node has started, and has quorum.
+/// If the witness does not work, this only prints a warning, because the node has started and has
+/// quorum.
 pub(crate) fn wait(
     common: &Common,
     deadline: Deadline,
@@ -26,20 +31,28 @@ pub(crate) fn wait(
     };
     let mut daemon = common.connect()?;
     let status = daemon.status()?;
-    let usual = vote_deadline(&witness, status.promise.token_ms);
+    let expected_by = vote_deadline(&witness, status.promise.token_ms);
     progress.set_message("Waiting until the vote of the witness counts");
-    let mut is_named = false;
+
+    let mut has_explained_delay = false;
     loop {
-        let problems = daemon.diagnosis()?.map(|it| it.problems).unwrap_or_default();
-        let mut own = problems.iter().filter(|it| it.node == Some(status.node));
-        if let Some(wait) = own.clone().find(|it| !is_named && it.code == ProblemCode::VoteDelayed)
+        let mut problems =
+            daemon.diagnosis()?.map(|diagnosis| diagnosis.problems).unwrap_or_default();
+        problems.retain(|problem| problem.node == Some(status.node));
+
+        let delay = problems.iter().find(|problem| problem.code == ProblemCode::VoteDelayed);
+        if let Some(delay) = delay
+            && !has_explained_delay
         {
-            progress.line(&format!("Waiting: {}.", wait.text));
-            is_named = true;
+            progress.line(&format!("Waiting: {}.", delay.text));
+            has_explained_delay = true;
         }
-        let found = own.find(|it| PASSING.contains(&it.code) || LASTING.contains(&it.code));
+
+        let found = problems
+            .iter()
+            .find(|problem| TRANSIENT.contains(&problem.code) || LASTING.contains(&problem.code));
         let Some(problem) = found else { return Ok(()) };
-        if LASTING.contains(&problem.code) || usual.has_passed() || deadline.has_passed() {
+        if LASTING.contains(&problem.code) || expected_by.has_passed() || deadline.has_passed() {
             progress.line(&format!("Warning: {}.", problem.text));
             return Ok(());
         }

@@ -1,4 +1,8 @@
-//! Lets `cman-witness` read and test new settings.
+//! Runs `cman-witness prepare`, which reads new settings for the witness, and tests them from this
+//! node.
+//!
+//! The witness is a log in a *store*: a bucket, a shared directory or a shared disk. Only the
+//! program `cman-witness` accesses the store.
 
 use super::program;
 use crate::ui::Common;
@@ -30,9 +34,12 @@ pub(super) struct Access {
 /// What the settings are for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Purpose {
+    /// A new witness, whose log has to be created.
     NewLog,
+    /// The witness that the cluster has already.
     PresentLog,
-    /// The same, and this node uses them before they are in the configuration (W-13).
+    /// Like `PresentLog`, but this node has no quorum, and uses the settings before they are in the
+    /// configuration (W-13).
     LocalUse,
 }
 
@@ -46,7 +53,8 @@ struct Prepared {
     warning: Option<String>,
 }
 
-/// Tests the store from this node, completes the witness, and returns the delay.
+/// Tests the store, and fills in the id, the endpoint and the credentials of `witness`. `keys` is
+/// the file with the access keys. Returns how long the store takes to answer.
 pub(super) fn run(
     common: &Common,
     keys: Option<&Path>,
@@ -62,6 +70,7 @@ pub(super) fn run(
              it, add --proxy URL.",
         );
     }
+
     let options = [
         ("--endpoint", witness.endpoint.as_deref().map(OsStr::new)),
         ("--credentials", keys.map(Path::as_os_str)),
@@ -73,11 +82,17 @@ pub(super) fn run(
     let options = options.into_iter().filter_map(|(name, value)| Some([name.as_ref(), value?]));
     let mut arguments = vec![OsStr::new("prepare"), url.as_ref()];
     arguments.extend(options.flatten());
-    arguments.extend((purpose == Purpose::LocalUse).then_some(OsStr::new("--use-now")));
+    if purpose == Purpose::LocalUse {
+        arguments.push(OsStr::new("--use-now"));
+    }
+
     let prepared: Prepared = serde_json::from_slice(&program::run(common, &arguments, None)?)
         .map_err(|_| Failure::of("cman-witness and this program are from different releases"))?;
-    prepared.warning.iter().for_each(|warning| common.tell(&format!("Warning: {url} {warning}.")));
-    (witness.id, witness.endpoint) = (prepared.id, prepared.endpoint);
+    if let Some(warning) = &prepared.warning {
+        common.tell(&format!("Warning: {url} {warning}."));
+    }
+    witness.id = prepared.id;
+    witness.endpoint = prepared.endpoint;
     witness.credentials = prepared.credentials.map(Credentials);
     Ok(Duration::from_micros(prepared.delay_us))
 }
@@ -85,6 +100,6 @@ pub(super) fn run(
 fn has_proxy() -> bool {
     let names = ["https_proxy", "http_proxy", "all_proxy"];
     env::vars_os().any(|(name, value)| {
-        !value.is_empty() && names.iter().any(|it| name.eq_ignore_ascii_case(it))
+        !value.is_empty() && names.iter().any(|known| name.eq_ignore_ascii_case(known))
     })
 }

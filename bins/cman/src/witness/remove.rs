@@ -1,4 +1,7 @@
-//! `cman witness remove`: removes the witness, and closes its log (W-12).
+//! `cman witness remove`: removes the witness from the configuration, and closes its log.
+//!
+//! The witness is a log in a store, such as a bucket or a shared disk. A closed log gives no more
+//! votes, not even to a node that is restored with an old configuration (W-12).
 
 use super::program;
 use crate::{
@@ -15,8 +18,8 @@ struct Removed {
     log_closed: bool,
 }
 
-/// `file` is the configuration that has this witness. A store that is gone must not prevent the
-/// removal, so the log is closed afterwards.
+/// `file` is the configuration that still has this witness. The log is closed after the removal, so
+/// that a store that is gone cannot prevent the removal.
 pub(crate) fn run(
     common: &Common,
     cluster: &Cluster,
@@ -25,7 +28,9 @@ pub(crate) fn run(
 ) -> Result<Answer, Failure> {
     let mut answer = change::run(cluster, &Files::default(), cman_edit::remove_witness)?;
     let closed = program::run(common, &["close".as_ref()], Some(file.bytes()));
-    let (url, id) = (&witness.location, &witness.id);
+
+    let url = &witness.location;
+    let id = &witness.id;
     let is_disk = witness.location.kind == StoreKind::Disk;
     answer.messages.push(match &closed {
         Ok(_) if is_disk => {
@@ -48,6 +53,7 @@ pub(crate) fn run(
             failure.sentence
         ),
     });
+
     if witness.credentials.is_some() {
         let advice = "Revoke its access keys, because earlier versions of the configuration still \
                       contain them.";

@@ -1,7 +1,13 @@
-//! `cman witness status`: what each member knows of the witness.
+//! `cman witness status`: shows what each member knows of the witness.
+//!
+//! The witness is a log of numbered records in a store, such as a bucket. The last record names the
+//! nodes that have its vote.
 
 use super::members::{Member, Members};
-use crate::ui::{Answer, Common, json::Schema};
+use crate::{
+    config::node_names,
+    ui::{Answer, Common, json::Schema},
+};
 use cman_config::{Config, shown};
 use cman_tool_support::Failure;
 use cman_types::{NodeId, NodeSet};
@@ -41,17 +47,22 @@ struct MemberJson<'a> {
 pub(crate) fn run(common: &Common) -> Result<Answer, Failure> {
     let mut daemon = Members::connect_to_read(common)?;
     let witness = daemon.voting_witness()?;
-    let (config, members) = (daemon.configuration()?.config, daemon.of(&witness.id)?);
-    let last = members.iter().filter_map(|it| it.report.as_ref()?.record.as_ref());
-    let last = last.max_by_key(|(number, _)| *number);
-    let endpoint = witness.endpoint.as_ref().map(|it| format!(" at {it}")).unwrap_or_default();
+    let config = daemon.configuration()?.config;
+    let members = daemon.of(&witness.id)?;
+    let records = members.iter().filter_map(|member| member.report.as_ref()?.record.as_ref());
+    let last_record = records.max_by_key(|(number, _)| *number);
+
+    let endpoint =
+        witness.endpoint.as_ref().map(|endpoint| format!(" at {endpoint}")).unwrap_or_default();
     let mut text = format!("Witness: {}{endpoint}\n", witness.location);
     text.extend(
-        last.map(|(number, nodes)| format!("Record:  {number}, for {}\n", names(&config, nodes))),
+        last_record
+            .map(|(number, nodes)| format!("Record:  {number}, for {}\n", names(&config, nodes))),
     );
     text.extend(members.iter().map(line));
-    let is_healthy = members.iter().all(|it| it.has_vote && it.problem().is_none());
-    let record = last.map(|(number, nodes)| RecordJson {
+
+    let is_healthy = members.iter().all(|member| member.has_vote && member.problem().is_none());
+    let record = last_record.map(|(number, nodes)| RecordJson {
         number: *number,
         members: nodes.iter().map(NodeId::get).collect(),
     });
@@ -69,8 +80,7 @@ pub(crate) fn run(common: &Common) -> Result<Answer, Failure> {
 }
 
 fn names(config: &Config, nodes: &NodeSet) -> String {
-    let name = |id: NodeId| config.node(id).map_or_else(|| id.to_string(), |it| shown(&it.name));
-    nodes.iter().map(name).collect::<Vec<_>>().join(", ")
+    nodes.iter().map(|id| node_names::name(config, id)).collect::<Vec<_>>().join(", ")
 }
 
 fn delay_ms(member: &Member) -> Option<f64> {
@@ -95,7 +105,7 @@ fn as_json(member: &Member) -> MemberJson<'_> {
         vote: member.has_vote,
         delay_ms: delay_ms(member),
         problem: member.problem(),
-        code: member.kind().map(ProblemKind::code),
+        code: member.problem_kind().map(ProblemKind::code),
         sole: member.is_sole(),
     }
 }

@@ -1,4 +1,9 @@
-//! `cman witness take`: makes the witness vote for the members of this node (W-08).
+//! `cman witness take`: makes the witness vote for this node and the members that it can reach
+//! (W-08).
+//!
+//! The witness is a tie-breaker, which consists of a log whose last record names the nodes that
+//! have its vote. If those nodes are all dead, no other node can get the vote, unless an operator
+//! declares that they are off. This module also has the related waits that other commands need.
 
 use super::{members::Members, program};
 use crate::{
@@ -16,7 +21,12 @@ use std::time::Duration;
 
 const QUORUM_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Returns when this node has quorum.
+/// A new vote counts after about this many poll intervals, and a token timeout.
+const POLLS_UNTIL_VOTE_COUNTS: u32 = 3;
+const DEADLINE_FACTOR: u32 = 4;
+const DEADLINE_MARGIN_S: u64 = 5;
+
+/// Takes the vote, and waits until this node has quorum.
 pub(crate) fn run(common: &Common, witness: &WitnessConfig) -> Result<(), Failure> {
     program::run(common, &["take".as_ref()], None)?;
     common.tell("Waiting until no other node can still be using the vote of the witness.");
@@ -34,12 +44,14 @@ pub(super) fn wait_for_quorum(common: &Common, witness: &WitnessConfig) -> Resul
     waits::until(common, deadline, |text| common.tell(text), || Ok(daemon.status()?.quorum.quorate))
 }
 
-/// Waits until the witness, if there is one, votes for the members. Until then its log may name an
-/// absent node, which could act by it also after its id has left the configuration (W-05).
+/// Waits until the witness, if there is one, votes for the present members. This has to precede the
+/// removal of an absent node. As long as the log names that node, it could get quorum through the
+/// witness, even after it has been removed from the configuration (W-05).
 pub(crate) fn wait_for_record(common: &Common) -> Result<(), Failure> {
     let mut members = Members::connect(common)?;
     let config = members.configuration()?.config;
     let Some(witness) = config.voting_witness() else { return Ok(()) };
+
     let deadline = vote_deadline(witness, members.daemon.status()?.promise.token_ms);
     let read = || members.of(&witness.id).map(|all| all.iter().any(|member| member.has_vote));
     if !deadline.poll(QUORUM_INTERVAL, read, |&has_vote| has_vote)? {
@@ -53,8 +65,11 @@ pub(crate) fn wait_for_record(common: &Common) -> Result<(), Failure> {
 }
 
 /// Records that these nodes are off, as `cman fence confirm` does, so that nothing waits for their
-/// fencing. A node that has joined meanwhile is not, and neither is one with a known guard: that
-/// proves it within seconds, also if the operator is wrong.
+/// fencing.
+///
+/// A node is skipped if it has joined or has been fenced in the meantime. So is a node that is
+/// known to have an armed watchdog. The watchdog fences it within seconds, which is safe even if
+/// the operator is wrong.
 pub(crate) fn confirm_off(
     common: &Common,
     parsed: &Parsed,
@@ -64,18 +79,21 @@ pub(crate) fn confirm_off(
     let declared = parsed.config.nodes.iter().filter(|node| names.contains(&node.name));
     for node in declared.filter(|node| !parsed.fencing.methods(node.id).is_empty()) {
         let state = status.of(node.id);
-        let is_open = |it: &NodeFencing| {
-            !matches!(it.standing, Standing::Member | Standing::Fenced) && it.guard_ms.is_none()
+        let needs_confirmation = |state: &NodeFencing| {
+            !matches!(state.standing, Standing::Member | Standing::Fenced)
+                && state.guard_ms.is_none()
         };
-        if state.is_none_or(is_open) {
-            record::confirmed(&common.run_dir, node.id, state.map(|it| it.period))?;
+        if state.is_none_or(needs_confirmation) {
+            record::confirmed(&common.run_dir, node.id, state.map(|state| state.period))?;
         }
     }
     Ok(())
 }
 
-/// Several times as long as a new vote takes until it counts.
+/// A generous deadline for a new vote to count. `token_ms` is the timeout after which a silent node
+/// counts as dead.
 pub(super) fn vote_deadline(witness: &WitnessConfig, token_ms: u64) -> Deadline {
     let token = Duration::from_millis(token_ms);
-    Deadline::in_seconds(((witness.poll * 3 + token) * 4).as_secs() + 5)
+    let expected = witness.poll * POLLS_UNTIL_VOTE_COUNTS + token;
+    Deadline::in_seconds((expected * DEADLINE_FACTOR).as_secs() + DEADLINE_MARGIN_S)
 }
