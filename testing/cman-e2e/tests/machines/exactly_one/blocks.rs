@@ -1,10 +1,20 @@
-//! On a node without the lock, systemd starts nothing of a service.
+//! Tests that systemd starts no part of a service on a node that does not hold the service's lock.
+//!
+//! A boot, a package upgrade or an administrator could start a unit on the standby, and it might
+//! write before anyone could stop it. So cman *blocks* the units with a drop-in, which lets them
+//! start only where the lock is held (KP-15).
+//!
+//! n1 and n2 run the services, and n3 gives the commands. `expect_only_on` waits until a node has
+//! the given processes and mounts, and checks that the two nodes never had one of them at the same
+//! time. In the scripts, `unit FILE LINE...` writes a unit file.
 
-use super::site::{OPERATOR, PAIR, Site};
+use super::service_cluster::{OPERATOR, PAIR, ServiceCluster};
 use anyhow::{Result, ensure};
 use cman_e2e::{attempt::expect_words, machines::shared_disk::SharedDisk};
 
-/// Redis requires a shared disk, and a file system that the boot mounts. Each start leaves a file.
+/// Redis requires the shared disk, which belongs to the service, and a local file system, which
+/// each boot mounts. Each start of Redis leaves the file `started`. The unit `inside` would mount
+/// the shared disk and write the file `intruder`, and `wanting` would pull in Redis.
 const UNITS: &str = "mkdir /srv/data /srv/local
 printf '/shared-disk /srv/data ext4 noauto\\ntmpfs /srv/local tmpfs defaults\\n' >>/etc/fstab
 mount /srv/local
@@ -15,9 +25,11 @@ unit wanting.service [Unit] Wants=redis-server.service After=redis-server.servic
     [Service] Type=oneshot ExecStart=true
 systemctl enable redis-server";
 
+/// Installing the package starts Redis, because there is no policy that forbids it.
 const REINSTALL: &str = "test ! -e /usr/sbin/policy-rc.d && dpkg --install redis-server_*.deb";
 
-/// What an administrator does on the standby. Each script must succeed.
+/// Things that an administrator might do on the standby. Each script must succeed without starting
+/// a part of the service.
 const ATTEMPTS: [&str; 6] = [
     "! systemctl start inside",
     "systemctl start wanting",
@@ -27,96 +39,114 @@ const ATTEMPTS: [&str; 6] = [
     "systemctl stop cman && systemctl daemon-reload && systemctl start wanting",
 ];
 
-/// KP-15
 #[test]
 fn nothing_starts_on_a_standby() -> Result<()> {
-    let site = Site::new()?;
-    let _disk = SharedDisk::attach(&site.machines)?;
-    site.test(|site| {
-        site.prepare(UNITS)?;
-        let printed = site.add("db", "--unit redis-server --fencing off")?;
-        site.run(2, "rm -f /var/lib/redis/started")?;
+    let cluster = ServiceCluster::new()?;
+    let _disk = SharedDisk::attach(&cluster.machines)?;
+    cluster.test(|cluster| {
+        cluster.prepare(UNITS)?;
+        let printed = cluster.add("db", "--unit redis-server --fencing off")?;
+        cluster.run(2, "rm -f /var/lib/redis/started")?;
+
+        // All attempts are made, even after one of them has gone wrong.
         let mut failures = Vec::new();
-        let mut judge = |name: &str, attempt: Result<()>| {
-            let result = nothing_has_started(site).and(attempt);
-            failures.extend(result.err().map(|why| format!("FAILED {name}: {why:#}")));
-        };
-        site.undisturbed(1, "redis-server", || {
-            judge("a boot", reboot(site).and_then(|()| site.wait_ready("db")));
-            for script in ATTEMPTS {
-                judge(script, site.run(2, script));
+        let mut check_attempt = |name: &str, attempt: Result<()>| {
+            let result = nothing_has_started(cluster).and(attempt);
+            if let Err(why) = result {
+                failures.push(format!("FAILED {name}: {why:#}"));
             }
-            site.run(2, "systemctl disable cman")?;
-            judge("a boot without cman", reboot(site));
+        };
+        cluster.expect_undisturbed(1, "redis-server", || {
+            check_attempt(
+                "a boot",
+                reboot_standby(cluster).and_then(|()| cluster.wait_for_standby("db")),
+            );
+            for script in ATTEMPTS {
+                check_attempt(script, cluster.run(2, script));
+            }
+            cluster.run(2, "systemctl disable cman")?;
+            check_attempt("a boot without cman", reboot_standby(cluster));
             Ok(())
         })?;
         ensure!(failures.is_empty(), "{}", failures.join("\n"));
+
+        // The shared disk is a part of the service, and the local file system is not.
         expect_words(&printed, &["Service db consists of", "srv-data.mount", "need not disable"])?;
         ensure!(!printed.contains("srv-local"), "{printed}");
 
-        // The refused starts are no obstacle.
-        site.run(2, "systemctl start cman")?;
-        site.move_to("db", 2)?;
-        site.only_on(2, &["redis-server", "/srv/data"])?;
-        site.run(1, "mountpoint /srv/local")?;
-        site.run(2, REINSTALL)?;
-        site.only_on(2, &["redis-server", "/srv/data"])
+        // The refused starts do not keep n2 from taking the service over.
+        cluster.run(2, "systemctl start cman")?;
+        cluster.move_to("db", 2)?;
+        cluster.expect_only_on(2, &["redis-server", "/srv/data"])?;
+        cluster.run(1, "mountpoint /srv/local")?;
+        cluster.run(2, REINSTALL)?;
+        cluster.expect_only_on(2, &["redis-server", "/srv/data"])
     })
 }
 
-fn reboot(site: &Site) -> Result<()> {
-    site.machines.shut_down(2)?;
-    site.machines.boot(&[2])?;
-    site.run(2, "mountpoint /srv/local && systemctl is-active multi-user.target")
+fn reboot_standby(cluster: &ServiceCluster) -> Result<()> {
+    cluster.machines.shut_down(2)?;
+    cluster.machines.boot(&[2])?;
+    cluster.run(2, "mountpoint /srv/local && systemctl is-active multi-user.target")
 }
 
-/// Removes the evidence, so that each attempt is judged by itself.
-fn nothing_has_started(site: &Site) -> Result<()> {
+/// Checks that no attempt has left a file. It removes such files, so that each attempt is judged by
+/// itself.
+fn nothing_has_started(cluster: &ServiceCluster) -> Result<()> {
     let results = [
-        site.run(1, "! rm /srv/data/intruder"),
-        site.run(2, "! rm /srv/data/intruder && ! rm /var/lib/redis/started"),
-        site.only_on(1, &["redis-server"]),
-        site.only_on(1, &["/srv/data"]),
+        cluster.run(1, "! rm /srv/data/intruder"),
+        cluster.run(2, "! rm /srv/data/intruder && ! rm /var/lib/redis/started"),
+        cluster.expect_only_on(1, &["redis-server"]),
+        cluster.expect_only_on(1, &["/srv/data"]),
     ];
     results.into_iter().collect()
 }
 
+/// systemd skips the start of a blocked unit, so the command succeeds, but no process appears.
 const IS_BLOCKED: &str = "grep redis-server.service /etc/cluster/blocked-units && \
                           systemctl start redis-server && ! pidof redis-server";
-const IS_FREE: &str =
+const IS_NOT_BLOCKED: &str =
     "systemctl start redis-server && redis-cli ping && systemctl stop redis-server";
 
-/// KP-15
 #[test]
 #[ignore = "takes minutes"]
 fn a_block_ends_with_the_service_the_node_the_package_or_by_hand() -> Result<()> {
-    Site::new()?.test(|site| {
-        site.add("db", "--unit redis-server --fencing off")?;
-        site.run(2, IS_BLOCKED)?;
-        site.run(2, &format!("systemctl enable redis-server && {REINSTALL}"))?;
-        site.only_on(1, &["redis-server"])?;
-        site.run(OPERATOR, IS_FREE)?;
+    ServiceCluster::new()?.test(|cluster| {
+        // The block survives an installation of the package. n3 is not one of the service's nodes,
+        // so it has no block.
+        cluster.add("db", "--unit redis-server --fencing off")?;
+        cluster.run(2, IS_BLOCKED)?;
+        cluster.run(2, &format!("systemctl enable redis-server && {REINSTALL}"))?;
+        cluster.expect_only_on(1, &["redis-server"])?;
+        cluster.run(OPERATOR, IS_NOT_BLOCKED)?;
 
-        site.run(2, "systemctl stop cman; rm /etc/cluster/blocked-units; systemctl daemon-reload")?;
-        site.run(2, &format!("{IS_FREE} && systemctl start cman"))?;
-        site.wait(2, "systemctl show --property=DropInPaths redis-server | grep cman")?;
-        site.run(2, IS_BLOCKED)?;
+        // An administrator can lift the block while cman is stopped. It returns with cman.
+        cluster.run(
+            2,
+            "systemctl stop cman; rm /etc/cluster/blocked-units; systemctl daemon-reload",
+        )?;
+        cluster.run(2, &format!("{IS_NOT_BLOCKED} && systemctl start cman"))?;
+        cluster.wait_until(2, "systemctl show --property=DropInPaths redis-server | grep cman")?;
+        cluster.run(2, IS_BLOCKED)?;
 
-        site.cman("service stop db")?;
-        site.run(1, IS_BLOCKED)?;
-        site.cman("service remove db")?;
-        site.machines.run_on(&PAIR, IS_FREE)?;
+        // A stopped service stays blocked, and a removed one does not.
+        cluster.cman("service stop db")?;
+        cluster.run(1, IS_BLOCKED)?;
+        cluster.cman("service remove db")?;
+        cluster.machines.run_on(&PAIR, IS_NOT_BLOCKED)?;
 
-        site.cman("service add db --unit redis-server --fencing off --nodes 'n3,*'")?;
-        site.wait_ready("db")?;
-        site.run(2, IS_BLOCKED)?;
-        site.cman("--yes node remove n2")?;
-        site.wait(2, IS_FREE)?;
+        // A node that is removed from the cluster loses its blocks.
+        cluster.cman("service add db --unit redis-server --fencing off --nodes 'n3,*'")?;
+        cluster.wait_for_standby("db")?;
+        cluster.run(2, IS_BLOCKED)?;
+        cluster.cman("--yes node remove n2")?;
+        cluster.wait_until(2, IS_NOT_BLOCKED)?;
 
-        site.run(1, IS_BLOCKED)?;
-        site.run(1, &format!("dpkg --remove cmand && {IS_FREE}"))?;
+        // So does a node from which cman is uninstalled.
+        cluster.run(1, IS_BLOCKED)?;
+        cluster.run(1, &format!("dpkg --remove cmand && {IS_NOT_BLOCKED}"))?;
         // Without a block, this test has started Redis on both nodes.
-        site.forget_overlap("redis-server");
-        site.run(1, "dpkg --purge cmand && test ! -e /etc/cluster/blocked-units")
+        cluster.forget_overlap("redis-server");
+        cluster.run(1, "dpkg --purge cmand && test ! -e /etc/cluster/blocked-units")
     })
 }

@@ -1,8 +1,16 @@
-//! The units of Debian, unchanged and enabled, through moves and faults.
+//! Tests real programs, with their units as Debian ships and enables them, through moves and
+//! faults.
+//!
+//! Each program is a service. n1 and n2 run the services: the *holder* runs them now, and the other
+//! node is the standby. After each event, every program must be able to write on exactly one node.
+//! At the end, PostgreSQL must have all the rows that it has acknowledged.
+//!
+//! The *guard* (`cman-guard`) fences its own node by letting the watchdog reset it. Containers have
+//! no watchdog, so the test has to carry out such a reset.
 
 use super::{
-    case::side_by_side,
-    site::{IS_RESET, OPERATOR, PAIR, Site, other},
+    case::in_parallel,
+    service_cluster::{IS_RESET, OPERATOR, PAIR, ServiceCluster, other},
 };
 use anyhow::{Context, Result, anyhow, ensure};
 use cman_e2e::{attempt::expect_words, machines::shared_disk::SharedDisk, timeout::TIMEOUT};
@@ -12,9 +20,9 @@ struct Program {
     service: &'static str,
     unit: &'static str,
     options: &'static str,
-    /// What `cman service add` prints.
+    /// Phrases that `cman service add` must print.
     remarks: &'static [&'static str],
-    /// Its processes and mounts. The first one is the process that crashes.
+    /// Its processes and mounts, which only one node may have. The first entry is its main process.
     traces: &'static [&'static str],
     /// Succeeds if the program writes on this machine.
     write: &'static str,
@@ -73,10 +81,14 @@ const PROGRAMS: [Program; 6] = [
     },
 ];
 
+/// Shell functions for [`Program::write`]. `writes NAME` succeeds if the dummy program NAME is
+/// writing to its file on this machine.
 const FUNCTIONS: &str = r#"sql() { (cd / && runuser -u postgres -- psql -qAtc "$1"); }
 writes() { rm -f /var/tmp/$1; sleep 1; test -e /var/tmp/$1; }"#;
 
-/// Without its file in `/run`, cron runs the job at each of its starts.
+/// Creates the dummy programs `backup`, `stack` and `cronjob` with the functions of `units.sh`, and
+/// prepares PostgreSQL for the shared disk. cron runs an `@reboot` job only if `/run/crond.reboot`
+/// is missing, so the job removes that file in order to run at each start of cron.
 const UNITS: &str = "timer backup; compose stack; writer cronjob
 systemctl stop cron; rm -f /run/crond.reboot
 echo '@reboot root rm /run/crond.reboot; exec /usr/local/bin/cronjob' >/etc/cron.d/job
@@ -84,14 +96,15 @@ mv /var/lib/postgresql data; mkdir /var/lib/postgresql
 echo /shared-disk /var/lib/postgresql ext4 noauto >>/etc/fstab
 systemctl enable postgresql mariadb redis-server backup.timer stack";
 
-/// Each begins while the given node runs all programs, and the other one is ready.
-type Event = fn(&mut Site, usize) -> Result<()>;
+/// An event begins while the given node runs all programs, and the other one is ready.
+type Event = fn(&mut ServiceCluster, usize) -> Result<()>;
 
+/// The name of each event, the holder at its beginning, and the event itself.
 const EVENTS: [(&str, usize, Event); 7] = [
-    ("a move", 1, |site, holder| gather(site, other(holder))),
+    ("a move", 1, |cluster, holder| move_all_to(cluster, other(holder))),
     ("a start on the standby", 2, start_on_standby),
     ("a restart by hand", 2, restart),
-    ("a cut", 2, cut),
+    ("a cut", 2, cut_network),
     ("a reboot", 1, reboot),
     ("a crash", 2, crash),
     ("a power cut", 2, cut_power),
@@ -100,126 +113,155 @@ const EVENTS: [(&str, usize, Event); 7] = [
 #[test]
 #[ignore = "takes minutes"]
 fn the_programs_of_debian_run_on_exactly_one_machine() -> Result<()> {
-    let mut site = Site::with_fencing()?;
-    let _disk = SharedDisk::attach(&site.machines)?;
-    site.prepare(UNITS)?;
-    site.run(1, "mount /shared-disk /mnt && cp -a data/. /mnt && umount /mnt")?;
-    site.restart_watch();
-    site.test(|site| {
-        let add =
-            |it: &Program| site.add(it.service, &format!("--unit {} {}", it.unit, it.options));
+    let mut cluster = ServiceCluster::with_fencing()?;
+    let _disk = SharedDisk::attach(&cluster.machines)?;
+    cluster.prepare(UNITS)?;
+    cluster.run(1, "mount /shared-disk /mnt && cp -a data/. /mnt && umount /mnt")?;
+    // What ran on both nodes during the preparation must not count as an overlap.
+    cluster.restart_watch();
+
+    cluster.test(|cluster| {
+        let add = |program: &Program| {
+            cluster.add(program.service, &format!("--unit {} {}", program.unit, program.options))
+        };
         let printed = PROGRAMS.iter().map(add).collect::<Result<Vec<_>>>()?;
-        all_work_on(site, 1)?;
+        all_work_on(cluster, 1)?;
+
         for (name, holder, event) in EVENTS {
             let began = Instant::now();
-            each(site, |it| site.wait_ready(it.service))
+            for_all_programs(cluster, |program| cluster.wait_for_standby(program.service))
                 .with_context(|| format!("before {name}"))?;
-            event(site, holder).context(name)?;
+            event(cluster, holder).context(name)?;
             println!("{name}: {:.0?}", began.elapsed());
         }
-        no_write_is_lost(site, 1)?;
-        PROGRAMS.iter().zip(printed).try_for_each(|(it, text)| expect_words(&text, it.remarks))
+
+        no_write_is_lost(cluster, 1)?;
+        for (program, text) in PROGRAMS.iter().zip(printed) {
+            expect_words(&text, program.remarks)?;
+        }
+        Ok(())
     })
 }
 
-fn each(site: &Site, work: impl Fn(&Program) -> Result<()> + Sync) -> Result<()> {
-    side_by_side(&PROGRAMS, |it| {
-        work(it)
-            .map_err(|why| anyhow!("FAILED {}: {why:#}\n{}", it.service, site.report(it.service)))
-    })
-}
-
-impl Program {
-    fn works_on(&self, site: &Site, node: usize) -> Result<()> {
-        let write = format!("{FUNCTIONS}\n{}", self.write);
-        site.wait(node, &write)?;
-        ensure!(site.run(other(node), &write).is_err(), "both nodes write");
-        site.only_on(node, self.traces)
-    }
-}
-
-fn all_work_on(site: &Site, node: usize) -> Result<()> {
-    each(site, |it| it.works_on(site, node))
-}
-
-fn gather(site: &Site, node: usize) -> Result<()> {
-    each(site, |it| site.move_to(it.service, node).and_then(|()| it.works_on(site, node)))
-}
-
-fn start_on_standby(site: &mut Site, holder: usize) -> Result<()> {
-    each(site, |it| {
-        site.undisturbed(holder, it.traces[0], || {
-            site.run(other(holder), &format!("systemctl start {}", it.unit))?;
-            it.works_on(site, holder)
+/// Runs `work` for all programs in parallel.
+fn for_all_programs(
+    cluster: &ServiceCluster,
+    work: impl Fn(&Program) -> Result<()> + Sync,
+) -> Result<()> {
+    in_parallel(&PROGRAMS, |program| {
+        work(program).map_err(|why| {
+            anyhow!("FAILED {}: {why:#}\n{}", program.service, cluster.report(program.service))
         })
     })
 }
 
-fn restart(site: &mut Site, holder: usize) -> Result<()> {
-    each(site, |it| {
-        site.run(holder, &format!("systemctl restart {}", it.unit))?;
-        it.works_on(site, holder)
+impl Program {
+    /// Waits until the program can write on this node, and checks that the other node has no part
+    /// of it.
+    fn works_on(&self, cluster: &ServiceCluster, node: usize) -> Result<()> {
+        let write = format!("{FUNCTIONS}\n{}", self.write);
+        cluster.wait_until(node, &write)?;
+        ensure!(cluster.run(other(node), &write).is_err(), "both nodes write");
+        cluster.expect_only_on(node, self.traces)
+    }
+}
+
+fn all_work_on(cluster: &ServiceCluster, node: usize) -> Result<()> {
+    for_all_programs(cluster, |program| program.works_on(cluster, node))
+}
+
+fn move_all_to(cluster: &ServiceCluster, node: usize) -> Result<()> {
+    for_all_programs(cluster, |program| {
+        cluster.move_to(program.service, node).and_then(|()| program.works_on(cluster, node))
     })
 }
 
-fn cut(site: &mut Site, holder: usize) -> Result<()> {
-    site.cut_off(holder)?;
-    // On a busy host PostgreSQL may stop too late for the guard. Then the test acts as watchdog.
-    site.wait(holder, &format!("! mountpoint /var/lib/postgresql || {IS_RESET}"))?;
-    reset_if_due(site, holder)?;
-    all_work_on(site, other(holder))?;
-    reset_if_due(site, holder)?;
-    site.machines.lab_mut().heal()?;
-    come_back(site, holder)
+fn start_on_standby(cluster: &mut ServiceCluster, holder: usize) -> Result<()> {
+    for_all_programs(cluster, |program| {
+        cluster.expect_undisturbed(holder, program.traces[0], || {
+            cluster.run(other(holder), &format!("systemctl start {}", program.unit))?;
+            program.works_on(cluster, holder)
+        })
+    })
 }
 
-fn reset_if_due(site: &Site, node: usize) -> Result<()> {
-    if site.run(node, IS_RESET).is_ok() {
+fn restart(cluster: &mut ServiceCluster, holder: usize) -> Result<()> {
+    for_all_programs(cluster, |program| {
+        cluster.run(holder, &format!("systemctl restart {}", program.unit))?;
+        program.works_on(cluster, holder)
+    })
+}
+
+fn cut_network(cluster: &mut ServiceCluster, holder: usize) -> Result<()> {
+    cluster.cut_off(holder)?;
+    // On a busy host PostgreSQL may stop too late, so that the guard fences the node.
+    cluster.wait_until(holder, &format!("! mountpoint /var/lib/postgresql || {IS_RESET}"))?;
+    reset_if_fenced(cluster, holder)?;
+    all_work_on(cluster, other(holder))?;
+    reset_if_fenced(cluster, holder)?;
+
+    cluster.machines.lab_mut().heal()?;
+    boot_as_standby(cluster, holder)
+}
+
+fn reset_if_fenced(cluster: &ServiceCluster, node: usize) -> Result<()> {
+    if cluster.run(node, IS_RESET).is_ok() {
         println!("the guard resets n{node}");
-        site.machines.act_as_watchdog(node)?;
+        cluster.machines.act_as_watchdog(node)?;
     }
     Ok(())
 }
 
-fn reboot(site: &mut Site, holder: usize) -> Result<()> {
-    site.machines.shut_down(holder)?;
-    site.run(OPERATOR, r#"cman node list --json | grep '"left_reason":"left"'"#)?;
-    all_work_on(site, other(holder))?;
-    come_back(site, holder)
+fn reboot(cluster: &mut ServiceCluster, holder: usize) -> Result<()> {
+    cluster.machines.shut_down(holder)?;
+    // The node has left in order, so it need not be fenced.
+    cluster.run(OPERATOR, r#"cman node list --json | grep '"left_reason":"left"'"#)?;
+    all_work_on(cluster, other(holder))?;
+    boot_as_standby(cluster, holder)
 }
 
-/// systemd restarts some of the programs, and cman moves the others.
-fn crash(site: &mut Site, holder: usize) -> Result<()> {
-    each(site, |it| {
-        let process = it.traces[0];
+/// Kills the main process of each program. systemd restarts some of them, and cman moves the
+/// others.
+fn crash(cluster: &mut ServiceCluster, holder: usize) -> Result<()> {
+    for_all_programs(cluster, |program| {
+        let process = program.traces[0];
         // A child may end with its parent, before the signal reaches it.
         let kill = format!(
             "pids=$(pgrep -d, -x {process}); kill -KILL $(echo $pids | tr , ' ') || true; \
              while ps -o state= -p $pids | grep -v Z; do sleep 0.1; done"
         );
-        site.run(holder, &kill)?;
-        let write = format!("{FUNCTIONS}\n{}", it.write);
-        let works = |node| site.has(node, process) && site.run(node, &write).is_ok();
-        site.machines.wait("it works again", TIMEOUT, || Ok(PAIR.into_iter().any(works)))
+        cluster.run(holder, &kill)?;
+
+        let write = format!("{FUNCTIONS}\n{}", program.write);
+        let works = |node| cluster.has_trace(node, process) && cluster.run(node, &write).is_ok();
+        cluster.machines.wait("it works again", TIMEOUT, || Ok(PAIR.into_iter().any(works)))
     })?;
-    gather(site, holder)
+    move_all_to(cluster, holder)
 }
 
-fn cut_power(site: &mut Site, holder: usize) -> Result<()> {
-    site.machines.cut_power(holder)?;
-    all_work_on(site, other(holder))?;
-    come_back(site, holder)
+fn cut_power(cluster: &mut ServiceCluster, holder: usize) -> Result<()> {
+    cluster.machines.cut_power(holder)?;
+    all_work_on(cluster, other(holder))?;
+    boot_as_standby(cluster, holder)
 }
 
-fn come_back(site: &Site, node: usize) -> Result<()> {
-    site.machines.boot(&[node])?;
-    each(site, |it| site.wait_ready(it.service).and_then(|()| site.only_on(other(node), it.traces)))
+fn boot_as_standby(cluster: &ServiceCluster, node: usize) -> Result<()> {
+    cluster.machines.boot(&[node])?;
+    for_all_programs(cluster, |program| {
+        cluster
+            .wait_for_standby(program.service)
+            .and_then(|()| cluster.expect_only_on(other(node), program.traces))
+    })
 }
 
-fn no_write_is_lost(site: &Site, holder: usize) -> Result<()> {
-    let stored = site.machines.run(holder, &format!("{FUNCTIONS}\nsql 'select id from writes'"))?;
-    let acknowledged = site.machines.run_on(&PAIR, "cat acknowledged")?.concat();
+fn no_write_is_lost(cluster: &ServiceCluster, holder: usize) -> Result<()> {
+    let stored =
+        cluster.machines.run(holder, &format!("{FUNCTIONS}\nsql 'select id from writes'"))?;
+    let acknowledged = cluster.machines.run_on(&PAIR, "cat acknowledged")?.concat();
     ensure!(acknowledged.lines().count() > EVENTS.len(), "too few writes: {acknowledged}");
+
+    // Each stored row is removed when it is matched, so an id that was acknowledged twice counts as
+    // lost too.
     let mut stored: std::collections::BTreeSet<_> = stored.lines().collect();
     let lost: Vec<_> = acknowledged.lines().filter(|id| !stored.remove(id)).collect();
     ensure!(lost.is_empty(), "PostgreSQL has lost the rows {lost:?}");

@@ -1,10 +1,23 @@
-//! Each kind of step fails or hangs, in its start and in its stop.
+//! Tests that each kind of step can fail or hang, in its start or its stop, without the service
+//! running twice.
+//!
+//! A service is a list of *steps* (mounts, systemd units and OCF agents), which start in order and
+//! stop in reverse. The usual service, `db`, consists of the mount `/srv/db`, the unit `database`,
+//! and a test agent whose process is called `export`. It runs on n1 or n2. The *keeper*
+//! (`cman-services`) is the program on each node that starts and stops services.
+//!
+//! A fault is injected with a *hook*: a file such as `/root/export.stop`, which that step runs
+//! during that action. The step first creates a file such as `export.reached`. `expect_only_on`
+//! waits until a node has the given processes and mounts, and checks that the two nodes never had
+//! one of them at the same time.
 
-use super::{STEPS, TRACES, on_site};
-use crate::exactly_one::site::{IS_RESET, LATE, OPERATOR, Site};
+use super::{STEPS, TRACES, with_shared_disk};
+use crate::exactly_one::service_cluster::{IS_RESET, LONG_TIMEOUT, OPERATOR, ServiceCluster};
 use anyhow::{Context, Result, ensure};
 
-/// Lets the unit and the mount obey the same files as the agent.
+/// The test agent supports hooks by itself. This script adds them to the unit, and to the mount
+/// under the name `disk`. The file `outside` makes the agent start its process outside of its unit,
+/// where the keeper cannot kill it.
 const HOOKS: &str = r#"touch outside; cat >/usr/local/bin/hook <<'END'
 #!/bin/sh
 [ ! -e /root/$1.$2 ] || { touch /root/$1.reached; . /root/$1.$2; }
@@ -18,8 +31,8 @@ unit database.service.d/hooks.conf [Service] 'ExecStartPost=hook database start'
 const HANG: &str = "sleep 1000";
 const KILL_KEEPER: &str = "systemctl kill --kill-who=main --signal=KILL cman-services";
 
-/// The file on n1, its content, and what `cman service list` then shows. systemd ends a unit
-/// whatever its stop command does, so nothing is shown for that.
+/// The name of the hook on n1, its content, and what `cman service list` then shows. systemd ends a
+/// unit whatever its stop command does, so nothing is shown for that.
 type Fault = (&'static str, &'static str, Option<&'static str>);
 
 const FAULTS: [Fault; 12] = [
@@ -37,102 +50,140 @@ const FAULTS: [Fault; 12] = [
     ("database.stop", HANG, None),
 ];
 
-fn with_hooks(test: impl FnOnce(&Site) -> Result<()>) -> Result<()> {
-    on_site(|site| {
-        site.prepare(HOOKS)?;
-        site.add("db", STEPS)?;
-        test(site)
+/// What happens to the keeper of n1 while the faulty action is in progress.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keeper {
+    Survives,
+    IsKilled,
+}
+
+fn with_hooks(test: impl FnOnce(&ServiceCluster) -> Result<()>) -> Result<()> {
+    with_shared_disk(|cluster| {
+        cluster.prepare(HOOKS)?;
+        cluster.add("db", STEPS)?;
+        test(cluster)
     })
 }
 
-fn wait_shown(site: &Site, text: &str) -> Result<()> {
-    site.machines.repeat(OPERATOR, &format!("cman service list | grep -F '{text}'"), LATE)
+fn wait_until_shown(cluster: &ServiceCluster, text: &str) -> Result<()> {
+    cluster.machines.repeat(
+        OPERATOR,
+        &format!("cman service list | grep -F '{text}'"),
+        LONG_TIMEOUT,
+    )
 }
 
-/// Ends the back-off of all nodes, and brings the service to one.
-fn settle_on(site: &Site, node: usize) -> Result<()> {
-    site.machines.repeat(OPERATOR, "cman service start db", LATE)?;
-    site.move_to("db", node)?;
-    site.wait_ready("db")?;
-    site.only_on(node, TRACES)
+/// Moves the service to a node. After a failure, a node refuses the service for a while, so `cman
+/// service start` first ends that back-off.
+fn settle_on(cluster: &ServiceCluster, node: usize) -> Result<()> {
+    cluster.machines.repeat(OPERATOR, "cman service start db", LONG_TIMEOUT)?;
+    cluster.move_to("db", node)?;
+    cluster.wait_for_standby("db")?;
+    cluster.expect_only_on(node, TRACES)
 }
 
-fn suffer(site: &Site, fault @ (file, script, shown): Fault, kills_keeper: bool) -> Result<()> {
+/// Moves the service so that n1 runs into a fault. Checks that the fault is reported, and that the
+/// service ends up on n2 alone.
+fn inject_fault(
+    cluster: &ServiceCluster,
+    fault @ (file, script, shown): Fault,
+    keeper: Keeper,
+) -> Result<()> {
+    let kills_keeper = keeper == Keeper::IsKilled;
     let is_start = file.ends_with(".start");
     let run = || {
-        settle_on(site, if is_start { 2 } else { 1 })?;
+        settle_on(cluster, if is_start { 2 } else { 1 })?;
         // The pause lets the keeper die in the middle of the action.
-        site.run(1, &format!("rm -f *.reached; echo 'sleep 1; {script}' >{file}"))?;
-        site.run(OPERATOR, "cman service move db --timeout 5 >/dev/null 2>&1 &")?;
-        site.wait(1, "ls *.reached")?;
+        cluster.run(1, &format!("rm -f *.reached; echo 'sleep 1; {script}' >{file}"))?;
+        cluster.run(OPERATOR, "cman service move db --timeout 5 >/dev/null 2>&1 &")?;
+        cluster.wait_until(1, "ls *.reached")?;
         if kills_keeper {
-            site.run(1, KILL_KEEPER)?;
+            cluster.run(1, KILL_KEEPER)?;
         }
+
         match shown {
-            // The next keeper interrupts the start.
+            // The next keeper interrupts the start, so there is nothing to report.
             Some(_) if kills_keeper && is_start => {}
             Some(text) if kills_keeper => {
                 let logged =
                     format!("journalctl _PID=$(pgrep -fx .*/cman-services) | grep -F '{text}'");
-                site.machines.repeat(1, &logged, LATE)?;
+                cluster.machines.repeat(1, &logged, LONG_TIMEOUT)?;
             }
-            Some(text) => wait_shown(site, text)?,
+            Some(text) => wait_until_shown(cluster, text)?,
             None => {}
         }
+
+        // While a stop is failing, n1 keeps the mount. The stop is retried, so it succeeds once the
+        // hook is gone.
         if !is_start && shown.is_some() {
-            site.only_on(1, &["/srv/db"])?;
-            site.run(1, &format!("rm {file}"))?;
+            cluster.expect_only_on(1, &["/srv/db"])?;
+            cluster.run(1, &format!("rm {file}"))?;
         }
-        site.wait_listed("db", "running +n2")?;
-        site.run(1, &format!("rm -f {file}"))?;
-        site.only_on(2, TRACES)
+        cluster.wait_until_listed("db", "running +n2")?;
+        cluster.run(1, &format!("rm -f {file}"))?;
+        cluster.expect_only_on(2, TRACES)
     };
     run().with_context(|| format!("{fault:?}, keeper killed: {kills_keeper}"))
 }
 
-/// KP-31, KP-33, KP-34
+/// A quick sample of the faults. The keeper verifies each stop (KP-31), limits the time of an
+/// agent's actions (KP-33), and monitors a running agent (KP-34).
 #[test]
 fn a_failed_step_is_named_and_leaves_nothing() -> Result<()> {
-    with_hooks(|site| {
-        suffer(site, FAULTS[1], true)?;
-        suffer(site, FAULTS[2], false)?;
-        // Only the data on the disk show that the parameters are wrong.
+    with_hooks(|cluster| {
+        let [_, agent_stop_fails, agent_start_hangs, ..] = FAULTS;
+        inject_fault(cluster, agent_stop_fails, Keeper::IsKilled)?;
+        inject_fault(cluster, agent_start_hangs, Keeper::Survives)?;
+
+        // On n1 the agent now rejects its parameters whenever the disk is mounted, so no probe can
+        // find that out in advance. When the process dies on n2, the service tries n1, and returns.
         let wrong = "echo '! mountpoint -q /srv/db || fail 6 misspelt' | \
                      tee export.idle export.start export.stop export.monitor";
-        site.run(1, wrong)?;
-        settle_on(site, 2)?;
-        site.run(2, "kill $(pgrep -x export)")?;
-        wait_shown(site, "agent daemon has failed: it no longer runs")?;
-        wait_shown(site, "agent daemon has failed: start returned 6: misspelt")?;
-        site.only_on(2, TRACES)
+        cluster.run(1, wrong)?;
+        settle_on(cluster, 2)?;
+        cluster.run(2, "kill $(pgrep -x export)")?;
+        wait_until_shown(cluster, "agent daemon has failed: it no longer runs")?;
+        wait_until_shown(cluster, "agent daemon has failed: start returned 6: misspelt")?;
+        cluster.expect_only_on(2, TRACES)
     })
 }
 
-/// KP-31
+/// A step counts as running until its stop has been verified (KP-31).
 #[test]
 #[ignore = "takes minutes"]
 fn each_step_fails_and_hangs() -> Result<()> {
-    with_hooks(|site| FAULTS.into_iter().try_for_each(|fault| suffer(site, fault, false)))
+    with_hooks(|cluster| {
+        for fault in FAULTS {
+            inject_fault(cluster, fault, Keeper::Survives)?;
+        }
+        Ok(())
+    })
 }
 
-/// KP-31
+/// The next keeper learns from files which steps may still be running (KP-31).
 #[test]
 #[ignore = "takes minutes"]
 fn each_step_fails_and_hangs_while_the_keeper_dies() -> Result<()> {
-    with_hooks(|site| FAULTS.into_iter().try_for_each(|fault| suffer(site, fault, true)))
+    with_hooks(|cluster| {
+        for fault in FAULTS {
+            inject_fault(cluster, fault, Keeper::IsKilled)?;
+        }
+        Ok(())
+    })
 }
 
-/// KP-33
+/// The mount must stay as long as the agent may use it, so only a reset can free the service
+/// (KP-33). The fake watchdog only logs the reset, and the test carries it out.
 #[test]
 #[ignore = "takes minutes"]
 fn a_node_whose_agent_never_stops_is_fenced() -> Result<()> {
-    with_hooks(|site| {
-        site.run(1, &format!("echo {HANG} >export.stop"))?;
-        site.cman_fails("service move db --timeout 3")?;
-        site.machines.repeat(1, IS_RESET, LATE)?;
-        ensure!(site.has(1, "/srv/db"), "the mount has stopped before the agent");
-        site.machines.act_as_watchdog(1)?;
-        site.only_on(2, TRACES)?;
-        site.machines.boot(&[1])
+    with_hooks(|cluster| {
+        cluster.run(1, &format!("echo {HANG} >export.stop"))?;
+        cluster.cman_fails("service move db --timeout 3")?;
+        cluster.machines.repeat(1, IS_RESET, LONG_TIMEOUT)?;
+        ensure!(cluster.has_trace(1, "/srv/db"), "the mount has stopped before the agent");
+        cluster.machines.act_as_watchdog(1)?;
+        cluster.expect_only_on(2, TRACES)?;
+        cluster.machines.boot(&[1])
     })
 }

@@ -1,10 +1,19 @@
-//! Wrong settings are refused, and unusual ones work.
+//! Tests that wrong settings of a service are refused, and that unusual ones work.
+//!
+//! A service is a list of *steps* (mounts, systemd units and OCF agents), which start in order and
+//! stop in reverse. A typing error in a step must not cause an outage, so the nodes check the steps
+//! before the configuration changes (KP-32, KP-36).
+//!
+//! n1 and n2 run the services, and n3 gives the commands. The test agent `lab:daemon` runs a
+//! process with the name of its parameter `program`. Each of its actions also runs the *hook*
+//! `/root/PROGRAM.ACTION`, if a test has created that file.
 
-use super::on_site;
-use crate::exactly_one::site::{OPERATOR, PAIR, Site};
+use super::with_shared_disk;
+use crate::exactly_one::service_cluster::{OPERATOR, PAIR, ServiceCluster};
 use anyhow::{Result, ensure};
 use cman_e2e::attempt::expect_words;
 
+/// Options of `cman service add`, and a phrase in the refusal of each.
 const WRONG: [(&str, &str); 13] = [
     ("--agent nothing", "On n1, n2: agent nothing: /usr/lib/ocf/resource.d/heartbeat/nothing does"),
     ("--agent 'Dummy stat=1'", "has no parameter stat; it has state"),
@@ -21,7 +30,8 @@ const WRONG: [(&str, &str); 13] = [
     ("--mount /shared-disk:/srv/db --unit nothing", "nothing.service does not exist"),
 ];
 
-/// What n2 does before and after the command, and the reason.
+/// Other uses of the disk on n2: the command that begins the use, the command that ends it, and a
+/// phrase in the refusal.
 const IN_USE: [(&str, &str, &str); 2] = [
     ("mount /dev/shared /mnt", "umount /mnt", "On n2: mount /srv/db: /shared-disk is mounted on"),
     (
@@ -31,75 +41,109 @@ const IN_USE: [(&str, &str, &str); 2] = [
     ),
 ];
 
-const TEXT: &str = "a b\"c'd%n$HOME\\x20\n[Unit]é\\";
+/// A text with characters that are special to a shell or in a unit file.
+const SPECIAL_TEXT: &str = "a b\"c'd%n$HOME\\x20\n[Unit]é\\";
 
-fn quoted(text: &str) -> String {
+fn shell_quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-fn refuses(site: &Site, command: &str, reason: &str) -> Result<()> {
+/// Checks that `cman service COMMAND` fails with this reason, and changes no service.
+fn expect_refusal(cluster: &ServiceCluster, command: &str, reason: &str) -> Result<()> {
     let services =
-        || site.machines.run(OPERATOR, "sed -n '/<service /,$p' /etc/cluster/cluster.conf");
+        || cluster.machines.run(OPERATOR, "sed -n '/<service /,$p' /etc/cluster/cluster.conf");
     let before = services()?;
-    expect_words(&site.cman_fails(&format!("service {command} --nodes n1,n2"))?, &[reason])?;
+    expect_words(&cluster.cman_fails(&format!("service {command} --nodes n1,n2"))?, &[reason])?;
     ensure!(services()? == before, "`{command}` has changed the services");
     Ok(())
 }
 
-/// KP-32, KP-36
 #[test]
 #[ignore = "takes minutes"]
 fn wrong_steps_are_refused_and_any_text_is_passed_on() -> Result<()> {
-    on_site(|site| {
-        site.machines.run_on(&PAIR, "mknod /dev/mirror b 147 0 && ln -s /etc /srv/link")?;
-        site.run(2, "echo 'fail 6 \"too odd\"' >odd.validate-all")?;
+    with_shared_disk(|cluster| {
+        // 147 is the major number of DRBD.
+        cluster.machines.run_on(&PAIR, "mknod /dev/mirror b 147 0 && ln -s /etc /srv/link")?;
+        cluster.run(2, "echo 'fail 6 \"too odd\"' >odd.validate-all")?;
         for (options, reason) in WRONG {
-            refuses(site, &format!("add db {options}"), reason)?;
+            expect_refusal(cluster, &format!("add db {options}"), reason)?;
         }
+
         for (before, after, reason) in IN_USE {
-            site.run(2, before)?;
-            refuses(site, "add db --mount /shared-disk:/srv/db", reason)?;
-            site.run(2, after)?;
+            cluster.run(2, before)?;
+            expect_refusal(cluster, "add db --mount /shared-disk:/srv/db", reason)?;
+            cluster.run(2, after)?;
         }
-        add_unusual_service(site)?;
-        site.undisturbed(1, "volume", || {
-            refuses(site, "add web --mount /dev/shared:/srv/web", "belongs to the service db")?;
-            refuses(site, "set db --agent 'Dummy stat=1'", "has no parameter stat")
+
+        // A refused command does not disturb a running service.
+        add_unusual_service(cluster)?;
+        cluster.expect_undisturbed(1, "volume", || {
+            expect_refusal(
+                cluster,
+                "add web --mount /dev/shared:/srv/web",
+                "belongs to the service db",
+            )?;
+            expect_refusal(cluster, "set db --agent 'Dummy stat=1'", "has no parameter stat")
         })?;
-        change_an_agent(site)
+
+        change_an_agent(cluster)
     })
 }
 
-/// Its `validate-all` fails on n2, and its daemon writes to standard error after the start.
-fn change_an_agent(site: &Site) -> Result<()> {
+/// Adds a service with an awkward agent, and then tries to replace that agent. Its `validate-all`
+/// fails on n2, and it leaves a process that writes to standard error after the start.
+fn change_an_agent(cluster: &ServiceCluster) -> Result<()> {
     let hooks = "echo '(sleep 1; echo warning >&2; touch /root/survived) &' >odd.start
         echo 'sleep 1' >odd.stop; echo 'fail 1 mistyped' >bad.start";
-    site.machines.run_on(&PAIR, hooks)?;
-    site.add("web", "--agent 'lab:daemon program=odd cman_validate=off'")?;
-    site.wait(1, "test -e survived")?;
-    // Only the holder has this program, and a secret does not hide it.
-    refuses(site, "set web --agent 'lab:daemon program=volume password=x'", "is already active")?;
-    refuses(site, "set web --agent 'lab:daemon program=bad'", "with its previous steps again")?;
-    expect_words(&site.cman("service set web --agent Dummy")?, &["consists of agent Dummy."])
+    cluster.machines.run_on(&PAIR, hooks)?;
+    cluster.add("web", "--agent 'lab:daemon program=odd cman_validate=off'")?;
+    cluster.wait_until(1, "test -e survived")?;
+
+    // The process `volume` runs only on n1, as a part of `db`. It is found although the secret
+    // parameter is not sent to the nodes for the check.
+    expect_refusal(
+        cluster,
+        "set web --agent 'lab:daemon program=volume password=x'",
+        "is already active",
+    )?;
+    // If the new agent fails to start, the service gets its old steps back.
+    expect_refusal(
+        cluster,
+        "set web --agent 'lab:daemon program=bad'",
+        "with its previous steps again",
+    )?;
+    expect_words(&cluster.cman("service set web --agent Dummy")?, &["consists of agent Dummy."])
 }
 
-/// Its agent brings the device a little late, as LVM does, and prints its password.
-fn add_unusual_service(site: &Site) -> Result<()> {
+/// Adds the service `db`, with special characters in a parameter and in its directory. Its agent
+/// creates the device a little late, as LVM does, and prints its password.
+fn add_unusual_service(cluster: &ServiceCluster) -> Result<()> {
     let agent = r#"echo 'printf %s "$OCF_RESKEY_text" >/root/text
         echo "uses $OCF_RESKEY_password" >&2; (sleep 0.3; ln -s shared /dev/late) &' >volume.start
         echo 'rm -f /dev/late' >volume.stop"#;
-    site.machines.run_on(&PAIR, agent)?;
-    let agent = quoted(&format!("lab:daemon program=volume password=hush text={}", quoted(TEXT)));
-    let directory = quoted(&format!("/srv/{TEXT}"));
-    site.add("db", &format!("--agent {agent} --mount /dev/late:{directory}:ext4:noatime"))?;
-    site.move_to("db", 2)?;
-    site.run(1, "! grep /dev/shared /proc/mounts && test ! -e /dev/late")?;
-    site.move_to("db", 1)?;
-    site.run(1, &format!("findmnt --mountpoint {directory} | grep noatime"))?;
-    ensure!(std::fs::read_to_string(site.machines.path(1, "root/text")?)? == TEXT, "another text");
-    site.run(1, "journalctl | grep -F 'uses ***'")?;
+    cluster.machines.run_on(&PAIR, agent)?;
+    let agent = shell_quote(&format!(
+        "lab:daemon program=volume password=hush text={}",
+        shell_quote(SPECIAL_TEXT)
+    ));
+    let directory = shell_quote(&format!("/srv/{SPECIAL_TEXT}"));
+    cluster.add("db", &format!("--agent {agent} --mount /dev/late:{directory}:ext4:noatime"))?;
+
+    cluster.move_to("db", 2)?;
+    cluster.run(1, "! grep /dev/shared /proc/mounts && test ! -e /dev/late")?;
+    cluster.move_to("db", 1)?;
+
+    // The text has arrived unchanged.
+    cluster.run(1, &format!("findmnt --mountpoint {directory} | grep noatime"))?;
+    ensure!(
+        std::fs::read_to_string(cluster.machines.path(1, "root/text")?)? == SPECIAL_TEXT,
+        "another text"
+    );
+
+    // The password is masked in the journal, and appears nowhere that other users can read.
+    cluster.run(1, "journalctl | grep -F 'uses ***'")?;
     let public = "journalctl -o verbose; systemctl show 'cman-service-*'; cman lock list; \
                   ps -eww -o args; \
                   runuser -u nobody -- grep -rs -D skip . /run/cman /run/systemd/system";
-    site.run(1, &format!("! {{ {public}; }} | grep 'hus[h]'"))
+    cluster.run(1, &format!("! {{ {public}; }} | grep 'hus[h]'"))
 }

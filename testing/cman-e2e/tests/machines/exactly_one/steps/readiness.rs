@@ -1,6 +1,15 @@
-//! A node that could not start a service is not called a standby.
+//! Tests that a node which could not start a service is not listed as its standby.
+//!
+//! A service starts its units in the order of its `--unit` options. That order must not contradict
+//! the units' own dependencies (KP-30), and the units' users, files and programs must exist.
+//! Otherwise `cman service list` names the obstacle. n1 runs the services, and n2 is the standby.
+//!
+//! The scripts use shell functions from `units.sh`:
+//!
+//! - `unit FILE LINE...` writes a unit file.
+//! - `plain NAME LINE...` creates a unit whose process NAME only sleeps.
 
-use crate::exactly_one::site::Site;
+use crate::exactly_one::service_cluster::ServiceCluster;
 use anyhow::Result;
 use cman_e2e::attempt::expect_words;
 
@@ -9,51 +18,58 @@ plain files [Unit] After=names.service
 plain left
 plain right";
 
-/// KP-30
 #[test]
 fn a_standby_that_could_not_start_the_units_is_not_ready() -> Result<()> {
-    Site::new()?.test(|site| {
-        site.prepare(UNITS)?;
-        refuse_the_wrong_order(site)?;
-        accept_any_order_of_independent_units(site)?;
-        notice_a_cycle_on_the_standby(site)?;
-        notice_what_a_unit_lacks(site)?;
-        notice_a_full_run_directory(site)
+    ServiceCluster::new()?.test(|cluster| {
+        cluster.prepare(UNITS)?;
+        refuse_the_wrong_order(cluster)?;
+        accept_any_order_of_independent_units(cluster)?;
+        notice_a_cycle_on_the_standby(cluster)?;
+        notice_what_a_unit_lacks(cluster)?;
+        notice_a_full_run_directory(cluster)
     })
 }
 
-fn refuse_the_wrong_order(site: &Site) -> Result<()> {
+fn refuse_the_wrong_order(cluster: &ServiceCluster) -> Result<()> {
     let advice = ["list names.service before files.service"];
     let wrong_order = "--fencing off --unit files --unit names";
-    let added = site.cman_fails(&format!("service add share --nodes n1,n2 {wrong_order}"))?;
+    let added = cluster.cman_fails(&format!("service add share --nodes n1,n2 {wrong_order}"))?;
     expect_words(&added, &advice)?;
 
-    // From now on, a generated file states the same order as the unit's own one.
-    site.add("share", "--fencing off --unit names --unit files")?;
-    site.undisturbed(1, "files", || {
-        expect_words(&site.cman_fails(&format!("--yes service set share {wrong_order}"))?, &advice)
+    // A change to the wrong order is refused too, although a generated drop-in now repeats the
+    // dependency of the unit file.
+    cluster.add("share", "--fencing off --unit names --unit files")?;
+    cluster.expect_undisturbed(1, "files", || {
+        expect_words(
+            &cluster.cman_fails(&format!("--yes service set share {wrong_order}"))?,
+            &advice,
+        )
     })
 }
 
-fn accept_any_order_of_independent_units(site: &Site) -> Result<()> {
-    site.add("pair", "--fencing off --unit left --unit right")?;
-    site.cman("--yes service set pair --unit right --unit left")?;
-    site.wait_ready("pair")
+fn accept_any_order_of_independent_units(cluster: &ServiceCluster) -> Result<()> {
+    cluster.add("pair", "--fencing off --unit left --unit right")?;
+    cluster.cman("--yes service set pair --unit right --unit left")?;
+    cluster.wait_for_standby("pair")
 }
 
-fn notice_a_cycle_on_the_standby(site: &Site) -> Result<()> {
+/// The service starts `right` before `left`, but a drop-in on n2 indirectly demands the opposite.
+fn notice_a_cycle_on_the_standby(cluster: &ServiceCluster) -> Result<()> {
     let detour = "plain middle [Unit] After=left.service
         unit right.service.d/local.conf [Unit] Wants=middle.service After=middle.service";
-    site.prepare_on(&[2], detour)?;
-    site.wait_listed("pair", ".*n2: systemd starts right.service after left.service .via middle")?;
+    cluster.prepare_on(&[2], detour)?;
+    cluster.wait_until_listed(
+        "pair",
+        ".*n2: systemd starts right.service after left.service .via middle",
+    )?;
 
-    site.prepare_on(&[2], "rm /etc/systemd/system/right.service.d/local.conf")?;
-    site.wait_ready("pair")
+    cluster.prepare_on(&[2], "rm /etc/systemd/system/right.service.d/local.conf")?;
+    cluster.wait_for_standby("pair")
 }
 
-fn notice_what_a_unit_lacks(site: &Site) -> Result<()> {
+fn notice_what_a_unit_lacks(cluster: &ServiceCluster) -> Result<()> {
     let set = |setting| {
-        site.prepare_on(&[2], &format!("unit right.service.d/local.conf [Service] {setting}"))
+        cluster.prepare_on(&[2], &format!("unit right.service.d/local.conf [Service] {setting}"))
     };
     for (setting, obstacle) in [
         ("User=nosuch", "the user nosuch does not exist"),
@@ -62,25 +78,27 @@ fn notice_what_a_unit_lacks(site: &Site) -> Result<()> {
         ("ExecStartPre=/usr/bin/prepare", "/usr/bin/prepare does not exist"),
     ] {
         set(setting)?;
-        site.wait_listed("pair", &format!(".*n2: {obstacle}"))?;
+        cluster.wait_until_listed("pair", &format!(".*n2: {obstacle}"))?;
     }
 
-    // Another service runs first, and may create the file.
+    // A missing file is no obstacle if the unit pulls in another one, which may create it. A
+    // missing user still is.
     set("EnvironmentFile=/etc/settings [Unit] Wants=cron.service")?;
-    site.wait_ready("pair")?;
+    cluster.wait_for_standby("pair")?;
     set("User=nosuch")?;
-    site.wait_listed("pair", ".*n2: the user nosuch")?;
+    cluster.wait_until_listed("pair", ".*n2: the user nosuch")?;
 
+    // systemd creates a dynamic user, and ignores what is marked as optional with `-`.
     set("User=nosuch DynamicUser=yes EnvironmentFile=-/etc/settings WorkingDirectory=-/opt/work")?;
-    site.wait_ready("pair")?;
+    cluster.wait_for_standby("pair")?;
     set("ExecStartPre=-/usr/bin/prepare")?;
-    site.move_to("pair", 2)
+    cluster.move_to("pair", 2)
 }
 
-fn notice_a_full_run_directory(site: &Site) -> Result<()> {
-    site.run(2, "mount -o remount,size=64M /run && ! cat /dev/zero >/run/filler")?;
-    site.wait_listed("share", ".*n2: /run is full")?;
+fn notice_a_full_run_directory(cluster: &ServiceCluster) -> Result<()> {
+    cluster.run(2, "mount -o remount,size=64M /run && ! cat /dev/zero >/run/filler")?;
+    cluster.wait_until_listed("share", ".*n2: /run is full")?;
 
-    site.run(2, "rm /run/filler")?;
-    site.wait_ready("share")
+    cluster.run(2, "rm /run/filler")?;
+    cluster.wait_for_standby("share")
 }

@@ -1,7 +1,13 @@
-//! Which mount is that of a step, and which storage a step may mount.
+//! Tests that cman recognizes the mount of a service when the kernel lists it under another device
+//! name, and that it objects to storage which is unsafe in a cluster (KP-32).
+//!
+//! A service is a list of *steps* (mounts, systemd units and OCF agents), which start in order and
+//! stop in reverse. n1 and n2 run the services, and n3 gives the commands. The test agent
+//! `lab:daemon program=NAME` runs the file `/root/NAME.start` when it starts, and `/root/NAME.stop`
+//! when it stops.
 
-use super::{life::start_process, on_site};
-use crate::exactly_one::site::{PAIR, Site};
+use super::{life::start_process, with_shared_disk};
+use crate::exactly_one::service_cluster::{PAIR, ServiceCluster};
 use anyhow::{Result, ensure};
 use cman_e2e::{attempt::expect_words, machines::shared_disk::SharedDisk};
 
@@ -12,11 +18,12 @@ const MAKE_BTRFS: &str = "mkfs.btrfs -qf /dev/one /dev/two
 /// The kernel lists the first device of the file system, so the step names the second one.
 const BTRFS_MOUNT: &str = "/dev/two:/srv/db:btrfs:device=/dev/one,subvol=data";
 
-/// Only the number of its subvolume reveals what this process uses.
+/// A process that keeps a file of the service open through a detached mount. Only the device number
+/// of the subvolume shows which file system it uses.
 const HIDDEN_USER: &str =
     "mount --bind /srv/db /mnt; exec 3>/mnt/file; umount --lazy /mnt; exec sleep infinity";
 
-/// These behave like the programs of util-linux 2.32.
+/// Makes `mount` and `umount` reject `--namespace`, as those of util-linux 2.32 do.
 const OLD_PROGRAMS: &str = r#"for program in mount umount; do
     printf '#!/bin/sh\ncase "$*" in *--namespace*) exit 1 ;; esac\nexec /usr/bin/%s "$@"\n' \
         $program >/usr/local/sbin/$program
@@ -27,65 +34,78 @@ done"#;
 const SHOW_AS_MD: &str = "mkdir -p /root/md7/md && mount -t tmpfs none /sys/dev/block
     ln -s /root/md7 /sys/dev/block/$(stat -L -c %Hr:%Lr /shared-disk)";
 
-/// KP-32
 #[test]
 #[ignore = "takes minutes"]
 fn a_mount_is_recognized_under_any_name_and_unsafe_storage_is_named() -> Result<()> {
-    on_site(|site| {
-        site.machines.run_on(&PAIR, OLD_PROGRAMS)?;
-        follow_a_btrfs(site)?;
-        name_unsafe_storage(site)
+    with_shared_disk(|cluster| {
+        cluster.machines.run_on(&PAIR, OLD_PROGRAMS)?;
+        move_a_btrfs_with_two_devices(cluster)?;
+        object_to_an_md_array(cluster)
     })
 }
 
-fn follow_a_btrfs(site: &Site) -> Result<()> {
+fn move_a_btrfs_with_two_devices(cluster: &ServiceCluster) -> Result<()> {
     let _disks = ["one", "two", "spare"]
         .into_iter()
-        .map(|name| SharedDisk::attach_as(&site.machines, name))
+        .map(|name| SharedDisk::attach_as(&cluster.machines, name))
         .collect::<Result<Vec<_>>>()?;
-    site.run(1, MAKE_BTRFS)?;
-    site.add("db", &format!("--mount {BTRFS_MOUNT}"))?;
-    let second = site.cman_fails("service add web --nodes n2 --mount /dev/one:/srv/web")?;
+    cluster.run(1, MAKE_BTRFS)?;
+
+    // A second service may not mount the same file system through its other device.
+    cluster.add("db", &format!("--mount {BTRFS_MOUNT}"))?;
+    let second = cluster.cman_fails("service add web --nodes n2 --mount /dev/one:/srv/web")?;
     expect_words(&second, &["The steps of web are refused"])?;
 
-    let user = start_process(site, 1, HIDDEN_USER)?;
-    let bystander = start_process(site, 1, "exec unshare -m sleep infinity")?;
-    site.run(1, "echo written >/srv/db/note && mv /dev/one /dev/renamed")?;
-    site.move_to("db", 2)?;
-    site.only_on(2, &["/srv/db"])?;
-    site.run(1, &format!("mv /dev/renamed /dev/one; {bystander}; ! {user}"))?;
+    // The move succeeds although a device was renamed. It kills the process that uses the file
+    // system, and spares the one that has only inherited the mount in its namespace. Both variables
+    // are commands that succeed while their process lives.
+    let user_lives = start_process(cluster, 1, HIDDEN_USER)?;
+    let bystander_lives = start_process(cluster, 1, "exec unshare -m sleep infinity")?;
+    cluster.run(1, "echo written >/srv/db/note && mv /dev/one /dev/renamed")?;
+    cluster.move_to("db", 2)?;
+    cluster.expect_only_on(2, &["/srv/db"])?;
+    cluster.run(1, &format!("mv /dev/renamed /dev/one; {bystander_lives}; ! {user_lives}"))?;
 
-    site.run(2, "btrfs replace start -Bf /dev/two /dev/spare /srv/db")?;
-    site.cman("service stop db")?;
-    ensure!(!site.has(2, "/srv/db"), "the file system has outlived its service");
-    site.cman("service set db --mount /dev/spare:/srv/db:btrfs:device=/dev/one,subvol=data")?;
-    let second = site.cman_fails("service add web --nodes n2 --mount /dev/one:/srv/web")?;
+    // The stop still finds the mount after the configured device has been replaced.
+    cluster.run(2, "btrfs replace start -Bf /dev/two /dev/spare /srv/db")?;
+    cluster.cman("service stop db")?;
+    ensure!(!cluster.has_trace(2, "/srv/db"), "the file system has outlived its service");
+
+    cluster.cman("service set db --mount /dev/spare:/srv/db:btrfs:device=/dev/one,subvol=data")?;
+    let second = cluster.cman_fails("service add web --nodes n2 --mount /dev/one:/srv/web")?;
     expect_words(&second, &["has the same btrfs as /dev/spare, which the service db mounts"])?;
-    site.run(
+    cluster.run(
         1,
         "mount -o device=/dev/one /dev/spare /mnt; grep written /mnt/data/note; umount /mnt",
     )?;
-    site.cman("--yes service remove db").map(drop)
+    cluster.cman("--yes service remove db").map(drop)
 }
 
-fn name_unsafe_storage(site: &Site) -> Result<()> {
+/// An md array that is active on two nodes can corrupt its data, so it must be activated by a step
+/// of the service.
+fn object_to_an_md_array(cluster: &ServiceCluster) -> Result<()> {
     let words = ["uses an md array", "--agent 'Raid1 raiddev=/dev/md7 "];
-    site.add("db", "--mount /shared-disk:/srv/db --unit database")?;
-    site.undisturbed(1, "database", || {
-        site.machines.run_on(&PAIR, SHOW_AS_MD)?;
-        site.wait_alarm("service db is at risk.*uses an md array")?;
-        site.wait_ready("db")
+
+    // A running service gets an alarm, but is not stopped.
+    cluster.add("db", "--mount /shared-disk:/srv/db --unit database")?;
+    cluster.expect_undisturbed(1, "database", || {
+        cluster.machines.run_on(&PAIR, SHOW_AS_MD)?;
+        cluster.wait_for_alarm("service db is at risk.*uses an md array")?;
+        cluster.wait_for_standby("db")
     })?;
-    site.cman("--yes service remove db")?;
-    // An earlier step does not help if the array is active without it.
+    cluster.cman("--yes service remove db")?;
+
+    // A new service is refused. An earlier step does not help if the array is active without it.
     for earlier in ["", "--agent 'lab:daemon program=volume'"] {
         let add = format!("service add db --nodes n1,n2 {earlier} --mount /shared-disk:/srv/db");
-        expect_words(&site.cman_fails(&add)?, &words)?;
+        expect_words(&cluster.cman_fails(&add)?, &words)?;
     }
+
+    // The service is accepted if the device exists only while an earlier step is running.
     let activation = r#"echo 'ln -sf shared /dev/array' >volume.start
         echo 'rm -f /dev/array' >volume.stop"#;
-    site.machines.run_on(&PAIR, activation)?;
-    site.add("db", "--agent 'lab:daemon program=volume' --mount /dev/array:/srv/db")?;
-    site.move_to("db", 2)?;
-    site.wait(2, "! cman check | grep 'at risk'")
+    cluster.machines.run_on(&PAIR, activation)?;
+    cluster.add("db", "--agent 'lab:daemon program=volume' --mount /dev/array:/srv/db")?;
+    cluster.move_to("db", 2)?;
+    cluster.wait_until(2, "! cman check | grep 'at risk'")
 }

@@ -1,7 +1,22 @@
-//! What a service needs around it: its generated files, other services, and its interface.
+//! Tests what a service needs besides its own units: its generated files (KP-41), other services
+//! (KP-14), and the interface of its address (KP-20).
+//!
+//! The *keeper* (`cman-services`) is the program on each node that starts and stops services. A
+//! service is a list of *steps* (mounts, systemd units and OCF agents), which start in order and
+//! stop in reverse. The usual service, `db`, consists of the mount `/srv/db`, the unit `database`,
+//! and a test agent whose process is called `export`.
+//!
+//! n1 and n2 run the services, and n3 gives the commands. `expect_only_on` waits until a node has
+//! the given processes and mounts, and checks that the two nodes never had one of them at the same
+//! time.
+//!
+//! The scripts use shell functions from `units.sh`:
+//!
+//! - `unit FILE LINE...` writes a unit file.
+//! - `plain NAME LINE...` creates a unit whose process NAME only sleeps.
 
-use super::{STEPS, TRACES, on_site};
-use crate::exactly_one::site::{PAIR, Site};
+use super::{STEPS, TRACES, with_shared_disk};
+use crate::exactly_one::service_cluster::{PAIR, ServiceCluster};
 use anyhow::{Result, ensure};
 use cman_e2e::attempt::expect_words;
 
@@ -16,63 +31,72 @@ plain frontend [Unit] Requires=backend.service After=backend.service
 unit link.service [Service] Type=oneshot RemainAfterExit=yes \
     'ExecStart=ip link add svc0 link eth0 up type macvlan' 'ExecStop=ip link delete svc0'"#;
 
-/// KP-14, KP-20, KP-41
 #[test]
 #[ignore = "takes minutes"]
 fn a_service_gets_the_files_units_and_interface_that_it_needs() -> Result<()> {
-    on_site(|site| {
-        site.prepare(UNITS)?;
-        repair_files(site)?;
-        follow_a_required_service(site)?;
-        create_the_interface(site)
+    with_shared_disk(|cluster| {
+        cluster.prepare(UNITS)?;
+        repair_files(cluster)?;
+        follow_a_required_service(cluster)?;
+        create_the_interface(cluster)
     })
 }
 
-fn repair_files(site: &Site) -> Result<()> {
-    site.add("db", STEPS)?;
-    // The mark that systemd has read the units is only a cache.
+/// The keeper restores its files after they were deleted, without restarting the service.
+fn repair_files(cluster: &ServiceCluster) -> Result<()> {
+    cluster.add("db", STEPS)?;
+
+    // The file `loaded` only caches that systemd has read the units, so it need not return.
     let list = format!("find {FILES} ! -name loaded -printf '%p %m %l\\n' 2>/dev/null | sort");
-    site.undisturbed(1, "database", || {
+    cluster.expect_undisturbed(1, "database", || {
         for reload in ["true", "systemctl daemon-reload"] {
-            site.machines.run_on(&PAIR, &format!("{list} >before; rm -rf {FILES}; {reload}"))?;
-            PAIR.into_iter()
-                .try_for_each(|node| site.wait(node, &format!("{list} | diff before -")))?;
+            cluster.machines.run_on(&PAIR, &format!("{list} >before; rm -rf {FILES}; {reload}"))?;
+            for node in PAIR {
+                cluster.wait_until(node, &format!("{list} | diff before -"))?;
+            }
         }
         Ok(())
     })?;
-    site.wait(2, "systemctl show -p DropInPaths database | grep zz-cman")?;
-    site.run(2, "systemctl start database && ! pgrep -x database")?;
 
-    // A stop that follows the removal at once must still unmount the disk and stop the agent.
-    site.wait_ready("db")?;
+    // The restored drop-in again keeps the unit from starting on the standby.
+    cluster.wait_until(2, "systemctl show -p DropInPaths database | grep zz-cman")?;
+    cluster.run(2, "systemctl start database && ! pgrep -x database")?;
+
+    // A stop right after the removal of the files must still unmount the disk and stop the agent.
+    cluster.wait_for_standby("db")?;
     // `rm -r` would fail if the keeper restored a file before the directory was gone.
-    site.run(1, "mv /run/cman/steps/db /run/cman/removed && cman service move db n2")?;
-    site.only_on(2, TRACES)?;
-    site.cman("--yes service remove db").map(drop)
+    cluster.run(1, "mv /run/cman/steps/db /run/cman/removed && cman service move db n2")?;
+    cluster.expect_only_on(2, TRACES)?;
+    cluster.cman("--yes service remove db").map(drop)
 }
 
-fn follow_a_required_service(site: &Site) -> Result<()> {
-    site.add("back", "--unit backend")?;
-    let printed = site.cman("service add front --unit frontend --nodes n2,n1")?;
+/// A service whose unit requires the unit of another service runs where that one runs, even against
+/// its own order of nodes.
+fn follow_a_required_service(cluster: &ServiceCluster) -> Result<()> {
+    cluster.add("back", "--unit backend")?;
+    let printed = cluster.cman("service add front --unit frontend --nodes n2,n1")?;
     expect_words(&printed, &["frontend.service requires backend.service of the service back"])?;
-    site.only_on(1, &["backend", "frontend"])?;
-    site.wait_without_problem("front")?;
-    site.move_to("back", 2)?;
-    site.only_on(2, &["backend", "frontend"])?;
+    cluster.expect_only_on(1, &["backend", "frontend"])?;
+    cluster.wait_without_problem("front")?;
+    cluster.move_to("back", 2)?;
+    cluster.expect_only_on(2, &["backend", "frontend"])?;
 
-    // The unit is not even blocked on a node for which its service is not meant.
-    site.cman("service set back --nodes n2")?;
-    let printed = site.cman_fails("service move front n1")?;
+    // If n1 is not a node of `back`, nothing there would keep systemd from starting `backend` as a
+    // dependency. So the move of `front` must be refused.
+    cluster.cman("service set back --nodes n2")?;
+    let printed = cluster.cman_fails("service move front n1")?;
     expect_words(&printed, &["the service back is not running here"])?;
-    site.only_on(2, &["backend", "frontend"])
+    cluster.expect_only_on(2, &["backend", "frontend"])
 }
 
-fn create_the_interface(site: &Site) -> Result<()> {
-    site.add("net", "--unit link --address 10.88.0.50/24@svc0 --address-last")?;
-    site.wait(1, "ip address show dev svc0 | grep 10.88.0.50")?;
-    site.move_to("net", 2)?;
-    site.wait(2, "ip address show dev svc0 | grep 10.88.0.50")?;
-    let links = site.machines.run(1, "ip link")?;
+/// With `--address-last`, the address may be on an interface that a step creates.
+fn create_the_interface(cluster: &ServiceCluster) -> Result<()> {
+    cluster.add("net", "--unit link --address 10.88.0.50/24@svc0 --address-last")?;
+    cluster.wait_until(1, "ip address show dev svc0 | grep 10.88.0.50")?;
+
+    cluster.move_to("net", 2)?;
+    cluster.wait_until(2, "ip address show dev svc0 | grep 10.88.0.50")?;
+    let links = cluster.machines.run(1, "ip link")?;
     ensure!(!links.contains("svc0"), "the interface has stayed on n1");
     Ok(())
 }

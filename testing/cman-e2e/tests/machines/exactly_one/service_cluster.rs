@@ -1,5 +1,12 @@
-//! Three machines, of which n1 and n2 run services. n1 has the layout of control groups of the
-//! host, and n2 the unified one.
+//! The fixture for tests of services: a cluster of three containers with systemd.
+//!
+//! n1 and n2, the *pair*, run the services. n3 provides the third vote and gives the commands. n1
+//! has the host's layout of control groups and n2 the unified one, so a service that moves is
+//! tested with both.
+//!
+//! A *trace* is evidence that a service is running on a machine: the name of a process, or the
+//! directory of a mount. A background thread samples the traces of the pair throughout a test. An
+//! *overlap* is a time in which both nodes had the same trace.
 
 use crate::wait_for_members;
 use anyhow::{Context, Result, ensure};
@@ -23,34 +30,37 @@ pub(super) use cman_e2e::machines::watchdog::IS_RESET;
 
 pub(super) const PAIR: [usize; 2] = [1, 2];
 
-/// It runs no service and suffers no fault, so it gives the commands.
+/// The node that gives the commands. Most tests run no service and cause no fault there.
 pub(super) const OPERATOR: usize = 3;
 
-/// Bound for what the keeper does after more than a minute.
-pub(super) const LATE: Duration = Duration::from_secs(140);
+/// The timeout for things that cman deliberately does only after a minute or more.
+pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(140);
 
-/// The other one of the pair.
+/// Returns the other node of the pair.
 pub(super) const fn other(node: usize) -> usize {
     3 - node
 }
 
-pub(super) struct Site {
+pub(super) struct ServiceCluster {
     watch: OverlapWatch,
-    /// The processes and mounts that must never be on both nodes, up to the end of the test.
+    /// The traces for which an overlap makes the test fail.
     exclusive: Mutex<BTreeSet<String>>,
     pub(super) machines: Machines,
 }
 
-impl Site {
+impl ServiceCluster {
+    /// Boots the machines, and forms a cluster without fencing.
     pub(super) fn new() -> Result<Self> {
         let machines =
             Machines::new(Lab::new(3)?, &from_environment(INSTALLED)?).with_unified_groups(&[2]);
         let all = machines.all();
         machines.boot(&all)?;
         machines.run(2, "test -e /sys/fs/cgroup/cgroup.controllers")?;
+
         machines.configure(&Conf::new(3))?;
         machines.run_on(&all, "systemctl enable --now cman")?;
         wait_for_members(&machines, 3)?;
+
         Ok(Self {
             watch: OverlapWatch::start(&machines, &PAIR),
             exclusive: Mutex::default(),
@@ -58,16 +68,18 @@ impl Site {
         })
     }
 
-    /// The watchdogs are plain files, so a reset is only a line in the journal.
+    /// Forms a cluster with watchdog fencing. The watchdogs are plain files, so a reset is only a
+    /// line in the journal, for which the script [`IS_RESET`] searches.
     pub(super) fn with_fencing() -> Result<Self> {
-        let site = Self::new()?;
+        let cluster = Self::new()?;
         let script = format!("{FAKE_WATCHDOG}\necho f /dev/watchdog >/etc/tmpfiles.d/fake.conf");
-        site.machines.run_on(&site.machines.all(), &script)?;
-        site.cman("--yes fence watchdog pacemakerd")?;
-        Ok(site)
+        cluster.machines.run_on(&cluster.machines.all(), &script)?;
+        cluster.cman("--yes fence watchdog pacemakerd")?;
+        Ok(cluster)
     }
 
-    /// Runs a script with the functions of `units.sh` on the pair.
+    /// Runs a script that creates units on both nodes of the pair, and reloads systemd. The script
+    /// may use the shell functions of `units.sh`.
     pub(super) fn prepare(&self, script: &str) -> Result<()> {
         self.prepare_on(&PAIR, script)
     }
@@ -84,47 +96,56 @@ impl Site {
         self.machines.run(node, script).map(drop)
     }
 
-    pub(super) fn wait(&self, node: usize, script: &str) -> Result<()> {
+    /// Repeats a script on a node until it succeeds.
+    pub(super) fn wait_until(&self, node: usize, script: &str) -> Result<()> {
         self.machines.repeat(node, script, TIMEOUT)
     }
 
-    /// Returns the output and the messages of a command that succeeds.
+    /// Runs `cman` on the operator's node, and expects it to succeed. Returns its standard output
+    /// together with its standard error.
     pub(super) fn cman(&self, arguments: &str) -> Result<String> {
         self.machines.run(OPERATOR, &format!("cman {arguments} 2>&1"))
     }
 
-    /// The same for a command that fails.
+    /// Like [`Self::cman`], but expects the command to fail.
     pub(super) fn cman_fails(&self, arguments: &str) -> Result<String> {
         self.machines.run(OPERATOR, &format!("! cman {arguments} 2>&1"))
     }
 
-    /// Adds a service that then runs on n1. Returns what the command has printed.
+    /// Adds a service that prefers n1, and waits until it has a standby. Returns what the command
+    /// has printed.
     pub(super) fn add(&self, service: &str, options: &str) -> Result<String> {
         let printed = self.cman(&format!("service add {service} --nodes n1,n2 {options}"))?;
-        self.wait_ready(service).map(|()| printed)
+        self.wait_for_standby(service)?;
+        Ok(printed)
     }
 
     pub(super) fn move_to(&self, service: &str, node: usize) -> Result<()> {
-        self.wait_ready(service)?;
+        self.wait_for_standby(service)?;
         // A node that has just rejoined is listed as a standby a moment before it has quorum.
-        self.wait(node, "cman wait --quorum --timeout 1")?;
+        self.wait_until(node, "cman wait --quorum --timeout 1")?;
         self.cman(&format!("service move {service} n{node}")).map(drop)
     }
 
-    /// Waits until a service runs, and could move.
-    pub(super) fn wait_ready(&self, service: &str) -> Result<()> {
+    /// Waits until a service is running, and another node is ready to take it over.
+    pub(super) fn wait_for_standby(&self, service: &str) -> Result<()> {
         let row = format!(r#""name":"{service}"[^}}]*"running"[^}}]*"standby":."n"#);
-        self.wait(OPERATOR, &format!("cman service list --json | grep '{row}'"))
+        self.wait_until(OPERATOR, &format!("cman service list --json | grep '{row}'"))
     }
 
-    /// Waits until the row of a service continues with this pattern.
-    pub(super) fn wait_listed(&self, service: &str, pattern: &str) -> Result<()> {
+    /// Waits until `cman service list` has a row in which the name of the service is followed by
+    /// this regular expression.
+    pub(super) fn wait_until_listed(&self, service: &str, pattern: &str) -> Result<()> {
         let script = format!("cman service list | grep -E '^{service} +{pattern}'");
-        self.machines.repeat(OPERATOR, &script, LATE)
+        self.machines.repeat(OPERATOR, &script, LONG_TIMEOUT)
     }
 
-    pub(super) fn wait_alarm(&self, pattern: &str) -> Result<()> {
-        self.wait(OPERATOR, &format!(r#"! all=$(cman check) && echo "$all" | grep '{pattern}'"#))
+    /// Waits until `cman check` fails, and prints a line that matches the pattern.
+    pub(super) fn wait_for_alarm(&self, pattern: &str) -> Result<()> {
+        self.wait_until(
+            OPERATOR,
+            &format!(r#"! all=$(cman check) && echo "$all" | grep '{pattern}'"#),
+        )
     }
 
     /// Waits until no problem in the status concerns a service, or mentions its name.
@@ -137,25 +158,25 @@ impl Site {
         })
     }
 
-    pub(super) fn has(&self, node: usize, trace: &str) -> bool {
+    pub(super) fn has_trace(&self, node: usize, trace: &str) -> bool {
         Reader::new(&self.machines, node).traces().contains(trace)
     }
 
-    /// Waits until a node has these processes and mounts. The other node must lack them then, and
-    /// both must never have had one at once.
-    pub(super) fn only_on(&self, node: usize, traces: &[&str]) -> Result<()> {
+    /// Waits until a node has these traces. Fails if the other node of the pair has one of them
+    /// too, or if there was an overlap earlier.
+    pub(super) fn expect_only_on(&self, node: usize, traces: &[&str]) -> Result<()> {
         let mut reader = Reader::new(&self.machines, node);
         for &trace in traces {
             self.keep_exclusive(trace);
             let what = format!("{trace} is on n{node}");
             self.machines.wait(&what, TIMEOUT, || Ok(reader.traces().contains(trace)))?;
             self.watch.ensure_none([trace])?;
-            ensure!(!self.has(other(node), trace), "{trace} is on both nodes");
+            ensure!(!self.has_trace(other(node), trace), "{trace} is on both nodes");
         }
         Ok(())
     }
 
-    /// Lets the test fail at its end if both nodes have had this process or mount at once.
+    /// Makes the test fail at its end if this trace has had an overlap.
     pub(super) fn keep_exclusive(&self, trace: &str) {
         self.exclusive.lock().unwrap_or_else(PoisonError::into_inner).insert(trace.to_owned());
     }
@@ -165,13 +186,13 @@ impl Site {
         let _deliberate = self.watch.take_overlap(trace);
     }
 
-    /// Forgets the overlaps so far.
+    /// Forgets all overlaps so far.
     pub(super) fn restart_watch(&mut self) {
         self.watch = OverlapWatch::start(&self.machines, &PAIR);
     }
 
-    /// Fails if a program of a node has another process after an action.
-    pub(super) fn undisturbed(
+    /// Runs an action, and fails if the program on this node has ended or was restarted meanwhile.
+    pub(super) fn expect_undisturbed(
         &self,
         node: usize,
         program: &str,
@@ -185,7 +206,7 @@ impl Site {
         Ok(())
     }
 
-    /// Starts a `sleep` in a directory, like a forgotten shell. Returns its pid.
+    /// Keeps a directory busy with a `sleep`, as a forgotten shell would. Returns its pid.
     pub(super) fn occupy(&self, node: usize, directory: &str) -> Result<u32> {
         let script = format!("cd {directory} || exit; sleep infinity >/dev/null 2>&1 & echo $!");
         Ok(self.machines.run(node, &script)?.trim().parse()?)
@@ -195,21 +216,23 @@ impl Site {
         self.machines.lab_mut().partition(&[&[node], &[other(node), OPERATOR]])
     }
 
-    /// Runs a test, checks that there were no two writers and no false fencing, and adds the
-    /// journals to a failure.
+    /// Runs a test, and then checks that there was no overlap, and that no node was fenced without
+    /// need. The error of a failed test includes the journals.
     pub(super) fn test(mut self, test: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let outcome = test(&mut self);
+
         let exclusive = self.exclusive.lock().unwrap_or_else(PoisonError::into_inner);
-        // Two writers are the likely cause of whatever else has failed, so they are reported first.
-        let one_writer = self.watch.ensure_none(exclusive.iter().map(String::as_str));
-        one_writer
+        // An overlap is the likely cause of any other failure, so it is reported first.
+        let no_overlap = self.watch.ensure_none(exclusive.iter().map(String::as_str));
+        no_overlap
             .and(outcome)
             .and_then(|()| self.machines.ensure_no_reset())
             .with_context(|| self.report(""))
     }
 
-    /// The last lines with this word of the list and of the journals. Ends of the keeper and pauses
-    /// of the machine concern all services, so they are always included.
+    /// Returns the last lines of the service list and of the journals that contain this word. Lines
+    /// about the end of `cman-services` or about a pause of the machine concern all services, so
+    /// they are always included.
     pub(super) fn report(&self, word: &str) -> String {
         let journal =
             "journalctl -o short-precise -t systemd -t cman-services -t cman-guard -t cmand";
