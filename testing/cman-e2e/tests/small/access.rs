@@ -1,4 +1,8 @@
-//! What users other than root may do on a node, and how much of each limit they get.
+//! Tests what users other than root may do on a node, and how much of each limit they get.
+//!
+//! The daemon has several Unix sockets, each with its own permissions. Most are protected by their
+//! file mode and group. Anybody can connect to `users.sock`, so there the daemon itself checks the
+//! user against the `uidgid.*` entries of its *key map*, a key-value store as in corosync.
 
 mod permissions;
 mod reserve;
@@ -29,13 +33,14 @@ struct User {
 }
 
 const ROOT: User = User { uid: 0, gid: 0 };
-/// Its group owns `status.sock`.
+/// A user whose group owns `status.sock`.
 const MONITOR: User = User { uid: 61_001, gid: 61_001 };
-/// Its group owns `cman.sock`.
+/// A user whose group owns `cman.sock`.
 const CLIENT: User = User { uid: 61_002, gid: 61_002 };
-/// The key map admits it to `users.sock`.
+/// A user whom the key map admits to `users.sock`.
 const ADMITTED: User = User { uid: 61_003, gid: 61_003 };
 const IN_GROUP_ROOT: User = User { uid: 61_004, gid: 0 };
+/// A user who has been granted nothing.
 const STRANGER: User = User { uid: 61_005, gid: 61_005 };
 
 /// A cluster of one node, on which the users above have their rights.
@@ -144,19 +149,23 @@ fn the_log_names_the_user_of_changes_and_refusals_within_the_rate_limit() -> Res
     const REPETITIONS: usize = 100;
     let cluster = lone_node()?;
     let mut admitted = Client::open(&cluster, ADMITTED, USERS_SOCKET)?;
+
+    // Repeat a change, a forbidden request and a forbidden connection.
     let kill = CorosyncRequest::KillBecause { node: absent_node(), reason: String::new() };
     for _ in 0..REPETITIONS {
         admitted.request(Request::Corosync(kill.clone()))?;
         admitted.request(Request::Configuration)?;
         ensure!(Client::open(&cluster, STRANGER, USERS_SOCKET).is_err());
     }
-    // The earlier changes of this user must not hide this one.
+    // The log's rate limit has been reached by now, but must not hide a different change.
     admitted.request(Request::Leave { remove: false, force: false })?;
 
     let node = cluster.node(1)?;
     cluster.wait_until("the log has the last request", TIMEOUT, |_| {
         Ok(node.log().contains("asks to stop this node"))
     })?;
+
+    // Each event is logged with its user, but far less often than it happened.
     let log = node.log();
     for (what, user) in [
         ("asks to remove node 9 from the cluster", ADMITTED),

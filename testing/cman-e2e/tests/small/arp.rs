@@ -1,4 +1,5 @@
-//! A node stays below the limit of a switch with ARP inspection.
+//! Tests that a node sends ARP requests slowly enough for a switch with ARP inspection, which shuts
+//! down a port that sends too many.
 
 use crate::cman::done;
 use anyhow::{Context, Result, ensure};
@@ -8,10 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Cisco's default limit is 15.
+/// The highest rate that the tests accept. Cisco's default limit is 15.
 pub(crate) const REQUESTS_PER_SECOND_MAX: f64 = 10.0;
 
-/// Measures how many ARP packets a second pass a hook of a node, `input` or `output`.
+/// Measures how many ARP packets a second pass a netfilter hook of a node, `input` or `output`.
 pub(crate) fn rate(lab: &Lab, node: usize, hook: &str) -> Result<f64> {
     let namespace = lab.namespace(node);
     let nft = |command: &str| run("ip", &["netns", "exec", &namespace, "nft", command]);
@@ -27,18 +28,22 @@ pub(crate) fn rate(lab: &Lab, node: usize, hook: &str) -> Result<f64> {
     Ok(count.context("nft shows no counter")?.parse::<f64>()? / began.elapsed().as_secs_f64())
 }
 
-///
+/// In a cluster that is configured to tolerate network outages, the daemon restarts address
+/// resolution for silent members, to notice their return sooner. It must not flood the switch
+///
 #[test]
 fn a_coordinator_asks_for_its_silent_members_at_a_limited_rate() -> Result<()> {
     let mut cluster = binaries::cluster(&Scale::short().conf(3))?;
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     done(&cluster, 1, "config tolerate 20s")?;
-    // The leases become long with the next heartbeats.
+    // The nodes switch to the longer timeouts with the next heartbeats.
     sleep(Duration::from_secs(2));
 
+    // Cut node 1 off, and make it forget the hardware addresses of the others.
     cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
     cluster.lab().ip(1, &["neigh", "flush", "dev", "eth0", "nud", "all"])?;
+
     let rate = rate(cluster.lab(), 1, "output")?;
     ensure!(rate > 0.0 && rate < REQUESTS_PER_SECOND_MAX, "{rate} requests a second");
     Ok(())

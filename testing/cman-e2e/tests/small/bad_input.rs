@@ -1,4 +1,8 @@
-//! Bad input: a clear error, exit code 1, nothing half-started.
+//! Tests how the daemon starts when its configuration, key, host names, directories or arguments
+//! are wrong. It must print a clear error, exit with code 1, and leave nothing behind.
+//!
+//! `refused` and `refused_start` check the exit code, and that the output contains the given words.
+//! Words such as `CM0001` are the codes of configuration errors.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -20,47 +24,50 @@ use std::{
     time::Duration,
 };
 
-/// Within this a start must have failed, when there is nothing to wait for.
+/// How long a start may take to fail when there is nothing to wait for.
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Within this a name that does not resolve must have been given up.
-const NAME_GIVEN_UP: Duration = Duration::from_secs(45);
+/// How long the daemon may keep trying to resolve its own name.
+const RESOLVE_TIME_MAX: Duration = Duration::from_secs(45);
 
 /// A lone node that would start if nothing were wrong.
 fn lone_node() -> Result<Cluster> {
     binaries::cluster(&Conf::new(1).token(500))
 }
 
-fn with_config(cluster: &mut Cluster, text: &[u8], words: &[&str]) -> Result<String> {
+/// Checks that the daemon refuses this configuration with these words, and returns its output.
+fn refused_config(cluster: &mut Cluster, text: &[u8], words: &[&str]) -> Result<String> {
     let node = cluster.node_mut(1)?;
     fs::write(node.config(), text)?;
     refused_start(node, words, REFUSAL_TIME_MAX)
 }
 
 #[test]
-fn configurations_that_cannot_be_used() -> Result<()> {
+fn unusable_configurations_are_refused() -> Result<()> {
     let mut cluster = lone_node()?;
     let good = fs::read_to_string(cluster.node(1)?.config())?;
     let path = cluster.node(1)?.config();
     let name = path.to_str().context("not UTF-8")?;
 
-    with_config(&mut cluster, b"", &["CM0001", "empty", name])?;
-    with_config(&mut cluster, b" \n\t\n", &["empty"])?;
-    with_config(&mut cluster, b"<cluster name=\"a\" config_version=\"1\"", &["CM0004", name])?;
-    with_config(&mut cluster, b"just a sentence", &["CM0004"])?;
-    with_config(&mut cluster, b"\x7fELF\x02\x01\x01\x00\xff\xfe\x00\x80", &["CM0003"])?;
-    with_config(
+    refused_config(&mut cluster, b"", &["CM0001", "empty", name])?;
+    refused_config(&mut cluster, b" \n\t\n", &["empty"])?;
+    refused_config(&mut cluster, b"<cluster name=\"a\" config_version=\"1\"", &["CM0004", name])?;
+    refused_config(&mut cluster, b"just a sentence", &["CM0004"])?;
+    refused_config(&mut cluster, b"\x7fELF\x02\x01\x01\x00\xff\xfe\x00\x80", &["CM0003"])?;
+    refused_config(
         &mut cluster,
         b"<?xml version=\"1.0\"?>\n<html/>\n",
         &["CM0006", "html", "cluster"],
     )?;
+
+    // These files would exhaust memory or the stack.
     let entities = b"<!DOCTYPE c [<!ENTITY a \"aaaa\"><!ENTITY b \"&a;&a;\">]><cluster/>";
-    with_config(&mut cluster, entities, &["CM0005"])?;
+    refused_config(&mut cluster, entities, &["CM0005"])?;
     let mut huge = good.clone().into_bytes();
     huge.resize(64 << 20, b' ');
-    with_config(&mut cluster, &huge, &["CM0002"])?;
+    refused_config(&mut cluster, &huge, &["CM0002"])?;
     let deep = "<a>".repeat(500_000);
-    with_config(&mut cluster, deep.as_bytes(), &[name])?;
+    refused_config(&mut cluster, deep.as_bytes(), &[name])?;
 
     // A failed start must not leave anything behind either.
     fs::write(&path, &good)?;
@@ -82,7 +89,7 @@ fn all_problems_of_a_file_are_reported_together() -> Result<()> {
         <totem token=\"5\"/>\n\
         </cluster>\n";
     let codes = ["CM0204", "CM0201", "CM0301", "CM0104", "CM0202"];
-    let printed = with_config(&mut cluster, text.as_bytes(), &codes)?;
+    let printed = refused_config(&mut cluster, text.as_bytes(), &codes)?;
     for place in [":2:", ":4:", ":5:", ":6:", ":8:"] {
         ensure!(printed.contains(place), "no line number {place} in\n{printed}");
     }
@@ -90,12 +97,15 @@ fn all_problems_of_a_file_are_reported_together() -> Result<()> {
 }
 
 #[test]
-fn files_that_are_not_there_or_not_files() -> Result<()> {
+fn missing_or_unusable_files_are_refused() -> Result<()> {
     let mut cluster = lone_node()?;
     let node = cluster.node_mut(1)?;
-    let (config, key) = (node.config(), node.keyfile());
-    let (good, secret) = (fs::read(&config)?, fs::read(&key)?);
+    let config = node.config();
+    let key = node.keyfile();
+    let good = fs::read(&config)?;
+    let secret = fs::read(&key)?;
 
+    // The configuration is missing, a directory, or a link to itself.
     fs::remove_file(&config)?;
     refused_start(node, &["cluster.conf", "no such file", "--config"], REFUSAL_TIME_MAX)?;
     fs::create_dir(&config)?;
@@ -106,6 +116,7 @@ fn files_that_are_not_there_or_not_files() -> Result<()> {
     fs::remove_file(&config)?;
     fs::write(&config, good)?;
 
+    // The key is missing, damaged, or readable by others.
     fs::remove_file(&key)?;
     refused_start(node, &["cman.key", "cman key create"], REFUSAL_TIME_MAX)?;
     for content in [&b""[..], b"cman-key-1 1234\n", b"\xff\x00\xff\x00", &[b'a'; 1 << 20]] {
@@ -140,18 +151,19 @@ fn unusual_content_is_a_warning_with_a_suggestion() -> Result<()> {
 }
 
 #[test]
-fn names_that_lead_nowhere() -> Result<()> {
+fn a_wrong_own_address_is_refused_and_an_unresolved_peer_is_a_warning() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(2).token(500))?;
-    let (one, two) = (Lab::address(1), Lab::address(2));
+    let one = Lab::address(1);
+    let two = Lab::address(2);
 
-    // The own name as loopback: Debian's installer does that.
+    // The node's own name resolves to a loopback address, as Debian's installer sets it up.
     cluster.lab().write_hosts(1, &format!("127.0.0.1 localhost\n127.0.1.1 n1\n{two} n2\n"))?;
     let loopback = ["n1", "127.0.1.1", "loopback", "/etc/hosts"];
     refused_start(cluster.node_mut(1)?, &loopback, REFUSAL_TIME_MAX)?;
 
-    // The own name has the address of another node.
+    // Its name resolves to an address that none of its interfaces has.
     cluster.lab().write_hosts(1, &format!("127.0.0.1 localhost\n10.77.0.99 n1\n{two} n2\n"))?;
-    refused_start(cluster.node_mut(1)?, &["n1", "10.77.0.99", "interface"], NAME_GIVEN_UP)?;
+    refused_start(cluster.node_mut(1)?, &["n1", "10.77.0.99", "interface"], RESOLVE_TIME_MAX)?;
 
     // A peer that does not resolve causes a warning. Its address is learnt from its datagrams.
     cluster.lab().write_hosts(1, &format!("127.0.0.1 localhost\n{one} n1\n"))?;
@@ -162,20 +174,21 @@ fn names_that_lead_nowhere() -> Result<()> {
 }
 
 #[test]
-fn an_own_name_that_does_not_resolve() -> Result<()> {
+fn the_daemon_waits_a_limited_time_for_its_own_name_to_resolve() -> Result<()> {
     let mut cluster = lone_node()?;
     cluster.lab().write_hosts(1, "127.0.0.1 localhost\n")?;
-    refused_start(cluster.node_mut(1)?, &["n1", "resolve", "/etc/hosts"], NAME_GIVEN_UP)?;
+    refused_start(cluster.node_mut(1)?, &["n1", "resolve", "/etc/hosts"], RESOLVE_TIME_MAX)?;
 
-    // It may come late: the machine may still be booting.
+    // The name may become known later, because the machine may still be booting.
     let node = cluster.node_mut(1)?;
     fs::write(node.log_file(), "")?;
     node.start()?;
-    cluster.wait_until("waiting", REFUSAL_TIME_MAX, |it| {
-        Ok(it.node(1)?.log().contains("trying again"))
+    cluster.wait_until("waiting", REFUSAL_TIME_MAX, |cluster| {
+        Ok(cluster.node(1)?.log().contains("trying again"))
     })?;
     let node = cluster.node_mut(1)?;
     ensure!(node.is_running(), "it did not wait for its name:\n{}", node.log());
+
     let address = Lab::address(1);
     // `ip netns exec` has bound the file itself over /etc/hosts, so it is changed in place.
     let hosts = Path::new("/etc/netns").join(cluster.lab().namespace(1)).join("hosts");
@@ -188,12 +201,14 @@ fn an_own_name_that_does_not_resolve() -> Result<()> {
 }
 
 #[test]
-fn places_that_are_taken() -> Result<()> {
+fn a_second_daemon_cannot_use_the_directories_or_port_of_the_first() -> Result<()> {
     let mut cluster = lone_node()?;
     cluster.node_mut(1)?.start()?;
     cluster.wait_formed(&[1], REFUSAL_TIME_MAX)?;
+
     let programs = binaries::programs()?;
-    let (run, other) = (cluster.node(1)?.run_dir(), cluster.lab().directory().join("other"));
+    let run = cluster.node(1)?.run_dir();
+    let other = cluster.lab().directory().join("other");
     let second = |run_dir: &Path, state_dir: &Path| -> Result<Command> {
         let node = cluster.node(1)?;
         let mut command = cluster.lab().command(1, &programs.cmand);
@@ -202,21 +217,22 @@ fn places_that_are_taken() -> Result<()> {
         command.arg("--run-dir").arg(run_dir).arg("--state-dir").arg(state_dir);
         Ok(command)
     };
-    // The run directory, the state directory, the port.
+
+    // The second daemon shares the run directory, then the state directory, then only the port.
     refused(&mut second(&run, &other.join("state"))?, 1, &[run.to_str().context("UTF-8")?])?;
     refused(&mut second(&other.join("run"), &cluster.node(1)?.state_dir())?, 1, &["state"])?;
     let port = ["5405", "in use"];
     refused(&mut second(&other.join("run"), &other.join("state"))?, 1, &port)?;
     cman_e2e::attempt::expect_nothing_left(&other.join("run"))?;
 
-    // The first one has not suffered.
+    // The first daemon is unaffected.
     let status = cluster.node(1)?.status()?;
     ensure!(status.is_formed(&[1]), "the first daemon suffered: {:?}", status.raw);
     Ok(())
 }
 
 #[test]
-fn stale_sockets() -> Result<()> {
+fn stale_sockets_are_replaced_but_other_files_are_not() -> Result<()> {
     let mut cluster = lone_node()?;
     let node = cluster.node_mut(1)?;
     let socket = node.run_dir().join("cman.sock");
@@ -227,7 +243,7 @@ fn stale_sockets() -> Result<()> {
     node.start()?;
     cluster.wait_formed(&[1], REFUSAL_TIME_MAX)?;
 
-    // A killed daemon leaves its own.
+    // A killed daemon leaves its socket behind.
     cluster.node_mut(1)?.kill()?;
     ensure!(fs::exists(&socket)?, "kill -9 left no socket: this tests nothing");
     refused(cluster.node(1)?.tool_command().arg("status"), 1, &["not running"])?;
@@ -235,7 +251,7 @@ fn stale_sockets() -> Result<()> {
     cluster.wait_formed(&[1], REFUSAL_TIME_MAX)?;
     cluster.node_mut(1)?.stop(REFUSAL_TIME_MAX)?;
 
-    // Something that is no socket is not ours to remove.
+    // The daemon must not remove a file that is not a socket.
     let node = cluster.node_mut(1)?;
     fs::write(&socket, "precious")?;
     fs::write(node.log_file(), "")?;
@@ -246,7 +262,7 @@ fn stale_sockets() -> Result<()> {
     Ok(())
 }
 
-/// A program as a user with no rights at all.
+/// Prepares a command that runs a program on node 1 as `nobody`, without any capabilities.
 fn as_unprivileged_user(lab: &Lab, program: &Path) -> Command {
     let mut command = lab.command(1, "setpriv");
     command.args(["--reuid=65534", "--regid=65534", "--clear-groups", "--no-new-privs"]);
@@ -254,6 +270,7 @@ fn as_unprivileged_user(lab: &Lab, program: &Path) -> Command {
     command
 }
 
+/// A daemon that is not run by root starts only once it owns its key and its directories.
 #[test]
 fn no_permission() -> Result<()> {
     let cluster = lone_node()?;
@@ -267,17 +284,19 @@ fn no_permission() -> Result<()> {
         command.arg("--run-dir").arg(run_dir).arg("--state-dir").arg(state_dir);
         command
     };
+
     // The key is for root only.
     refused(&mut daemon(&node.run_dir(), &node.state_dir()), 1, &["cman.key", "permission"])?;
-    own(&node.keyfile())?;
+    give_to_unprivileged_user(&node.keyfile())?;
+
     // The directories belong to root.
     let printed = refused(&mut daemon(&node.run_dir(), &node.state_dir()), 1, &["permission"])?;
     ensure!(
         printed.contains("run") || printed.contains("state"),
         "it does not say where:\n{printed}"
     );
-    own(&node.state_dir())?;
-    own(&node.run_dir())?;
+    give_to_unprivileged_user(&node.state_dir())?;
+    give_to_unprivileged_user(&node.run_dir())?;
     cman_e2e::attempt::expect_nothing_left(&node.run_dir())?;
 
     // With directories and a key of its own it runs, and reports what is not available.
@@ -293,6 +312,8 @@ fn no_permission() -> Result<()> {
     tool.args(["--reuid=65533", "--regid=65533", "--clear-groups"]).arg(&programs.cman_tool);
     tool.arg("--run-dir").arg(cluster.node(1)?.run_dir()).arg("leave");
     let forbidden = refused(&mut tool, 1, &["permitted"]);
+
+    // Results are checked only after the daemon is killed, so that a failure leaves no process.
     child.kill()?;
     child.wait()?;
     formed?;
@@ -301,7 +322,7 @@ fn no_permission() -> Result<()> {
     Ok(())
 }
 
-/// The programs, in a directory where every user may run them.
+/// Copies the programs into a directory where every user may run them.
 fn reachable_copies(
     cluster: &Cluster,
     programs: &cman_e2e::node::Programs,
@@ -313,12 +334,12 @@ fn reachable_copies(
     cman_e2e::node::Programs::in_directory(&directory)
 }
 
-fn own(path: &Path) -> Result<()> {
+fn give_to_unprivileged_user(path: &Path) -> Result<()> {
     Ok(std::os::unix::fs::chown(path, Some(65534), Some(65534))?)
 }
 
 #[test]
-fn wrong_usage() -> Result<()> {
+fn wrong_arguments_are_refused() -> Result<()> {
     let cluster = lone_node()?;
     let programs = binaries::programs()?;
     for arguments in [&["--nonsense"][..], &["--log-level", "loud"], &["stray"], &["--run-dir"]] {

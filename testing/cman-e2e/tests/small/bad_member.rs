@@ -1,5 +1,8 @@
-//! One bad member, one bad path, or one wrong file does not cost the others quorum, and only one
-//! side has it.
+//! Tests that one faulty member, network path or configuration file does not cost the other nodes
+//! their quorum, and that a growing cluster never has two sides with quorum.
+//!
+//! A *view* is the list of members that the nodes have agreed on, and its *coordinator* is the node
+//! that proposed it. A `WatchedCluster` records the views and quorum changes of each node.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -18,7 +21,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Members that stay are quorate all the time; the bad one may come and go.
+/// Checks that these nodes have kept their quorum without interruption since the time `since`.
 fn expect_quorum(watched: &WatchedCluster, numbers: &[usize], since: u64) -> Result<()> {
     let changes = watched.watch.most_changes(numbers, since)?;
     ensure!(changes.quorum == 0, "{changes:?} at {numbers:?}\n{}", watched.watch.timeline());
@@ -31,17 +34,21 @@ fn a_path_with_a_small_mtu_is_named_and_costs_nobody_quorum() -> Result<()> {
     let victim = *watched.ordinary()?.last().context("no member")?;
     let others = watched.others(&[victim]);
     let since = now_ns();
+
+    // Large datagrams no longer reach the victim, so the others exclude it.
     for &other in &others {
         watched.cluster.lab_mut().limit_size(other, victim, 1300)?;
     }
-    let words = "send --group large --size 3000 --rate 50 --seconds 14";
-    let sender = load::start(watched.cluster.node(others[0])?, words)?;
+    let arguments = "send --group large --size 3000 --rate 50 --seconds 14";
+    let sender = load::start(watched.cluster.node(others[0])?, arguments)?;
     watched.watch.wait_view(&others, &others, since, TIMEOUT)?;
     let sent = sender.finish(TIMEOUT)?;
     ensure!(sent.sent > Some(100), "too few messages were sent: {sent:?}");
     expect_quorum(&watched, &others, since)?;
     let views = watched.watch.views(others[0], since)?.len();
     ensure!(views <= 3, "{views} views: the member comes back in vain");
+
+    // The log and `cman_tool links` name the limit, less 28 bytes of IP and UDP headers.
     watched.cluster.wait_until("the limit in the log", TIMEOUT, |cluster| {
         let mut logs = others.iter().filter_map(|&other| Some(cluster.node(other).ok()?.log()));
         Ok(logs.any(|log| log.contains("datagrams above 1272 bytes do not reach")))
@@ -50,9 +57,11 @@ fn a_path_with_a_small_mtu_is_named_and_costs_nobody_quorum() -> Result<()> {
         .iter()
         .filter_map(|&other| watched.cluster.node(other).ok()?.tool_prints(&["links"]).ok());
     ensure!(links.any(|links| links.contains("datagrams above 1272 bytes do not reach it")));
+
     watched.cluster.lab_mut().heal()?;
     let all = watched.all.clone();
-    watched.cluster.wait_formed(&all, Duration::from_secs(90)).map(drop)
+    watched.cluster.wait_formed(&all, Duration::from_secs(90))?;
+    Ok(())
 }
 
 #[test]
@@ -67,8 +76,9 @@ fn a_member_that_loses_most_datagrams_costs_nobody_quorum() -> Result<()> {
             faults.loss(victim, other, 60.0);
         }
     })?;
-    let words = "send --group small --size 100 --rate 100 --seconds 15";
-    load::start(watched.cluster.node(others[0])?, words)?.finish(TIMEOUT)?;
+
+    let arguments = "send --group small --size 100 --rate 100 --seconds 15";
+    load::start(watched.cluster.node(others[0])?, arguments)?.finish(TIMEOUT)?;
     expect_quorum(&watched, &others, since)
 }
 
@@ -82,7 +92,8 @@ fn a_rolling_restart_costs_nobody_quorum() -> Result<()> {
         watched.cluster.node_mut(restarted)?.stop(TIMEOUT)?;
         watched.cluster.node_mut(restarted)?.start()?;
         let node = watched.cluster.node(restarted)?;
-        // As an administrator does it: the next node follows at once.
+
+        // Like an administrator, go on to the next node as soon as this one has quorum.
         watched.cluster.wait_until("an answer", TIMEOUT, |_| Ok(node.status().is_ok()))?;
         let waited = node.tool(&["wait", "-q", "-t", "30"])?;
         ensure!(waited.status.success(), "{waited:?}");
@@ -94,10 +105,13 @@ fn a_rolling_restart_costs_nobody_quorum() -> Result<()> {
 
 #[test]
 fn a_copy_of_the_coordinator_is_refused_at_once() -> Result<()> {
-    let (conf, copy) = (Scale::short().conf(3), 4);
+    let conf = Scale::short().conf(3);
+    let copy = 4;
     let lab = Lab::new(copy)?;
     let cluster = Cluster::in_lab(lab, &conf.to_xml(), &binaries::programs()?)?;
     let mut watched = WatchedCluster::started(cluster, &[1, 2, 3])?;
+
+    // Start a fourth machine with the node id of the coordinator.
     let original = watched.coordinator()?;
     let own = format!("\"n{original}\" nodeid");
     let copied = conf.to_xml().replace(&own, &format!("\"n{copy}\" nodeid"));
@@ -105,6 +119,7 @@ fn a_copy_of_the_coordinator_is_refused_at_once() -> Result<()> {
     let node = watched.cluster.node_mut(copy)?;
     node.configure_text(&copied)?;
     node.start()?;
+
     let status = node.wait_exit(Duration::from_secs(5))?;
     ensure!(status.code() == Some(3), "it ended with {status}");
     expect_words(&node.log(), &["nodeid", "10.77.0."])?;
@@ -114,15 +129,19 @@ fn a_copy_of_the_coordinator_is_refused_at_once() -> Result<()> {
 #[test]
 fn three_nodes_that_get_two_more_have_one_quorum() -> Result<()> {
     let old = Scale::short().conf(3);
-    all_meet(grow(&old, &Conf { nodes: 5, version: 2, ..old.clone() })?, 5).map(drop)
+    wait_until_all_joined(grow(&old, &Conf { nodes: 5, version: 2, ..old.clone() })?, 5)?;
+    Ok(())
 }
 
 #[test]
 fn a_single_node_that_gets_two_more_has_one_quorum() -> Result<()> {
     let old = Scale::short().conf(1);
     let mut cluster = grow(&old, &Conf { nodes: 3, version: 2, ..old.clone() })?;
-    // The two could outvote the first one before they have ever received anything of it.
+    // The change is refused, because two new nodes could outvote the first one without ever having
+    // been in contact with it.
     expect_words(&cluster.node(1)?.log(), &["add fewer nodes, start them"])?;
+
+    // Adding one node at a time works.
     for (version, nodes) in [(3, 2), (4, 3)] {
         let next = Conf { nodes, version, ..old.clone() };
         for number in 1..=nodes {
@@ -132,7 +151,7 @@ fn a_single_node_that_gets_two_more_has_one_quorum() -> Result<()> {
             cluster.node_mut(number)?.kill()?;
             cluster.node_mut(number)?.start()?;
         }
-        cluster = all_meet(cluster, nodes)?;
+        cluster = wait_until_all_joined(cluster, nodes)?;
     }
     Ok(())
 }
@@ -141,44 +160,50 @@ fn a_single_node_that_gets_two_more_has_one_quorum() -> Result<()> {
 fn a_pair_that_gets_a_third_node_has_one_quorum() -> Result<()> {
     let new = Conf { version: 2, ..Scale::short().conf(3) };
     let two_node = "two_node=\"1\" expected_votes=\"1\"".to_owned();
-    all_meet(grow(&Conf { nodes: 2, version: 1, cman: two_node, ..new.clone() }, &new)?, 3)
-        .map(drop)
+    wait_until_all_joined(
+        grow(&Conf { nodes: 2, version: 1, cman: two_node, ..new.clone() }, &new)?,
+        3,
+    )?;
+    Ok(())
 }
 
 #[test]
 fn a_new_file_without_a_new_version_makes_no_second_quorum() -> Result<()> {
     let old = Scale::short().conf(3);
     let cluster = grow(&old, &Conf { nodes: 5, ..old.clone() })?;
-    // The members go on with what they agreed on, which does not name the others.
-    cluster.wait_formed(&[1, 2, 3], TIMEOUT).map(drop)
+    // The members keep the configuration that they agreed on, which does not list the new nodes.
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
+    Ok(())
 }
 
-/// The new file is copied to all nodes, the new nodes are started again and again, and the old ones
-/// restart one after the other. Only one side has quorum at any time.
+/// Starts a cluster with the configuration `old`, and copies `new` to all nodes. Then restarts the
+/// old nodes one after the other, and starts the added nodes whenever they are not running. Checks
+/// throughout that at most one side has quorum.
 fn grow(old: &Conf, new: &Conf) -> Result<Cluster> {
-    let (before, all) = ((1..=old.nodes), (1..=new.nodes).collect::<Vec<_>>());
+    let old_nodes: Vec<usize> = (1..=old.nodes).collect();
+    let all: Vec<usize> = (1..=new.nodes).collect();
     let added = all.get(old.nodes..).context("no node is added")?;
     let mut cluster = Cluster::in_lab(Lab::new(new.nodes)?, &old.to_xml(), &binaries::programs()?)?;
-    let old_nodes: Vec<usize> = before.clone().collect();
     start_stopped(&mut cluster, &old_nodes)?;
     cluster.wait_formed(&old_nodes, TIMEOUT)?;
+
     for &number in &all {
         cluster.node(number)?.configure(new)?;
     }
-    for restarted in before {
+    for restarted in old_nodes {
         for _ in 0..2 {
             start_stopped(&mut cluster, added)?;
-            one_side_has_quorum(&cluster, &all, Duration::from_secs(2))?;
+            expect_no_split_brain(&cluster, &all, Duration::from_secs(2))?;
         }
         cluster.node_mut(restarted)?.kill()?;
         cluster.node_mut(restarted)?.start()?;
-        one_side_has_quorum(&cluster, &all, Duration::from_secs(3))?;
+        expect_no_split_brain(&cluster, &all, Duration::from_secs(3))?;
     }
     Ok(cluster)
 }
 
-/// The nodes are started again until they are in one view.
-fn all_meet(mut cluster: Cluster, nodes: usize) -> Result<Cluster> {
+/// Waits until all nodes are in one view, and meanwhile restarts every daemon that exits.
+fn wait_until_all_joined(mut cluster: Cluster, nodes: usize) -> Result<Cluster> {
     let all: Vec<usize> = (1..=nodes).collect();
     let deadline = Instant::now() + Duration::from_secs(90);
     while cluster.wait_formed(&all, Duration::from_secs(5)).is_err() {
@@ -199,9 +224,10 @@ fn start_stopped(cluster: &mut Cluster, numbers: &[usize]) -> Result<()> {
     Ok(())
 }
 
-/// Looks for a while whether two nodes have quorum of which neither counts the other as a member.
-/// In the moment of a view change some answer before it and some after it.
-fn one_side_has_quorum(cluster: &Cluster, all: &[usize], span: Duration) -> Result<()> {
+/// Polls the nodes for the time `span`, and fails if two have quorum while neither counts the other
+/// as a member. During a view change, some nodes answer before it and some after it, so only a
+/// split that two successive polls see counts.
+fn expect_no_split_brain(cluster: &Cluster, all: &[usize], span: Duration) -> Result<()> {
     let end = Instant::now() + span;
     let mut were_apart = false;
     while Instant::now() < end {
@@ -211,8 +237,8 @@ fn one_side_has_quorum(cluster: &Cluster, all: &[usize], span: Duration) -> Resu
             .filter_map(|status| Some((status.node_id, status.view?.members)))
             .collect();
         let apart = |(node, members): (&u32, &Vec<u32>)| {
-            let strangers = sides.iter().filter(|&(other, _)| !members.contains(other));
-            strangers.into_iter().any(|(_, theirs)| !theirs.contains(node))
+            let mut outsiders = sides.iter().filter(|&(other, _)| !members.contains(other));
+            outsiders.any(|(_, their_members)| !their_members.contains(node))
         };
         let are_apart = sides.iter().any(apart);
         ensure!(!(are_apart && were_apart), "two quorums: {sides:?}\n{}", cluster.log_tails());

@@ -1,5 +1,8 @@
-//! Barriers and the fencing record, through real daemons: `docs/spec/barriers.md` and
-//! `docs/spec/fencing.md`.
+//! Tests two features of the `libcman` interface on real daemons: barriers and fencing records.
+//!
+//! Clients register a named *barrier* and wait at it until enough nodes have arrived. A *fencing
+//! record* tells all members when a node was last fenced, and by which agent. The rules are in
+//! `docs/spec/barriers.md` and `docs/spec/fencing.md`.
 
 use anyhow::{Context, Result, bail, ensure};
 use cman_client::{
@@ -27,10 +30,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Nothing may happen for this time.
-const A_WHILE: Duration = Duration::from_millis(700);
+/// How long a test watches to check that nothing happens.
+const QUIET_TIME: Duration = Duration::from_millis(700);
 
 const TOKEN_MS: u64 = 500;
+
+/// As the number of nodes of a barrier, this means all current members.
+const ALL_MEMBERS: u32 = 0;
+
+/// An arbitrary time of a fencing, in seconds since 1970.
+const FENCED_AT: u64 = 1_700_000_000;
 
 fn formed() -> Result<Cluster> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(TOKEN_MS))?;
@@ -43,7 +52,7 @@ fn open(cluster: &Cluster, number: usize, socket: Socket) -> Result<Arc<RequestC
     Ok(Arc::new(RequestConnection::open(&cluster.node(number)?.run_dir(), socket, "barriers")?))
 }
 
-/// `Done`, or the code of the refusal.
+/// Sends a request. Returns `None` if it succeeded, and the error code if it was refused.
 fn request(calls: &RequestConnection, request: ClassicRequest) -> Result<Option<ErrorCode>> {
     match calls.request(Request::Classic(request)) {
         Ok(Reply::Done) => Ok(None),
@@ -73,46 +82,51 @@ fn delete(calls: &RequestConnection, barrier: &str) -> Result<Option<ErrorCode>>
     request(calls, ClassicRequest::BarrierDelete { name: name(barrier)? })
 }
 
-/// A waiting client, and its results.
+/// A thread in which a client waits at a barrier.
 struct Waiter(JoinHandle<Result<Option<ErrorCode>>>);
 
 impl Waiter {
     fn start(calls: &Arc<RequestConnection>, barrier: &str) -> Result<Self> {
-        let (calls, name) = (calls.clone(), name(barrier)?);
+        let calls = calls.clone();
+        let name = name(barrier)?;
         Ok(Self(spawn(move || request(&calls, ClassicRequest::BarrierWait { name }))))
     }
 
-    /// It is still there after a while.
-    fn waits(&self) -> Result<()> {
-        sleep(A_WHILE);
+    /// Checks that the client is still waiting after `QUIET_TIME`.
+    fn expect_still_waiting(&self) -> Result<()> {
+        sleep(QUIET_TIME);
         ensure!(!self.0.is_finished(), "it does not wait any more");
         Ok(())
     }
 
-    fn reported(self) -> Result<Option<ErrorCode>> {
+    /// Waits for the client's answer, which is `None` if it has passed the barrier.
+    fn outcome(self) -> Result<Option<ErrorCode>> {
         let has_ended = poll::until(TIMEOUT, Interval::fixed_ms(10), || Ok(self.0.is_finished()))?;
         ensure!(has_ended, "it still waits");
         self.0.join().map_err(|_| anyhow::anyhow!("it panicked"))?
     }
 }
 
-/// BR-06, BR-08, BR-10.
+/// Clients pass once the last node arrives, and the name can be used again after the barrier is
+/// deleted (BR-06, BR-08, BR-10).
 #[test]
 fn no_node_passes_a_barrier_before_the_last_arrival() -> Result<()> {
     let cluster = formed()?;
     let clients: Vec<_> =
         (1..=3).map(|number| open(&cluster, number, Socket::Public)).collect::<Result<_>>()?;
-    for (barrier, nodes) in [("fixed", 3), ("all", 0), ("all", 0)] {
+    for (barrier, nodes) in [("fixed", 3), ("all", ALL_MEMBERS), ("all", ALL_MEMBERS)] {
         for calls in &clients {
             ensure!(register(calls, barrier, nodes)?.is_none(), "{barrier}");
         }
+
         let early = [Waiter::start(&clients[0], barrier)?, Waiter::start(&clients[2], barrier)?];
-        early[0].waits()?;
-        early[1].waits()?;
-        ensure!(Waiter::start(&clients[1], barrier)?.reported()?.is_none(), "the last one");
+        early[0].expect_still_waiting()?;
+        early[1].expect_still_waiting()?;
+        ensure!(Waiter::start(&clients[1], barrier)?.outcome()?.is_none(), "the last one");
         for waiter in early {
-            ensure!(waiter.reported()?.is_none(), "{barrier}");
+            ensure!(waiter.outcome()?.is_none(), "{barrier}");
         }
+
         for calls in &clients {
             ensure!(delete(calls, barrier)?.is_none(), "{barrier} is not there");
             ensure!(delete(calls, barrier)? == Some(ErrorCode::NotFound), "it is still there");
@@ -121,11 +135,14 @@ fn no_node_passes_a_barrier_before_the_last_arrival() -> Result<()> {
     Ok(())
 }
 
-/// BR-06, BR-07, BR-08.
+/// Registrations of a barrier must agree on its number of nodes, and a client that times out no
+/// longer counts as arrived (BR-06, BR-07, BR-08).
 #[test]
 fn invalid_requests_are_refused_and_waits_time_out() -> Result<()> {
     let cluster = formed()?;
-    let (one, two) = (open(&cluster, 1, Socket::Public)?, open(&cluster, 2, Socket::Public)?);
+    let one = open(&cluster, 1, Socket::Public)?;
+    let two = open(&cluster, 2, Socket::Public)?;
+
     let wait = ClassicRequest::BarrierWait { name: name("b")? };
     ensure!(request(&one, wait)? == Some(ErrorCode::NotFound), "unknown");
     let flags = barrier::MULTISTEP | barrier::AUTODELETE;
@@ -138,20 +155,22 @@ fn invalid_requests_are_refused_and_waits_time_out() -> Result<()> {
 
     ensure!(change(&one, "b", BarrierChange::Timeout(2))?.is_none(), "timeout");
     let begin = Instant::now();
-    ensure!(Waiter::start(&one, "b")?.reported()? == Some(ErrorCode::TimedOut), "nobody came");
+    ensure!(Waiter::start(&one, "b")?.outcome()? == Some(ErrorCode::TimedOut), "nobody came");
     let took = begin.elapsed();
     ensure!((1.9..10.0).contains(&took.as_secs_f64()), "{took:?} instead of two seconds");
 
-    // It gave up, so it has not come, and may change its mind.
+    // Node 1 has given up, so node 2 waits. Node 1 can still change its barrier, and arrives by
+    // enabling it.
     let alone = Waiter::start(&two, "b")?;
-    alone.waits()?;
+    alone.expect_still_waiting()?;
     ensure!(change(&one, "b", BarrierChange::Timeout(0))?.is_none(), "not come yet");
     ensure!(change(&one, "b", BarrierChange::Enable)?.is_none(), "comes");
-    ensure!(alone.reported()?.is_none(), "both came");
+    ensure!(alone.outcome()?.is_none(), "both came");
     Ok(())
 }
 
-/// G-10, BR-13. The recording of the daemon is also replayed.
+/// When a node dies, a barrier for a fixed number fails, and a barrier for all members completes
+/// (G-10, BR-13). Node 1 records its inputs, and the simulator must be able to replay them.
 #[test]
 fn a_node_that_dies_is_not_waited_for() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(TOKEN_MS))?;
@@ -160,10 +179,11 @@ fn a_node_that_dies_is_not_waited_for() -> Result<()> {
     cluster.node_mut(1)?.arguments.extend(record);
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
+
     let mut waiters = Vec::new();
     for number in [1, 2] {
         for (barrier, nodes, expected) in
-            [("fixed", 3, Some(ErrorCode::NodeLost)), ("all", 0, None)]
+            [("fixed", 3, Some(ErrorCode::NodeLost)), ("all", ALL_MEMBERS, None)]
         {
             let calls = open(&cluster, number, Socket::Public)?;
             ensure!(register(&calls, barrier, nodes)?.is_none(), "{barrier}");
@@ -171,13 +191,15 @@ fn a_node_that_dies_is_not_waited_for() -> Result<()> {
         }
     }
     for (waiter, ..) in &waiters {
-        waiter.waits()?;
+        waiter.expect_still_waiting()?;
     }
+
     cluster.node_mut(3)?.kill()?;
     for (waiter, _calls, expected) in waiters {
-        let reported = waiter.reported()?;
+        let reported = waiter.outcome()?;
         ensure!(reported == expected, "{reported:?} instead of {expected:?}");
     }
+
     cluster.node_mut(1)?.stop(TIMEOUT)?;
     let mut replay = Command::new(cluster.node(1)?.program("cman-sim"));
     replay.env_clear().env("PATH", system_path()).arg("replay").arg(&recording);
@@ -195,13 +217,14 @@ fn process_that_waits(cluster: &Cluster, number: usize, barrier: &str) -> Result
     let mut printed = String::new();
     let mut stdout = BufReader::new(child.stdout.take().context("no pipe")?);
     stdout.read_line(&mut printed)?;
-    // The client has more requests.
+    // Keep the pipe open, because the client continues to run.
     child.stdout = Some(stdout.into_inner());
     ensure!(printed == "waiting\n", "the client printed {printed:?}");
     Ok(child)
 }
 
-/// G-18: while it waits, or anywhere on the way there.
+/// The daemon deletes the barrier of a client that is killed, whether the client is already waiting
+/// or not (G-18).
 #[test]
 fn a_client_that_is_killed_leaves_no_barrier() -> Result<()> {
     let cluster = formed()?;
@@ -212,28 +235,31 @@ fn a_client_that_is_killed_leaves_no_barrier() -> Result<()> {
         sleep(Duration::from_millis(millis));
         killed.kill()?;
         killed.wait()?;
+
+        // A different number of nodes is accepted only once the old registration is gone.
         cluster
             .wait_until("the name is free", TIMEOUT, |_| Ok(register(&two, "b", 3)?.is_none()))?;
         ensure!(delete(&two, "b")?.is_none(), "it was registered");
     }
+
     // A running client is not disturbed by the crash of another.
     let mut killed = process_that_waits(&cluster, 1, "b")?;
     let mut passes = process_that_waits(&cluster, 1, "b")?;
-    sleep(A_WHILE);
+    sleep(QUIET_TIME);
     killed.kill()?;
     killed.wait()?;
-    ensure!(register(&two, "b", 2)?.is_none() && Waiter::start(&two, "b")?.reported()?.is_none());
+    ensure!(register(&two, "b", 2)?.is_none() && Waiter::start(&two, "b")?.outcome()?.is_none());
     ensure!(passes.wait()?.success(), "the other client did not pass");
     Ok(())
 }
 
-fn note(calls: &RequestConnection, node: u32, at: u64) -> Result<Option<ErrorCode>> {
+fn report_fenced(calls: &RequestConnection, node: u32, at: u64) -> Result<Option<ErrorCode>> {
     let node = NodeId::new(node).context("0 is no node")?;
     request(calls, ClassicRequest::FenceSet { node, at, agent: "fence_apc".into() })
 }
 
-/// The fencing record of node 3, as a node knows it.
-fn known(cluster: &Cluster, number: usize) -> Result<FenceStatus> {
+/// Asks a node for the fencing record of node 3.
+fn record_of_node_3(cluster: &Cluster, number: usize) -> Result<FenceStatus> {
     let node = NodeId::new(3).context("0 is no node")?;
     let calls = open(cluster, number, Socket::Public)?;
     match calls.request(Request::Classic(ClassicRequest::FenceGet { node }))? {
@@ -242,51 +268,61 @@ fn known(cluster: &Cluster, number: usize) -> Result<FenceStatus> {
     }
 }
 
-fn all_know(cluster: &Cluster, numbers: &[usize], at: u64, fenced: bool) -> Result<()> {
+/// Waits until each of these nodes has this record of node 3.
+fn wait_for_record(cluster: &Cluster, numbers: &[usize], at: u64, fenced: bool) -> Result<()> {
     let expected = FenceStatus { at, fenced, agent: b"fence_apc".to_vec() };
-    cluster
-        .wait_until("the record everywhere", TIMEOUT, |cluster| {
-            Ok(numbers
-                .iter()
-                .all(|&number| known(cluster, number).ok().as_ref() == Some(&expected)))
-        })
-        .map(drop)
+    cluster.wait_until("the record everywhere", TIMEOUT, |cluster| {
+        Ok(numbers
+            .iter()
+            .all(|&number| record_of_node_3(cluster, number).ok().as_ref() == Some(&expected)))
+    })?;
+    Ok(())
 }
 
-/// FR-02 to FR-05: all members know the record, also one that joins later, until the node fails
-/// again.
+/// All members know the record of a fencing, including those that join later. The node counts as
+/// fenced until it is lost again (FR-02 to FR-05).
 #[test]
 fn fencing_is_known_to_all_members() -> Result<()> {
     let mut cluster = formed()?;
-    ensure!(known(&cluster, 2)? == FenceStatus::default(), "nothing has happened");
+    ensure!(record_of_node_3(&cluster, 2)? == FenceStatus::default(), "nothing has happened");
     cluster.node_mut(3)?.kill()?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
     let line = "Node has not been fenced since it went down";
     ensure!(cluster.node(1)?.tool_prints(&["nodes", "-f"])?.contains(line), "it was not");
 
+    // An administrator reports that node 3 has been fenced.
     let public = open(&cluster, 1, Socket::Public)?;
-    ensure!(note(&public, 3, 1)? == Some(ErrorCode::NotPermitted), "only administrators report");
+    ensure!(
+        report_fenced(&public, 3, 1)? == Some(ErrorCode::NotPermitted),
+        "only administrators report"
+    );
     let admin = open(&cluster, 1, Socket::Admin)?;
-    ensure!(note(&admin, 9, 1)? == Some(ErrorCode::NotFound), "there is no node 9");
-    ensure!(note(&admin, 3, 1_700_000_000)?.is_none(), "reported");
-    ensure!(known(&cluster, 1)?.fenced, "the daemon that took the report shows it at once");
-    all_know(&cluster, &[1, 2], 1_700_000_000, true)?;
+    ensure!(report_fenced(&admin, 9, 1)? == Some(ErrorCode::NotFound), "there is no node 9");
+    ensure!(report_fenced(&admin, 3, FENCED_AT)?.is_none(), "reported");
+    ensure!(
+        record_of_node_3(&cluster, 1)?.fenced,
+        "the daemon that took the report shows it at once"
+    );
+    wait_for_record(&cluster, &[1, 2], FENCED_AT, true)?;
     for number in [1, 2] {
         let text = cluster.node(number)?.tool_prints(&["nodes", "-f"])?;
         ensure!(text.contains("Last fenced:") && text.contains("by fence_apc"), "{text}");
     }
 
+    // Nodes that restart learn the record from the others.
     cluster.node_mut(3)?.start()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
-    all_know(&cluster, &[1, 2, 3], 1_700_000_000, true)?;
+    wait_for_record(&cluster, &[1, 2, 3], FENCED_AT, true)?;
     cluster.node_mut(2)?.kill()?;
     cluster.wait_formed(&[1, 3], TIMEOUT)?;
     cluster.node_mut(2)?.start()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
-    all_know(&cluster, &[1, 2, 3], 1_700_000_000, true)?;
+    wait_for_record(&cluster, &[1, 2, 3], FENCED_AT, true)?;
+
+    // When node 3 is lost again, the record keeps its time, but the node is not fenced.
     cluster.node_mut(3)?.kill()?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
-    all_know(&cluster, &[1, 2], 1_700_000_000, false)?;
+    wait_for_record(&cluster, &[1, 2], FENCED_AT, false)?;
     ensure!(cluster.node(2)?.tool_prints(&["nodes", "-f"])?.contains(line), "not since");
     Ok(())
 }

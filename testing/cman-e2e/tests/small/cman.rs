@@ -1,4 +1,6 @@
-//! The program `cman` with real daemons, from machines without files to fencing.
+//! Tests the `cman` command with real daemons: creating a cluster on unconfigured machines,
+//! changing its configuration, and setting up fencing. Other test modules share the helpers of this
+//! file.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -19,7 +21,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-/// A command line of `cman` on a machine, split at blanks.
+/// Prepares a command line of `cman` for a machine. The line is split at white space.
 pub(crate) fn cman(cluster: &Cluster, number: usize, line: &str) -> Result<Command> {
     let mut command = cluster.node(number)?.cman_command();
     command.args(line.split_whitespace()).stdin(Stdio::null());
@@ -29,14 +31,14 @@ pub(crate) fn cman(cluster: &Cluster, number: usize, line: &str) -> Result<Comma
     Ok(command)
 }
 
-/// The standard output of a command that must succeed.
+/// Runs a command line of `cman`, which must succeed, and returns its standard output.
 pub(crate) fn done(cluster: &Cluster, number: usize, line: &str) -> Result<String> {
     let output = bounded(&mut cman(cluster, number, line)?, TIMEOUT)?;
     ensure!(output.status.success(), "cman {line}: {}", printed(&output));
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// A process that ends with its test.
+/// A background process that is killed when this is dropped.
 pub(crate) struct Helper(Child);
 
 impl Drop for Helper {
@@ -45,7 +47,7 @@ impl Drop for Helper {
     }
 }
 
-/// Machines without a configuration and a key.
+/// Creates machines that have neither a configuration nor a key.
 pub(crate) fn fresh_machines(count: usize) -> Result<Cluster> {
     let conf = Conf::new(count).to_xml();
     let cluster = Cluster::in_lab(Lab::new(count)?, &conf, &binaries::programs()?)?;
@@ -61,6 +63,8 @@ fn a_cluster_takes_one_command_on_each_machine() -> Result<()> {
     let cluster = fresh_machines(4)?;
     refused(&mut cman(&cluster, 2, "init alpha n1 n3")?, 1, &["is not among the nodes"])?;
     refused(&mut cman(&cluster, 2, "init alpha n1 n3 --name n1")?, 1, &["cannot be n1"])?;
+
+    // `init` prints the command with which each of the other machines joins.
     let lines = done(&cluster, 2, "init alpha n1 n2 n3")?;
     let lines: Vec<&str> = lines.lines().collect();
     let ["On n1:", first, "On n3:", third] = lines[..] else { anyhow::bail!("{lines:?}") };
@@ -72,6 +76,7 @@ fn a_cluster_takes_one_command_on_each_machine() -> Result<()> {
     );
     expect_words(&join(3, third)?, &["Members: n1, n2, n3."])?;
 
+    // A fourth machine is invited later, and removed again.
     let invitation = cluster.lab().directory().join("invitation");
     fs::write(&invitation, done(&cluster, 3, "invite n4 --votes-only")?)?;
     let fourth = cman(&cluster, 4, "join -")?.stdin(File::open(invitation)?).output()?;
@@ -93,11 +98,14 @@ fn a_join_behind_a_firewall_names_the_ports() -> Result<()> {
     let rules = "add table inet f; add chain inet f c { type filter hook input priority 0; }; \
                  add rule inet f c udp dport 5404-5405 drop";
     ensure!(cluster.lab().command(2, "nft").arg(rules).status()?.success(), "no firewall");
+
     let words = ["Waiting for another node; not there: n1", "UDP ports 5404 and 5405"];
-    refused(&mut cman(&cluster, 2, &format!("join {line} --timeout 8"))?, 2, &words).map(drop)
+    refused(&mut cman(&cluster, 2, &format!("join {line} --timeout 8"))?, 2, &words)?;
+    Ok(())
 }
 
-/// A playbook runs on all nodes at once, and again after the cluster has changed its key.
+/// An Ansible playbook applies a file on all nodes at once, and later again, after a key rotation
+/// has raised the version. Only the first application may change the configuration.
 #[test]
 fn the_same_file_changes_the_cluster_once() -> Result<()> {
     let cluster = &WatchedCluster::new(&Scale::short(), 3)?.cluster;
@@ -108,6 +116,7 @@ fn the_same_file_changes_the_cluster_once() -> Result<()> {
         Ok(serde_json::from_str::<Value>(&done(cluster, number, &line)?)?["changed"] == true)
     };
     let version = || done(cluster, 2, "config get /cluster/@config_version //@token");
+
     let running =
         [1, 2, 3].map(|number| Ok(cman(cluster, number, &line)?.stdout(Stdio::piped()).spawn()?));
     for child in running.into_iter().collect::<Result<Vec<Child>>>()? {
@@ -115,6 +124,7 @@ fn the_same_file_changes_the_cluster_once() -> Result<()> {
         ensure!(output.status.success(), "{}", printed(&output));
     }
     ensure!(version()? == "2\n1500\n", "{}", version()?);
+
     expect_words(&done(cluster, 1, "key rotate")?, &["All members use a new key"])?;
     ensure!(!apply(1)? && !apply(2)? && !apply(3)?, "the file was applied again");
     ensure!(version()? == "3\n1500\n", "{}", version()?);
@@ -131,9 +141,12 @@ fn the_last_node_continues_on_request_and_the_log_follows() -> Result<()> {
         move |_: &Cluster| Ok(fs::read_to_string(&log)?.contains(words))
     };
     cluster.wait_until("the past events", TIMEOUT, has("quorum"))?;
+
     cluster.kill_together(&[2, 3])?;
     cluster.wait_until("the new events", TIMEOUT, has("n1: n3 left"))?;
     cluster.wait_until("the new events", TIMEOUT, has("n1: n2 left"))?;
+
+    // Without quorum, node 1 continues only after the operator confirms that the others are off.
     refused(&mut cman(&cluster, 1, "fence confirm n2 --yes")?, 1, &["no quorum", "--force"])?;
     refused(&mut cman(&cluster, 1, "quorum expect 1")?, 1, &["powered off: n2, n3", "--yes"])?;
     done(&cluster, 1, "quorum expect 1 --yes")?;
@@ -155,7 +168,8 @@ fn a_device_that_reports_a_member_as_off_fails_its_test() -> Result<()> {
     expect_words(&done(cluster, 3, "fence test")?, &["n2: power-n2 (fence_power): on"])
 }
 
-/// FR-12
+/// A node that only votes fences nobody. If the password of a fence device is in an `options_file`
+/// on the other nodes, the voter does not receive it, and does not complain about that (FR-12).
 #[test]
 fn a_node_that_only_votes_needs_no_password() -> Result<()> {
     let mut cluster = WatchedCluster::new(&Scale::short(), 3)?.cluster;
@@ -164,26 +178,32 @@ fn a_node_that_only_votes_needs_no_password() -> Result<()> {
     symlink(agent, directory.join("fence_power"))?;
     let mut edit = cman(&cluster, 1, "config edit")?;
     bounded(edit.env("VISUAL", r#"sed -i 's/nodeid="3"/& votes_only="1"/'"#), TIMEOUT)?;
+
+    // A password in the configuration causes a warning.
     let add = |options| cman(&cluster, 1, &format!("fence add n2 fence_power {options}"));
     let open = bounded(&mut add("log=/dev/null password=old".to_owned())?, TIMEOUT)?;
     expect_words(&printed(&open), &["n3 only votes, but receives", "options_file"])?;
 
-    let [options, log, of_voter] = ["options", "log", "voter"].map(|name| directory.join(name));
+    let [options, log, voter_errors] = ["options", "log", "voter"].map(|name| directory.join(name));
     fs::write(&options, format!("password=hush\nlog={}", log.display()))?;
     bounded(&mut add(format!("options_file={}", options.display()))?, TIMEOUT)?;
-    let has_it = |it: &_| Ok(done(it, 3, "config show")?.contains("options_file"));
-    cluster.wait_until("n3 has the change", TIMEOUT, has_it)?;
+    let has_change = |cluster: &_| Ok(done(cluster, 3, "config show")?.contains("options_file"));
+    cluster.wait_until("n3 has the change", TIMEOUT, has_change)?;
+
+    // Node 1 fences node 2 with the password from the file.
     let mut voter = cman(&cluster, 3, "fence automatic")?;
-    let _voter = Helper(voter.stderr(File::create(&of_voter)?).spawn()?);
+    let _voter = Helper(voter.stderr(File::create(&voter_errors)?).spawn()?);
     let _worker = Helper(cman(&cluster, 1, "fence automatic")?.spawn()?);
     cluster.kill_together(&[2])?;
     let is_fenced = |_: &_| Ok(fs::read_to_string(&log)?.contains("usual password=hush"));
     cluster.wait_until("n2 is fenced", TIMEOUT, is_fenced)?;
-    ensure!(fs::read(&of_voter)?.is_empty() && !done(&cluster, 3, "config show")?.contains("hush"));
+    ensure!(fs::read(&voter_errors)?.is_empty());
+    ensure!(!done(&cluster, 3, "config show")?.contains("hush"));
     Ok(())
 }
 
-/// A guard whose watchdog is a file, which `strace` lets accept the requests of a driver.
+/// Starts a node's *guard*, the program that lets the watchdog reset a machine without quorum. The
+/// watchdog is a regular file, on which `strace` makes every `ioctl` succeed.
 pub(crate) fn guard(node: &Node, watchdog: &Path) -> Result<Helper> {
     let mut command = Command::new("strace");
     command.args(["-D", "-o", "/dev/null", "-e", "inject=ioctl:retval=0", "-P"]).arg(watchdog);
@@ -198,17 +218,22 @@ fn the_watchdog_is_set_up_with_one_command_that_names_missing_guards() -> Result
     let watchdog = cluster.lab().directory().join("watchdog");
     fs::write(&watchdog, "")?;
     symlink(cluster.node(1)?.program("cman-guard"), watchdog.with_file_name("fence_cman"))?;
+
+    // No guard runs yet, so the command changes the configuration, but then fails.
     let line = format!("fence watchdog no-such-program --yes --device {}", watchdog.display());
     let words = ["is in force", "The guard of n3 holds no watchdog"];
     refused(&mut cman(cluster, 1, &format!("{line} --timeout 1"))?, 1, &words)?;
     cluster.wait_until("all files have the guard", TIMEOUT, |cluster| {
-        Ok(cluster
-            .nodes()
-            .all(|it| fs::read_to_string(it.config()).is_ok_and(|it| it.contains("<guard"))))
+        Ok(cluster.nodes().all(|node| {
+            fs::read_to_string(node.config()).is_ok_and(|text| text.contains("<guard"))
+        }))
     })?;
-    let _guards = cluster.nodes().map(|it| guard(it, &watchdog)).collect::<Result<Vec<_>>>()?;
+
+    // With the guards running, the same command succeeds.
+    let _guards = cluster.nodes().map(|node| guard(node, &watchdog)).collect::<Result<Vec<_>>>()?;
     let words = ["n2: guard (fence_cman): on", "The watchdogs of n1, n2, n3 are armed."];
     expect_words(&done(cluster, 2, &format!("{line} --timeout 50"))?, &words)?;
+
     done(cluster, 2, "fence watchdog --off --yes")?;
     ensure!(!done(cluster, 2, "config show")?.contains("guard"), "something of the guard is left");
     Ok(())

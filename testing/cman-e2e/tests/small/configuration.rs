@@ -1,4 +1,11 @@
-//! New configurations while the cluster runs.
+//! Tests changes of the configuration while the cluster runs.
+//!
+//! An operator edits the file on one node, raises its version, and runs `cman_tool version -r`. All
+//! members store the new version, and then switch to it together.
+//!
+//! The *token* is the timeout after which a silent member counts as dead. A *lease* is a node's
+//! permission to act for a limited time, which grows with the token. A *view* is the agreed list of
+//! members, and the *coordinator* is the node that proposed it.
 
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
@@ -27,17 +34,18 @@ fn conf(version: u64, nodes: usize) -> Conf {
     Conf { version, nodes, ..Scale::short().conf(nodes) }
 }
 
-/// Three nodes of a lab of five.
+/// Starts a cluster of three nodes, on a network that has two more machines.
 fn watched() -> Result<WatchedCluster> {
     let cluster = Cluster::in_lab(Lab::new(5)?, &conf(1, 3).to_xml(), &binaries::programs()?)?;
     WatchedCluster::started(cluster, &[1, 2, 3])
 }
 
-/// Changes the file on one node and asks for it there.
+/// Writes a new file on one node, and asks that node to bring it into force.
 fn update(watched: &WatchedCluster, number: usize, text: &str) -> Result<()> {
     let node = watched.cluster.node(number)?;
     node.configure_text(text)?;
-    node.tool_prints(&["version", "-r"]).map(drop)
+    node.tool_prints(&["version", "-r"])?;
+    Ok(())
 }
 
 fn wait_version(watched: &WatchedCluster, numbers: &[usize], version: u64) -> Result<()> {
@@ -48,10 +56,12 @@ fn wait_version(watched: &WatchedCluster, numbers: &[usize], version: u64) -> Re
     Ok(())
 }
 
-/// R-86: node 3 is cut off with a lease of the earlier token, and the others boot.
+/// Node 3 is cut off while it still has a long lease from before the token was lowered. The others
+/// reboot, and must not get quorum until that lease has ended. They know the longer token from the
+/// file `token` in their state directory (R-86).
 #[test]
 fn a_boot_after_a_lowered_token_waits_for_the_earlier_leases() -> Result<()> {
-    // The earlier versions would tell the token, too.
+    // The stored version 2 would also tell the nodes the longer token.
     boot_after_lowered_token(|state| Ok(fs::remove_file(state.join("cluster.conf.2"))?))
 }
 
@@ -60,16 +70,18 @@ fn earlier_versions_stand_in_for_a_damaged_token_file() -> Result<()> {
     boot_after_lowered_token(|state| Ok(fs::write(state.join("token"), "")?))
 }
 
-/// `damage` changes the state directory of each node that boots.
+/// Runs the scenario of the two tests above. `damage` changes the state directory of each node that
+/// reboots.
 fn boot_after_lowered_token(damage: fn(&Path) -> Result<()>) -> Result<()> {
     let cluster = binaries::cluster(&conf(1, 3).token(1000))?;
     let mut watched = WatchedCluster::started(cluster, &[1, 2, 3])?;
     for (version, token) in [(2, 8000), (3, 500)] {
         update(&watched, 1, &conf(version, 3).token(token).to_xml())?;
         wait_version(&watched, &[1, 2, 3], version)?;
-        // The nodes exchange heartbeats by this token.
+        // Let the nodes exchange heartbeats with this token.
         sleep(Duration::from_secs(1));
     }
+
     let cluster = &mut watched.cluster;
     cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
     cluster.kill_together(&[1, 2])?;
@@ -81,13 +93,16 @@ fn boot_after_lowered_token(damage: fn(&Path) -> Result<()>) -> Result<()> {
     }
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
     ensure!(!cluster.node(3)?.status()?.quorum.quorate, "two sides have quorum");
+
+    // Once the long leases have ended, the file records the lower token.
     let token = cluster.node(1)?.state_dir().join("token");
     let is_lowered = |_: &Cluster| Ok(fs::read(&token)?.ends_with(b"\n500\n"));
-    cluster.wait_until("the lower token", TIMEOUT, is_lowered).map(drop)
+    cluster.wait_until("the lower token", TIMEOUT, is_lowered)?;
+    Ok(())
 }
 
-/// Five members: a node is added, the coordinator removed, and the token, the port and the
-/// transport change, while messages flow.
+/// While messages flow among five members, a node is added, the coordinator is removed, and the
+/// token, the port and the transport change. The members that stay never lose quorum.
 #[test]
 fn everything_changes_under_load() -> Result<()> {
     let cluster = Cluster::in_lab(Lab::new(6)?, &conf(1, 5).to_xml(), &binaries::programs()?)?;
@@ -97,15 +112,18 @@ fn everything_changes_under_load() -> Result<()> {
     let since = now_ns();
     let load = |&number: &usize| {
         let work = if number == stay[0] { "send --rate 300 --size 400" } else { "receive" };
-        let words = format!("{work} --group busy --members 4 --count 4500");
-        load::start(watched.cluster.node(number)?, &words)
+        let arguments = format!("{work} --group busy --members 4 --count 4500");
+        load::start(watched.cluster.node(number)?, &arguments)
     };
     let load = stay.iter().map(load).collect::<Result<Vec<_>>>()?;
 
+    // Add node 6.
     update(&watched, stay[0], &conf(2, 6).to_xml())?;
     watched.cluster.node(6)?.configure(&conf(2, 6))?;
     watched.cluster.node_mut(6)?.start()?;
     watched.cluster.wait_formed(&[1, 2, 3, 4, 5, 6], TIMEOUT)?;
+
+    // Remove the coordinator from the file. Its daemon then exits.
     let text = |version, token: u64, cman: &str| {
         let conf = Conf { cman: cman.to_owned(), ..conf(version, 6) };
         let text = conf.token(token).to_xml();
@@ -119,6 +137,8 @@ fn everything_changes_under_load() -> Result<()> {
     ensure!(ended.success(), "the removed node failed");
     let members: Vec<usize> = stay.iter().copied().chain([6]).collect();
     watched.cluster.wait_formed(&members, TIMEOUT)?;
+
+    // Change the token, the port and the transport, each time from another member.
     let changes = [
         (800, ""),
         (800, "port=\"6809\""),
@@ -130,22 +150,27 @@ fn everything_changes_under_load() -> Result<()> {
         update(&watched, *number, &text(version, token, cman))?;
         wait_version(&watched, &members, version)?;
     }
+
     load::finish_alike(load, TIMEOUT)?;
     let changes = watched.watch.most_changes(&stay, since)?;
     ensure!(changes.quorum == 0, "{changes:?}\n{}", watched.watch.timeline());
     Ok(())
 }
 
-/// A machine that no member knows brings the file that names it, and another one comes with an old
-/// file.
+/// A starting node may have a newer configuration than the members, or an older one. In both cases
+/// all end up with the newer one.
 #[test]
 fn a_starting_node_brings_or_gets_the_newer_configuration() -> Result<()> {
     let mut watched = watched()?;
     let since = now_ns();
+
+    // Node 4, which the members do not know, starts with a version that lists it.
     watched.cluster.node(4)?.configure(&conf(2, 4))?;
     watched.cluster.node_mut(4)?.start()?;
     watched.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
     wait_version(&watched, &[1, 2, 3, 4], 2)?;
+
+    // Node 3 misses version 3, and receives it when it starts again.
     watched.watch.remove(3);
     watched.cluster.node_mut(3)?.stop(TIMEOUT)?;
     update(&watched, 1, &conf(3, 5).to_xml())?;
@@ -156,6 +181,7 @@ fn a_starting_node_brings_or_gets_the_newer_configuration() -> Result<()> {
         let file = fs::read_to_string(cluster.node(3)?.config())?;
         Ok(file.starts_with(conf(3, 5).to_xml().trim_end()) && file.contains("written by cmand"))
     })?;
+
     let changes = watched.watch.most_changes(&[1, 2], since)?;
     ensure!(changes.quorum == 0, "{changes:?}\n{}", watched.watch.timeline());
     Ok(())
@@ -165,7 +191,7 @@ fn a_starting_node_brings_or_gets_the_newer_configuration() -> Result<()> {
 #[test]
 fn a_member_that_cannot_store_it_is_named() -> Result<()> {
     let watched = watched()?;
-    // A directory is in the place of the file.
+    // A directory in the place of the file makes the write fail.
     let next = watched.cluster.node(2)?.state_dir().join("cluster.conf.next");
     fs::create_dir_all(next.join("full"))?;
     let node = watched.cluster.node(1)?;
@@ -173,23 +199,27 @@ fn a_member_that_cannot_store_it_is_named() -> Result<()> {
     let words = ["version 1 stays in force on all nodes", "n2: it cannot be stored"];
     refused(node.tool_command().args(["version", "-r"]), 1, &words)?;
     wait_version(&watched, &[1, 2, 3], 1)?;
+
     fs::remove_dir_all(next)?;
     node.tool_prints(&["version", "-r"])?;
     wait_version(&watched, &[1, 2, 3], 2)
 }
 
-/// Packet loss, the death of the coordinator in the middle of an update, and a partition: the
-/// members of a view always have one version, and only the side with quorum gets a new one.
+/// Updates meet packet loss, the death of the coordinator, and a partition. The members of a view
+/// always end up with one version, and only the side with quorum gets a new one.
 #[test]
 fn faults_during_an_update_leave_one_version() -> Result<()> {
     let mut watched = WatchedCluster::new(&Scale::short(), 5)?;
     let all = [1, 2, 3, 4, 5];
+
+    // An update despite packet loss.
     watched.cluster.lab_mut().loss_all(30.0)?;
     update(&watched, 1, &conf(2, 5).to_xml())?;
     wait_version(&watched, &all, 2)?;
     watched.cluster.lab_mut().heal()?;
     watched.cluster.wait_formed(&all, TIMEOUT)?;
 
+    // The coordinator dies during an update.
     let coordinator = watched.coordinator()?;
     let others = watched.others(&[coordinator]);
     let node = watched.cluster.node(others[0])?;
@@ -205,9 +235,10 @@ fn faults_during_an_update_leave_one_version() -> Result<()> {
     watched.cluster.wait_formed(&all, TIMEOUT)?;
     wait_version(&watched, &all, 3)?;
 
-    // A second loss so soon after the first would delay the rejoin of the former coordinator.
-    let (cut_off, near) = others.split_at(2);
-    let mut majority = [near, &[coordinator]].concat();
+    // An update during a partition. The former coordinator is put on the majority side, because a
+    // second loss so soon after the first would delay its rejoin.
+    let (cut_off, connected) = others.split_at(2);
+    let mut majority = [connected, &[coordinator]].concat();
     majority.sort_unstable();
     watched.cluster.lab_mut().partition(&[&majority, cut_off])?;
     watched.cluster.wait_formed(&majority, TIMEOUT)?;
@@ -222,7 +253,8 @@ fn faults_during_an_update_leave_one_version() -> Result<()> {
     wait_version(&watched, &all, 4)
 }
 
-/// CF-07: each node restarts with a new file, which would count votes in another way.
+/// A file that was copied to stopped nodes must not change how votes are counted at their start.
+/// They get quorum by the version that they had agreed on, and then propose the new one (CF-07).
 #[test]
 fn a_copied_file_is_a_proposal() -> Result<()> {
     let mut watched = watched()?;
@@ -231,6 +263,7 @@ fn a_copied_file_is_a_proposal() -> Result<()> {
         watched.cluster.node_mut(number)?.stop(TIMEOUT)?;
         watched.cluster.node(number)?.configure(&conf(2, 5))?;
     }
+
     watched.cluster.node_mut(1)?.start()?;
     watched.cluster.node_mut(2)?.start()?;
     // Two of three have quorum by the old file, and not by the new one.
@@ -239,8 +272,8 @@ fn a_copied_file_is_a_proposal() -> Result<()> {
     expect_words(&watched.cluster.node(1)?.log(), &["proposes version 2", "by version 1"])
 }
 
-/// CF-09: the port, the multicast address and the transport change while messages flow. A node that
-/// was down meanwhile still finds the others.
+/// The port, the multicast address and the transport change while messages flow. A node that was
+/// down meanwhile still finds the others (CF-09).
 #[test]
 fn the_network_changes_under_load() -> Result<()> {
     let mut watched = watched()?;
@@ -254,6 +287,7 @@ fn the_network_changes_under_load() -> Result<()> {
         watched.cluster.node(1)?,
         "send --group busy --members 2 --size 400 --rate 300 --count 3600",
     )?;
+
     let with = |version, cman: &str| Conf { cman: cman.to_owned(), ..conf(version, 3) }.to_xml();
     let other_group = with(3, "port=\"6809\"")
         .replace("port=\"6809\"/>", "port=\"6809\"><multicast addr=\"239.192.7.7\"/></cman>");
@@ -274,21 +308,23 @@ fn the_network_changes_under_load() -> Result<()> {
     load::finish_alike(vec![sender, receiver], TIMEOUT)?;
     let changes = watched.watch.most_changes(&[1, 2], since)?;
     ensure!((changes.views, changes.quorum) == (0, 0), "{}", watched.watch.timeline());
+
+    // Node 3 returns with version 1, and so with the original port.
     update(&watched, 2, &with(5, "port=\"6809\""))?;
     watched.cluster.node_mut(3)?.start()?;
     watched.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     wait_version(&watched, &[1, 2, 3], 5)
 }
 
-/// R-198: the key rotates while messages flow, a member is disconnected, and the coordinator dies.
-/// Nobody accepts the old keys any more.
+/// The key rotates while messages flow, a member is disconnected, and the coordinator dies.
+/// Afterwards nobody accepts the old keys (R-198).
 #[test]
 fn the_key_rotates_under_load() -> Result<()> {
     check_all(&key_rotation::key_rotation(&Scale::short())?)
 }
 
-/// A key file that the daemon does not use is named before anything changes. Without one the tool
-/// asks the daemon.
+/// A rotation with a key file that the daemon does not use is refused before anything changes.
+/// Without `-k`, the tool asks the daemon for its file.
 #[test]
 fn a_key_rotates_only_in_the_file_of_the_daemon() -> Result<()> {
     let watched = watched()?;
@@ -299,6 +335,7 @@ fn a_key_rotates_only_in_the_file_of_the_daemon() -> Result<()> {
     let named = ["key", "rotate", "-k", &other.display().to_string()].map(str::to_owned);
     refused(node.tool_command().args(&named), 1, &["The key file of the daemon is", "other.key"])?;
     ensure!(node.status()?.config_version == version, "the configuration has changed");
+
     let since = now_ns();
     node.tool_prints(&["key", "rotate"])?;
     let changes = watched.watch.most_changes(&[1, 2, 3], since)?;
@@ -306,7 +343,7 @@ fn a_key_rotates_only_in_the_file_of_the_daemon() -> Result<()> {
     Ok(())
 }
 
-/// Encryption ends and starts again, without a restart.
+/// Encryption is switched off and on again, without a restart.
 #[test]
 fn encryption_changes_at_run_time() -> Result<()> {
     let watched = watched()?;
@@ -323,7 +360,7 @@ fn encryption_changes_at_run_time() -> Result<()> {
     Ok(())
 }
 
-/// The default multicast address changes with it.
+/// The default multicast address is derived from the cluster id, so it changes too.
 #[test]
 fn the_cluster_id_changes_while_nodes_restart() -> Result<()> {
     let mut watched = watched()?;
@@ -338,7 +375,7 @@ fn the_cluster_id_changes_while_nodes_restart() -> Result<()> {
     Ok(())
 }
 
-/// Each write to the disk of a daemon takes 11 s, until this is dropped.
+/// Delays each `fsync` of a daemon by 11 s, until this is dropped.
 struct SlowDisk {
     strace: Child,
     /// strace ends if nobody can read what it reports.
@@ -363,7 +400,7 @@ impl SlowDisk {
 
 impl Drop for SlowDisk {
     fn drop(&mut self) {
-        // It detaches, and the daemon continues.
+        // On SIGTERM, strace detaches, and the daemon continues.
         let ended = kill_process(Pid::from_child(&self.strace), Signal::TERM)
             .map_err(Into::into)
             .and_then(|()| self.strace.wait());
@@ -373,9 +410,9 @@ impl Drop for SlowDisk {
     }
 }
 
-/// The members give up a change, because one of them does not store it in time. The new key that
-/// follows must reach that one, too, or none: otherwise the next restart of another node would cost
-/// the majority its quorum.
+/// The members abandon a change because node 3 does not store it in time. A key rotation that
+/// follows must reach either all members or none. Otherwise node 3 would lack the key, and the next
+/// restart of another node would cost the cluster its quorum.
 #[test]
 fn a_slow_disk_leaves_no_member_without_the_key() -> Result<()> {
     let mut watched = watched()?;
@@ -383,9 +420,11 @@ fn a_slow_disk_leaves_no_member_without_the_key() -> Result<()> {
     let other = conf(2, 3).token(1500);
     let Err(refusal) = update(&watched, 1, &other.to_xml()) else { bail!("the disk is fast") };
     expect_words(&refusal.to_string(), &["n3", "has not stored it within"])?;
+
     let rotated = watched.cluster.node(1)?.tool(&["key", "rotate"])?;
     drop(slow);
     println!("the rotation: {}", printed(&rotated));
+
     for restarted in [1, 2] {
         watched.cluster.node_mut(restarted)?.kill()?;
         watched.cluster.node_mut(restarted)?.start()?;

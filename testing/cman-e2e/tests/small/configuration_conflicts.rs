@@ -1,4 +1,9 @@
-//! Two configurations with one version: one comes into force, and no change is lost without a word.
+//! Tests what happens when different configurations have the same version, or a node cannot store
+//! one. Exactly one must come into force, and a change that loses must be reported.
+//!
+//! The daemon overwrites the operator's file with the configuration in force, and keeps the
+//! replaced text in `cluster.conf.old`. `cman_tool version -r` proposes the file of a node to the
+//! cluster.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -11,7 +16,7 @@ use cman_e2e::{
 };
 use std::fs;
 
-/// What `Conf` writes, with another element.
+/// Returns a configuration of three nodes with this version and an additional XML element.
 fn text(version: u64, element: &str) -> String {
     let conf = Conf { version, ..Scale::short().conf(3) };
     conf.to_xml().replace("</cluster>", &format!("{element}</cluster>"))
@@ -42,22 +47,25 @@ fn of_two_changes_at_once_one_is_refused() -> Result<()> {
     for round in 2..6 {
         let mut commands = Vec::new();
         for node in cluster.nodes() {
-            let own = format!("<rm round=\"{round}\" from=\"{}\"/>", node.number());
-            node.configure_text(&text(round, &own))?;
-            commands.push((node.number(), own, node.tool_command()));
+            let element = format!("<rm round=\"{round}\" from=\"{}\"/>", node.number());
+            node.configure_text(&text(round, &element))?;
+            commands.push((element, node.tool_command()));
         }
-        let started = commands.into_iter().map(|(number, own, mut command)| {
-            Ok((number, own, command.args(["version", "-r"]).spawn()?))
-        });
-        let started = started.collect::<Result<Vec<_>>>()?;
+
+        // All nodes propose their own text at the same time.
+        let mut started = Vec::new();
+        for (element, mut command) in commands {
+            started.push((element, command.args(["version", "-r"]).spawn()?));
+        }
         let mut done = Vec::new();
-        for (_, own, mut child) in started {
+        for (element, mut child) in started {
             if child.wait()?.success() {
-                done.push(own);
+                done.push(element);
             }
         }
+
         let found = common_text(&cluster)?;
-        ensure!(done.iter().any(|own| found.contains(own)), "{done:?} succeeded; {found}");
+        ensure!(done.iter().any(|element| found.contains(element)), "{done:?} succeeded; {found}");
     }
     Ok(())
 }
@@ -74,6 +82,7 @@ fn an_edit_without_a_new_version_changes_nothing() -> Result<()> {
         node.start()?;
         cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     }
+
     // The daemon appends a comment.
     let found = common_text(&cluster)?;
     ensure!(found.starts_with(&text(1, "")), "the configuration has changed: {found}");
@@ -85,7 +94,8 @@ fn an_edit_without_a_new_version_changes_nothing() -> Result<()> {
     Ok(())
 }
 
-/// All nodes were down, and two of them got different changes.
+/// While all nodes are down, two of them get different files with the same new version. The node
+/// whose file loses keeps a copy, and logs the difference.
 #[test]
 fn a_replaced_file_is_kept() -> Result<()> {
     let mut cluster = cluster()?;
@@ -96,20 +106,24 @@ fn a_replaced_file_is_kept() -> Result<()> {
     for (number, change) in [1, 2].into_iter().zip(changes) {
         cluster.node(number)?.configure_text(&text(2, change))?;
     }
+
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     cluster.wait_until("the new version", TIMEOUT, |cluster| {
         Ok(fs::read_to_string(cluster.node(3)?.config())?.contains("config_version=\"2\""))
     })?;
+
     let found = common_text(&cluster)?;
-    let lost = usize::from(found.contains(changes[0]));
-    let node = cluster.node(lost + 1)?;
+    let (loser, lost_change) =
+        if found.contains(changes[0]) { (2, changes[1]) } else { (1, changes[0]) };
+    let node = cluster.node(loser)?;
     let kept = fs::read_to_string(node.config().with_extension("conf.old"))?;
-    ensure!(kept.contains(changes[lost]), "{kept}");
+    ensure!(kept.contains(lost_change), "{kept}");
     expect_words(&node.log(), &["the former text is kept in", " is added"])
 }
 
-/// The state directory of a node is full, and its configuration is old.
+/// A node that cannot write the configuration still joins and uses it, and writes it as soon as it
+/// can. The test makes writes fail by putting a directory in the place of a file.
 #[test]
 fn a_full_disk_keeps_no_node_out() -> Result<()> {
     let mut cluster = cluster()?;
@@ -117,14 +131,17 @@ fn a_full_disk_keeps_no_node_out() -> Result<()> {
     let node = cluster.node(1)?;
     node.configure_text(&text(2, "<rm/>"))?;
     node.tool_prints(&["version", "-r"])?;
-    // A directory is in the place of the file.
+
+    // Node 3 has missed version 2, and cannot store it when it returns.
     let next = cluster.node(3)?.state_dir().join("cluster.conf.next");
     fs::create_dir_all(next.join("full"))?;
     cluster.node_mut(3)?.start()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     let version = cluster.node(3)?.status()?.config_version;
     ensure!(version == 2, "it has version {version}");
-    // When there is space again, it is stored without a restart.
+
+    // Node 3 switches to version 3, but cannot store it as the agreed configuration. It raises an
+    // alarm, and stores it without a restart once that is possible.
     let agreed = cluster.node(3)?.state_dir().join("cluster.conf");
     fs::remove_file(&agreed)?;
     fs::create_dir_all(agreed.join("full"))?;
@@ -139,10 +156,11 @@ fn a_full_disk_keeps_no_node_out() -> Result<()> {
     cluster.wait_until("the stored version", TIMEOUT, |_| {
         Ok(fs::read_to_string(&agreed).is_ok_and(|text| text.contains("config_version=\"3\"")))
     })?;
-    // The same for the file that other programs read.
+
+    // The same holds for the operator's file, which other programs read.
     let file = cluster.node(3)?.config();
     cluster.wait_until("a directory in its place", TIMEOUT, |_| {
-        // The daemon may just write it.
+        // This is retried, because the daemon may write the file between the two calls.
         fs::remove_file(&file)?;
         Ok(fs::create_dir_all(file.join("full")).is_ok())
     })?;

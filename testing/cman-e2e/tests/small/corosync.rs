@@ -1,5 +1,7 @@
-//! Programs of the corosync interface, with real daemons. Their sources are in
-//! `capi/libcorosync/tests`.
+//! Tests cman's replacements for the client libraries of corosync, with real daemons.
+//!
+//! The tests compile and run the C programs in `capi/libcorosync/tests`, which contain most of the
+//! assertions. `Watched` selects whether a program runs under a sanitizer.
 
 mod device;
 pub(crate) mod events;
@@ -33,10 +35,11 @@ pub(crate) fn formed(nodes: usize) -> Result<Cluster> {
 fn no_fewer_votes_are_expected_than_are_present() -> Result<()> {
     let cluster = formed(3)?;
     let program = Program::compile_corosync(&cluster, "tests/expected", Watched::No)?;
-    program.start(cluster.node(2)?, &[])?.finish(BOUND).map(drop)
+    program.start(cluster.node(2)?, &[])?.finish(BOUND)?;
+    Ok(())
 }
 
-/// What programs rely on. The same program passes with corosync.
+/// `contract.c` checks the behaviour that clients rely on. It also passes with the real corosync.
 #[test]
 fn programs_cannot_tell_which_daemon_serves_them() -> Result<()> {
     let cluster = formed(1)?;
@@ -47,7 +50,7 @@ fn programs_cannot_tell_which_daemon_serves_them() -> Result<()> {
     Ok(())
 }
 
-/// Each function answers good and bad arguments as that of corosync.
+/// Each function returns the same results as in corosync, for good and for bad arguments.
 #[test]
 fn calls_have_the_results_of_corosync() -> Result<()> {
     let cluster = formed(1)?;
@@ -57,7 +60,7 @@ fn calls_have_the_results_of_corosync() -> Result<()> {
     Ok(())
 }
 
-/// The lines that are only in one of two texts.
+/// Lists the unexpected lines with `+`, and the missing ones with `-`.
 pub(crate) fn difference(printed: &str, expected: &str) -> String {
     let only = |one: &str, other: &str, mark: char| -> String {
         let other: BTreeSet<_> = other.lines().collect();

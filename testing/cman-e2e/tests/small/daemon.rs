@@ -1,4 +1,5 @@
-//! The daemon as a process: signals, readiness, output, and remaining files.
+//! Tests the daemon as a process: how it reacts to signals, what it tells systemd, what it logs,
+//! and which files it leaves behind.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -24,26 +25,32 @@ fn signals_mean_a_clean_leave() -> Result<()> {
         let leaver = leavers.pop().context("nobody left")?;
         let stayers = watched.others(&[leaver]);
         let since = now_ns();
+
         watched.cluster.node(leaver)?.signal(signal)?;
         watched.watch.wait_view(&stayers, &stayers, since, TIMEOUT)?;
         let status = watched.cluster.node_mut(leaver)?.wait_exit(TIMEOUT)?;
         ensure!(status.code() == Some(0), "after {signal:?} it ended with {status}");
         expect_nothing_left(&watched.cluster.node(leaver)?.run_dir())?;
+
+        // The others must see a clean leave, and not a failure.
         let reasons = watched.watch.views(stayers.first().copied().unwrap_or(1), since)?;
         let reason = reasons.first().map(|view| view.fields["reasons"][0]["reason"].to_string());
         ensure!(reason.as_deref() == Some("\"left\""), "the reason was {reason:?}");
+
         watched.watch.remove(leaver);
         watched.all = stayers;
     }
     Ok(())
 }
 
+/// A daemon that has not found any other node yet still stops promptly.
 #[test]
 fn lone_candidate_ends_on_request() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3))?;
     cluster.node_mut(1)?.start()?;
     let socket = cluster.node(1)?.run_dir().join("cman.sock");
     cluster.wait_until("a socket", TIMEOUT, |_| Ok(fs::exists(&socket)?))?;
+
     let start = Instant::now();
     let status = cluster.node_mut(1)?.stop(TIMEOUT)?;
     ensure!(status.code() == Some(0), "it ended with {status}");
@@ -63,18 +70,22 @@ fn service_manager_is_notified() -> Result<()> {
     command.arg("--keyfile").arg(node.keyfile()).env("NOTIFY_SOCKET", &path);
     command.arg("--run-dir").arg(node.run_dir()).arg("--state-dir").arg(node.state_dir());
     let mut daemon = command.stderr(fs::File::create(node.log_file())?).spawn()?;
+
+    // Results are checked only after the daemon has ended, so that a failure leaves no process.
     let ready = wait_for(&socket, "READY=1");
     let answers = node.status();
     let pid = rustix::process::Pid::from_child(&daemon);
     rustix::process::kill_process(pid, Signal::TERM)?;
     let stopping = wait_for(&socket, "STOPPING=1");
     let status = daemon.wait()?;
+
     ready.and(stopping)?;
     answers.context("it was ready and did not answer")?;
     ensure!(status.code() == Some(0), "it ended with {status}");
     Ok(())
 }
 
+/// Waits for a notification of the `sd_notify` protocol that has this line.
 fn wait_for(socket: &UnixDatagram, word: &str) -> Result<()> {
     let mut buffer = [0; 4096];
     loop {
@@ -101,6 +112,7 @@ fn the_log_explains_a_death() -> Result<()> {
             let words = expect_words(reported, &["no heartbeat", "ms", "detected by n"]);
             Ok(words.and_then(|()| expect_words(&log, &[&evicted])).is_ok())
         })?;
+
         let view = watched.watch.views(number, since)?;
         let reason = view.first().map(|view| view.fields["reasons"][0].to_string());
         expect_words(&reason.unwrap_or_default(), &["silent"])?;

@@ -1,4 +1,9 @@
-//! Nodes that carry state: parts of a cluster that were apart do not melt together (R-80m).
+//! Tests that the sides of a partition do not merge again if both carry state (R-80m).
+//!
+//! A program declares its node *dirty* when it holds state, such as locks, that cannot be merged
+//! with that of another partition. A dirty node that returns from another partition is
+//! *disallowed*: it may not join. The file `dirty` in the run directory keeps the flag across a
+//! crash of the daemon.
 
 use anyhow::{Result, ensure};
 use cman_client::{
@@ -23,8 +28,8 @@ const TOKEN_MS: u64 = 1000;
 /// Exit status of a daemon that was killed, refused or disallowed.
 const MUST_NOT_JOIN: Option<i32> = Some(3);
 
-/// Programs of these nodes carry state from now on.
-fn mark(cluster: &Cluster, numbers: &[usize]) -> Result<()> {
+/// Declares these nodes dirty.
+fn set_dirty(cluster: &Cluster, numbers: &[usize]) -> Result<()> {
     for &number in numbers {
         let run_dir = cluster.node(number)?.run_dir();
         let calls = RequestConnection::open(&run_dir, Socket::Admin, "state")?;
@@ -34,11 +39,12 @@ fn mark(cluster: &Cluster, numbers: &[usize]) -> Result<()> {
         let text = cluster.node(number)?.tool_prints(&["status"])?;
         expect_words(&text, &["Flags:", "Dirty"])?;
     }
-    // Their coordinator learns it at once.
+    // Give the flag time to reach the coordinator, the node that admits new members.
     sleep(Duration::from_millis(TOKEN_MS / 4));
     Ok(())
 }
 
+/// Returns the state of each node, in the order of their ids, as the node `number` sees it.
 fn states(cluster: &Cluster, number: usize) -> Result<Vec<String>> {
     Ok(cluster.node(number)?.nodes()?.into_iter().map(|row| row.state).collect())
 }
@@ -46,7 +52,8 @@ fn states(cluster: &Cluster, number: usize) -> Result<Vec<String>> {
 #[test]
 fn a_side_with_state_ends_when_it_meets_the_quorum() -> Result<()> {
     let mut watched = WatchedCluster::of(&Conf::new(3).token(TOKEN_MS))?;
-    mark(&watched.cluster, &[1, 2, 3])?;
+    set_dirty(&watched.cluster, &[1, 2, 3])?;
+
     let away = watched.coordinator()?;
     let others = watched.others(&[away]);
     let since = now_ns();
@@ -55,6 +62,7 @@ fn a_side_with_state_ends_when_it_meets_the_quorum() -> Result<()> {
     watched.watch.wait_inquorate(&[away], since, TIMEOUT)?;
     sleep(Duration::from_millis(TOKEN_MS));
 
+    // When the network heals, the lone node is killed, and the others are not disturbed.
     let healed = now_ns();
     watched.cluster.lab_mut().heal()?;
     let ended = watched.cluster.node_mut(away)?.wait_exit(TIMEOUT)?;
@@ -82,24 +90,29 @@ fn a_side_with_state_ends_when_it_meets_the_quorum() -> Result<()> {
 #[test]
 fn halves_with_state_stay_apart_until_one_is_restarted() -> Result<()> {
     let mut watched = WatchedCluster::of(&Conf::new(4).token(TOKEN_MS))?;
-    mark(&watched.cluster, &[1, 2, 3, 4])?;
+    set_dirty(&watched.cluster, &[1, 2, 3, 4])?;
     watched.cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
     watched.cluster.remove_silent(&[1, 2], TIMEOUT)?;
     watched.cluster.remove_silent(&[3, 4], TIMEOUT)?;
     sleep(Duration::from_millis(TOKEN_MS));
+
+    // Subscribe to notifications, heal the network, and wait until each half disallows the other.
     let run_dir = watched.cluster.node(1)?.run_dir();
     let calls = RequestConnection::open(&run_dir, Socket::Public, "watcher")?;
     let notices = EventConnection::open(&run_dir, Socket::Public, "watcher", calls.ticket()?)?;
     calls.request(Request::Classic(ClassicRequest::Notify { on: true }))?;
     let healed = now_ns();
     watched.cluster.lab_mut().heal()?;
-    for (number, apart) in [(1, [2, 3]), (2, [2, 3]), (3, [0, 1]), (4, [0, 1])] {
+    for (number, other_half) in [(1, [3, 4]), (2, [3, 4]), (3, [1, 2]), (4, [1, 2])] {
         watched.cluster.wait_until("the others are disallowed", TIMEOUT, |cluster| {
             let states = states(cluster, number)?;
-            Ok(apart.iter().all(|&at| states.get(at).is_some_and(|state| state == "disallowed")))
+            let is_disallowed =
+                |other: &usize| states.get(other - 1).is_some_and(|state| state == "disallowed");
+            Ok(other_half.iter().all(is_disallowed))
         })?;
     }
-    // Without any view: observers of the state receive it, too.
+
+    // Clients are told, although the list of members has not changed.
     let reported = |event: &Event| event.event == "node" && event.fields["change"] == "disallowed";
     watched.watch.wait(TIMEOUT, "event of both", |watch| {
         Ok(watch.events(1)?.iter().filter(|event| reported(event)).count() == 2)
@@ -108,6 +121,8 @@ fn halves_with_state_stay_apart_until_one_is_restarted() -> Result<()> {
     watched.cluster.wait_until("notice to programs", TIMEOUT, |_| {
         Ok(notices.take()? == Some(state.clone()))
     })?;
+
+    // The halves stay apart, and the tool shows why.
     sleep(Duration::from_millis(TOKEN_MS * 8));
     let changes = watched.watch.most_changes(&watched.all, healed)?;
     ensure!(changes.views == 0 && changes.quorum == 0, "a view changed: {changes:?}");
@@ -117,7 +132,7 @@ fn halves_with_state_stay_apart_until_one_is_restarted() -> Result<()> {
     ensure!(nodes.lines().filter(|line| line.contains("   d ")).count() == 2, "{nodes}");
 
     watched.cluster.kill_together(&[3, 4])?;
-    // As a reboot would.
+    // A reboot would remove the flag.
     for number in [3, 4] {
         fs::remove_file(watched.cluster.node(number)?.run_dir().join("dirty"))?;
     }
@@ -132,13 +147,14 @@ fn a_daemon_that_died_on_a_node_with_state_does_not_start_again() -> Result<()> 
     let mut cluster = binaries::cluster(&Conf::new(1).token(TOKEN_MS))?;
     cluster.start_all()?;
     cluster.wait_formed(&[1], TIMEOUT)?;
-    mark(&cluster, &[1])?;
+    set_dirty(&cluster, &[1])?;
     let node = cluster.node_mut(1)?;
     let file = node.run_dir().join("dirty");
     node.kill()?;
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     ensure!(fs::read_to_string(&file)?.contains(boot.trim()), "the mark names no boot");
 
+    // The daemon refuses to start, also if the file is damaged.
     node.start()?;
     let refused = node.wait_exit(TIMEOUT)?;
     ensure!(refused.code() == MUST_NOT_JOIN, "it ended with {refused}");
@@ -151,12 +167,12 @@ fn a_daemon_that_died_on_a_node_with_state_does_not_start_again() -> Result<()> 
 
     // After another boot, and after a clean leave, the flag is removed.
     fs::write(&file, "cman-dirty-1 00000000-0000-4000-8000-000000000000\n")?;
-    for signal in [false, true] {
+    for leaves_by_signal in [false, true] {
         cluster.node_mut(1)?.start()?;
         cluster.wait_formed(&[1], TIMEOUT)?;
         ensure!(!file.exists(), "the mark of another boot stays");
-        mark(&cluster, &[1])?;
-        if signal {
+        set_dirty(&cluster, &[1])?;
+        if leaves_by_signal {
             cluster.node(1)?.signal(Signal::TERM)?;
         } else {
             cluster.node(1)?.tool_prints(&["leave", "-w"])?;
@@ -167,14 +183,15 @@ fn a_daemon_that_died_on_a_node_with_state_does_not_start_again() -> Result<()> 
     Ok(())
 }
 
-/// As at boot, when services that mount file systems may run before the cluster does.
+/// At boot, services that mount file systems may set the flag before the node has joined.
 #[test]
 fn a_node_may_be_marked_before_it_is_a_member() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(2).token(TOKEN_MS * 3))?;
     cluster.node_mut(1)?.start()?;
     cluster.wait_until("answer", TIMEOUT, |cluster| Ok(cluster.node(1)?.status().is_ok()))?;
     ensure!(cluster.node(1)?.status()?.view.is_none(), "it is a member already");
-    mark(&cluster, &[1])?;
+    set_dirty(&cluster, &[1])?;
     cluster.node_mut(2)?.start()?;
-    cluster.wait_formed(&[1, 2], TIMEOUT).map(drop)
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
+    Ok(())
 }

@@ -1,4 +1,9 @@
-//! The state directory is full, not writable, lost or rolled back; the cluster continues.
+//! Tests that the cluster continues when a node's state directory is full, read-only, lost or
+//! rolled back.
+//!
+//! The directory stores two counters that must never go back: the *epoch*, which numbers the
+//! *views* (the agreed member lists), and the *incarnation*, which tells the runs of a daemon
+//! apart.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -12,18 +17,19 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-/// How long forming may take here.
-const FORMED: Duration = Duration::from_secs(40);
+/// How long the cluster may take to form, or to report a problem.
+const WAIT_MAX: Duration = Duration::from_secs(40);
 
 /// How long a daemon may take to end.
-const ENDED: Duration = Duration::from_secs(10);
+const EXIT_TIME_MAX: Duration = Duration::from_secs(10);
 
-fn trio() -> Result<Cluster> {
+fn three_nodes() -> Result<Cluster> {
     binaries::cluster(&Conf::new(3).token(500))
 }
 
-fn formed(cluster: &mut Cluster) -> Result<u64> {
-    cluster.wait_formed(&[1, 2, 3], FORMED)?;
+/// Waits until all three nodes are members, and returns their epoch.
+fn wait_for_epoch(cluster: &mut Cluster) -> Result<u64> {
+    cluster.wait_formed(&[1, 2, 3], WAIT_MAX)?;
     epoch(cluster)
 }
 
@@ -39,13 +45,13 @@ fn epoch(cluster: &Cluster) -> Result<u64> {
 /// One node leaves and returns, so that the epoch grows by two.
 fn leave_and_return(cluster: &mut Cluster, number: usize) -> Result<()> {
     cluster.node(number)?.tool_prints(&["leave"])?;
-    cluster.node_mut(number)?.wait_exit(ENDED)?;
+    cluster.node_mut(number)?.wait_exit(EXIT_TIME_MAX)?;
     cluster.node_mut(number)?.start()?;
-    cluster.wait_formed(&[1, 2, 3], FORMED)?;
+    cluster.wait_formed(&[1, 2, 3], WAIT_MAX)?;
     Ok(())
 }
 
-/// A small file system of its own in place of a directory; gone when dropped.
+/// A small tmpfs that is mounted over a directory, and unmounted when this is dropped.
 pub(crate) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
@@ -62,6 +68,7 @@ impl SmallDisk {
         Ok(())
     }
 
+    /// Frees the space that `fill` took.
     fn empty(&self) -> Result<()> {
         Ok(fs::remove_file(self.0.join("ballast"))?)
     }
@@ -78,40 +85,44 @@ impl Drop for SmallDisk {
     }
 }
 
-/// Warnings that an operator must act upon.
+/// Returns the alarms of all three nodes as one text.
 fn alarms(cluster: &Cluster) -> Result<String> {
     let statuses = cluster.statuses(&[1, 2, 3]).into_iter();
     statuses.map(|status| Ok(status?.raw["alarms"].to_string())).collect()
 }
 
-/// AN-02
+/// The daemons tell each other their problems, so one node's metrics show those of all (AN-02).
 #[test]
 fn the_full_disk_of_a_member_is_visible_on_the_others() -> Result<()> {
-    let mut cluster = trio()?;
+    let mut cluster = three_nodes()?;
     let disk = SmallDisk::at(&cluster.node(2)?.state_dir())?;
     cluster.start_all()?;
-    formed(&mut cluster)?;
+    wait_for_epoch(&mut cluster)?;
     let is_shown = |cluster: &Cluster| -> Result<bool> {
         let labels = r#"code="state-not-stored",severity="warning",node="n2""#;
         Ok(cluster.node(1)?.tool_prints(&["metrics"])?.contains(labels))
     };
+
     disk.fill()?;
-    cluster.wait_until("the problem", FORMED, is_shown)?;
+    cluster.wait_until("the problem", WAIT_MAX, is_shown)?;
     disk.empty()?;
-    cluster.wait_until("its end", FORMED, |cluster| Ok(!is_shown(cluster)?))?;
+    cluster.wait_until("its end", WAIT_MAX, |cluster| Ok(!is_shown(cluster)?))?;
     drop(cluster);
     Ok(())
 }
 
 #[test]
 fn a_full_disk_is_a_warning() -> Result<()> {
-    let mut cluster = trio()?;
+    let mut cluster = three_nodes()?;
     let disks: Vec<_> =
         cluster.nodes().map(|node| SmallDisk::at(&node.state_dir())).collect::<Result<_>>()?;
     cluster.start_all()?;
-    let before = formed(&mut cluster)?;
-    disks.iter().try_for_each(SmallDisk::fill)?;
-    // Epochs are reserved in blocks; this is more than a block.
+    let before = wait_for_epoch(&mut cluster)?;
+
+    for disk in &disks {
+        disk.fill()?;
+    }
+    // The daemon stores its epoch only once per block of epochs, so use up more than a block.
     for _ in 0..12 {
         leave_and_return(&mut cluster, 3)?;
     }
@@ -122,8 +133,10 @@ fn a_full_disk_is_a_warning() -> Result<()> {
     let reported = alarms(&cluster)?;
     expect_words(&reported, &["cannot write", "state", "no space"])?;
 
-    // With room again nothing is left of it.
-    disks.iter().try_for_each(SmallDisk::empty)?;
+    // The alarms end when there is room again.
+    for disk in &disks {
+        disk.empty()?;
+    }
     leave_and_return(&mut cluster, 2)?;
     cluster.wait_until("the alarms to end", Duration::from_secs(20), |cluster| {
         Ok(!alarms(cluster)?.contains("cannot write"))
@@ -132,30 +145,35 @@ fn a_full_disk_is_a_warning() -> Result<()> {
     Ok(())
 }
 
-/// R-147: node 2 would count two votes after a restart.
+/// Node 3 leaves with its vote and returns, but node 2 cannot store its return. After a restart,
+/// node 2 would expect only two votes, so the cluster raises an alarm and refuses further changes
+/// (R-147).
 #[test]
 fn a_change_of_votes_that_too_few_have_stored_is_an_alarm() -> Result<()> {
     const ALARM: &str = "too few nodes have stored the last change of votes";
-    // Eight tokens are longer than a tool waits for other replies.
+    // With this token timeout, the refusal below takes longer than the tool waits for other
+    // replies.
     let mut cluster = binaries::cluster(&Conf::new(3).token(1400))?;
     let disk = SmallDisk::at(&cluster.node(2)?.state_dir())?;
     cluster.start_all()?;
-    formed(&mut cluster)?;
+    wait_for_epoch(&mut cluster)?;
+
     cluster.node(3)?.tool_prints(&["leave", "remove"])?;
-    cluster.node_mut(3)?.wait_exit(ENDED)?;
-    cluster.wait_formed(&[1, 2], FORMED)?;
+    cluster.node_mut(3)?.wait_exit(EXIT_TIME_MAX)?;
+    cluster.wait_formed(&[1, 2], WAIT_MAX)?;
     disk.fill()?;
     cluster.node_mut(3)?.start()?;
-    formed(&mut cluster)?;
-    cluster.wait_until("the alarm", FORMED, |cluster| Ok(alarms(cluster)?.contains(ALARM)))?;
+    wait_for_epoch(&mut cluster)?;
+
+    cluster.wait_until("the alarm", WAIT_MAX, |cluster| Ok(alarms(cluster)?.contains(ALARM)))?;
     let refusal = cluster.node(1)?.tool_prints(&["votes", "-v", "2"]).err();
     let refusal = format!("{:#}", refusal.context("the votes were changed again")?);
     expect_words(&refusal, &["has not stored the last change"])?;
 
     disk.empty()?;
-    cluster.wait_until("its end", FORMED, |cluster| Ok(!alarms(cluster)?.contains(ALARM)))?;
+    cluster.wait_until("its end", WAIT_MAX, |cluster| Ok(!alarms(cluster)?.contains(ALARM)))?;
     cluster.node_mut(2)?.kill()?;
-    cluster.wait_formed(&[1, 3], FORMED)?;
+    cluster.wait_formed(&[1, 3], WAIT_MAX)?;
     drop(cluster);
     Ok(())
 }
@@ -167,7 +185,7 @@ fn a_state_directory_is_not_written_before_it_could_be_locked() -> Result<()> {
     let disk = SmallDisk::at(&state)?;
     disk.fill()?;
     cluster.node_mut(1)?.start()?;
-    cluster.wait_formed(&[1], FORMED)?;
+    cluster.wait_formed(&[1], WAIT_MAX)?;
     expect_words(&cluster.node(1)?.log(), &["state directory", "no space", "trying again"])?;
     let alarms = |cluster: &Cluster| -> Result<String> {
         Ok(cluster.node(1)?.status()?.raw["alarms"].to_string())
@@ -177,7 +195,7 @@ fn a_state_directory_is_not_written_before_it_could_be_locked() -> Result<()> {
     let found: Vec<_> = read_all(&state)?.into_iter().filter_map(|(path, _)| names(path)).collect();
     ensure!(found == ["ballast"], "there is {found:?}");
 
-    // With room again the lock comes first.
+    // When there is room again, the daemon locks the directory and stores its state.
     disk.empty()?;
     cluster.wait_until("the alarm to end", Duration::from_secs(20), |cluster| {
         Ok(!alarms(cluster)?.contains("state directory"))
@@ -186,7 +204,7 @@ fn a_state_directory_is_not_written_before_it_could_be_locked() -> Result<()> {
     let lock = fs::File::open(state.join("state.lock"))?;
     let second = flock(&lock, FlockOperation::NonBlockingLockExclusive);
     ensure!(second.is_err(), "the state directory is not locked");
-    cluster.node_mut(1)?.stop(ENDED)?;
+    cluster.node_mut(1)?.stop(EXIT_TIME_MAX)?;
     ensure!(state.join("state").exists(), "the state is gone");
     drop(cluster);
     Ok(())
@@ -194,7 +212,7 @@ fn a_state_directory_is_not_written_before_it_could_be_locked() -> Result<()> {
 
 #[test]
 fn a_directory_that_cannot_be_written_or_read_is_a_warning() -> Result<()> {
-    let mut cluster = trio()?;
+    let mut cluster = three_nodes()?;
     let state = cluster.node(2)?.state_dir();
     let path = state.to_str().context("not UTF-8")?;
     // Root can write in spite of the mode. A read-only mount stops even root.
@@ -211,11 +229,11 @@ fn a_directory_that_cannot_be_written_or_read_is_a_warning() -> Result<()> {
     }
     drop(disk);
 
-    // Garbage in place of the state: as a node that lost it.
-    let mut cluster = trio()?;
+    // A node whose state is unreadable starts like one that has lost it.
+    let mut cluster = three_nodes()?;
     cluster.start_all()?;
-    let before = formed(&mut cluster)?;
-    cluster.node_mut(2)?.stop(ENDED)?;
+    let before = wait_for_epoch(&mut cluster)?;
+    cluster.node_mut(2)?.stop(EXIT_TIME_MAX)?;
     for file in fs::read_dir(cluster.node(2)?.state_dir())? {
         let file = file?.path();
         if file.is_file() && fs::metadata(&file)?.len() > 0 {
@@ -223,27 +241,28 @@ fn a_directory_that_cannot_be_written_or_read_is_a_warning() -> Result<()> {
         }
     }
     cluster.node_mut(2)?.start()?;
-    ensure!(formed(&mut cluster)? > before, "epochs do not grow");
+    ensure!(wait_for_epoch(&mut cluster)? > before, "epochs do not grow");
     expect_words(&cluster.node(2)?.log(), &["without its stored state"])
 }
 
 #[test]
 fn lost_state_is_replaced_by_a_higher_epoch() -> Result<()> {
-    let mut cluster = trio()?;
+    let mut cluster = three_nodes()?;
     cluster.start_all()?;
-    let mut before = formed(&mut cluster)?;
+    let mut before = wait_for_epoch(&mut cluster)?;
 
-    // One after the other, among others that remember.
+    // One node at a time loses its state, while the others remember the epoch.
     for number in 1..=3 {
-        cluster.node_mut(number)?.stop(ENDED)?;
+        cluster.node_mut(number)?.stop(EXIT_TIME_MAX)?;
         clear(&cluster.node(number)?.state_dir())?;
         cluster.node_mut(number)?.start()?;
-        let now = formed(&mut cluster)?;
+        let now = wait_for_epoch(&mut cluster)?;
         ensure!(now > before, "the epoch went from {before} to {now}");
         before = now;
     }
-    // All nodes at once: no node has state, so only the wall clock is left. That fails if there was
-    // more than one view per second for a long time.
+
+    // When all nodes lose their state, they derive the epoch from the seconds of the wall clock.
+    // The views above came faster than one a second, so the clock has to catch up first.
     while wall_seconds()? <= before {
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -252,16 +271,16 @@ fn lost_state_is_replaced_by_a_higher_epoch() -> Result<()> {
         clear(&cluster.node(number)?.state_dir())?;
     }
     cluster.start_all()?;
-    let now = formed(&mut cluster)?;
+    let now = wait_for_epoch(&mut cluster)?;
     ensure!(now > before, "after all lost their state the epoch went from {before} to {now}");
     Ok(())
 }
 
 #[test]
 fn state_rolled_back_does_not_roll_the_cluster_back() -> Result<()> {
-    let mut cluster = trio()?;
+    let mut cluster = three_nodes()?;
     cluster.start_all()?;
-    formed(&mut cluster)?;
+    wait_for_epoch(&mut cluster)?;
     let state = cluster.node(1)?.state_dir();
     let snapshot = read_all(&state)?;
     for _ in 0..3 {
@@ -270,13 +289,15 @@ fn state_rolled_back_does_not_roll_the_cluster_back() -> Result<()> {
     let before = epoch(&cluster)?;
     let current_incarnation = cluster.node(1)?.status()?.raw["incarnation"].as_u64();
 
+    // Restore the old files of node 1, as from a backup.
     cluster.node_mut(1)?.kill()?;
     clear(&state)?;
     for (path, content) in snapshot {
         fs::write(path, content)?;
     }
     cluster.node_mut(1)?.start()?;
-    let now = formed(&mut cluster)?;
+
+    let now = wait_for_epoch(&mut cluster)?;
     ensure!(now > before, "the epoch went from {before} to {now}");
     let new_incarnation = cluster.node(1)?.status()?.raw["incarnation"].as_u64();
     ensure!(

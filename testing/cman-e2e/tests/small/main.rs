@@ -1,6 +1,8 @@
-//! Clusters of one to six nodes, side by side: one program, so that the slow ones of one topic
-//! run beside the others. They mostly wait, so more of them than there are processors may run at
-//! once (`RUST_TEST_THREADS`).
+//! End-to-end tests that run real daemons in clusters of one to six nodes. Each node has its own
+//! network namespace, and the test harness calls this simulated network the *lab*.
+//!
+//! All topics are in one test program, so that the slow tests of one topic run in parallel with the
+//! others. The tests mostly wait, so `RUST_TEST_THREADS` may exceed the number of processors.
 
 mod access;
 mod arp;

@@ -1,4 +1,5 @@
-//! Two users together get half of each limit of the node, and root can still use the rest.
+//! Tests that a reserve is kept for root: all other users together get only half of each limit of
+//! the node, such as the number of barriers.
 
 use super::{CLIENT, Client, ROOT, User, error_code, lone_node, samples};
 use anyhow::{Result, ensure};
@@ -14,6 +15,12 @@ use cman_types::{
 
 const OTHER_CLIENT: User = User { uid: 61_010, ..CLIENT };
 
+const MEMBERSHIPS_MAX: usize = 16_384;
+const BARRIERS_MAX: usize = 1024;
+
+/// Lets two users take items in turn until one is refused. Checks that they got half of `limit`,
+/// and that root can still take an item.
+///
 /// `take` asks for the item with this number, and returns whether it was granted.
 fn users_get_half_of(
     limit: usize,
@@ -34,14 +41,14 @@ fn users_get_half_of(
 
 #[test]
 fn users_get_half_of_the_group_memberships() -> Result<()> {
-    users_get_half_of(16_384, |client, number| {
+    users_get_half_of(MEMBERSHIPS_MAX, |client, number| {
         Ok(error_code(&client.request(samples::join(&number.to_string())?)?).is_none())
     })
 }
 
 #[test]
 fn users_get_half_of_the_barriers() -> Result<()> {
-    users_get_half_of(1024, |client, number| {
+    users_get_half_of(BARRIERS_MAX, |client, number| {
         let name = BarrierName::new(number.to_string().as_bytes())?;
         let register = ClassicRequest::BarrierRegister { name, flags: 0, nodes: 2 };
         Ok(error_code(&client.request(Request::Classic(register))?).is_none())
@@ -61,14 +68,15 @@ fn users_get_half_of_the_lock_requests() -> Result<()> {
     })
 }
 
-/// These barriers end without a request from their client, which stays connected.
+/// A barrier for one node with these flags completes and is deleted at once, without a request from
+/// its client. It must stop counting against the limit, although the client stays connected.
 #[test]
 fn completed_barriers_do_not_use_up_the_share_of_users() -> Result<()> {
     use cman_client::ipc::classic::barrier::{AUTODELETE, ENABLED};
 
     let cluster = lone_node()?;
     let mut client = Client::open(&cluster, CLIENT, PUBLIC_SOCKET)?;
-    for number in 0..1024 {
+    for number in 0..BARRIERS_MAX {
         let name = BarrierName::new(number.to_string().as_bytes())?;
         let register =
             ClassicRequest::BarrierRegister { name, flags: AUTODELETE | ENABLED, nodes: 1 };

@@ -1,4 +1,5 @@
-//! A sample of each request, with the label that it has in the table of SECURITY.md.
+//! Provides a sample of each request of the client protocol, so that a test can compare the
+//! daemon's permissions with the table of requests in SECURITY.md.
 
 use super::{absent_node, set_key};
 use anyhow::Result;
@@ -15,7 +16,8 @@ use cman_types::{
     witness::ViewName,
 };
 
-/// The label of an ordinary request is the name of its variant.
+/// Returns each sample with its label in the table. The label is the name of the request's variant,
+/// such as `Leave`. If an argument changes the permission, it follows: `Leave(remove)`.
 pub(super) fn all() -> Result<Vec<(String, Request)>> {
     let ordinary = [general()?, classic()?, fencing(), corosync(), keeper()?].concat();
     let mut samples: Vec<_> =
@@ -40,7 +42,8 @@ pub(super) fn join(group: &str) -> Result<Request> {
     Ok(Request::GroupJoin { group: GroupName::new(group.as_bytes())?, pid: 1 })
 }
 
-/// Requests that need another permission because of an argument.
+/// Returns the requests that need another permission because of an argument, each with the table's
+/// words for that argument.
 fn exceptions() -> Result<Vec<(&'static str, Request)>> {
     let acquire = |terms| Request::Keeper(KeeperRequest::Acquire { id: 1, terms });
     let question = LockTerms::new(LockName::new("service/?/1")?);

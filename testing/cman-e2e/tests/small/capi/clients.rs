@@ -1,4 +1,5 @@
-//! Many clients, crashed ones, and ones that do not read.
+//! Tests `libcman` and the daemon with demanding C clients: many handles at once, clients that are
+//! killed, and clients that stop reading. The programs are in `capi/libcman/tests`.
 
 use super::*;
 use anyhow::{Context, ensure};
@@ -6,10 +7,12 @@ use cman_e2e::poll::{self, Interval};
 use rustix::process::{Signal, kill_process};
 use std::thread::sleep;
 
-/// Messages of 1492 bytes that are more than may wait for a client (PT-14).
+/// A number of messages of 1492 bytes that exceeds the 64 MiB which the daemon queues for one
+/// client (PT-14).
 const FLOOD: &str = "50000";
 
-/// Threads that are cancelled or end in callbacks, small stacks, the library twice in one process.
+/// The programs cancel threads or end them in callbacks, use small stacks, and load the library
+/// twice in one process.
 #[test]
 fn programs_may_cancel_their_threads() -> Result<()> {
     let cluster = formed(1)?;
@@ -36,10 +39,12 @@ fn a_killed_client_leaves_nothing_behind() -> Result<()> {
     let node = cluster.node(1)?;
     let chat = Program::compile(&cluster, "examples/chat", Watched::No)?;
     let waits = Program::compile(&cluster, "tests/barriers", Watched::No)?;
+
     for round in 0..20_u64 {
         let mut talker = chat.start(node, &[])?;
         let mut waiter = waits.start(node, &["left", "2"])?;
-        // At any point: before it has connected, in the middle, and long after.
+        // Early rounds kill the clients while they start. The last five wait until both are
+        // connected.
         if round >= 15 {
             waiter.wait_for("registered")?;
             talker.type_in("hello\n")?;
@@ -51,21 +56,25 @@ fn a_killed_client_leaves_nothing_behind() -> Result<()> {
             kill_process(running.pid().context("no such process")?, Signal::KILL)?;
         }
         drop((talker, waiter));
-        let is_clean = || Ok(status_of(node)? == (1, vec![0]));
+
+        // Only the tool that asks is connected, and only port 0 is bound.
+        let is_clean = || Ok(clients_and_ports(node)? == (1, vec![0]));
         ensure!(
             poll::until(BOUND, Interval::fixed_ms(20), is_clean)?,
             "left behind: {:?}",
-            status_of(node)?
+            clients_and_ports(node)?
         );
     }
+
     // The barrier of a crashed client can be created again, for another number of nodes.
     let made = waits.succeeds(node, &["left", "1"], BOUND)?;
     ensure!(made.ends_with("0 \n"), "the barrier: {made}");
     Ok(())
 }
 
-/// The number of clients that the daemon counts, with this one, and the bound ports.
-fn status_of(node: &cman_e2e::node::Node) -> Result<(u64, Vec<u64>)> {
+/// Returns the daemon's number of clients, including the one that asks, and the bound message
+/// ports.
+fn clients_and_ports(node: &cman_e2e::node::Node) -> Result<(u64, Vec<u64>)> {
     let status = node.tool_prints(&["status", "--json"])?;
     let status: serde_json::Value = serde_json::from_str(&status)?;
     let ports = status["ports_bound"].as_array().context("no ports")?;
@@ -73,17 +82,20 @@ fn status_of(node: &cman_e2e::node::Node) -> Result<(u64, Vec<u64>)> {
     Ok((status["active_subsystems"].as_u64().context("no clients")?, ports))
 }
 
-/// A client that does not read is disconnected, and no other client is affected.
+/// The `deaf` program binds port 200 and reads nothing until it gets SIGCONT. It then checks that
+/// it was disconnected. The `data` program checks that other clients are not affected.
 #[test]
-fn a_deaf_client_is_cut_off_alone() -> Result<()> {
+fn a_client_that_does_not_read_is_disconnected() -> Result<()> {
     let cluster = formed(1)?;
     let node = cluster.node(1)?;
     let deaf = Program::compile(&cluster, "tests/deaf", Watched::No)?;
     let mut deaf = deaf.start(node, &["200"])?;
     deaf.wait_for("ready")?;
+
     let flood = Program::compile(&cluster, "tests/flood", Watched::No)?;
     flood.succeeds(node, &["200", FLOOD], BOUND)?;
     at_first(&cluster, Watched::No, "data", &[])?;
     kill_process(deaf.pid().context("no such process")?, Signal::CONT)?;
-    deaf.finish(BOUND).map(drop)
+    deaf.finish(BOUND)?;
+    Ok(())
 }

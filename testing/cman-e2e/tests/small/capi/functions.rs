@@ -1,26 +1,36 @@
-//! Each function, with success and with each documented error.
+//! Runs the C programs in `capi/libcman/tests`, which call each function of `libcman` with success
+//! and with each documented error. The programs contain the assertions.
+//!
+//! There are three scenarios. `Watched` selects whether a scenario runs plainly, with sanitizers,
+//! or under valgrind.
 
 use super::*;
 
-/// On one node alone.
+/// Runs the programs that need only one node.
 fn alone(watched: Watched) -> Result<()> {
     let cluster = formed(1)?;
     for program in ["handles", "data", "device", "barriers", "threads"] {
         at_first(&cluster, watched, program, &[])?;
     }
+
+    // Locks are refused until the cluster's feature level is raised.
     at_first(&cluster, watched, "locks", &["below-the-level"])?;
     raise_level(&cluster)?;
     at_first(&cluster, watched, "locks", &[])
 }
 
-/// On three nodes, one of which stops.
+/// Runs the programs that need three nodes, one of which is killed halfway.
 fn with_others(watched: Watched) -> Result<()> {
     let mut cluster = formed(3)?;
     at_first(&cluster, watched, "queries", &["3"])?;
     at_first(&cluster, watched, "events", &[])?;
+
     let next = Conf { version: 2, ..Conf::new(3) };
-    cluster.nodes().try_for_each(|node| node.configure(&next))?;
+    for node in cluster.nodes() {
+        node.configure(&next)?;
+    }
     at_first(&cluster, watched, "administration", &["reload"])?;
+
     cluster.kill_together(&[3])?;
     cluster.wait_formed(&[1, 2], Duration::from_secs(20))?;
     at_first(&cluster, watched, "queries", &["2", "2"])?;
@@ -30,22 +40,24 @@ fn with_others(watched: Watched) -> Result<()> {
     Ok(())
 }
 
-/// Daemons that end in every way there is.
+/// Runs the programs that see their daemon end: at their own request, and finally by a crash.
 fn endings(watched: Watched) -> Result<()> {
     let mut cluster = formed(1)?;
-    let ways: [(&str, &[&str]); 4] =
+    let cases: [(&str, &[&str]); 4] =
         [("shutdown", &[]), ("ending", &[]), ("ended", &["leave"]), ("ended", &["kill", "1"])];
-    for (program, arguments) in ways {
+    for (program, arguments) in cases {
         at_first(&cluster, watched, program, arguments)?;
         cluster.node_mut(1)?.wait_exit(Duration::from_secs(10))?;
         cluster.node_mut(1)?.start()?;
         cluster.wait_formed(&[1], Duration::from_secs(20))?;
     }
+
     let program = Program::compile(&cluster, "tests/ended", watched)?;
     let mut running = program.start(cluster.node(1)?, &["wait"])?;
     running.wait_for("ready")?;
     cluster.kill_together(&[1])?;
-    running.finish(BOUND).map(drop)
+    running.finish(BOUND)?;
+    Ok(())
 }
 
 #[test]
@@ -82,11 +94,13 @@ fn the_sanitizer_finds_nothing_at_the_end() -> Result<()> {
 fn calls_in_any_order_return_a_documented_result() -> Result<()> {
     let cluster = formed(1)?;
     let program = Program::compile(&cluster, "tests/sequences", Watched::Sanitized)?;
-    program.succeeds(cluster.node(1)?, &["1", "100"], BOUND).map(drop)
+    // The arguments are the first random seed and the number of seeds.
+    program.succeeds(cluster.node(1)?, &["1", "100"], BOUND)?;
+    Ok(())
 }
 
 #[test]
-fn programs_of_both_generations_run() -> Result<()> {
+fn programs_run_with_both_versions_of_the_library() -> Result<()> {
     let cluster = formed(3)?;
     for library in ["libcman.so.2", "libcman.so.3"] {
         let program = Program::compile_for(&cluster, "tests/queries", Watched::No, library)?;

@@ -1,7 +1,7 @@
-//! `libcman` as C programs use it, with real daemons.
+//! Tests `libcman`, the C client library, with real daemons.
 //!
-//! The programs are in `capi/libcman/tests`; these tests run them. Each function is called with
-//! success and with each documented error, plain, under AddressSanitizer and under valgrind.
+//! The tests compile and run the C programs in `capi/libcman/tests`. `Watched` selects whether a
+//! program runs plainly, under AddressSanitizer, or under valgrind.
 
 mod clients;
 mod examples;
@@ -21,7 +21,7 @@ use std::time::Duration;
 /// How long a program may take that mostly waits.
 const BOUND: Duration = Duration::from_secs(120);
 
-/// A cluster of this number of nodes, all running.
+/// Starts a cluster of this many nodes, and waits until all are members.
 fn formed(nodes: usize) -> Result<Cluster> {
     formed_as(&Conf::new(nodes))
 }
@@ -34,12 +34,15 @@ fn formed_as(conf: &Conf) -> Result<Cluster> {
     Ok(cluster)
 }
 
+/// Raises the feature level of the cluster to 2, which enables locks.
 fn raise_level(cluster: &Cluster) -> Result<()> {
-    crate::run::succeeds(&mut crate::run::cman(cluster, 1, "config level 2")?).map(drop)
+    crate::run::succeeds(&mut crate::run::cman(cluster, 1, "config level 2")?)?;
+    Ok(())
 }
 
-/// Runs a test program at the first node.
+/// Compiles a test program and runs it on node 1. It must succeed.
 fn at_first(cluster: &Cluster, watched: Watched, program: &str, arguments: &[&str]) -> Result<()> {
     let program = Program::compile(cluster, &format!("tests/{program}"), watched)?;
-    program.succeeds(cluster.node(1)?, arguments, BOUND).map(drop)
+    program.succeeds(cluster.node(1)?, arguments, BOUND)?;
+    Ok(())
 }

@@ -1,4 +1,5 @@
-//! Results of the C library while the cluster is not healthy.
+//! Tests what `libcman` returns while the cluster is not healthy. Each test brings the cluster into
+//! a state, and the C program `capi/libcman/tests/states.c` checks the results of its calls.
 
 use super::*;
 use anyhow::ensure;
@@ -9,16 +10,20 @@ use cman_client::{
 };
 use cman_e2e::{command::run, timeout::TIMEOUT};
 
-/// A node searches for the others for a part of the token before it continues alone.
+/// A starting node looks for the others for a part of the token timeout before it forms a view (a
+/// member list) alone. The long timeout keeps it in that state.
 #[test]
 fn queries_before_the_first_view_report_it() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(20_000))?;
     let program = Program::compile(&cluster, "tests/states", Watched::No)?;
     cluster.node_mut(1)?.start()?;
     cluster.wait_until("answer", TIMEOUT, |cluster| Ok(cluster.node(1)?.status().is_ok()))?;
-    program.succeeds(cluster.node(1)?, &["newcomer"], BOUND).map(drop)
+    program.succeeds(cluster.node(1)?, &["newcomer"], BOUND)?;
+    Ok(())
 }
 
+/// Nodes are *dirty* if their programs carry state that cannot be merged. After a partition, dirty
+/// nodes of the other side are *disallowed*: they may not join.
 #[test]
 fn disallowed_nodes_are_listed() -> Result<()> {
     let mut cluster = formed_as(&Conf::new(4).token(1000))?;
@@ -28,6 +33,8 @@ fn disallowed_nodes_are_listed() -> Result<()> {
         let reply = admin.request(Request::Classic(ClassicRequest::SetDirty))?;
         ensure!(reply == Reply::Done, "{reply:?}");
     }
+
+    // The sides have no quorum, so they are told not to wait for their silent members.
     cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
     cluster.remove_silent(&[1, 2], TIMEOUT)?;
     cluster.remove_silent(&[3, 4], TIMEOUT)?;
@@ -36,10 +43,13 @@ fn disallowed_nodes_are_listed() -> Result<()> {
         let nodes = cluster.node(1)?.nodes()?;
         Ok(nodes.iter().filter(|node| node.state == "disallowed").count() == 2)
     })?;
-    program.succeeds(cluster.node(1)?, &["apart", "3", "4"], BOUND).map(drop)
+
+    program.succeeds(cluster.node(1)?, &["apart", "3", "4"], BOUND)?;
+    Ok(())
 }
 
-/// The first node receives views, but no messages.
+/// Node 1 learns that node 3 has joined, but receives no messages, and so does not know which
+/// message ports are bound there.
 #[test]
 fn ports_of_a_new_member_are_unknown_at_first() -> Result<()> {
     let conf = Conf::new(3);
@@ -49,14 +59,18 @@ fn ports_of_a_new_member_are_unknown_at_first() -> Result<()> {
         cluster.node_mut(number)?.start()?;
     }
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
-    // All but the questions whether messages pass (R-127), or the node would stay out.
+
+    // Drop messages on the data port. The probes of that port must pass, or node 3 would not be
+    // admitted (R-127): they have 1400 bytes and a UDP header. Small datagrams pass too.
     let rules = "table inet deaf { chain input { type filter hook input priority 0; \
                  udp dport 5404 udp length > 110 udp length != 1408 drop; }; }";
     let namespace = cluster.lab().namespace(1);
     run("ip", &["netns", "exec", &namespace, "nft", rules])?;
+
     cluster.node_mut(3)?.start()?;
     cluster.wait_until("view of three", TIMEOUT, |cluster| {
         Ok(cluster.node(1)?.status()?.view.is_some_and(|view| view.members.len() == 3))
     })?;
-    program.succeeds(cluster.node(1)?, &["behind", "3", "21"], BOUND).map(drop)
+    program.succeeds(cluster.node(1)?, &["behind", "3", "21"], BOUND)?;
+    Ok(())
 }

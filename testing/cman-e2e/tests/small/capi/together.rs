@@ -1,4 +1,5 @@
-//! Programs on several nodes.
+//! Tests the messages, ports and barriers of `libcman` with C programs that run on several nodes at
+//! once. The programs are in `capi/libcman/tests`.
 
 use super::*;
 use anyhow::ensure;
@@ -11,7 +12,8 @@ fn on_all(cluster: &Cluster, program: &str, arguments: &[&str]) -> Result<Vec<St
     started?.into_iter().map(|running| running.finish(BOUND)).collect()
 }
 
-fn alike(printed: &[String]) -> Result<()> {
+/// Checks that all programs printed the same, which shows that they received one order of messages.
+fn expect_same_output(printed: &[String]) -> Result<()> {
     let same = printed.windows(2).all(|pair| pair[0] == pair[1]);
     ensure!(same && printed.iter().all(|text| !text.is_empty()), "not in one order: {printed:?}");
     Ok(())
@@ -19,18 +21,18 @@ fn alike(printed: &[String]) -> Result<()> {
 
 #[test]
 fn messages_come_in_one_order_everywhere() -> Result<()> {
-    alike(&on_all(&formed(3)?, "peers", &["3", "2000"])?)
+    expect_same_output(&on_all(&formed(3)?, "peers", &["3", "2000"])?)
 }
 
 #[test]
 fn messages_come_in_one_order_over_bad_paths() -> Result<()> {
     let mut cluster = formed(3)?;
     cluster.lab_mut().loss_all(5.0)?;
-    alike(&on_all(&cluster, "peers", &["3", "500"])?)
+    expect_same_output(&on_all(&cluster, "peers", &["3", "500"])?)
 }
 
-/// A client that has bound a port receives events when others bind and release it, also by
-/// crashing. When a node crashes, only the members receive events.
+/// A client that has bound a message port is told when other nodes bind or release it. The loss of
+/// a whole node causes no such event.
 #[test]
 fn events_of_ports_reach_their_binders() -> Result<()> {
     let mut cluster = formed(3)?;
@@ -44,18 +46,22 @@ fn events_of_ports_reach_their_binders() -> Result<()> {
         watching.wait_for(&format!("opened {number}"))?;
         binding.push(running);
     }
+
     binding.remove(0).finish(BOUND)?;
     watching.wait_for("closed 2")?;
+
     cluster.kill_together(&[3])?;
     cluster.wait_formed(&[1, 2], Duration::from_secs(20))?;
     let mut again = ports.start(cluster.node(2)?, &["bind"])?;
     again.wait_for("ready")?;
-    // The very next line: there was no event of node 3.
+    // An empty pattern matches the next line, so this shows that there was no event for node 3.
     let next = watching.wait_for("")?;
     ensure!(next == "opened 2\n", "{next}");
+
     // A killed client releases its port, too.
     drop(again);
-    watching.wait_for("closed 2").map(drop)
+    watching.wait_for("closed 2")?;
+    Ok(())
 }
 
 #[test]
@@ -64,7 +70,7 @@ fn all_nodes_pass_a_barrier_when_the_last_has_come() -> Result<()> {
     let printed = on_all(&cluster, "barriers", &["all", "3"])?;
     ensure!(printed.iter().all(|text| text == "registered\n0 \n"), "{printed:?}");
 
-    // A node that must arrive is lost: the others receive an error of their own.
+    // If a node is lost before it arrives, the wait of the others returns a special value, 3.
     let program = Program::compile(&cluster, "tests/barriers", Watched::No)?;
     let mut waiting = Vec::new();
     for number in [1, 2] {

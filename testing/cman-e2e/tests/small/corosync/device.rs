@@ -1,4 +1,7 @@
-//! A quorum device that decides which half of a cluster goes on.
+//! Tests quorum devices that use corosync's `votequorum` interface.
+//!
+//! A quorum device is an additional voter. A program on each node reports whether the device votes
+//! for that node in the current *ring*, which is corosync's word for a list of members.
 
 use super::{BOUND, formed};
 use anyhow::{Result, ensure};
@@ -8,6 +11,8 @@ use cman_e2e::{
     conf::Conf,
 };
 
+/// Both devices vote while the nodes are together. After a split, only the one that was started
+/// with `yes` does.
 #[test]
 fn a_device_decides_about_each_ring() -> Result<()> {
     let conf = Conf { cman: "quorum_dev_poll=\"2000\"".to_owned(), ..Conf::new(2) };
@@ -25,8 +30,10 @@ fn a_device_decides_about_each_ring() -> Result<()> {
         let votes = |node| Ok::<_, anyhow::Error>(cluster.node(node)?.status()?.quorum.votes);
         Ok(votes(1)? == 3 && votes(2)? == 3)
     })?;
+
     cluster.lab_mut().partition(&[&[1], &[2]])?;
-    // The half with the vote does not hear of a loss.
+    // Neither program is told of a loss of quorum before the new members. Then only node 2 loses
+    // it.
     for (device, quorum) in devices.iter_mut().zip(["quorum 1\n", "quorum 0\n"]) {
         let before = device.lines_up_to(|line| line.starts_with("members 1"))?;
         let after = device.lines_up_to(|line| line.starts_with("quorum"))?;
@@ -44,6 +51,7 @@ fn a_device_decides_about_each_ring() -> Result<()> {
 fn all_nodes_see_the_devices_of_all() -> Result<()> {
     let cluster = formed(3)?;
     let program = Program::compile_corosync(&cluster, "tests/extra_info", Watched::No)?;
+
     let mut one = program.start(cluster.node(1)?, &["disk", "key 1"])?;
     one.wait_for("node 1 says key 1")?;
     let mut two = program.start(cluster.node(2)?, &["disk", "key 2"])?;
@@ -51,18 +59,25 @@ fn all_nodes_see_the_devices_of_all() -> Result<()> {
     for program in [&mut one, &mut two] {
         program.wait_for("node 2 says key 2")?;
     }
+
+    // A device with another name is refused.
     let other = program.succeeds(cluster.node(3)?, &["tape", "key 3"], BOUND)?;
     ensure!(other == "another device\n", "a second device: {other}");
-    // Registered, and with information.
+
+    // Given a node id, the program prints that node's device. The flags mean that the device is
+    // registered and has extra information.
     let device = "disk, votes 2, flags 1088, says key";
     for asked in [1, 2] {
         two.type_in(&format!("{asked}\n"))?;
         two.wait_for(&format!("device of {asked}: {device} {asked}"))?;
     }
     two.type_in("3\n")?;
-    // As with corosync, a node without a device seems to have that of the one that is asked.
+    // As with corosync, a node without a device shows the device of the node that is queried.
     two.wait_for("device of 3: disk, votes 2, flags 0, says \n")?;
+
+    // When a program ends, its information is cleared.
     one.finish(BOUND)?;
     two.wait_for("node 1 says \n")?;
-    two.finish(BOUND).map(drop)
+    two.finish(BOUND)?;
+    Ok(())
 }

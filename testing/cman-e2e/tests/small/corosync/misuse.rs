@@ -1,4 +1,5 @@
-//! Programs that make mistakes, or end at a bad moment.
+//! Tests clients of the corosync interface that make mistakes, or that end at a bad moment. The C
+//! programs are in `capi/libcorosync/tests`, and their argument selects the scenario.
 
 use super::{BOUND, formed};
 use anyhow::{Context, Result, ensure};
@@ -38,20 +39,30 @@ fn calls_fail_after_the_daemon_has_died() -> Result<()> {
     running.wait_for("ready")?;
     cluster.kill_together(&[1])?;
     running.wait_for("done")?;
-    running.finish(BOUND).map(drop)
+    running.finish(BOUND)?;
+    Ok(())
 }
 
-/// The number of the daemon's descriptors, of groups, and of files in the run directory.
-fn traces(node: &Node) -> Result<(usize, usize, usize)> {
+/// The resources of a daemon that a client could leak.
+#[derive(Clone, Copy, Debug)]
+struct Resources {
+    descriptors: usize,
+    groups: usize,
+    /// The entries of the run directory.
+    files: usize,
+}
+
+fn count_resources(node: &Node) -> Result<Resources> {
     // An idle daemon closes the last connections with its next check, once a second.
     sleep(Duration::from_millis(1500));
     let pid = node.pid().context("there is no daemon")?;
     let entries = |directory: &str| Ok::<_, anyhow::Error>(fs::read_dir(directory)?.count());
     let run_dir = node.run_dir();
-    // First, because the daemon may still have the descriptors of this connection.
+
+    // Count these first, because the connection below adds descriptors.
     let descriptors = entries(&format!("/proc/{pid}/fd"))?;
     let groups = Connection::open(&run_dir, Socket::Users, "traces")?.groups()?.len();
-    Ok((descriptors, groups, entries(&run_dir.to_string_lossy())?))
+    Ok(Resources { descriptors, groups, files: entries(&run_dir.to_string_lossy())? })
 }
 
 #[test]
@@ -59,17 +70,21 @@ fn killed_programs_of_corosync_leave_nothing_behind() -> Result<()> {
     let cluster = formed(1)?;
     let node = cluster.node(1)?;
     let program = Program::compile_corosync(&cluster, "tests/misuse", Watched::No)?;
-    let before = traces(node)?;
+    let before = count_resources(node)?;
+
     for round in 0..40 {
         let running = program.start(node, &["churn"])?;
         sleep(Duration::from_millis(round));
         kill_process(running.pid().context("no such process")?, Signal::KILL)?;
     }
-    // The daemon may have written a file at the first look.
+
+    // Count repeatedly, because the daemon may be in the middle of writing a file.
     let mut now = before;
     let same = cluster.wait_until("nothing more than before", BOUND, |_| {
-        now = traces(node)?;
-        Ok(now.0 <= before.0 && (now.1, now.2) == (before.1, before.2))
+        now = count_resources(node)?;
+        Ok(now.descriptors <= before.descriptors
+            && now.groups == before.groups
+            && now.files == before.files)
     });
     same.map(drop).with_context(|| format!("descriptors, groups, files: {before:?}, then {now:?}"))
 }
@@ -86,5 +101,6 @@ fn a_node_with_a_lockspace_stays() -> Result<()> {
     ensure!(!refused.status.success() && text.contains("the lockspace data is in use"), "{text}");
     cluster.node(1)?.tool_prints(&["leave", "force"])?;
     cluster.node_mut(1)?.wait_exit(BOUND)?;
-    running.finish(BOUND).map(drop)
+    running.finish(BOUND)?;
+    Ok(())
 }

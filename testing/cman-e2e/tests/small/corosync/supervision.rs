@@ -1,10 +1,10 @@
-//! `libsam`: programs that fail, and are started again.
+//! Tests `libsam`, corosync's library that supervises a program and starts it again when it fails.
 
 use super::{BOUND, formed};
 use anyhow::{Result, ensure};
 use cman_e2e::c_programs::{Program, Watched};
 
-/// The programs of `supervised.c`, and what they print with cman and with corosync.
+/// The scenarios of `supervised.c`, and what each prints, both with cman and with corosync.
 pub(crate) const PROGRAMS: &[(&str, &str)] = &[
     ("states", "states\n"),
     ("restarted", "1 exits\n2 is silent\n3 is killed\n4 ends\n"),
