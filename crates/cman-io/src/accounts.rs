@@ -1,4 +1,4 @@
-//! The ids of users and groups, from the name service of the system.
+//! Looks up the ids of users and groups in the name service of the system.
 
 use std::{
     ffi::{CString, c_char, c_int},
@@ -6,7 +6,7 @@ use std::{
     ptr,
 };
 
-/// Room for one entry. That of a group contains the names of all its members.
+/// The buffer for one entry. It is large, because the entry of a group names all its members.
 const ENTRY_BYTES_MAX: usize = 1 << 20;
 
 /// `getpwnam_r` or `getgrnam_r`.
@@ -19,7 +19,7 @@ pub fn user_id(name: &str) -> Option<u32> {
     find(name, libc::getpwnam_r, |user| user.pw_uid)
 }
 
-/// The same for a group.
+/// The id of the group with this name, if the system finds one. This may wait for the network.
 #[must_use]
 pub fn group_id(name: &str) -> Option<u32> {
     find(name, libc::getgrnam_r, |group| group.gr_gid)
@@ -28,7 +28,9 @@ pub fn group_id(name: &str) -> Option<u32> {
 fn find<T>(name: &str, look_up: LookUp<T>, id: fn(&T) -> u32) -> Option<u32> {
     let name = CString::new(name).ok()?;
     let mut texts: Vec<c_char> = vec![0; ENTRY_BYTES_MAX];
-    let (mut entry, mut found) = (MaybeUninit::uninit(), ptr::null_mut());
+    let mut entry = MaybeUninit::uninit();
+    let mut found = ptr::null_mut();
+
     // SAFETY: only the C library can ask the name service. The name ends with a zero, and the
     // function writes only to `entry`, to `found`, and within the given length of `texts`.
     let status = unsafe {

@@ -1,8 +1,8 @@
 //! The two clocks of the daemon.
 //!
 //! Protocol decisions use the boot-time clock: it never steps and continues during a suspend, so a
-//! resumed node knows that its lease has expired. The wall clock is only used for incarnations and
-//! log lines.
+//! resumed node knows that its lease has expired. The wall clock is only used for log lines, and
+//! for the incarnation, the number that tells one start of a daemon from the next.
 
 use cman_types::Instant;
 use rustix::{
@@ -44,15 +44,16 @@ pub fn system_start() -> Option<Instant> {
     process_start(start_ticks(&fs::read_to_string("/proc/1/stat").ok()?)?)
 }
 
-/// Converts the start time of a process, as `/proc/PID/stat` has it. The result is never too early.
+/// Converts the start time of a process from the clock ticks in `/proc/PID/stat`. The kernel rounds
+/// down, so one tick is added, and the result is never too early.
 #[must_use]
 pub fn process_start(ticks: u64) -> Option<Instant> {
     let per_second = u32::try_from(clock_ticks_per_second()).ok()?;
-    // The kernel rounds down.
     Some(Instant::ZERO + Duration::from_secs(ticks.checked_add(1)?).checked_div(per_second)?)
 }
 
-/// The 22nd field of `/proc/PID/stat`. The second one is a name that may contain any character.
+/// Finds the start time, which is the 22nd field of `/proc/PID/stat`. The second field is a name in
+/// parentheses that may contain any character, so the fields are counted from its end.
 fn start_ticks(stat: &str) -> Option<u64> {
     stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
 }
@@ -62,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_start_of_a_process_follows_any_name() {
+    fn the_start_time_is_found_whatever_the_name_of_the_process() {
         let stat = "1 (a) b 2) S 0 1 1 0 -1 4194560 9 8 7 6 5 4 3 2 20 0 1 0 4711 22 33";
         assert_eq!(start_ticks(stat), Some(4711));
         assert_eq!(start_ticks("1 (init) S 0"), None);
@@ -70,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn boot_time_goes_on() {
+    fn the_boot_time_clock_advances() {
         let before = now();
         std::thread::sleep(Duration::from_millis(2));
         assert!(now().since(before) >= Duration::from_millis(2));

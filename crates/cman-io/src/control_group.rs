@@ -1,4 +1,4 @@
-//! Control groups, in the hierarchy in which systemd tracks processes.
+//! Lists, signals and removes control groups, in the hierarchy in which systemd tracks processes.
 //!
 //! No function here waits for another process, or starts one.
 
@@ -28,7 +28,8 @@ impl ControlGroup {
     /// The group of this process; `None` if that is outside of what is mounted.
     #[must_use]
     pub fn own() -> Option<Self> {
-        let (root, listed) = (Self::root()?, fs::read_to_string("/proc/self/cgroup").ok()?);
+        let root = Self::root()?;
+        let listed = fs::read_to_string("/proc/self/cgroup").ok()?;
         let is_unified = root.0.join("cgroup.controllers").exists();
         Some(root.below(path_in(&listed, is_unified)?)).filter(|own| own.0.is_dir())
     }
@@ -56,7 +57,8 @@ impl ControlGroup {
     /// # Errors
     /// Fails if the group exists, and cannot be read.
     pub fn processes(&self) -> io::Result<Vec<Pid>> {
-        let (mut found, mut groups) = (Vec::new(), vec![self.clone()]);
+        let mut found = Vec::new();
+        let mut groups = vec![self.clone()];
         while let Some(group) = groups.pop() {
             let listed = unless_absent(fs::read_to_string(group.0.join("cgroup.procs")))?;
             let lines = listed.iter().flat_map(|text| text.lines());
@@ -72,7 +74,7 @@ impl ControlGroup {
     /// As [`processes`](Self::processes).
     pub fn children(&self) -> io::Result<Vec<Self>> {
         let entries = unless_absent(fs::read_dir(&self.0))?.into_iter().flatten().flatten();
-        let children = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()));
+        let children = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
         Ok(children.map(|entry| Self(entry.path())).collect())
     }
 
@@ -86,13 +88,14 @@ impl ControlGroup {
         Ok(unsafe { command.pre_exec(move || members.write_all(b"0")) })
     }
 
-    /// Removes it.
+    /// Removes the group and the groups below it.
     ///
     /// # Errors
     /// A process is left, or the group belongs to another user.
     pub fn remove(&self) -> io::Result<()> {
         self.children()?.iter().try_for_each(Self::remove)?;
-        // A read-only mount reports another error than the absence.
+        // A group that is already gone is no error. The error code does not show that case,
+        // because a read-only mount reports `EROFS` first.
         fs::remove_dir(&self.0).or_else(|error| if self.0.exists() { Err(error) } else { Ok(()) })
     }
 
@@ -113,8 +116,8 @@ impl ControlGroup {
     /// # Errors
     /// As [`processes`](Self::processes).
     pub fn kill(&self) -> io::Result<()> {
-        let switch = File::options().write(true).open(self.0.join("cgroup.kill"));
-        switch.and_then(|mut it| it.write_all(b"1")).or_else(|_| self.signal(Signal::KILL))
+        let kill_file = File::options().write(true).open(self.0.join("cgroup.kill"));
+        kill_file.and_then(|mut file| file.write_all(b"1")).or_else(|_| self.signal(Signal::KILL))
     }
 }
 
@@ -125,7 +128,8 @@ fn path_in(listed: &str, is_unified: bool) -> Option<&str> {
     path.split('/').all(|part| part != "..").then_some(path)
 }
 
-/// A group may vanish while it is read, and a group of threads lists no processes.
+/// Turns the errors that mean "nothing here" into `None`: a group may vanish while it is read, and
+/// a threaded group refuses to list processes.
 fn unless_absent<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result.as_ref().err().and_then(io::Error::raw_os_error) {
         Some(libc::ENOENT | libc::ENODEV | libc::EOPNOTSUPP) => Ok(None),
@@ -147,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn without_the_switch_of_the_kernel_each_process_of_each_subgroup_is_killed() {
+    fn without_a_kill_file_each_process_of_each_subgroup_is_killed() {
         let directory = tempfile::tempdir().unwrap();
         let group = ControlGroup(directory.path().to_owned()).below("/a.service");
         assert_eq!(group.processes().unwrap(), []);

@@ -1,8 +1,9 @@
-//! Reads and writes a block device past the page cache.
+//! Reads and writes a block device directly, without the page cache.
 //!
 //! A thread in `pread` or `pwrite` cannot be killed while the disk hangs, so its process would
-//! delay the shutdown of the machine. With io_uring the process ends, and the kernel keeps the
-//! request together with the lock of the file. The plain calls remain for kernels that refuse it.
+//! delay the shutdown of the machine. This module therefore uses io_uring. With that, the process
+//! can end, and the kernel keeps the unfinished request together with the lock of the file. The
+//! plain calls are the fallback for kernels that refuse io_uring.
 
 use crate::trusted_path::Pinned;
 use io_uring::{IoUring, opcode, types::Fd};
@@ -54,8 +55,10 @@ pub fn device_number(path: &Path) -> io::Result<u64> {
 
 fn block_device_number(device: &Pinned) -> io::Result<u64> {
     let metadata = fs::metadata(device.path())?;
-    let is_disk = metadata.file_type().is_block_device();
-    is_disk.then(|| metadata.rdev()).ok_or_else(|| io::Error::other("it is not a block device"))
+    if !metadata.file_type().is_block_device() {
+        return Err(io::Error::other("it is not a block device"));
+    }
+    Ok(metadata.rdev())
 }
 
 impl DirectDisk {
@@ -80,7 +83,8 @@ impl DirectDisk {
         let number = block_device_number(&device)?;
         let flags = access | OFlags::DIRECT | OFlags::CLOEXEC;
         let file = File::from(rustix::fs::open(device.path(), flags, Mode::empty())?);
-        // This feature came with Linux 5.6, as did the operations below.
+        // The operations `Read` and `Write` need Linux 5.6. This feature flag came with the same
+        // release, so it shows whether they exist.
         let ring = IoUring::new(1).ok().filter(|ring| ring.params().is_feature_rw_cur_pos());
         Ok(Self { file, number, ring })
     }
@@ -152,7 +156,8 @@ impl DirectDisk {
     }
 }
 
-/// `memory` has [`ALIGNMENT`] bytes more than `length`.
+/// Returns `length` bytes of `memory` that start at an aligned address. `memory` must have
+/// [`ALIGNMENT`] bytes to spare.
 fn aligned(memory: &mut [u8], length: usize) -> &mut [u8] {
     let start = memory.as_ptr().addr().wrapping_neg() % ALIGNMENT;
     &mut memory[start..start + length]
@@ -165,13 +170,15 @@ fn transfer_by_ring(
     offset: u64,
     buffer: &mut [u8],
 ) -> io::Result<usize> {
-    let (fd, length) = (Fd(file.as_raw_fd()), buffer.len().try_into().map_err(io::Error::other)?);
+    let fd = Fd(file.as_raw_fd());
+    let length = buffer.len().try_into().map_err(io::Error::other)?;
     let request = match direction {
         Direction::Read => {
             opcode::Read::new(fd, buffer.as_mut_ptr(), length).offset(offset).build()
         }
         Direction::Write => opcode::Write::new(fd, buffer.as_ptr(), length).offset(offset).build(),
     };
+
     // SAFETY: needed because the kernel uses the buffer after this call. The loop below ends only
     // with the completion of the request, so the buffer and the file outlive it.
     unsafe { ring.submission().push(&request) }.map_err(io::Error::other)?;

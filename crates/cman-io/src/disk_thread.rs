@@ -1,4 +1,5 @@
-//! A thread that writes the state file, so that view changes never wait for the disk.
+//! A thread that writes the state file in the background, so that a slow disk never delays a change
+//! of the cluster's membership.
 
 use crate::{lock::Lock, state_file::StoredState};
 use std::{
@@ -13,11 +14,11 @@ use std::{
 
 /// The pause before a failed write is repeated.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// Enough for a few small buffers.
+/// The thread needs only a few small buffers.
 const STACK_BYTES: usize = 128 << 10;
 
-/// Writes states in the background. Only the newest state matters: a state that is replaced before
-/// its turn is never written.
+/// Writes states in the background. Only the newest state matters: a state that is replaced while
+/// it waits is never written.
 #[derive(Debug)]
 pub struct DiskThread<T = StoredState> {
     slot: Arc<Lock<Slot<T>>>,
@@ -45,7 +46,9 @@ impl<T: Clone + Default + Send + 'static> DiskThread<T> {
         mut report: impl FnMut(Result<T, E>) + Send + 'static,
     ) -> io::Result<Self> {
         let slot = Arc::<Lock<Slot<T>>>::default();
-        let (shared, (end, ended)) = (Arc::clone(&slot), sync_channel(1));
+        let shared = Arc::clone(&slot);
+        let (end, ended) = sync_channel(1);
+
         let run = move || {
             let mut failed = None;
             while let Some(state) = next_state(&shared, failed.take()) {
@@ -53,8 +56,9 @@ impl<T: Clone + Default + Send + 'static> DiskThread<T> {
                 failed = result.is_err().then(|| state.clone());
                 report(result.map(|()| state));
             }
-            let _gave_up = end.send(());
+            let _nobody_waits = end.send(());
         };
+
         let thread = Builder::new().name("cman-disk".into()).stack_size(STACK_BYTES).spawn(run)?;
         Ok(Self { slot, thread: thread.thread().clone(), ended })
     }
@@ -65,7 +69,7 @@ impl<T: Clone + Default + Send + 'static> DiskThread<T> {
         self.thread.unpark();
     }
 
-    /// Waits for the attempt to write the submitted state, at most `limit`, and ends the thread.
+    /// Ends the thread, and waits at most `limit` for its attempt to write the last state.
     /// Returns false if the disk did not answer in time; the thread then continues alone.
     #[must_use]
     pub fn finish(self, limit: Duration) -> bool {
@@ -75,7 +79,8 @@ impl<T: Clone + Default + Send + 'static> DiskThread<T> {
     }
 }
 
-/// Waits for a state to write. `failed` is returned after a pause if no other one arrives. Returns
+/// Waits for a state to write. If the last write has `failed`, that state is returned again
+/// after a pause, unless a newer one arrives. Returns
 /// `None` when nothing is left and the thread must end.
 fn next_state<T>(slot: &Lock<Slot<T>>, failed: Option<T>) -> Option<T> {
     let failed_at = Instant::now();
@@ -85,6 +90,7 @@ fn next_state<T>(slot: &Lock<Slot<T>>, failed: Option<T>) -> Option<T> {
             return slot.next.take();
         }
         drop(slot);
+
         match RETRY_AFTER.checked_sub(failed_at.elapsed()) {
             _ if failed.is_none() => thread::park(),
             Some(left) => thread::park_timeout(left),
@@ -112,7 +118,11 @@ mod tests {
         let place = dir.path().to_owned();
         let report = move |result: Result<_, StateError>| drop(sender.send(result));
         let disk = DiskThread::spawn(move |state| store(&place, state), report).unwrap();
-        (1..=50).for_each(|epoch| disk.submit(state(epoch)));
+
+        for epoch in 1..=50 {
+            disk.submit(state(epoch));
+        }
+
         assert!(disk.finish(Duration::from_secs(20)));
         assert_eq!(load(dir.path()).unwrap(), Some(state(50)));
         let last = reports.iter().last().unwrap();

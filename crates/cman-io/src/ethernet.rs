@@ -1,4 +1,4 @@
-//! Sends frames that no other socket can, such as ARP.
+//! Sends raw Ethernet frames, which the announcements and probes of ARP need.
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 use std::{
@@ -36,7 +36,9 @@ impl EthernetSender {
             sll_addr: [a, b, c, d, e, f, 0, 0],
         };
         let size = libc::socklen_t::try_from(size_of_val(&address)).map_err(io::Error::other)?;
-        let (socket, data) = (self.0.as_raw_fd(), payload.as_ptr().cast());
+        let socket = self.0.as_raw_fd();
+        let data = payload.as_ptr().cast();
+
         // SAFETY: needed because rustix has no addresses of this family. Both pointers are valid
         // for the given sizes during the call, which only reads.
         let sent = unsafe {

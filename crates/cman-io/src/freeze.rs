@@ -1,4 +1,4 @@
-//! File systems that have been frozen, as `fsfreeze` and many backup programs do.
+//! Detects and thaws a file system that has been frozen, as `fsfreeze` and many backup programs do.
 
 use crate::trusted_path::Pinned;
 use rustix::{
@@ -13,9 +13,9 @@ const THAW: Opcode = opcode::read_write::<c_int>(b'X', 120);
 
 /// Returns as soon as the file system on this directory is not frozen. No signal ends the wait.
 ///
-/// The kernel has no way to ask for that state. But it waits for a thaw before it looks at any
-/// request that would write. This request is then refused, because one byte is not a valid ACL, so
-/// nothing is ever written.
+/// No system call tells whether a file system is frozen. But the kernel waits for the thaw before
+/// it examines any request that would write. So this function asks it to store an invalid ACL of
+/// one byte. The kernel refuses that after the wait, and nothing is ever written.
 pub fn wait_until_thawed(directory: &Path) {
     let _is_refused = setxattr(directory, "system.posix_acl_access", &[0], XattrFlags::empty());
 }
@@ -25,7 +25,8 @@ pub fn wait_until_thawed(directory: &Path) {
 /// # Errors
 /// The error of the system.
 pub fn thaw(directory: &Path) -> io::Result<bool> {
-    // The dot refuses anything but a directory, because opening a device has effects.
+    // With the added dot, the call fails for anything but a directory. That matters, because merely
+    // opening a device can have effects.
     let directory = File::open(Pinned::open(directory)?.path().join("."))?;
     let mut unused: c_int = 0;
     // SAFETY: needed because no safe wrapper exists. The request is declared with this argument.

@@ -1,4 +1,5 @@
-//! File descriptors that this process inherited.
+//! Takes over the file descriptors that this process has inherited, or keeps them from its
+//! children.
 
 use std::{
     fs, io,
@@ -6,12 +7,13 @@ use std::{
     sync::Mutex,
 };
 
-/// Takes over a descriptor after stderr that the parent left open, and marks it as close-on-exec.
-/// Returns `None` if there is no such descriptor, or if it was taken before.
+/// Takes over a descriptor above 2 (stderr) that the parent left open, and marks it as
+/// close-on-exec. Returns `None` if there is no such descriptor, or if it was taken before.
 #[must_use]
 pub fn take(number: RawFd) -> Option<OwnedFd> {
     static TAKING: Mutex<()> = Mutex::new(());
-    let _alone = TAKING.lock().ok()?;
+    let _one_at_a_time = TAKING.lock().ok()?;
+
     // SAFETY: needed because safe wrappers take only open descriptors. The call only reads.
     if number <= libc::STDERR_FILENO || unsafe { libc::fcntl(number, libc::F_GETFD) } != 0 {
         return None;
@@ -21,8 +23,8 @@ pub fn take(number: RawFd) -> Option<OwnedFd> {
     rustix::io::fcntl_setfd(&descriptor, rustix::io::FdFlags::CLOEXEC).ok().map(|()| descriptor)
 }
 
-/// Marks every descriptor after stderr as close-on-exec: programs that the daemon starts must not
-/// hold the pipes of the process that started the daemon.
+/// Marks every descriptor above 2 (stderr) as close-on-exec: programs that the daemon starts must
+/// not hold the pipes of the process that started the daemon.
 ///
 /// # Errors
 /// Fails when `/proc` is missing.
@@ -45,7 +47,7 @@ mod tests {
     use rustix::io::{FdFlags, fcntl_dupfd_cloexec, fcntl_getfd, fcntl_setfd};
 
     #[test]
-    fn inherited_descriptors_end_with_this_process() {
+    fn inherited_descriptors_are_closed_on_exec() {
         let inherited = fcntl_dupfd_cloexec(io::stdin(), 100).unwrap();
         fcntl_setfd(&inherited, FdFlags::empty()).unwrap();
         keep_from_children().unwrap();

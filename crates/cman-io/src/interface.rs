@@ -1,4 +1,4 @@
-//! Network interfaces and their addresses.
+//! Lists the network interfaces of this machine and their addresses.
 
 use cman_types::address::is_for_one_machine;
 use std::{
@@ -26,39 +26,46 @@ pub struct Interface {
 }
 
 impl Interface {
-    /// For an address that no interface has yet.
+    /// A placeholder for an address that no interface has yet.
     #[must_use]
     pub const fn absent(address: IpAddr) -> Self {
         let name = String::new();
         Self { name, index: 0, address, multicast: false, up: false, running: false }
     }
 
-    /// The socket address through this interface: a link-local address or group needs that.
+    /// Adds the index of this interface to a link-local IPv6 address or multicast group, because
+    /// such an address is ambiguous without it. Other addresses are returned as they are.
     #[must_use]
     pub const fn scope(&self, address: SocketAddr) -> SocketAddr {
         match address {
-            SocketAddr::V6(v6)
-                if v6.ip().is_unicast_link_local()
-                    || v6.ip().is_multicast() && v6.ip().segments()[0] & 0xf <= 2 =>
-            {
+            SocketAddr::V6(v6) if is_limited_to_one_link(v6.ip()) => {
                 SocketAddr::V6(SocketAddrV6::new(*v6.ip(), v6.port(), 0, self.index))
             }
             other => other,
         }
     }
 
-    /// This interface, if it has the address. The loopback interface has more than it lists.
+    /// Returns this interface if it has the address. The loopback interface lists only 127.0.0.1,
+    /// but also has the other addresses that the nodes of a cluster on one machine use.
     #[must_use]
     pub fn with(&self, address: IpAddr) -> Option<Self> {
         let is_implied = self.address == Ipv4Addr::LOCALHOST && is_for_one_machine(address);
         (self.address == address || is_implied).then(|| Self { address, ..self.clone() })
     }
 
-    /// Whether no interface has the address.
+    /// Whether this is the placeholder from [`Self::absent`].
     #[must_use]
     pub const fn is_absent(&self) -> bool {
         self.index == 0
     }
+}
+
+const fn is_limited_to_one_link(address: &Ipv6Addr) -> bool {
+    // The low four bits of the first segment are the scope of a multicast address (RFC 4291).
+    const SCOPE_BITS: u16 = 0xf;
+    const LINK_LOCAL_SCOPE: u16 = 2;
+    address.is_unicast_link_local()
+        || address.is_multicast() && address.segments()[0] & SCOPE_BITS <= LINK_LOCAL_SCOPE
 }
 
 /// Lists every address of every interface.
@@ -74,6 +81,7 @@ pub fn interfaces() -> io::Result<Vec<Interface>> {
         return Err(io::Error::last_os_error());
     }
     let list = List(head);
+
     let mut found = Vec::new();
     let mut next = list.0;
     while !next.is_null() {
@@ -103,7 +111,7 @@ impl Drop for List {
     }
 }
 
-/// An entry with an IPv4 or IPv6 address. Other families are not used.
+/// Converts an entry of the list. Returns `None` unless it has an IPv4 or IPv6 address.
 fn read_entry(entry: &libc::ifaddrs) -> Option<Interface> {
     let address = read_address(entry.ifa_addr)?;
     // SAFETY: the kernel's list names every entry with a string that ends in zero.
@@ -159,6 +167,6 @@ mod tests {
 
     #[test]
     fn a_foreign_address_is_on_no_interface() {
-        assert_eq!(interface_of(Ipv4Addr::new(192, 0, 2, 77).into()).unwrap(), None);
+        assert_eq!(interface_of(Ipv4Addr::new(198, 51, 100, 77).into()).unwrap(), None);
     }
 }

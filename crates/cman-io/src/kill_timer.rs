@@ -37,7 +37,7 @@ impl KillTimer {
 
     /// Replaces the deadline. One in the past kills the process at once.
     pub fn set(&mut self, deadline: Instant) {
-        // Zero means never.
+        // A time of zero would clear the timer.
         self.expire_at(Duration::from_nanos(deadline.as_nanos().max(1)));
     }
 
@@ -74,28 +74,30 @@ mod tests {
     use rustix::process::{Signal, getpid, kill_process};
     use std::{env, os::unix::process::ExitStatusExt, process::Command, thread};
 
+    /// If this variable is set, the test program is the child that is to be killed.
     const VICTIM: &str = "KILL_TIMER_VICTIM";
-    const SOON: Duration = Duration::from_millis(200);
+    const DELAY: Duration = Duration::from_millis(200);
 
     #[test]
     fn it_kills_a_stopped_process() {
         if env::var_os(VICTIM).is_some() {
             let mut timer = KillTimer::new().unwrap();
-            timer.set(clock::now() + SOON);
+            timer.set(clock::now() + DELAY);
             kill_process(getpid(), Signal::STOP).unwrap();
             // The signal may stop this thread only after the call has returned.
-            return thread::sleep(100 * SOON);
+            return thread::sleep(100 * DELAY);
         }
+
         let before = clock::now();
         let mut victim = Command::new(env::current_exe().unwrap());
         let ended = victim.arg("it_kills_a_stopped_process").env(VICTIM, "").output().unwrap();
         assert_eq!(ended.status.signal(), Some(libc::SIGKILL));
-        assert!(clock::now().since(before) >= SOON);
+        assert!(clock::now().since(before) >= DELAY);
     }
 
     #[test]
     fn a_deadline_that_was_moved_cleared_or_dropped_kills_nothing() {
-        let deadline = clock::now() + 5 * SOON;
+        let deadline = clock::now() + 5 * DELAY;
         let [mut moved, mut cleared, dropped] = [(); 3].map(|()| {
             let mut timer = KillTimer::new().unwrap();
             timer.set(deadline);
@@ -104,7 +106,7 @@ mod tests {
         moved.set(deadline + Duration::from_secs(3600));
         cleared.clear();
         drop(dropped);
-        thread::sleep(6 * SOON);
+        thread::sleep(6 * DELAY);
         assert!(clock::now() > deadline);
     }
 }

@@ -1,7 +1,13 @@
-//! The end of the quorum lease, published in a page that every client can map.
+//! The page of shared memory in which the daemon tells its clients until when the node has quorum.
 //!
-//! A client of a stalled daemon must not report quorum. So it does not ask the
-//! daemon: it compares its own clock with the time in this page.
+//! Quorum is a *lease*: it ends at a deadline unless a majority renews it. If the daemon hangs, its
+//! clients must still notice that end. So they do not ask the daemon, but compare their own clock
+//! with the deadline in this page.
+//!
+//! The page also has two related values. The *tenure* identifies one uninterrupted stretch of
+//! quorum, so that the holder of a lock can detect a break that it has slept through. The
+//! *promises* are what this node has contributed to the leases of other nodes. A daemon that
+//! restarts has to wait until they have expired, and learns that time here.
 //!
 //! The file is one page. The layout of a version never changes; all numbers are in host order:
 //!
@@ -15,15 +21,16 @@
 //! | 32 | 36 | the machine's boot id, as text: a page from before a reboot is invalid |
 //! | 128 | 8 | the deadline in nanoseconds of boot time, 0 for none; written as one word |
 //! | 136 | 8 | until when promises of the node hold, in the same form; 0 if that is unknown |
-//! | 144 | 8 | when a running lease was published last, in the same form; it outlives the daemon |
+//! | 144 | 8 | when an unexpired lease was last published, in the same form; it outlives the daemon |
 //! | 152 | 8 | the tenure: another number after each break of quorum (LK-03); 0 for none |
 //!
 //! The next daemon uses the same file and it is never removed, so a client's mapping stays valid
 //! after a restart. While no daemon runs, the page shows an expired lease.
 //!
-//! Processes of one boot may see different boot ids, or none: a container manager mounts its own
-//! over that of the kernel, and a new `/proc` lacks that mount. So the daemon also keeps a write
-//! lock on the file. No lock survives a reboot, so a locked page is valid with any boot id.
+//! The boot id alone cannot always show that a page is current. A container manager mounts its own
+//! id over that of the kernel, and a process with a new `/proc` does not see that mount. So the
+//! daemon also keeps a write lock on the file. No lock survives a reboot, so a locked page is valid
+//! with any boot id.
 
 use crate::{clock, mapping::Mapping, regular_file};
 use cman_types::{Instant, NodeId};
@@ -48,7 +55,7 @@ const PAGE_BYTES: usize = 4096;
 const BOOT_ID_AT: usize = 32;
 const BOOT_ID_BYTES: usize = 36;
 const HEADER_BYTES: usize = BOOT_ID_AT + BOOT_ID_BYTES;
-/// In another cache line than the header.
+/// The words that change begin here, in another cache line than the header.
 const DEADLINE_AT: usize = 128;
 const PROMISED_AT: usize = 136;
 const LEASED_AT: usize = 144;
@@ -110,17 +117,20 @@ impl LeaseWriter {
             .custom_flags(libc::O_NOFOLLOW)
             .open(path)?;
         let promised_before = promised_before(&file)?;
-        // Cleared before the header is written, so that no reader combines a new header with an old
-        // lease.
+
+        // The deadline is cleared before the header is written, so that no reader combines a new
+        // header with an old lease.
         file.write_all_at(&0_u64.to_ne_bytes(), offset(DEADLINE_AT))?;
         if promised_before.is_none() {
-            // It may be a time of another boot.
+            // The old page may come from another boot, whose times mean nothing now.
             file.write_all_at(&0_u64.to_ne_bytes(), offset(LEASED_AT))?;
         }
         file.write_all_at(&header(node)?, 0)?;
         file.set_len(offset(PAGE_BYTES))?;
+
         let page = Page::new(&file, ProtFlags::READ | ProtFlags::WRITE)?;
-        let _boot_id_remains = write_lock(&file, libc::F_OFD_SETLK);
+        // If the lock cannot be taken, readers still have the boot id.
+        let _is_optional = write_lock(&file, libc::F_OFD_SETLK);
         Ok(Self { page, promised_before, _locked: file })
     }
 
@@ -142,7 +152,7 @@ impl LeaseWriter {
         self.page.word(TENURE_AT).store(tenure.unwrap_or(0), Ordering::Release);
     }
 
-    /// The published value.
+    /// The deadline that was published last.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         deadline_in(&self.page)
@@ -150,7 +160,8 @@ impl LeaseWriter {
 
     /// Publishes the time until which this node has quorum; `None` if it has none.
     pub fn publish(&self, deadline: Option<Instant>) {
-        let (now, nanos) = (clock::now().as_nanos(), deadline.map_or(0, Instant::as_nanos));
+        let now = clock::now().as_nanos();
+        let nanos = deadline.map_or(0, Instant::as_nanos);
         if now < nanos {
             self.page.word(LEASED_AT).store(now, Ordering::Release);
         }
@@ -164,17 +175,17 @@ impl Drop for LeaseWriter {
     }
 }
 
-/// The lease of a running daemon, which another process of it ends when the daemon cannot.
+/// Lets the companion process of a daemon end the lease after the daemon has crashed.
 #[derive(Debug)]
 pub struct LeaseEnder {
     page: Page,
     file: File,
-    /// Identifies the daemon.
+    /// The header as it was while that daemon ran. The next daemon writes a different one.
     head: [u8; HEADER_BYTES],
 }
 
 impl LeaseEnder {
-    /// For the daemon that runs in `run_dir`.
+    /// Opens the page of the daemon that runs in `run_dir` now.
     ///
     /// # Errors
     /// Fails when the file cannot be read or mapped.
@@ -186,14 +197,16 @@ impl LeaseEnder {
         Ok(Self { page, file, head })
     }
 
-    /// Ends the lease after the daemon has ended. That of the next daemon stays.
+    /// Ends the lease after the daemon has ended. If a new daemon has started in the meantime, its
+    /// lease is left alone.
     ///
     /// # Errors
     /// Fails when the file cannot be read. The lease may go on then.
     pub fn end(&self) -> io::Result<()> {
         let word = self.page.word(DEADLINE_AT);
-        // The next daemon clears the deadline, and then writes the header. So a deadline that was
-        // read before the old header is that of the old daemon. It never returns.
+        // A new daemon writes its header before it publishes a deadline. So if the header is still
+        // the old one after the deadline was read, that deadline is the old daemon's. A new daemon
+        // never publishes the same value, so the exchange below cannot clear its lease.
         let deadline = word.load(Ordering::Acquire);
         let mut head = [0; HEADER_BYTES];
         self.file.read_exact_at(&mut head, 0)?;
@@ -235,22 +248,27 @@ impl LeaseReader {
         deadline_in(&self.0)
     }
 
-    /// The same, if the node has had quorum without a break since it granted a lock with this
-    /// tenure.
+    /// Like [`Self::deadline`], but `None` if the node has lost quorum at any time since it granted
+    /// a lock in this tenure.
     #[must_use]
     pub fn deadline_of(&self, tenure: u64) -> Option<Instant> {
-        // The daemon writes them in the other order, so the deadline is not of a later tenure.
-        self.deadline().filter(|_| self.0.word(TENURE_AT).load(Ordering::Relaxed) == tenure)
+        // The daemon writes the tenure before the deadline, and they are read in the opposite
+        // order. So the deadline cannot belong to a later tenure than the one that is compared.
+        let deadline = self.deadline()?;
+        let current_tenure = self.0.word(TENURE_AT).load(Ordering::Relaxed);
+        (current_tenure == tenure).then_some(deadline)
     }
 
-    /// Since when the node has had quorum without a break, which is its tenure; `None` without.
+    /// Since when the node has had quorum without a break, or `None` if it has no quorum. This time
+    /// is also the number of the tenure.
     #[must_use]
     pub fn quorate_since(&self) -> Option<Instant> {
         let since = || Instant::from_nanos(self.0.word(TENURE_AT).load(Ordering::Relaxed));
         self.is_quorate().then(since)
     }
 
-    /// A moment within the last lease, however short that was; [`Instant::ZERO`] without one.
+    /// A moment within the latest lease, so that a client that polls cannot miss a short one. It is
+    /// [`Instant::ZERO`] if there has been none.
     #[must_use]
     pub fn leased_at(&self) -> Instant {
         Instant::from_nanos(self.0.word(LEASED_AT).load(Ordering::Relaxed))
@@ -265,7 +283,8 @@ impl LeaseReader {
     }
 }
 
-/// Whether a daemon has the page. A client cannot pretend that, because it may not write the file.
+/// Whether a daemon holds the write lock of the page. A client cannot fake that lock, because it
+/// may not open the file for writing.
 fn has_writer(file: &File) -> bool {
     write_lock(file, libc::F_OFD_GETLK).is_ok_and(|found| found == libc::F_WRLCK)
 }
@@ -281,7 +300,7 @@ fn write_lock(file: &File, operation: libc::c_int) -> io::Result<libc::c_int> {
     if result == 0 { Ok(lock.l_type.into()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// The promises in the page of a former daemon, if it ran in this boot.
+/// Reads until when the promises of the previous daemon hold, if it ran in this boot.
 fn promised_before(file: &File) -> io::Result<Option<Instant>> {
     let mut head = [0; HEADER_BYTES];
     let mut word = [0; 8];
@@ -289,8 +308,8 @@ fn promised_before(file: &File) -> io::Result<Option<Instant>> {
         && file.read_exact_at(&mut word, offset(PROMISED_AT)).is_ok();
     let is_known =
         is_readable && is_ours(&head) && head.get(BOOT_ID_AT..) == Some(boot_id()?.as_slice());
-    let nanos = Some(u64::from_ne_bytes(word)).filter(|nanos| is_known && *nanos != 0);
-    Ok(nanos.map(Instant::from_nanos))
+    let nanos = u64::from_ne_bytes(word);
+    Ok((is_known && nanos != 0).then_some(Instant::from_nanos(nanos)))
 }
 
 fn header(node: NodeId) -> io::Result<Vec<u8>> {
@@ -320,7 +339,8 @@ fn offset(at: usize) -> u64 {
     u64::try_from(at).unwrap_or(u64::MAX)
 }
 
-/// Processes that may shorten the file are trusted: the run directory belongs to the daemon's user.
+/// Shortening a mapped file would crash its readers. Only the daemon's user can do that, because
+/// the run directory belongs to that user.
 type Page = Mapping<PAGE_BYTES>;
 
 fn deadline_in(page: &Page) -> Option<Instant> {
@@ -345,6 +365,7 @@ mod tests {
         let writer = LeaseWriter::create(dir.path(), node()).unwrap();
         let reader = LeaseReader::open(dir.path()).unwrap();
         assert!(!reader.is_quorate());
+
         let soon = clock::now() + Duration::from_millis(30);
         writer.publish(Some(soon));
         assert_eq!(reader.deadline(), Some(soon));
@@ -355,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mapping_stays_good_over_a_restart_and_is_cleared_by_it() {
+    fn a_mapping_survives_a_restart_of_the_daemon_which_clears_the_lease() {
         let dir = tempfile::tempdir().unwrap();
         let far = Some(clock::now() + Duration::from_secs(60));
         let first = LeaseWriter::create(dir.path(), node()).unwrap();
@@ -363,6 +384,7 @@ mod tests {
         first.publish(far);
         mem::forget(first); // As kill -9 does: nothing is cleared.
         assert!(reader.is_quorate());
+
         let second = LeaseWriter::create(dir.path(), node()).unwrap();
         assert!(!reader.is_quorate());
         second.publish(far);
@@ -373,7 +395,7 @@ mod tests {
 
     ///
     #[test]
-    fn only_the_lease_of_the_daemon_that_ended_is_ended() {
+    fn the_ender_clears_the_lease_of_a_crashed_daemon_but_not_that_of_its_successor() {
         let dir = tempfile::tempdir().unwrap();
         let far = Some(clock::now() + Duration::from_secs(60));
         let first = LeaseWriter::create(dir.path(), node()).unwrap();
@@ -382,6 +404,7 @@ mod tests {
         mem::forget(first);
         ender.end().unwrap();
         assert_eq!(LeaseReader::open(dir.path()).unwrap().deadline(), None);
+
         let second = LeaseWriter::create(dir.path(), node()).unwrap();
         second.publish(far);
         ender.end().unwrap();
@@ -396,8 +419,11 @@ mod tests {
         assert_eq!(first.promised_before(), None);
         first.publish_promise(Instant::from_nanos(77));
         mem::forget(first);
+
         let second = LeaseWriter::create(dir.path(), node()).unwrap();
         assert_eq!(second.promised_before(), Some(Instant::from_nanos(77)));
+
+        // Another boot id simulates a reboot.
         let file = OpenOptions::new().write(true).open(dir.path().join(LEASE_FILE)).unwrap();
         file.write_all_at(b"00000000", offset(BOOT_ID_AT)).unwrap();
         let after_boot = LeaseWriter::create(dir.path(), node()).unwrap();

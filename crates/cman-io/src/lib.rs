@@ -5,9 +5,9 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`udp`] | the UDP sockets of a node: two lanes, unicast and multicast |
+//! | [`udp`] | the UDP sockets of a node, for unicast and multicast |
 //! | [`interface`] | network interfaces and their addresses |
-//! | [`ethernet`] | sends frames that no other socket can, such as ARP |
+//! | [`ethernet`] | sends raw Ethernet frames, for ARP |
 //! | `netlink` | requests to the kernel about addresses, routes and sockets |
 //! | [`resolve`] | resolves node names to addresses |
 //! | [`clock`] | the boot-time clock as [`cman_types::Instant`], and the wall clock |
@@ -18,6 +18,7 @@
 //! | [`sched`] | locked memory and real-time priority |
 //! | [`lease_page`] | the quorum lease that clients read without asking the daemon |
 //! | [`state_file`] | the state that survives a restart |
+//! | [`memory_file`] | what a member remembers about fencing |
 //! | [`disk_thread`] | writes the state file in the background |
 //! | `direct_disk` | reads and writes a block device past the page cache |
 //! | [`lock_file`] | lock files: one daemon for each directory |
@@ -34,6 +35,7 @@
 //! | [`process_tree`] | ends all descendants of a process with it |
 //! | [`control_group`] | lists and kills the processes of a control group |
 //! | [`mount_namespace`] | unmounts a directory in the namespace of another process |
+//! | [`freeze`] | detects and thaws a frozen file system |
 //! | [`watchdog`] | the device that resets the machine |
 //! | [`replacement`] | the files that show whether another node has taken work over |
 //! | [`accounts`] | the ids of users and groups |

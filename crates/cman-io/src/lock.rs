@@ -26,7 +26,8 @@ thread_local! {
 pub struct Lock<T> {
     /// The word of `FUTEX_LOCK_PI`: the id of the holder, or 0.
     holder: AtomicU32,
-    /// Threads wait for this one only if the kernel has no priority inheritance.
+    /// This mutex makes the access to the value safe. It is uncontended, unless the kernel refuses
+    /// priority inheritance.
     value: Mutex<T>,
 }
 
@@ -34,10 +35,11 @@ pub struct Lock<T> {
 #[derive(Debug)]
 pub struct Guard<'a, T> {
     value: MutexGuard<'a, T>,
-    /// It is dropped after the value.
+    /// Fields are dropped in order, so the futex is released after the inner mutex.
     _held: Option<Held<'a>>,
 }
 
+/// The ownership of the futex. Dropping it releases the futex.
 #[derive(Debug)]
 struct Held<'a>(&'a AtomicU32);
 
@@ -82,7 +84,7 @@ impl<'a> Held<'a> {
         Some(Self(holder))
     }
 
-    /// `None` if the kernel refuses.
+    /// Waits for the futex in the kernel. Returns `None` if the kernel does not support that.
     fn wait(holder: &'a AtomicU32) -> Option<Self> {
         loop {
             match futex::lock_pi(holder, futex::Flags::PRIVATE, None) {
@@ -97,9 +99,10 @@ impl<'a> Held<'a> {
 impl Drop for Held<'_> {
     fn drop(&mut self) {
         let me = THREAD_ID.with(|id| *id);
-        // The kernel has changed the word if a thread waits.
+        // If another thread waits, the kernel has set a flag in the word. The exchange then fails,
+        // and the kernel has to pass the futex on.
         if self.0.compare_exchange(me, 0, Ordering::Release, Ordering::Relaxed).is_err() {
-            let _only_for_others = futex::unlock_pi(self.0, futex::Flags::PRIVATE);
+            let _cannot_fail_for_the_holder = futex::unlock_pi(self.0, futex::Flags::PRIVATE);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Lock files: one daemon for each directory.
+//! Lock files, which keep two daemons from using the same directory.
 //!
 //! Whoever can open a file can lock it, so only its owner has access to a lock file. Releases up to
 //! 0.6.0 let everybody read theirs. Changing the mode of such a file would not help against a user
@@ -22,11 +22,11 @@ use std::{
 pub struct LockFile {
     path: PathBuf,
     /// Whether this lock created the file.
-    made: bool,
+    created: bool,
     file: File,
 }
 
-/// The number of attempts when the previous owner removes the file at the same time.
+/// An attempt is repeated if another process removes or replaces the file at the same moment.
 const ATTEMPTS_MAX: u32 = 100;
 const MODE: u32 = 0o600;
 /// The permissions that let other users read a file, and those that let them enter a directory.
@@ -65,12 +65,13 @@ impl LockFile {
     pub fn acquire(path: &Path) -> Result<Self, LockError> {
         let io = |source| LockError::Io { path: path.to_owned(), source };
         for _ in 0..ATTEMPTS_MAX {
-            let Some((mut file, made)) = open(path).map_err(io)? else { continue };
+            let Some((mut file, created)) = open(path).map_err(io)? else { continue };
             let is_locked = match flock(&file, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) => true,
                 Err(Errno::WOULDBLOCK) => false,
                 Err(error) => return Err(io(error.into())),
             };
+            // If another user has locked a readable old file, that does not count.
             if !is_locked && !is_held_by_stranger(&mut file, path) {
                 return Err(LockError::Held { path: path.to_owned(), pid: read_pid(&mut file) });
             }
@@ -78,7 +79,7 @@ impl LockFile {
                 continue;
             }
 
-            if !made && is_open_to_others(&file, path) {
+            if !created && is_open_to_others(&file, path) {
                 match Self::replace(&file, path) {
                     Ok(Some(lock)) => return Ok(lock),
                     Ok(None) => continue,
@@ -89,7 +90,8 @@ impl LockFile {
             } else if !is_locked {
                 continue;
             }
-            let mut lock = Self { path: path.to_owned(), made, file };
+
+            let mut lock = Self { path: path.to_owned(), created, file };
             return match lock.write_pid() {
                 Ok(()) => Ok(lock),
                 Err(error) => {
@@ -112,7 +114,7 @@ impl LockFile {
             return new.discard().map(|()| None).map_err(io);
         }
         std::fs::rename(&new.path, path).map_err(io)?;
-        Ok(Some(Self { path: path.to_owned(), made: false, file: new.file }))
+        Ok(Some(Self { path: path.to_owned(), created: false, file: new.file }))
     }
 
     fn write_pid(&mut self) -> io::Result<()> {
@@ -126,7 +128,7 @@ impl LockFile {
     /// # Errors
     /// The file cannot be removed. The lock is released all the same.
     pub fn discard(self) -> io::Result<()> {
-        if self.made {
+        if self.created {
             // Removed while the lock is held, so that a process that has opened the file meanwhile
             // notices it.
             if_exists(std::fs::remove_file(&self.path))?;
@@ -147,6 +149,7 @@ pub fn is_abandoned(path: &Path) -> bool {
         && is_at(&file, path).unwrap_or(false)
 }
 
+/// Whether other users can reach the file and read it, and so could lock it.
 fn is_open_to_others(file: &File, path: &Path) -> bool {
     let directory = path.with_file_name(".").metadata();
     file.metadata().is_ok_and(|file| file.mode() & OTHERS_READ != 0)
@@ -165,10 +168,10 @@ fn is_held_by_stranger(file: &mut File, path: &Path) -> bool {
 
 /// Opens the file and returns whether it was created; `None` if it was removed at the same time.
 fn open(path: &Path) -> io::Result<Option<(File, bool)>> {
-    let options = |make: bool| {
+    let options = |create: bool| {
         let mut options = OpenOptions::new();
         let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK | libc::O_NOCTTY;
-        options.read(true).write(true).create_new(make).mode(MODE).custom_flags(flags);
+        options.read(true).write(true).create_new(create).mode(MODE).custom_flags(flags);
         options
     };
     match options(true).open(path) {
@@ -269,12 +272,13 @@ mod tests {
     }
 
     #[test]
-    fn two_never_hold_one_name_though_it_comes_and_goes() {
+    fn the_lock_stays_exclusive_while_its_file_is_created_and_removed() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lock");
         let inside = std::sync::atomic::AtomicU32::new(0);
         let held = std::sync::atomic::AtomicU32::new(0);
-        // By count, not by time: a loaded machine may give these threads no processor for long.
+        // The test ends after a number of acquisitions and not after a time, because a loaded
+        // machine may not run these threads for a long time.
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| {

@@ -1,7 +1,10 @@
-//! What a member remembers about fencing (FR-16): one file, replaced atomically.
+//! The file in which a member remembers which machines may be writing to shared storage, and so
+//! have to be fenced (FR-16). It is replaced atomically, and this module does not interpret its
+//! content.
 //!
-//! It has the line `cman-memory-1`, the hash of the cluster's name (8), the content, and the CRC-32
-//! of all that (4). It is apart from the state file, so that earlier releases can read that one.
+//! The file consists of the line `cman-memory-1`, the hash of the cluster's name (8 bytes), the
+//! content, and the CRC-32 of all that (4 bytes). It is separate from the state file, so that
+//! earlier releases can still read the state file.
 
 use crate::{regular_file, replace_file};
 use std::{
@@ -14,10 +17,10 @@ use std::{
 pub const MEMORY_FILE: &str = "fencing";
 
 const HEAD: &[u8] = b"cman-memory-1\n";
-/// The content has to fit into a message.
+/// Longer than any valid file, because the content also has to fit into a cluster message.
 const FILE_BYTES_MAX: u64 = 1 << 23;
 
-/// Reads the content. It is empty without a file, or with that of another cluster.
+/// Reads the content. It is empty if there is no file, or if the file belongs to another cluster.
 ///
 /// # Errors
 /// The file cannot be read, is damaged, or has another format.
@@ -42,7 +45,8 @@ pub fn store(dir: &Path, cluster: u64, content: &[u8]) -> io::Result<()> {
     replace_file::write(&dir.join(MEMORY_FILE), &bytes, 0o600)
 }
 
-/// Makes sure that no start finds a file, and waits for the disk. That works on a full disk.
+/// Removes the file durably, so that the next start cannot find outdated content. Unlike [`store`],
+/// this also works on a full disk.
 ///
 /// # Errors
 /// The file system refuses.
@@ -58,10 +62,13 @@ mod tests {
     #[test]
     fn only_an_intact_file_of_the_cluster_is_read() {
         let dir = tempfile::tempdir().unwrap();
-        let (dir, path) = (dir.path(), dir.path().join(MEMORY_FILE));
+        let dir = dir.path();
+        let path = dir.join(MEMORY_FILE);
         store(dir, 5, b"content").unwrap();
         assert_eq!(load(dir, 5).unwrap(), b"content");
         assert_eq!(load(dir, 6).unwrap(), b"");
+
+        // The format is that of release 0.4.0, and a change of any byte is detected.
         let good = fs::read(&path).unwrap();
         assert_eq!(good, fs::read("../../testing/releases/0.4.0/fencing").unwrap());
         for at in 0..good.len() {
@@ -70,6 +77,7 @@ mod tests {
             fs::write(&path, bytes).unwrap();
             load(dir, 5).unwrap_err();
         }
+
         forget(dir).unwrap();
         assert_eq!(load(dir, 5).unwrap(), b"");
     }

@@ -1,4 +1,7 @@
-//! Keeps all descendants of a process within reach, and ends them with it.
+//! Finds the descendants of a process, and makes sure that they end when it does.
+//!
+//! The reliable method is a PID namespace: when its first process ends, the kernel kills all
+//! others. Without the permission for that, the descendants are found through `/proc`.
 
 use crate::{signal_queue, signals};
 use rustix::process::{Pid, Signal, getpid, kill_process, set_parent_process_death_signal, setsid};
@@ -40,13 +43,15 @@ fn checked(result: libc::c_int) -> io::Result<()> {
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Undoes an inherited order to discard the exit status of children.
+/// Resets `SIGCHLD` to its default. If the parent left it ignored, the kernel would discard the
+/// exit statuses of this process's children.
 pub fn keep_exit_statuses() {
     // SAFETY: needed because no safe wrapper exists. No handler is installed.
     unsafe { libc::signal(libc::SIGCHLD, libc::SIG_DFL) };
 }
 
-/// Lets a command start without blocked signals, ignore Ctrl-Z, and die with this thread.
+/// Prepares a command so that it starts without blocked signals, ignores Ctrl-Z, and is killed when
+/// this thread ends.
 pub fn supervise(command: &mut Command) -> &mut Command {
     let prepare = || {
         // SAFETY: needed because no safe wrapper exists. No handler is installed.
@@ -58,8 +63,8 @@ pub fn supervise(command: &mut Command) -> &mut Command {
     unsafe { command.pre_exec(prepare) }
 }
 
-/// Lets a command outlive this thread: it has a session of its own, ignores requests to end, and
-/// continues at the end of this thread if it was stopped.
+/// Prepares a command so that it outlives this thread. It gets a session of its own, and ignores
+/// requests to end. It receives `SIGCONT` when this thread ends, in case it has been stopped.
 pub fn detach(command: &mut Command) -> &mut Command {
     let prepare = || {
         setsid()?;
@@ -70,8 +75,8 @@ pub fn detach(command: &mut Command) -> &mut Command {
     unsafe { command.pre_exec(prepare) }
 }
 
-/// Sends a signal to all descendants; in process 1, to all other processes of its namespace. In any
-/// other process this misses those that begin meanwhile.
+/// Sends a signal to all descendants. In process 1 of a namespace, one system call reaches all
+/// other processes. Elsewhere they are listed first, which misses those that start in the meantime.
 pub fn signal_descendants(signal: Signal) {
     if getpid().is_init() {
         // SAFETY: needed because no safe wrapper takes -1. It only fails if no process is left.
@@ -105,19 +110,20 @@ pub fn name_of(process: Pid) -> Option<String> {
     (!state.starts_with('Z')).then(|| name.to_owned())
 }
 
-/// Checks that [`signal_descendants`] can find them.
+/// Checks that [`signal_descendants`] can find the descendants.
 ///
 /// # Errors
 /// This is not process 1, and the kernel does not list children.
 pub fn require_descendants_visible() -> io::Result<()> {
     let is_visible = getpid().is_init() || fs::exists("/proc/thread-self/children")?;
-    is_visible.then_some(()).ok_or_else(|| io::Error::other("the kernel lacks PROC_CHILDREN"))
+    if is_visible { Ok(()) } else { Err(io::Error::other("the kernel lacks PROC_CHILDREN")) }
 }
 
 fn children_of(parent: Pid) -> Vec<Pid> {
     let threads = fs::read_dir(format!("/proc/{}/task", parent.as_raw_pid()));
     let threads = threads.into_iter().flatten().flatten();
-    let lists = threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok());
+    let lists =
+        threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
     let numbers = lists.collect::<Vec<_>>().join(" ");
     numbers.split_whitespace().filter_map(|number| Pid::from_raw(number.parse().ok()?)).collect()
 }

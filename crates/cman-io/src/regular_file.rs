@@ -16,7 +16,8 @@ use std::{
 /// Returns the error of the system, or [`io::ErrorKind::InvalidInput`] with a sentence if the path
 /// is not a regular file.
 pub fn open(path: &Path) -> io::Result<File> {
-    // Does not wait for a writer, and does not make a terminal the controlling one.
+    // With these flags, opening a pipe does not wait, and a terminal does not become the
+    // controlling terminal.
     let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
     let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
     check(&file)?;
@@ -113,14 +114,16 @@ mod tests {
     #[test]
     fn files_and_links_to_them_are_read_up_to_the_limit() {
         let dir = tempfile::tempdir().unwrap();
-        let (file, link) = (dir.path().join("file"), dir.path().join("link"));
+        let file = dir.path().join("file");
+        let link = dir.path().join("link");
         write(&file, b"a longer text").unwrap();
         write(&file, b"text").unwrap();
         symlink(&file, &link).unwrap();
         assert_eq!(read(&link, 100).unwrap(), b"text");
         assert_eq!(read(&file, 2).unwrap(), b"te");
         assert_eq!(open(&dir.path().join("gone")).unwrap_err().kind(), io::ErrorKind::NotFound);
-        // A link in a run directory must not be followed.
+
+        // Unlike reading, writing does not follow a link.
         assert!(write(&link, b"x").is_err());
         assert_eq!(fs::read(&file).unwrap(), b"text");
     }

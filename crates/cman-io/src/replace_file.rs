@@ -29,9 +29,9 @@ pub fn replace(path: &Path, old: Option<&[u8]>, new: &[u8]) -> io::Result<()> {
     replace_config(path, old, new, false)
 }
 
-/// The same for a file that may receive passwords. If it `has_secrets`, only its owner and its
-/// group keep their permissions. The group root loses them too: every file of root has that group
-/// by default, so nobody has chosen to show the passwords to its members.
+/// Like [`replace`], for a file that may receive passwords. If it `has_secrets`, only its owner and
+/// its group keep their permissions. The group root loses them too: every file of root has that
+/// group by default, so nobody has chosen to show the passwords to its members.
 ///
 /// # Errors
 /// As for [`replace`].
@@ -56,9 +56,11 @@ pub fn replace_config(
     if (ours.uid(), ours.gid()) != (found.uid(), found.gid()) {
         fchown(&temporary.file, Some(found.uid()), Some(found.gid()))?;
     }
+
     let strangers = if found.gid() == ROOT_GROUP { GROUP | OTHERS } else { OTHERS };
     let withdrawn = if has_secrets { strangers } else { 0 };
     temporary.complete(found.mode() & 0o7777 & !withdrawn)?;
+
     if let Some(old) = old
         && fs::read(path)? != old
     {
@@ -82,8 +84,8 @@ pub fn create(path: &Path, content: &[u8]) -> io::Result<()> {
     sync_directory(path)
 }
 
-/// Keeps the present content of a file under its name with the ending `.old`, which it returns. An
-/// earlier one is replaced.
+/// Saves the present content of a file under its name with the ending `.old`, and returns that
+/// path. An earlier copy is replaced.
 ///
 /// # Errors
 /// The system refuses.
@@ -109,7 +111,7 @@ fn keep_with_ending(path: &Path, ending: &str) -> io::Result<PathBuf> {
     // The path may be a symbolic link.
     let found = Pinned::open(path)?;
     match fs::hard_link(Pinned::in_parent(found.real_path())?.path(), target.path()) {
-        // The file is a mount.
+        // The file is bind-mounted, so it has to be copied.
         Err(error) if error.kind() == ErrorKind::CrossesDevices => {
             let mode = fs::metadata(found.path())?.mode();
             write(Path::new(&kept), &fs::read(found.path())?, mode)?;
@@ -131,7 +133,8 @@ pub fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     temporary.replace(path, content)
 }
 
-/// A file beside another one. It is removed in the end, unless it was renamed.
+/// The new content, in a file beside its target. Dropping this removes the file, unless it has been
+/// renamed.
 struct Temporary {
     path: PathBuf,
     file: File,
@@ -158,8 +161,8 @@ impl Temporary {
         self.file.sync_all()
     }
 
-    /// Moves it to this path. A file there that is a mount, as containers have them, cannot be
-    /// replaced, only written.
+    /// Renames the file to `path`. Containers often have a single file bind-mounted there. Such a
+    /// file cannot be replaced, so it is overwritten in place, which is not atomic.
     fn replace(&self, path: &Path, content: &[u8]) -> io::Result<()> {
         match fs::rename(&self.path, path) {
             Err(error) if error.kind() == ErrorKind::ResourceBusy => {
@@ -183,7 +186,8 @@ impl Drop for Temporary {
     }
 }
 
-/// Removes temporary files beside this one whose processes were interrupted: they may hold a key.
+/// Removes the temporary files for this target that interrupted processes have left behind, because
+/// they may contain a key.
 fn remove_abandoned(beside: &Path) {
     for entry in fs::read_dir(directory_of(beside)).into_iter().flatten().flatten() {
         let name = entry.file_name();
@@ -192,7 +196,7 @@ fn remove_abandoned(beside: &Path) {
             name.strip_prefix(&start)?.strip_suffix(".new")?.parse().ok()
         });
         let has_ended = |pid| {
-            // A crash may have left one of a process with the number of this one.
+            // A file with our own process id was left by an earlier process with the same id.
             pid == std::process::id().cast_signed()
                 || Pid::from_raw(pid)
                     .is_some_and(|pid| test_kill_process(pid) == Err(rustix::io::Errno::SRCH))
@@ -203,7 +207,7 @@ fn remove_abandoned(beside: &Path) {
     }
 }
 
-/// A rename is durable only after this.
+/// Makes the creation or the renaming of a file durable.
 fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(directory_of(path))?.sync_all()
 }
@@ -228,7 +232,8 @@ mod tests {
     #[test]
     fn links_owners_and_permissions_stay() {
         let dir = tempfile::tempdir().unwrap();
-        let (file, link) = (dir.path().join("file"), dir.path().join("link"));
+        let file = dir.path().join("file");
+        let link = dir.path().join("link");
         fs::write(&file, "old").unwrap();
         fs::set_permissions(&file, Permissions::from_mode(0o604)).unwrap();
         symlink("file", &link).unwrap();
@@ -262,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_file_replaces_none() {
+    fn creating_a_file_never_replaces_one() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("file");
         replace(&file, None, b"first").unwrap();

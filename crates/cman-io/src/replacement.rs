@@ -1,5 +1,10 @@
-//! The files through which the daemon, the keeper and the guard find out together whether the
-//! cluster has replaced this machine (FR-22). They are in the run directory, so a reboot ends them.
+//! The files that show whether a service kept running here after another node took it over (FR-22).
+//!
+//! That can happen when a virtual machine is paused: the other nodes count it as fenced, and it
+//! then resumes. The daemon writes a *notice* when it learns that this node was counted as fenced.
+//! The keeper, which runs the services, writes a *record* of each run of a service. The keeper and
+//! the guard, which holds the watchdog, compare the two. All these files are in the run directory,
+//! so a reboot removes them.
 //!
 //! | file | written by | content |
 //! |---|---|---|
@@ -61,7 +66,8 @@ pub fn note_end_of_run(run_dir: &Path, service: &str, now: Instant) -> io::Resul
 /// The present and the last finished run of each service with fencing.
 #[must_use]
 pub fn service_runs(run_dir: &Path) -> Vec<ServiceRun> {
-    // The keeper copies a record before it removes it. Reading in this order finds at least one.
+    // When a service stops, the keeper copies its record and then removes the original. Reading the
+    // originals first therefore finds at least one of the two.
     let mut runs = runs_in(&run_dir.join(service_record::DIRECTORY));
     let finished = runs_in(&run_dir.join(ENDED_RECORDS_DIR));
     // A copy without its last line is still being written.

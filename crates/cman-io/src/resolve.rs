@@ -1,4 +1,4 @@
-//! Resolves node names to addresses.
+//! Resolves the names of nodes to addresses, and finds the interface that has this node's address.
 
 use crate::{
     interface::{Interface, interfaces},
@@ -17,11 +17,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The time limit for the own name: a booting machine may not have a name service or an address
-/// yet.
+/// How long to wait for this node's own name. A booting machine may not have a name service or an
+/// address yet.
 pub const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Names that are resolved at the same time.
+/// The largest number of names that are resolved at the same time.
 const RESOLVERS_MAX: usize = 32;
 /// The time limit for the names of all nodes together.
 pub const NAMES_TIMEOUT: Duration = Duration::from_secs(10);
@@ -104,7 +104,9 @@ pub fn own_interface(
             .and_then(|addresses| choose(name, &addresses, like, &interfaces()?));
         let error = match found {
             Ok(interface) => return Ok(interface),
-            Err(error @ ResolveError::Loopback { address, .. }) if !stands_in(name, address) => {
+            Err(error @ ResolveError::Loopback { address, .. })
+                if !is_temporary_loopback(name, address) =>
+            {
                 return Err(error);
             }
             Err(error) => error,
@@ -117,26 +119,27 @@ pub fn own_interface(
     }
 }
 
-/// The address that a name is. A link-local one may name the interface, as in `fe80::1%eth0`.
-fn written_address(name: &str) -> Option<IpAddr> {
+/// Parses a name that is itself an address. A link-local address may be followed by an interface,
+/// as in `fe80::1%eth0`. That part is ignored, because each node finds its own interface.
+fn literal_address(name: &str) -> Option<IpAddr> {
     name.split_once('%').map_or(name, |(address, _)| address).parse().ok()
 }
 
 /// Returns whether the loopback address may be temporary: nss-myhostname returns one as long as the
 /// machine has no other address.
-fn stands_in(name: &str, address: IpAddr) -> bool {
+fn is_temporary_loopback(name: &str, address: IpAddr) -> bool {
     let stopgaps = [IpAddr::from([127, 0, 0, 2]), Ipv6Addr::LOCALHOST.into()];
-    written_address(name).is_none() && stopgaps.contains(&address)
+    literal_address(name).is_none() && stopgaps.contains(&address)
 }
 
 /// Returns whether a link-local address may be temporary: a machine has only that until the network
 /// assigns another, and other nodes cannot use it.
-fn is_passing(name: &str, address: IpAddr) -> bool {
+fn is_temporary_link_local(name: &str, address: IpAddr) -> bool {
     let link_local = match address {
         IpAddr::V4(v4) => v4.is_link_local(),
         IpAddr::V6(v6) => v6.is_unicast_link_local(),
     };
-    link_local && written_address(name).is_none()
+    link_local && literal_address(name).is_none()
 }
 
 /// Returns all addresses of a name, each once, in the order of the name service. Gives up after
@@ -145,10 +148,11 @@ fn is_passing(name: &str, address: IpAddr) -> bool {
 /// # Errors
 /// [`ResolveError::Unknown`].
 pub fn addresses_of(name: &str, timeout: Duration) -> Result<Vec<IpAddr>, ResolveError> {
-    // Each node finds its own interface.
-    if let Some(address) = written_address(name) {
+    if let Some(address) = literal_address(name) {
         return Ok(vec![address]);
     }
+
+    // The C library's resolver has no timeout, so it runs in a thread of its own.
     let unknown = |what: String| ResolveError::Unknown { name: name.to_owned(), what };
     let (sender, answer) = sync_channel(1);
     let question = name.to_owned();
@@ -157,7 +161,8 @@ pub fn addresses_of(name: &str, timeout: Duration) -> Result<Vec<IpAddr>, Resolv
         // Fails when the timeout has passed and the receiver is gone.
         let _late = sender.send(found.map(Iterator::collect::<Vec<_>>));
     };
-    // The thread may still exist when the caller installs its signal handlers.
+    // The thread must not accept signals, because it may still exist when the caller installs its
+    // signal handlers.
     crate::signals::while_blocked(|| {
         thread::Builder::new().name("cman-resolve".into()).spawn(resolve)
     })
@@ -165,6 +170,7 @@ pub fn addresses_of(name: &str, timeout: Duration) -> Result<Vec<IpAddr>, Resolv
     let late = |_| unknown(format!("no answer within {} s", timeout.as_secs()));
     let found = answer.recv_timeout(timeout).map_err(late)?;
     let found = found.map_err(|error| unknown(reason(&error)))?;
+
     let mut addresses: Vec<IpAddr> = Vec::new();
     for address in found {
         if !addresses.contains(&address.ip()) {
@@ -181,7 +187,8 @@ pub fn addresses_of(name: &str, timeout: Duration) -> Result<Vec<IpAddr>, Resolv
 #[must_use]
 pub fn addresses_of_all(names: &[&str]) -> BTreeMap<String, Vec<IpAddr>> {
     let deadline = Instant::now() + NAMES_TIMEOUT;
-    let (next, resolved) = (AtomicUsize::new(0), Lock::from(BTreeMap::new()));
+    let next = AtomicUsize::new(0);
+    let resolved = Lock::from(BTreeMap::new());
     let resolve = || {
         while let Some(name) = names.get(next.fetch_add(1, Ordering::Relaxed))
             && let Some(left) = deadline.checked_duration_since(Instant::now())
@@ -191,6 +198,7 @@ pub fn addresses_of_all(names: &[&str]) -> BTreeMap<String, Vec<IpAddr>> {
             }
         }
     };
+
     thread::scope(|scope| {
         for _ in 1..names.len().min(RESOLVERS_MAX) {
             let _others_do_its_work = thread::Builder::new().spawn_scoped(scope, resolve);
@@ -206,6 +214,7 @@ fn reason(error: &io::Error) -> String {
     text.strip_prefix("failed to lookup address information: ").unwrap_or(&text).to_owned()
 }
 
+/// Chooses the interface for a name from the addresses to which it resolves: see [`own_interface`].
 fn choose(
     name: &str,
     addresses: &[IpAddr],
@@ -213,21 +222,31 @@ fn choose(
     interfaces: &[Interface],
 ) -> Result<Interface, ResolveError> {
     let mut usable: Vec<IpAddr> =
-        addresses.iter().copied().filter(|a| !is_refused_loopback(*a)).collect();
-    if let (true, Some(&address)) = (usable.is_empty(), addresses.first()) {
+        addresses.iter().copied().filter(|address| !is_refused_loopback(*address)).collect();
+    if usable.is_empty()
+        && let Some(&address) = addresses.first()
+    {
         return Err(ResolveError::Loopback { name: name.to_owned(), address });
     }
+
     let first = usable.first().copied();
-    usable.retain(|&address| !is_passing(name, address));
-    if let (true, Some(address)) = (usable.is_empty(), first) {
+    usable.retain(|&address| !is_temporary_link_local(name, address));
+    if usable.is_empty()
+        && let Some(address) = first
+    {
         return Err(ResolveError::LinkLocal { name: name.to_owned(), address });
     }
+
     if let Some(like) = like {
         usable.sort_by_key(|address| address.is_ipv4() != like.is_ipv4());
     }
+    let interface_with = |address: &IpAddr| {
+        let mut up = interfaces.iter().filter(|interface| interface.up);
+        up.find_map(|interface| interface.with(*address))
+    };
     usable
         .iter()
-        .find_map(|address| interfaces.iter().filter(|i| i.up).find_map(|i| i.with(*address)))
+        .find_map(interface_with)
         .ok_or_else(|| ResolveError::NotHere { name: name.to_owned(), addresses: usable })
 }
 
@@ -253,8 +272,8 @@ mod tests {
 
     #[test]
     fn the_first_address_that_an_interface_carries_is_taken() {
-        let here = [interface("10.0.0.1"), interface("fd00::1")];
-        let all = addresses(&["127.0.1.1", "10.0.0.9", "fd00::1", "10.0.0.1"]);
+        let here = [interface("10.0.0.1"), interface("2001:db8::1")];
+        let all = addresses(&["127.0.1.1", "10.0.0.9", "2001:db8::1", "10.0.0.1"]);
         let chosen = choose("n1", &all, None, &here).unwrap();
         assert_eq!(chosen.address, all[2]);
         let group = Some("239.192.0.1".parse().unwrap());
@@ -262,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_is_refused_with_the_way_out() {
+    fn a_loopback_address_is_refused_with_advice() {
         let all = addresses(&["127.0.1.1"]);
         let error = choose("n1", &all, None, &[interface("127.0.1.1")]).unwrap_err();
         assert!(error.to_string().contains("/etc/hosts"), "{error}");
@@ -281,15 +300,21 @@ mod tests {
         for written in ["fe80::1", "fe80::1%net0"] {
             assert_eq!(choose(written, &both[..1], None, &here).unwrap().address, both[0]);
         }
+
         let stopgap = "127.0.0.2".parse().unwrap();
-        assert!(stands_in("n1", stopgap) && !stands_in("127.0.0.2", stopgap));
-        assert!(!stands_in("n1", "127.0.1.1".parse().unwrap()), "somebody wrote that down");
+        assert!(
+            is_temporary_loopback("n1", stopgap) && !is_temporary_loopback("127.0.0.2", stopgap)
+        );
+        assert!(
+            !is_temporary_loopback("n1", "127.0.1.1".parse().unwrap()),
+            "that one comes from /etc/hosts"
+        );
     }
 
     #[test]
     fn an_address_of_another_machine_is_not_ours() {
-        let error = own_interface("192.0.2.9", None, Duration::ZERO, |_| ()).unwrap_err();
-        assert!(error.to_string().contains("192.0.2.9"), "{error}");
+        let error = own_interface("198.51.100.9", None, Duration::ZERO, |_| ()).unwrap_err();
+        assert!(error.to_string().contains("198.51.100.9"), "{error}");
         assert!(matches!(error, ResolveError::NotHere { .. }), "{error:?}");
     }
 

@@ -28,7 +28,7 @@ pub enum SchedError {
     /// mlockall(2) failed although the limits allow it.
     #[error("memory is not locked and may be swapped out: {0}")]
     Lock(#[source] io::Error),
-    /// The error of the system.
+    /// The administrator has turned real-time priority off.
     #[error("no real-time priority for the protocol thread: it was started with --no-realtime")]
     NotWanted,
     /// sched_setscheduler(2) failed.

@@ -5,7 +5,8 @@
 //! it waits, and the writer then wakes it by other means.
 //!
 //! The reader does not trust the writer: it checks the two positions, and copies the bytes before
-//! it looks at them. The memory is sealed, so nobody can take it away from the other.
+//! it looks at them. The size of the memory is sealed, so neither side can crash the other by
+//! shrinking it.
 
 use crate::mapping::Mapping;
 use rustix::{
@@ -19,10 +20,11 @@ use std::{
     sync::atomic::{Ordering, fence},
 };
 
-/// How many bytes can wait.
+/// The capacity of the queue.
 pub const QUEUE_BYTES: usize = 256 << 10;
 
-/// Positions in the memory. Each word is in a cache line of its own.
+// The layout of the memory: the numbers of bytes written and read so far, a flag that the reader
+// waits, and then the ring buffer. Each word is in a cache line of its own.
 const WRITTEN_AT: usize = 0;
 const READ_AT: usize = 128;
 const WAITS_AT: usize = 256;
@@ -74,11 +76,11 @@ impl QueueReader {
         if waiting <= QUEUE_BYTES { Ok(waiting) } else { Err(Corrupt) }
     }
 
-    /// Removes the next bytes, as many as there is room. At least as many must be
+    /// Fills `into` with the next bytes of the queue, and removes them. That many bytes must be
     /// [`available`](Self::available).
     ///
     /// # Panics
-    /// There is more room than the queue has bytes.
+    /// `into` is larger than the capacity of the queue.
     pub fn read(&mut self, into: &mut [u8]) {
         assert!(into.len() <= QUEUE_BYTES, "more than the queue can have");
         let (place, until_end) = place_of(&self.memory, self.read);
@@ -90,6 +92,7 @@ impl QueueReader {
         unsafe {
             ptr::copy_nonoverlapping(self.memory.byte(BYTES_AT), second.as_mut_ptr(), second.len());
         }
+
         self.read = self.read.wrapping_add(u64::try_from(into.len()).unwrap_or(u64::MAX));
         self.memory.word(READ_AT).store(self.read, Ordering::Release);
     }
@@ -120,8 +123,9 @@ impl QueueWriter {
         Ok(Self { memory: Mapping::new(file, ACCESS)?, written: 0 })
     }
 
-    /// Appends bytes. If there is not enough room, appends none of them, or the first ones if all
-    /// together would hardly ever fit. Returns how many.
+    /// Appends bytes, and returns how many. A message that does not fit is normally not written at
+    /// all. But one that is larger than half of the queue might never fit, so as much of it is
+    /// written as there is room for.
     pub fn write(&mut self, bytes: &[u8]) -> usize {
         let read = self.memory.word(READ_AT).load(Ordering::Acquire);
         let waiting = usize::try_from(self.written.wrapping_sub(read)).unwrap_or(usize::MAX);
@@ -129,6 +133,7 @@ impl QueueWriter {
         let fits = bytes.len() <= room;
         let taken = if fits || bytes.len() > QUEUE_BYTES / 2 { bytes.len().min(room) } else { 0 };
         let (bytes, _) = bytes.split_at(taken);
+
         let (place, until_end) = place_of(&self.memory, self.written);
         let (first, second) = bytes.split_at(until_end.min(taken));
         // SAFETY: `first` ends where the memory ends, and the reader does not read it yet.
@@ -137,6 +142,7 @@ impl QueueWriter {
         unsafe {
             ptr::copy_nonoverlapping(second.as_ptr(), self.memory.byte(BYTES_AT), second.len());
         }
+
         self.written = self.written.wrapping_add(u64::try_from(taken).unwrap_or(u64::MAX));
         self.memory.word(WRITTEN_AT).store(self.written, Ordering::Release);
         taken
@@ -177,7 +183,9 @@ mod tests {
     #[test]
     fn bytes_come_in_order_also_across_the_end_of_the_memory() {
         let (mut reader, mut writer) = queue();
-        let (mut sent, mut received) = (0_u32, 0_u32);
+        let mut sent = 0_u32;
+        let mut received = 0_u32;
+        // Each message has 12 bytes: its number, three times.
         for round in 0..2000 {
             for _ in 0..round % 600 {
                 if writer.write(&sent.to_ne_bytes().repeat(3)) > 0 {

@@ -1,4 +1,5 @@
-//! Signals of terminals and service managers.
+//! Blocks signals for a moment, or ignores those with which terminals and service managers end
+//! programs.
 
 use std::mem;
 

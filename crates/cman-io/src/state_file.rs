@@ -1,4 +1,8 @@
-//! The state that survives a restart: one small text file, replaced atomically.
+//! The state of the daemon that survives a restart: one small text file, replaced atomically.
+//!
+//! A node must never reuse the number of a membership list (its *epoch*), and must remember changes
+//! of the votes, such as nodes that were removed. Otherwise it could help a second partition to
+//! quorum after a restart.
 //!
 //! ```text
 //! # cman state, written by cmand
@@ -44,11 +48,11 @@ pub struct StoredState {
     pub cluster: u64,
     /// This node has used no epoch above this one.
     pub epoch_ceiling: Epoch,
-    /// The incarnation of the latest start.
+    /// The number of the daemon's latest start. It grows with every start.
     pub incarnation: Incarnation,
-    /// How votes were counted last.
+    /// The changes of the votes that this node knew of last.
     pub vote_state: VoteState,
-    /// What a daemon of the first release stored instead. It is only read.
+    /// What the first release stored in place of `vote_state`. It is read, but never written.
     pub first_release: FirstReleaseVotes,
     /// Whether the node has no vote, because it may have lost a newer vote state.
     pub abstains: bool,
@@ -114,6 +118,7 @@ pub fn load(dir: &Path) -> Result<Option<StoredState>, StateError> {
         }
         Err(source) => return Err(StateError::Io { action: "read", path, source }),
     }
+
     if let Some(version) = field(&text, "version").filter(|&version| version > VERSION) {
         return Err(StateError::Newer { path, version });
     }
@@ -160,6 +165,7 @@ impl StoredState {
         if expected != Ok(crc32fast::hash(body.as_bytes())) {
             return Err("the checksum does not match");
         }
+
         let (removed, abstains) = match field(body, "version") {
             Some(1) => (flag(body, "removed").ok_or("`removed` is neither yes nor no")?, false),
             Some(VERSION) => {
@@ -183,7 +189,8 @@ impl StoredState {
     }
 }
 
-/// Files of the first release have none.
+/// Parses the line `votes`. Files of the first release lack it, which means no changes of the
+/// votes.
 fn vote_state(body: &str) -> Result<VoteState, &'static str> {
     let line = body.lines().find_map(|line| line.strip_prefix("votes "));
     line.map_or(Ok(VoteState::default()), str::parse).map_err(|_| "`votes` cannot be read")
@@ -197,7 +204,7 @@ fn flag(body: &str, name: &str) -> Option<bool> {
     }
 }
 
-/// A valid node never reaches such an epoch.
+/// Parses an epoch, and refuses one that is higher than any node can reach.
 fn epoch(body: &str, name: &str) -> Option<Epoch> {
     field(body, name).map(Epoch).filter(|epoch| *epoch <= Epoch::MAX)
 }
@@ -234,8 +241,11 @@ mod tests {
     fn the_files_of_all_releases_are_read() {
         let parsed = |lines: &str| StoredState::parse(&with_checksum(lines)).unwrap();
         let first = "version 1\nepoch_ceiling 32\nincarnation 7\nremoved yes\nraised 9\n";
-        let (epoch_ceiling, incarnation) = (Epoch(32), Incarnation(7));
-        let plain = StoredState { epoch_ceiling, incarnation, ..StoredState::default() };
+        let plain = StoredState {
+            epoch_ceiling: Epoch(32),
+            incarnation: Incarnation(7),
+            ..StoredState::default()
+        };
         let first_release = FirstReleaseVotes { removed: true, raised: Epoch(9) };
         assert_eq!(parsed(first), StoredState { first_release, ..plain.clone() });
 

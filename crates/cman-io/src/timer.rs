@@ -1,4 +1,5 @@
-//! A deadline for a thread that waits in poll(2). Others can move it without waking that one.
+//! A deadline for a thread that waits in poll(2). Another thread can move the deadline without
+//! waking the waiting one.
 
 use cman_types::Instant;
 use rustix::time::{
@@ -24,7 +25,7 @@ impl Timer {
         Ok(Self { descriptor: Arc::new(descriptor), deadline: None })
     }
 
-    /// What to wait for.
+    /// The descriptor to poll.
     #[must_use]
     pub const fn descriptor(&self) -> &Arc<OwnedFd> {
         &self.descriptor
@@ -44,7 +45,7 @@ impl Timer {
         if std::mem::replace(&mut self.deadline, deadline) == deadline {
             return;
         }
-        // Zero means never.
+        // A time of zero clears the timer.
         let at = Duration::from_nanos(deadline.map_or(0, |deadline| deadline.as_nanos().max(1)));
         let time = Itimerspec {
             it_interval: Timespec::default(),
@@ -70,12 +71,16 @@ mod tests {
     fn a_later_deadline_is_set_only_when_the_earlier_one_has_passed() {
         let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
         let mut timer = Timer::new().unwrap();
+        // Each step is the present time and the wanted deadline, in seconds.
         let steps = [(1, Some(5)), (2, Some(9)), (2, None), (3, Some(4)), (4, Some(9)), (9, None)];
         let set = steps.map(|(now, wanted)| {
             timer.set_at_latest(at(now), wanted.map(at));
             timer.deadline
         });
-        assert_eq!(set, [Some(5), Some(5), Some(5), Some(4), Some(9), None].map(|it| it.map(at)));
+        assert_eq!(
+            set,
+            [Some(5), Some(5), Some(5), Some(4), Some(9), None].map(|seconds| seconds.map(at))
+        );
     }
 
     #[test]

@@ -124,19 +124,19 @@ pub struct UdpSockets {
     buffer: Box<[u8]>,
 }
 
-/// Sockets that were empty at the last look, so nobody need read them.
+/// Sockets that are known to be empty, so that reading them would waste a system call.
 #[derive(Clone, Debug, Default)]
 pub struct EmptySockets(Vec<RawFd>);
 
 impl EmptySockets {
-    /// Those that poll(2) did not report.
+    /// The sockets that poll(2) did not report as ready.
     #[must_use]
     pub fn of(polled: &[PollFd<'_>]) -> Self {
         let empty = polled.iter().filter(|fd| fd.revents().is_empty());
         Self(empty.map(|fd| fd.as_fd().as_raw_fd()).collect())
     }
 
-    /// Whether nothing was there.
+    /// Whether this socket is known to be empty.
     #[must_use]
     pub fn contains(&self, fd: impl AsFd) -> bool {
         self.0.contains(&fd.as_fd().as_raw_fd())
@@ -148,6 +148,7 @@ struct LaneSockets {
     own: SocketAddr,
     unicast: Arc<OwnedFd>,
     packets: Packets,
+    /// The multicast group, and the socket that receives it, unless that could not be opened.
     group: Option<(SocketAddr, Option<Arc<OwnedFd>>)>,
 }
 
@@ -162,8 +163,8 @@ impl UdpSockets {
         Self::open_beside(config, &[])
     }
 
-    /// The same beside sockets that are open already. A port has one owner, so sockets with an
-    /// address of these are shared with them.
+    /// Like [`Self::open`], while this process has other sockets `open`. An address and port can be
+    /// bound only once, so where the new settings name the same ones, the socket is shared.
     ///
     /// # Errors
     /// As [`Self::open`].
@@ -241,6 +242,7 @@ impl UdpSockets {
             Lane::Control => &self.control,
             Lane::Data => &self.data,
         };
+
         let mut pending = Pending::Nothing;
         let mut failure = None;
         for (fd, multicast) in sockets.sockets() {
@@ -251,8 +253,8 @@ impl UdpSockets {
             while left > 0 {
                 let received = offload::receive(fd, &mut self.buffer, left, |source, bytes| {
                     left = left.saturating_sub(1);
-                    // The interface, which a link-local address contains, is no part of its
-                    // identity.
+                    // A link-local source includes the index of our interface. That is removed, so
+                    // that the address can be compared with the configured ones.
                     let source = SocketAddr::new(source.ip(), source.port());
                     if source != sockets.own {
                         let kept = bytes.len().min(DATAGRAM_BYTES);
@@ -261,8 +263,8 @@ impl UdpSockets {
                     }
                 });
                 match received {
-                    Ok(false) => {}
-                    Ok(true) => {
+                    Ok(Pending::Perhaps) => {}
+                    Ok(Pending::Nothing) => {
                         empty.0.push(fd.as_raw_fd());
                         break;
                     }
@@ -290,7 +292,7 @@ impl UdpSockets {
         Ok(self.lane(lane).packets.send(&socket, &address, datagrams)?)
     }
 
-    /// The way of datagrams to a destination.
+    /// The socket and the address with which another thread can send to a destination.
     ///
     /// # Errors
     /// [`io::ErrorKind::Unsupported`] for a multicast in a cluster without a group.
@@ -325,6 +327,7 @@ impl LaneSockets {
             None => open_unicast(own, config)?,
         };
         let packets = Packets::of(&unicast);
+
         let group = config.group.map(|ip| {
             let group = SocketAddr::new(ip, port);
             let shared = open.iter().find_map(|other| other.group_socket(group));
@@ -369,6 +372,7 @@ mod tests {
     use super::*;
     use std::net::{Ipv4Addr, UdpSocket};
 
+    /// The settings for the address 127.0.0.`last`.
     fn loopback(last: u8) -> UdpConfig {
         let address = Ipv4Addr::new(127, 0, 0, last).into();
         let lo = Interface {
@@ -466,7 +470,9 @@ mod tests {
         assert!(UdpSockets::open(&config).is_err());
         let (mut second, _) = UdpSockets::open_beside(&config, &[&first]).unwrap();
         let (mut other, address) = open(2);
-        // The kernel cuts the packet of the first one, and must not cut the datagram of the second.
+
+        // `first` sends two datagrams of 100 bytes with segmentation offload. That segment size
+        // must not stick to the shared socket, and cut the longer datagram of `second`.
         let two = [[0; 100], [0; 100]];
         let two = two.each_ref().map(|datagram| IoSlice::new(datagram));
         first.send(Lane::Control, Destination::Node(address), &two).unwrap();
@@ -478,6 +484,8 @@ mod tests {
             })
             .unwrap();
         assert_eq!(sizes, [100, 100, 250]);
+
+        // The socket stays open when one of its two owners is dropped.
         drop(first);
         let to = Destination::Node(second.own_address(Lane::Control));
         other.send(Lane::Control, to, &[IoSlice::new(b"x")]).unwrap();
@@ -487,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_takes_the_port_and_no_second_one_does() {
+    fn a_listener_of_the_other_family_yields_its_port_to_one_daemon() {
         let own = std::net::Ipv6Addr::LOCALHOST.into();
         let listener = listen_by_other_family(own, 0).unwrap();
         let port = listener.local_addr().unwrap().port();

@@ -28,11 +28,13 @@ struct Support {
     identity: [u8; 32],
 }
 
-/// The numbers of `/dev/watchdog`, which stands for the first device.
+/// Writing this character lets the watchdog stop when its device is closed.
+const MAGIC_CLOSE: &[u8] = b"V";
+/// The major and minor number of `/dev/watchdog`, which is an alias of the first device.
 const FIRST_DEVICE: (u32, u32) = (10, 130);
 /// `WDIOC_GETSUPPORT`.
 const GET_SUPPORT: Opcode = opcode::read::<Support>(b'W', 0);
-/// `WDIOC_SETTIMEOUT`: seconds; the driver returns those that it uses.
+/// `WDIOC_SETTIMEOUT`: it takes seconds, and returns those that the driver really uses.
 const SET_TIMEOUT: Opcode = opcode::read_write::<c_int>(b'W', 6);
 
 /// An open watchdog. If the process ends without [`Self::disarm`], the machine is reset.
@@ -44,7 +46,7 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// Opens a device, which begins to count, and sets its timeout in whole seconds.
+    /// Opens a device, which starts its countdown, and sets its timeout in whole seconds.
     ///
     /// # Errors
     /// When there is no such device, another program has it, or it may not reset the machine.
@@ -57,14 +59,14 @@ impl Watchdog {
         {
             Ok((driver, timeout)) => Ok(Self { device, driver, timeout }),
             Err(error) => {
-                // The device counts since it was opened.
-                let _counts_on = device.write_all(b"V");
+                // Opening the device has started the countdown, so try to stop it again.
+                let _keeps_counting = device.write_all(MAGIC_CLOSE);
                 Err(error)
             }
         }
     }
 
-    /// Sets another timeout in whole seconds, and starts the time anew.
+    /// Sets another timeout in whole seconds, and restarts the countdown.
     ///
     /// # Errors
     /// When the driver refuses.
@@ -97,7 +99,7 @@ impl Watchdog {
         self.timeout
     }
 
-    /// Starts the time anew.
+    /// Restarts the countdown.
     ///
     /// # Errors
     /// When the driver refuses.
@@ -110,7 +112,7 @@ impl Watchdog {
     /// # Errors
     /// When the driver refuses.
     pub fn disarm(&mut self) -> io::Result<()> {
-        self.device.write_all(b"V")
+        self.device.write_all(MAGIC_CLOSE)
     }
 }
 

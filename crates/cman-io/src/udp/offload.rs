@@ -6,7 +6,10 @@
 //! datagrams of one sender together. Linux supports sending since 4.18 and receiving since 5.0.
 //! Where the kernel or the path to a destination does not, datagrams are sent one by one.
 
-use super::socket_options::{last_error, set_option};
+use super::{
+    Pending,
+    socket_options::{last_error, set_option},
+};
 use rustix::{
     io::Errno,
     net::{SendFlags, SocketAddrAny, addr::SocketAddrStorage, sendto},
@@ -67,7 +70,7 @@ impl Packets {
         let mut rest = datagrams;
         let mut segmented = self.is_supported && !self.refusing.borrow().contains(to);
         while !rest.is_empty() {
-            let length = if segmented { packet_length(rest) } else { 1 };
+            let length = if segmented { datagrams_in_next_packet(rest) } else { 1 };
             let (packet, others) = rest.split_at(length);
             let sent = match packet {
                 [datagram] => send_single(fd, to, datagram),
@@ -75,7 +78,7 @@ impl Packets {
             };
             match sent {
                 Ok(()) => {}
-                Err(error) if length > 1 && is_for_good(error) => {
+                Err(error) if length > 1 && refuses_segmentation(error) => {
                     let mut refusing = self.refusing.borrow_mut();
                     if refusing.len() == REFUSING_MAX {
                         refusing.pop_first();
@@ -113,13 +116,18 @@ fn send_segmented(fd: &OwnedFd, to: &SocketAddr, packet: &[IoSlice<'_>]) -> rust
     // SAFETY: needed because the structures have private padding. Zeros are a value of both.
     let (mut control, mut header): (SegmentSize, libc::msghdr) =
         unsafe { MaybeUninit::zeroed().assume_init() };
-    (control.header.cmsg_level, control.header.cmsg_type) = (libc::SOL_UDP, libc::UDP_SEGMENT);
+    control.header.cmsg_level = libc::SOL_UDP;
+    control.header.cmsg_type = libc::UDP_SEGMENT;
     control.header.cmsg_len = (offset_of!(SegmentSize, bytes) + size_of::<u16>()) as _;
     control.bytes = u16::try_from(size).map_err(|_| Errno::MSGSIZE)?;
-    (header.msg_name, header.msg_namelen) = (to.as_ptr().cast_mut().cast(), to.addr_len());
-    (header.msg_iov, header.msg_iovlen) = (packet.as_ptr().cast_mut().cast(), packet.len() as _);
+
+    header.msg_name = to.as_ptr().cast_mut().cast();
+    header.msg_namelen = to.addr_len();
+    header.msg_iov = packet.as_ptr().cast_mut().cast();
+    header.msg_iovlen = packet.len() as _;
     header.msg_control = (&raw mut control).cast();
     header.msg_controllen = size_of::<SegmentSize>() as _;
+
     let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
     // SAFETY: needed because no safe wrapper knows this control message. The descriptor is open; an
     // `IoSlice` has the layout of an `iovec`; the kernel only reads the live memory that is named.
@@ -129,14 +137,14 @@ fn send_segmented(fd: &OwnedFd, to: &SocketAddr, packet: &[IoSlice<'_>]) -> rust
 
 /// Returns whether the error means that segmentation is not supported: single datagrams may still
 /// pass.
-fn is_for_good(error: Errno) -> bool {
-    let for_good = [Errno::INVAL, Errno::IO, Errno::MSGSIZE, Errno::NOPROTOOPT, Errno::OPNOTSUPP];
-    for_good.contains(&error)
+fn refuses_segmentation(error: Errno) -> bool {
+    let refusals = [Errno::INVAL, Errno::IO, Errno::MSGSIZE, Errno::NOPROTOOPT, Errno::OPNOTSUPP];
+    refusals.contains(&error)
 }
 
 /// Returns how many datagrams fit into one packet: all have the same size, except for the last,
 /// which may be shorter.
-fn packet_length(datagrams: &[IoSlice<'_>]) -> usize {
+fn datagrams_in_next_packet(datagrams: &[IoSlice<'_>]) -> usize {
     let size = datagrams.first().map_or(0, |first| first.len());
     let most = DATAGRAMS_MAX.min(SENT_MAX / size.max(1)).clamp(1, datagrams.len().max(1));
     let same = datagrams.iter().take(most).take_while(|datagram| datagram.len() == size).count();
@@ -150,14 +158,16 @@ fn packet_length(datagrams: &[IoSlice<'_>]) -> usize {
 struct Control([u8; 32]);
 
 /// Receives at most `wanted` packets into a buffer of [`BUFFER_BYTES`], and calls `each` with every
-/// datagram and its source. Returns whether the socket is empty now.
+/// datagram and its source. Returns whether more may be waiting.
 pub(crate) fn receive(
     fd: &OwnedFd,
     buffer: &mut [u8],
     wanted: usize,
     mut each: impl FnMut(SocketAddr, &mut [u8]),
-) -> io::Result<bool> {
+) -> io::Result<Pending> {
     let wanted = wanted.min(PACKETS_PER_CALL);
+
+    // Each packet needs room for its source address, its control message and its bytes.
     let mut sources = [const { MaybeUninit::<SocketAddrStorage>::zeroed() }; PACKETS_PER_CALL];
     let mut controls = [Control::default(); PACKETS_PER_CALL];
     let mut rooms = buffer.chunks_mut(PACKET_MAX);
@@ -173,11 +183,14 @@ pub(crate) fn receive(
         let header = &mut header.msg_hdr;
         header.msg_name = source.as_mut_ptr().cast();
         header.msg_namelen = u32::try_from(size_of::<SocketAddrStorage>()).unwrap_or(0);
-        (header.msg_iov, header.msg_iovlen) = (part, 1);
+        header.msg_iov = part;
+        header.msg_iovlen = 1;
         header.msg_control = control.0.as_mut_ptr().cast();
         header.msg_controllen = control.0.len() as _;
     }
-    let (list, length) = (headers.as_mut_ptr(), u32::try_from(wanted).unwrap_or(1));
+
+    let list = headers.as_mut_ptr();
+    let length = u32::try_from(wanted).unwrap_or(1);
     // SAFETY: needed because no safe wrapper returns this control message. The descriptor is open;
     // all pointers are to live memory of the given lengths, and nothing else refers to it during
     // the call.
@@ -186,21 +199,27 @@ pub(crate) fn receive(
     };
     let Ok(count) = usize::try_from(count) else {
         return match last_error() {
-            Errno::AGAIN => Ok(true),
-            Errno::INTR => Ok(false),
+            Errno::AGAIN => Ok(Pending::Nothing),
+            Errno::INTR => Ok(Pending::Perhaps),
             error => Err(error.into()),
         };
     };
+
+    // A packet with a segment size consists of several datagrams.
     let results = headers.iter().zip(&sources).zip(&controls).take(count);
     for (((header, source), control), room) in results.zip(buffer.chunks_mut(PACKET_MAX)) {
         let Some(source) = source_of(header, source) else { continue };
         let packet = room.get_mut(..header.msg_len as usize).unwrap_or_default();
         match segment_size(&control.0).filter(|size| *size < packet.len()) {
-            Some(size) => packet.chunks_mut(size).for_each(|datagram| each(source, datagram)),
+            Some(size) => {
+                for datagram in packet.chunks_mut(size) {
+                    each(source, datagram);
+                }
+            }
             None => each(source, packet),
         }
     }
-    Ok(count < wanted)
+    Ok(if count < wanted { Pending::Nothing } else { Pending::Perhaps })
 }
 
 /// `None` for a datagram without a source address.
@@ -234,13 +253,15 @@ mod tests {
     use super::*;
     use std::net::UdpSocket;
 
+    /// Groups datagrams of these sizes into packets, and returns how many each packet has.
     fn lengths(sizes: &[usize]) -> Vec<usize> {
         let bytes = vec![0; 2000];
         let datagrams: Vec<_> = sizes.iter().map(|size| IoSlice::new(&bytes[..*size])).collect();
-        let (mut rest, mut lengths) = (&datagrams[..], vec![]);
+        let mut rest = &datagrams[..];
+        let mut lengths = Vec::new();
         while !rest.is_empty() {
-            lengths.push(packet_length(rest));
-            rest = &rest[packet_length(rest)..];
+            lengths.push(datagrams_in_next_packet(rest));
+            rest = &rest[datagrams_in_next_packet(rest)..];
         }
         lengths
     }
@@ -300,6 +321,7 @@ mod tests {
             packets.is_supported && packets.refusing.borrow().is_empty(),
             "the kernel segments"
         );
+
         // The kernel refuses segmentation without checksums, as it does with IPsec.
         set_option(&sender, libc::SOL_SOCKET, libc::SO_NO_CHECK, 1).unwrap();
         assert_eq!(arriving(|to| send(to, &datagrams[..1])), [b"one"], "a single datagram");

@@ -19,8 +19,8 @@ use std::{
 /// The buffer size in bytes. The kernel doubles it for its own bookkeeping.
 const BUFFER_BYTES: usize = 4 << 20;
 
-/// The socket that sends all datagrams of a lane and receives unicast. It notices a port in use,
-/// but takes one from [`listen_by_other_family`].
+/// Opens the socket that sends all datagrams of one port, and receives unicast. This fails if the
+/// port is in use, unless it is only used by [`listen_by_other_family`].
 pub(crate) fn open_unicast(own: SocketAddr, config: &UdpConfig) -> Result<OwnedFd, UdpError> {
     let fd = open(own, &config.interface).map_err(|error| classify(own, error))?;
     set_multicast_options(&fd, own, config).map_err(|error| classify(own, error.into()))?;
@@ -65,7 +65,8 @@ fn open(own: SocketAddr, interface: &Interface) -> io::Result<OwnedFd> {
     let address = interface.scope(own);
     match bind(&fd, &address) {
         Err(Errno::ADDRINUSE) => {
-            // Sockets that share their port do not conflict with this one during the next call.
+            // A socket from `listen_by_other_family` may have the port. It allows reuse, so allow
+            // that here too, but only for this call, so that no second daemon can bind the port.
             sockopt::set_socket_reuseaddr(&fd, true)?;
             bind(&fd, &address)?;
             sockopt::set_socket_reuseaddr(&fd, false)?;
@@ -76,8 +77,9 @@ fn open(own: SocketAddr, interface: &Interface) -> io::Result<OwnedFd> {
     Ok(fd)
 }
 
-/// Opens a socket for `port` at all addresses that are not of the family of `own`. It does not keep
-/// another cman daemon from using the port.
+/// Opens a socket for `port` on all IPv6 addresses if `own` is an IPv4 address, and the other way
+/// round. The daemon uses it to detect nodes whose names resolve to the wrong family. It does not
+/// keep another cman daemon from using the port.
 ///
 /// # Errors
 /// Another program uses the port, or the system does not have the other family.
@@ -98,7 +100,7 @@ fn new_socket(address: SocketAddr) -> io::Result<OwnedFd> {
     if address.is_ipv6() {
         sockopt::set_ipv6_v6only(&fd, true)?;
     }
-    // If the kernel refuses packets, the socket receives single datagrams.
+    // If the kernel cannot deliver several datagrams at once, the socket receives them one by one.
     let _too_old = set_option(&fd, libc::SOL_UDP, libc::UDP_GRO, 1);
     Ok(fd)
 }
@@ -127,8 +129,8 @@ pub(crate) fn set_multicast_interface(
     }
 }
 
-/// Sets the interface and the reach of multicasts, and the class of all datagrams where allowed.
-/// Own multicasts are not looped back until another node on this machine needs them.
+/// Sets the interface and the TTL of multicasts, and the DSCP of all datagrams where that is
+/// allowed. Own multicasts are not looped back until another node on this machine needs them.
 ///
 /// Datagrams that exceed the path MTU (tunnels) are fragmented: a node whose heartbeats pass while
 /// its longer messages are lost is worse than a slightly higher loss. With IPv4, routers do that,
@@ -139,7 +141,7 @@ pub(crate) fn set_multicast_options(
     UdpConfig { interface, ttl, dscp, .. }: &UdpConfig,
 ) -> rustix::io::Result<()> {
     set_multicast_interface(fd, own.ip(), interface)?;
-    // The two lowest bits belong to the network.
+    // The two lowest bits of this byte are used for congestion notification (ECN).
     let class = dscp << 2;
     if own.is_ipv4() {
         sockopt::set_ip_multicast_ttl(fd, u32::from(*ttl))?;
@@ -176,7 +178,8 @@ pub(super) fn set_option(
 ) -> rustix::io::Result<()> {
     let value = c_int::try_from(value).map_err(|_| Errno::INVAL)?;
     let size = u32::try_from(size_of_val(&value)).map_err(|_| Errno::INVAL)?;
-    let (raw, value) = (fd.as_raw_fd(), (&raw const value).cast());
+    let raw = fd.as_raw_fd();
+    let value = (&raw const value).cast();
     // SAFETY: needed because no safe wrapper knows these options. The descriptor is open, and the
     // kernel reads `size` bytes of a live integer.
     let result = unsafe { libc::setsockopt(raw, level, name, value, size) };

@@ -1,5 +1,5 @@
-//! The file in which the guard publishes when its watchdog will reset the machine. A program that
-//! is still running after that time knows that the watchdog does not work (KP-42).
+//! The file in which `cman-guard` publishes when its watchdog will reset the machine. A program
+//! that is still running after that time knows that the watchdog does not work (KP-42).
 //!
 //! The file contains the nanoseconds of boot time, as a decimal number.
 

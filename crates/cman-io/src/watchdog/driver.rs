@@ -1,4 +1,6 @@
-//! What the driver of a watchdog can do.
+//! Decides whether the driver of a watchdog can be relied on to reset the machine, and finds out
+//! when it does so. Some drivers can be set up to do nothing, and some stop counting when their
+//! process crashes.
 
 use std::{fs, path::Path};
 
@@ -11,30 +13,35 @@ const ALARM_ONLY: u32 = 0x0400;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Driver {
     pub(super) name: String,
-    /// At which expiry of its timeout it does that.
+    /// How often the timeout has to expire before the reset. Intel's `iTCO_wdt` ignores the first
+    /// time.
     pub(super) expiries: u32,
+    /// False if the driver has the option `nowayout`.
     pub(super) can_be_stopped: bool,
 }
 
 impl Driver {
-    /// Judges a driver by its answer to `WDIOC_GETSUPPORT`, and by the files below `root`. `device`
-    /// is its directory in `/sys`. The error says why nobody can rely on it.
+    /// Examines a driver. `name` and `flags` are its answer to `WDIOC_GETSUPPORT`, and `device` is
+    /// its directory below `/sys`. `root` is `/`, except in tests. The error says why the driver is
+    /// not reliable.
     pub(super) fn new(name: &str, flags: u32, root: &Path, device: &str) -> Result<Self, String> {
         let read = |file: &str| fs::read_to_string(root.join(file)).unwrap_or_default();
         let is_set = |file: &str| matches!(read(file).trim(), "1" | "Y");
         let ipmi = |parameter| format!("sys/module/ipmi_watchdog/parameters/{parameter}");
-        let is_harmless = match name {
+
+        let never_resets = match name {
             "Software Watchdog" => has_soft_noboot(root),
             "IPMI" => read(&ipmi("action")).trim() == "none",
             _ => false,
         };
-        if is_harmless || flags & ALARM_ONLY != 0 {
+        if never_resets || flags & ALARM_ONLY != 0 {
             return Err(format!("its driver ({name}) is set up to reset nothing"));
         }
         // Old drivers, such as that of IPMI, name no flags at all.
         if flags != 0 && flags & MAGIC_CLOSE == 0 {
             return Err(format!("its driver ({name}) stops counting if the guard crashes"));
         }
+
         let nowayout =
             if name == "IPMI" { ipmi("nowayout") } else { format!("sys/{device}/nowayout") };
         Ok(Self {
@@ -45,15 +52,16 @@ impl Driver {
     }
 }
 
-/// Whether softdog only logs its expiry. The kernel may hide this parameter in `/sys`, so the
-/// places count from which the module gets it.
+/// Whether softdog only logs its expiry. The kernel may hide this parameter in `/sys`, and
+/// then it is looked for in the options of modprobe and on the kernel's command line.
 fn has_soft_noboot(root: &Path) -> bool {
     let shown = fs::read_to_string(root.join("sys/module/softdog/parameters/soft_noboot"));
     if let Ok(value) = shown {
         return value.trim() != "0";
     }
-    let directories = ["etc", "run", "usr/lib"].map(|it| root.join(it).join("modprobe.d"));
-    let files = directories.iter().flat_map(fs::read_dir).flatten().flatten().map(|it| it.path());
+    let directories = ["etc", "run", "usr/lib"].map(|top| root.join(top).join("modprobe.d"));
+    let files =
+        directories.iter().flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path());
     let files = files.filter(|file| file.extension() == Some("conf".as_ref()));
     files.chain([root.join("proc/cmdline")]).flat_map(fs::read_to_string).any(|text| {
         text.lines()
@@ -65,6 +73,7 @@ fn has_soft_noboot(root: &Path) -> bool {
 mod tests {
     use super::*;
 
+    /// Examines a driver on a machine that has only this one file.
     fn judge(name: &str, flags: u32, (file, content): (&str, &str)) -> Result<Driver, String> {
         let root = tempfile::tempdir().unwrap();
         let file = root.path().join(file);
@@ -73,33 +82,36 @@ mod tests {
         Driver::new(name, flags, root.path(), "class/watchdog/watchdog0")
     }
 
+    /// The flags of a typical driver: it has a settable timeout, keep-alive pings and magic close.
+    const USUAL: u32 = 0x8180;
     const NO_FILE: (&str, &str) = ("other", "");
 
     #[test]
     fn drivers_that_may_not_reset_are_refused() {
         for (name, flags, file) in [
-            ("a", 0x8080, NO_FILE),
-            ("a", 0x8580, NO_FILE),
-            ("Software Watchdog", 0x8180, ("sys/module/softdog/parameters/soft_noboot", "1\n")),
+            ("a", USUAL & !MAGIC_CLOSE, NO_FILE),
+            ("a", USUAL | ALARM_ONLY, NO_FILE),
+            ("Software Watchdog", USUAL, ("sys/module/softdog/parameters/soft_noboot", "1\n")),
             (
                 "Software Watchdog",
-                0x8180,
+                USUAL,
                 ("etc/modprobe.d/a.conf", "options softdog soft_noboot=1"),
             ),
             ("IPMI", 0, ("sys/module/ipmi_watchdog/parameters/action", "none\n")),
         ] {
             assert!(judge(name, flags, file).is_err(), "{name} {flags} {file:?}");
         }
-        assert!(judge("Software Watchdog", 0x8180, NO_FILE).is_ok());
+        assert!(judge("Software Watchdog", USUAL, NO_FILE).is_ok());
     }
 
     #[test]
     fn the_second_expiry_and_nowayout_are_known() {
-        let traits =
-            |name, flags, file| judge(name, flags, file).map(|it| (it.expiries, it.can_be_stopped));
-        assert_eq!(traits("iTCO_wdt", 0x8180, NO_FILE), Ok((2, true)));
+        let traits = |name, flags, file| {
+            judge(name, flags, file).map(|driver| (driver.expiries, driver.can_be_stopped))
+        };
+        assert_eq!(traits("iTCO_wdt", USUAL, NO_FILE), Ok((2, true)));
         assert_eq!(
-            traits("a", 0x8180, ("sys/class/watchdog/watchdog0/nowayout", "1\n")),
+            traits("a", USUAL, ("sys/class/watchdog/watchdog0/nowayout", "1\n")),
             Ok((1, false))
         );
         assert_eq!(

@@ -1,7 +1,12 @@
-//! The file that `cman-guard --test-reset` writes until the watchdog resets the machine.
+//! The result of `cman-guard --test-reset`, which measures whether the watchdog resets the machine
+//! in time.
 //!
-//! Its lines are the boot, then the shortest and the longest time that are right, then each time at
-//! which the machine still ran, all in milliseconds.
+//! The test stops renewing the watchdog, and keeps appending the elapsed time to a file until the
+//! reset ends it. After the reboot, the highest time in the file shows how long the machine kept
+//! running.
+//!
+//! The first line of the file is the boot id. The shortest and the longest acceptable time follow,
+//! and then the elapsed times, all in milliseconds.
 
 use crate::clock;
 use std::{
@@ -15,7 +20,8 @@ use std::{
 pub const FILE: &str = "watchdog-test";
 /// The last line of a test that gave up.
 pub const NO_RESET: &str = "no reset";
-/// The line after the boot if an earlier failure stands until this test has passed.
+/// This line follows the boot id if an earlier test has failed. That failure then remains the
+/// result until the new test has passed.
 pub const FAILED_BEFORE: &str = "failed before";
 
 /// What a test has shown.
@@ -29,9 +35,10 @@ pub enum Outcome {
     Ran {
         /// The measured time.
         time: Duration,
-        /// The guard renews a watchdog often enough for this time.
+        /// The shortest acceptable time. An earlier reset could hit a healthy machine between two
+        /// renewals.
         earliest: Duration,
-        /// The other nodes wait for this time.
+        /// The longest acceptable time. After it, the other nodes assume that the machine is off.
         latest: Duration,
     },
 }
@@ -58,7 +65,8 @@ impl Outcome {
     }
 
     /// Why no node may rely on this watchdog, as a clause (FR-21). An early reset or an interrupted
-    /// test is no such reason: neither shows that the machine outlives the wait of the others.
+    /// test is not such a reason, because neither shows that the machine keeps running for longer
+    /// than the other nodes wait.
     #[must_use]
     pub fn failure(self) -> Option<String> {
         match self {
@@ -79,7 +87,7 @@ pub fn state_dir() -> PathBuf {
     std::env::var_os("CMAN_STATE_DIR").unwrap_or_else(|| "/var/lib/cman".into()).into()
 }
 
-/// Stores a reset that has failed to come in normal operation as a failed test.
+/// Records a failed test, for when a reset was due in normal operation and did not come.
 ///
 /// # Errors
 /// The error of the system.
