@@ -1,9 +1,9 @@
-//! The addresses of the nodes of a lab, and their neighbour entries.
+//! The addresses of the nodes in a *lab*, which is a test network made of namespaces.
 //!
 //! Linux keeps one table of neighbours for all network namespaces together, and drops packets while
-//! it is full (`net.ipv4.neigh.default.gc_thresh3`, 1024 by default). Some labs side by side would
-//! fill it. So each node has permanent entries for the others from the start: these are not
-//! counted, never expire and are never resolved again.
+//! it is full (`net.ipv4.neigh.default.gc_thresh3`, 1024 by default). A few labs that run at the
+//! same time would fill it. So each node gets permanent entries for the others, because those are
+//! not counted, never expire and are never resolved again.
 
 use std::fmt::Write;
 
@@ -17,22 +17,24 @@ fn ipv6(node: usize) -> String {
     format!("fd77::{node:x}")
 }
 
-/// The hardware address of a node: one that is administered locally.
+/// The MAC address of a node, from the locally administered range.
 pub(crate) fn hardware(node: usize) -> String {
     format!("02:77:00:00:00:{node:02x}")
 }
 
-/// The input of `ip -batch` in the namespace of a node of a lab of `nodes`.
+/// The input of `ip -batch` that sets up the interface of one node, in a lab with `nodes` nodes.
 pub(crate) fn script(node: usize, nodes: usize) -> String {
-    let (own4, own6) = (ipv4(node), ipv6(node));
+    let own4 = ipv4(node);
+    let own6 = ipv6(node);
     let mut script = format!(
         "link set lo up\naddr add {own4}/24 dev eth0\naddr add {own6}/64 dev eth0 nodad\n\
          link set eth0 up\n"
     );
+
     for other in (1..=nodes).filter(|other| *other != node) {
         let hardware = hardware(other);
         for address in [ipv4(other), ipv6(other)] {
-            // A daemon that runs may have made the entry already. Writing to a string cannot fail.
+            // This is `replace`, because a running daemon may have caused the entry already.
             _ = writeln!(
                 script,
                 "neigh replace {address} lladdr {hardware} nud permanent dev eth0"

@@ -1,4 +1,4 @@
-//! A lab with a daemon on each node, and bounded waiting.
+//! A test cluster: a real daemon on each node of a [`Lab`], and functions that wait for its state.
 
 use crate::{
     conf::Conf,
@@ -15,13 +15,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often a condition is looked at. Asking can cost a process, so a long wait asks less often.
+/// How often a condition is checked. A check may start a process, so a long wait checks less often.
 const POLL_INTERVAL: Interval = Interval::growing_ms(20, 200);
 
-/// Log lines of each node that a failure shows.
+/// How many log lines of each node the message of a failure includes.
 const TAIL_LINES: usize = 15;
 
-/// What must not happen at any moment. Other errors of a condition only mean "not yet".
+/// An error with which a condition reports something that must never happen, and so ends the wait.
+/// Any other error of a condition only means "not yet".
 #[derive(Debug)]
 pub struct Forbidden(pub &'static str);
 
@@ -33,7 +34,7 @@ impl fmt::Display for Forbidden {
 
 impl std::error::Error for Forbidden {}
 
-/// Nodes in a lab. Dropped in the order of the fields: daemons first, their network after.
+/// The nodes and their network. Fields are dropped in order, so the daemons end first.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
@@ -41,14 +42,15 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// A lab with directories, configuration and one key, and no daemon running yet.
+    /// Creates a lab, and gives each node its directories, the configuration and the same key. No
+    /// daemon runs yet.
     pub fn new(conf: &Conf) -> Result<Self> {
         let lab = Lab::new(conf.nodes)?;
         Self::in_lab(lab, &conf.to_xml(), &Programs::find()?)
     }
 
-    /// Starts in an existing lab, with these programs and this text as `cluster.conf`. The text may
-    /// name fewer nodes than the lab has, or more.
+    /// Like [`Self::new`], in an existing lab, with these programs and this text as `cluster.conf`.
+    /// The text may name fewer nodes than the lab has, or more.
     pub fn in_lab(lab: Lab, conf: &str, programs: &Programs) -> Result<Self> {
         let nodes: Result<Vec<_>> =
             (1..=lab.nodes()).map(|number| Node::new(&lab, number, programs.clone())).collect();
@@ -61,13 +63,13 @@ impl Cluster {
         Ok(Self { nodes, lab })
     }
 
-    /// The lab, to look at.
+    /// The network of the cluster.
     #[must_use]
     pub fn lab(&self) -> &Lab {
         &self.lab
     }
 
-    /// The lab, to break things.
+    /// The network of the cluster, for causing faults.
     pub fn lab_mut(&mut self) -> &mut Lab {
         &mut self.lab
     }
@@ -99,7 +101,7 @@ impl Cluster {
         self.nodes.iter_mut().try_for_each(Node::start)
     }
 
-    /// Several machines die, as near to one moment as signals go.
+    /// Simulates that several machines die at once: see [`Node::kill`].
     pub fn kill_together(&mut self, numbers: &[usize]) -> Result<()> {
         for &number in numbers {
             self.node(number)?.kill_companion()?;
@@ -116,8 +118,10 @@ impl Cluster {
     /// The status of these nodes, queried in parallel; an error for a node that does not answer.
     pub fn statuses(&self, numbers: &[usize]) -> Vec<Result<Status>> {
         std::thread::scope(|scope| {
-            let threads: Vec<_> =
-                numbers.iter().map(|&n| scope.spawn(move || self.node(n)?.status())).collect();
+            let threads: Vec<_> = numbers
+                .iter()
+                .map(|&number| scope.spawn(move || self.node(number)?.status()))
+                .collect();
             let answer = |thread: std::thread::ScopedJoinHandle<'_, _>| {
                 thread.join().unwrap_or_else(|_| bail!("the query of a status panicked"))
             };
@@ -125,9 +129,9 @@ impl Cluster {
         })
     }
 
-    /// Waits until `condition` holds and returns how long that took. An error names `what` was
-    /// expected, the last obstacle, and the last log lines of the daemons. [`Forbidden`] ends the
-    /// wait at once.
+    /// Waits until `condition` holds and returns how long that took. After `bound`, the error
+    /// names `what` was expected, the last error of the condition, and the last log lines.
+    /// [`Forbidden`] ends the wait at once.
     pub fn wait_until(
         &self,
         what: &str,
@@ -149,6 +153,7 @@ impl Cluster {
                 Ok(false)
             }
         })?;
+
         if !is_met {
             let logs = self.log_tails();
             bail!(TimedOut(format!("not {what} within {bound:?}{obstacle}\n{logs}")));
@@ -161,10 +166,11 @@ impl Cluster {
         let members = ids(numbers);
         self.wait_until(&format!("one quorate view of {numbers:?}"), bound, |cluster| {
             for &number in numbers {
-                // Nearly every test waits here, and a `cman_tool` for each look would be costly.
+                // Nearly every test waits here, so ask the daemon directly and do not start a tool.
                 let run_dir = cluster.node(number)?.run_dir();
                 let status = Connection::open(&run_dir, Socket::Admin, "test")?.status()?;
-                let (state, quorate) = (status.state, status.quorum.quorate);
+                let state = status.state;
+                let quorate = status.quorum.quorate;
                 let view: Vec<u32> =
                     status.view.iter().flat_map(|view| &view.members).map(|id| id.get()).collect();
                 ensure!(
@@ -176,8 +182,8 @@ impl Cluster {
         })
     }
 
-    /// Waits until a side without quorum is in a view of its own, and cuts its wait for the silent
-    /// members short.
+    /// Waits until the minority side of a partition has a view of its own. A minority would keep
+    /// its silent members for a while, so it is told to remove them at once.
     pub fn remove_silent(&self, side: &[usize], bound: Duration) -> Result<()> {
         let first = self.node(*side.first().context("the side is empty")?)?;
         let is_apart = |status: Status| status.view.is_some_and(|view| view.members == ids(side));
@@ -195,7 +201,7 @@ impl Cluster {
     }
 }
 
-/// Node numbers as the product's node ids.
+/// Converts node numbers to the type of node ids. The values are the same.
 #[must_use]
 pub fn ids(numbers: &[usize]) -> Vec<u32> {
     numbers.iter().filter_map(|&number| u32::try_from(number).ok()).collect()

@@ -1,4 +1,4 @@
-//! The `cluster.conf` and the key of a test cluster.
+//! Generates the `cluster.conf` of a test cluster.
 
 use crate::lab::Lab;
 use std::fmt::Write;
@@ -14,7 +14,7 @@ pub struct Conf {
     pub version: u64,
     /// `totem token` in milliseconds, if not the default.
     pub token_ms: Option<u64>,
-    /// Votes of nodes that have not 1, as (node, votes).
+    /// The nodes that do not have exactly one vote, as (node, votes).
     pub votes: Vec<(usize, u32)>,
     /// `encryption="off"` instead of the default.
     pub plain: bool,
@@ -40,14 +40,14 @@ impl Conf {
         }
     }
 
-    /// The same with another token, in milliseconds.
+    /// Sets the token timeout, after which a silent node counts as dead.
     #[must_use]
     pub fn token(mut self, token_ms: u64) -> Self {
         self.token_ms = Some(token_ms);
         self
     }
 
-    /// The file.
+    /// The content of the file.
     #[must_use]
     pub fn to_xml(&self) -> String {
         let mut xml = format!(
@@ -61,6 +61,7 @@ impl Conf {
         if let Some(token_ms) = self.token_ms {
             _ = writeln!(xml, "  <totem token=\"{token_ms}\"/>");
         }
+
         xml.push_str("  <clusternodes>\n");
         for node in 1..=self.nodes {
             let votes = self.votes.iter().find(|(n, _)| *n == node).map_or(1, |(_, votes)| *votes);
@@ -71,6 +72,7 @@ impl Conf {
             );
         }
         xml.push_str("  </clusternodes>\n");
+
         xml.push_str(&self.more);
         xml.push_str("</cluster>\n");
         xml

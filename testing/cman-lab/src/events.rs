@@ -22,7 +22,7 @@ pub struct EventStream {
 struct Gathered {
     events: Vec<Event>,
     /// Lines that are not events.
-    strange: Vec<String>,
+    unparsed: Vec<String>,
 }
 
 impl EventStream {
@@ -42,10 +42,10 @@ impl EventStream {
         Ok(Self { tool, reader, gathered })
     }
 
-    /// All events so far, oldest first. A line that is no event is an error.
+    /// All events so far, oldest first. A line that is not an event is an error.
     pub fn events(&self) -> Result<Vec<Event>> {
         let gathered = lock(&self.gathered);
-        match gathered.strange.first() {
+        match gathered.unparsed.first() {
             Some(line) => anyhow::bail!("`cman_tool events --json` printed no event: {line}"),
             None => Ok(gathered.events.clone()),
         }
@@ -65,9 +65,9 @@ fn gather(lines: ChildStdout, gathered: &Mutex<Gathered>) {
         let mut gathered = lock(gathered);
         match serde_json::from_str(&line) {
             Ok(event) => gathered.events.push(event),
-            // The last line of a stream whose daemon crashed.
+            // If the daemon crashes, the tool ends with an error report. That is expected.
             Err(_) if is_error(&line) => {}
-            Err(_) => gathered.strange.push(line),
+            Err(_) => gathered.unparsed.push(line),
         }
     }
 }
@@ -79,7 +79,7 @@ fn is_error(line: &str) -> bool {
 }
 
 fn lock(gathered: &Mutex<Gathered>) -> MutexGuard<'_, Gathered> {
-    // A list of events is whole even if the thread that appended to it panicked.
+    // A list of events is still valid even if the thread that appended to it panicked.
     gathered.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -1,7 +1,9 @@
-//! The frames that the bridge drops: kept as a set, and applied as one nftables transaction.
+//! Network faults in a test: the frames that the bridge between the nodes drops.
+//!
+//! [`Faults`] describes all current faults, and turns them into one nftables transaction.
 //!
 //! The rules are in the *bridge* forward hook. Each copy of a multicast passes it once for each
-//! receiver, so the two directions of a path can fail separately. ARP fails with them. Traffic of a
+//! receiver, so the two directions of a path can fail separately. ARP is affected too. Traffic of a
 //! node with itself never passes here.
 
 use crate::lab::Network;
@@ -17,11 +19,11 @@ pub type Path = (usize, usize);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Faults {
     cuts: BTreeSet<Path>,
-    /// Probability of loss in thousandths, of directed paths.
+    /// The probability of loss on single paths, in thousandths.
     losses: BTreeMap<Path, u32>,
-    /// Probability of loss in thousandths, of every directed path without an entry of its own.
+    /// The same for all paths that have no entry in `losses`.
     loss_everywhere: u32,
-    /// Length of the longest IPv4 packet that passes, of directed paths.
+    /// The length of the longest IPv4 packet that passes a path.
     size_limits: BTreeMap<Path, u16>,
     /// Nodes that receive no multicast.
     no_multicast: BTreeSet<usize>,
@@ -93,7 +95,7 @@ impl Faults {
         *self = Self::default();
     }
 
-    /// The whole state of a network as one nftables transaction that replaces the one before.
+    /// Returns an nftables transaction that replaces all rules of a network by these faults.
     #[must_use]
     pub fn script(&self, network: Network) -> String {
         let table = network.table();
@@ -101,8 +103,9 @@ impl Faults {
             "table bridge {table}\ndelete table bridge {table}\ntable bridge {table} {{\n \
              chain faults {{\n  type filter hook forward priority 0; policy accept;\n",
         );
-        // Everything else belongs to other networks.
+        // Frames from other ports belong to other networks.
         _ = writeln!(out, "  iifname != \"{}*\" accept", network.ports());
+
         let port = |node: &usize| network.port(*node);
         // Writing to a string cannot fail.
         let mut rule = |text: String| _ = writeln!(out, "  {text}");
@@ -110,8 +113,8 @@ impl Faults {
             rule(format!("iifname . oifname {} drop", paths(network, self.cuts.iter())));
         }
         for (path, bytes) in &self.size_limits {
-            let of = paths(network, core::iter::once(path));
-            rule(format!("iifname . oifname {of} ip length > {bytes} drop"));
+            let set = paths(network, core::iter::once(path));
+            rule(format!("iifname . oifname {set} ip length > {bytes} drop"));
         }
         for &node in &self.no_multicast {
             rule(format!("oifname \"{}\" ip daddr 224.0.0.0/4 drop", port(&node)));
@@ -122,13 +125,14 @@ impl Faults {
         for (node, closed) in &self.closed {
             rule(format!("oifname \"{}\" udp dport {closed} drop", port(node)));
         }
+
         for (permille, lossy) in self.losses_by_permille() {
-            let of = paths(network, lossy.iter());
+            let set = paths(network, lossy.iter());
             if permille > 0 {
-                rule(format!("iifname . oifname {of} {}", lose(permille)));
+                rule(format!("iifname . oifname {set} {}", lose(permille)));
             }
-            // Spared the loss that holds everywhere else.
-            rule(format!("iifname . oifname {of} accept"));
+            // The general loss below must not apply to these paths too.
+            rule(format!("iifname . oifname {set} accept"));
         }
         if self.loss_everywhere > 0 {
             rule(lose(self.loss_everywhere));
@@ -196,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn mending_one_pair_leaves_the_others_cut() {
+    fn repairing_one_pair_leaves_the_others_cut() {
         let mut faults = Faults::default();
         faults.partition(&[&[1], &[2, 3]]);
         faults.mend(1, 2);
@@ -220,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn certain_loss_is_no_comparison() {
+    fn certain_loss_drops_without_a_comparison() {
         assert_eq!(
             (lose(1000), lose(0)),
             ("drop".into(), "numgen random mod 1000 < 0 drop".into())

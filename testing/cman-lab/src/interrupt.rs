@@ -1,4 +1,5 @@
-//! Signals that end the sandbox set a flag, which all loops of the sandbox check often.
+//! Catches Ctrl-C and similar signals, so that a program can remove its namespaces and daemons
+//! before it ends. A signal only sets a flag, which the program has to check often.
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -17,11 +18,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often the flag is looked at while something else is waited for.
-const LOOK: Duration = Duration::from_millis(20);
+/// How often the flag is checked during a wait.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Whether a signal requested the end of the sandbox. After the first signal, no further one ends
-/// this process: it must remove the network first.
+/// The flag that a signal sets. Repeated signals do not end the process either, because it has to
+/// clean up first.
 #[derive(Clone, Debug)]
 pub struct Interrupt(Arc<AtomicBool>);
 
@@ -52,12 +53,12 @@ impl Interrupt {
     pub fn wait(&self, time: Duration) {
         let end = Instant::now() + time;
         while Instant::now() < end && !self.raised() {
-            sleep(LOOK);
+            sleep(CHECK_INTERVAL);
         }
     }
 
-    /// Runs a command to its end. A signal ends it and what it started, also a signal that was
-    /// sent to us alone.
+    /// Runs a command to its end. If this process gets a signal, the command and its children are
+    /// terminated, and the result is an error.
     pub fn run(&self, command: &mut Command) -> Result<ExitStatus> {
         let program = command.get_program().to_owned();
         let program = program.display();
@@ -74,7 +75,7 @@ impl Interrupt {
                 child.wait()?;
                 self.check()?;
             }
-            sleep(LOOK);
+            sleep(CHECK_INTERVAL);
         }
     }
 }
@@ -95,8 +96,9 @@ mod tests {
 
     #[test]
     fn an_interrupt_ends_commands_and_waits() {
-        let (start, interrupt) = (Instant::now(), raised(true));
-        // The sleeper is a child of the shell, which waits for it.
+        let start = Instant::now();
+        let interrupt = raised(true);
+        // With `; true`, `sleep` runs as a child of the shell, so the signal has to reach both.
         let mut shell = Command::new("sh");
         let error = interrupt.run(shell.args(["-c", "sleep 60; true"])).unwrap_err();
         assert_eq!(error.to_string(), "interrupted");

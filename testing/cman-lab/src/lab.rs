@@ -1,4 +1,5 @@
-//! Network namespaces on one bridge, their counters and their faults.
+//! A *lab* is a test network: one network namespace for each node, all connected by a bridge that
+//! can drop frames.
 //!
 //! Node i (from 1) has `eth0` with 10.77.0.i/24 and fd77::i/64 in a namespace of its own. The other
 //! end of the cable is port `vi` of a bridge in one more namespace. The network of the machine
@@ -28,7 +29,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Most nodes of a lab: the node number must fit the last octet of an address.
+/// The largest lab. The node number must fit the last octet of an address.
 pub const NODES_MAX: usize = 250;
 
 /// Where `ip netns exec` finds the files it puts over `/etc`.
@@ -37,7 +38,7 @@ const ETC_NETNS: &str = "/etc/netns";
 /// How long killed processes may take to leave their namespace.
 const KILL_MAX: Duration = Duration::from_secs(5);
 
-/// Labs of this process so far, for unique names.
+/// Counts the labs of this process, so that each gets a unique name.
 static LABS: AtomicU32 = AtomicU32::new(0);
 
 /// Namespaces, a bridge, faults and a directory, all removed when dropped.
@@ -47,7 +48,7 @@ pub struct Lab {
     prefix: String,
     nodes: usize,
     directory: PathBuf,
-    /// Of each network.
+    /// The faults of each network. This is empty for a lab on loopback.
     faults: Vec<Faults>,
 }
 
@@ -58,7 +59,7 @@ pub struct Network(usize);
 impl Network {
     /// The one that every lab has.
     pub const FIRST: Self = Self(0);
-    /// The first further one.
+    /// The first one that [`Lab::add_networks`] adds.
     pub const SECOND: Self = Self(1);
 
     /// The first `count` networks.
@@ -87,12 +88,12 @@ impl Network {
         format!("{}{node}", self.ports())
     }
 
-    /// How the names of all ports of the bridge begin, and no others.
+    /// The prefix of the names of this bridge's ports. No other port has it.
     pub(crate) fn ports(self) -> String {
         if self.0 == 0 { "v".to_owned() } else { format!("l{}v", self.0) }
     }
 
-    /// The table with its faults.
+    /// The name of the nftables table with its faults.
     pub(crate) fn table(self) -> String {
         format!("lab{}", self.0)
     }
@@ -119,10 +120,14 @@ impl Lab {
         Self::named(&format!("cman-lab-{}-{number}", std::process::id()), nodes, || Ok(()))
     }
 
-    /// Creates a lab whose names all begin with `prefix`, which must have the form
-    /// `cman-lab-PID...` or `cman-sandbox-PID...`, unless the lab is kept. `go_on` is called before
-    /// each step; an error of it ends the creation.
-    pub fn named(prefix: &str, nodes: usize, go_on: impl Fn() -> Result<()>) -> Result<Self> {
+    /// Creates a lab whose names all begin with `prefix`. If that has the form `cman-lab-PID...` or
+    /// `cman-sandbox-PID...`, a later lab removes what remains when the process was killed.
+    /// `check_interrupt` is called before each node is set up, and its error ends the creation.
+    pub fn named(
+        prefix: &str,
+        nodes: usize,
+        check_interrupt: impl Fn() -> Result<()>,
+    ) -> Result<Self> {
         ensure!(
             rustix::process::geteuid().is_root(),
             "network namespaces need root, or the user namespace of `cargo xtask test NAME`"
@@ -131,7 +136,8 @@ impl Lab {
         let mut lab = Self::on_loopback(prefix, nodes)?;
         lab.faults.push(Faults::default());
         // From here on a failure drops the lab, which removes everything created so far.
-        lab.build(go_on).with_context(|| format!("cannot build a lab of {nodes} nodes"))?;
+        lab.build(check_interrupt)
+            .with_context(|| format!("cannot build a lab of {nodes} nodes"))?;
         Ok(lab)
     }
 
@@ -151,7 +157,7 @@ impl Lab {
         !self.faults.is_empty()
     }
 
-    /// The lab of this name that [`keep`](Self::keep) has left.
+    /// Finds a lab that an earlier process has [kept](Self::keep).
     pub fn find(prefix: &str) -> Option<Self> {
         let nodes = existing_namespaces();
         let nodes = nodes.iter().filter(|name| name.starts_with(&format!("{prefix}-node"))).count();
@@ -164,8 +170,8 @@ impl Lab {
         (nodes > 0).then(lab)
     }
 
-    /// Leaves everything as it is when this process ends. The name must not have the form of those
-    /// that another lab removes when their process has ended.
+    /// Lets the lab outlive this process. Its prefix must not have one of the forms that
+    /// [`Self::named`] lists, or the next lab would remove it.
     pub fn keep(self) {
         std::mem::forget(self);
     }
@@ -236,7 +242,7 @@ impl Lab {
         scope(|scope| scope.spawn(enter).join()).unwrap_or_else(|_| bail!("a thread panicked"))
     }
 
-    fn build(&self, go_on: impl Fn() -> Result<()>) -> Result<()> {
+    fn build(&self, check_interrupt: impl Fn() -> Result<()>) -> Result<()> {
         let mut batch = String::new();
         for namespace in self.namespaces() {
             writeln!(batch, "netns add {namespace}")?;
@@ -244,7 +250,7 @@ impl Lab {
         run_with_input("ip", &["-batch", "-"], &batch)?;
         run_with_input("ip", &["-n", &self.bridge(), "-batch", "-"], &self.bridge_script())?;
         for node in 1..=self.nodes {
-            go_on()?;
+            check_interrupt()?;
             // The hosts file must be there before the first program runs in the namespace.
             self.write_hosts(node, &self.hosts())?;
             let script = address::script(node, self.nodes);
@@ -255,7 +261,9 @@ impl Lab {
 
     fn bridge_script(&self) -> String {
         let mut script = String::from("link add br0 type bridge mcast_snooping 0\n");
-        (1..=self.nodes).for_each(|node| script.push_str(&self.cable_script(node)));
+        for node in 1..=self.nodes {
+            script.push_str(&self.cable_script(node));
+        }
         script.push_str("link set br0 up\n");
         script
     }
@@ -271,10 +279,12 @@ impl Lab {
     /// Connects all nodes with further networks, until there are `count`: `eth1` and so on.
     pub fn add_networks(&mut self, count: usize) -> Result<()> {
         for network in Network::all(count).skip(self.faults.len()) {
-            let (bridge, interface) = (network.bridge(), network.interface());
+            let bridge = network.bridge();
+            let interface = network.interface();
             let mut script = format!("link add {bridge} type bridge mcast_snooping 0\n");
             for node in 1..=self.nodes {
-                let (port, namespace) = (network.port(node), self.namespace(node));
+                let port = network.port(node);
+                let namespace = self.namespace(node);
                 writeln!(
                     script,
                     "link add {port} type veth peer name {interface} netns {namespace}"
@@ -283,6 +293,7 @@ impl Lab {
             }
             writeln!(script, "link set {bridge} up")?;
             run_with_input("ip", &["-n", &self.bridge(), "-batch", "-"], &script)?;
+
             for node in 1..=self.nodes {
                 let address = network.address(node);
                 self.ip(node, &["address", "add", &format!("{address}/24"), "dev", &interface])?;
@@ -326,12 +337,13 @@ impl Lab {
         let write = || {
             fs::create_dir_all(&directory).and_then(|()| fs::write(directory.join("hosts"), hosts))
         };
-        // Another lab may take the empty directory above away at any moment.
-        let gone = |why: io::Error| match why.kind() {
+        // Another lab may remove the parent directory at any moment, if that is empty. So try three
+        // times.
+        let retry = |why: io::Error| match why.kind() {
             ErrorKind::NotFound => write(),
             _ => Err(why),
         };
-        let written = write().or_else(gone).or_else(gone);
+        let written = write().or_else(retry).or_else(retry);
         written.with_context(|| format!("cannot write {}/hosts", directory.display()))
     }
 
@@ -340,7 +352,7 @@ impl Lab {
         self.change_on(Network::FIRST, change)
     }
 
-    /// The same on any network.
+    /// Like [`Self::change`], on any network.
     pub fn change_on(&mut self, network: Network, change: impl FnOnce(&mut Faults)) -> Result<()> {
         let faults = self.faults.get_mut(network.0).context("the lab has no such network")?;
         change(faults);
@@ -410,7 +422,8 @@ impl Lab {
         self.change(|faults| faults.close_port(to, port))
     }
 
-    /// A firewall on `node` itself lets nothing in on this UDP port but answers. It stays.
+    /// Installs a firewall on `node` itself that accepts only replies on this UDP port. It stays
+    /// when the lab is healed.
     pub fn let_in_answers(&self, node: usize, port: u16) -> Result<()> {
         let rule = format!("udp dport {port} ct state != established drop");
         let chain = "type filter hook input priority 0; policy accept;";
@@ -424,7 +437,7 @@ impl Lab {
         self.change(Faults::heal)
     }
 
-    /// The same on all networks.
+    /// Like [`Self::heal`], on all networks.
     pub fn heal_all(&mut self) -> Result<()> {
         let networks = self.faults.len();
         Network::all(networks).try_for_each(|network| self.change_on(network, Faults::heal))
@@ -489,7 +502,7 @@ fn remove_namespaces(namespaces: &[String]) -> Result<()> {
         }
         first_failure = first_failure.and(outcome);
     }
-    // Only the last lab out finds it empty; for the others this fails, as it should.
+    // This fails as long as another lab has files there, as it should.
     let _ = fs::remove_dir(ETC_NETNS);
     first_failure
 }
@@ -555,11 +568,11 @@ fn remove_directory(directory: &Path) -> Result<()> {
     }
 }
 
-/// Removes labs whose process was killed before it could do so. Another lab may be removing the
-/// same ones, so only the result counts.
+/// Removes labs whose process was killed before it could do so. Errors are ignored, because
+/// another lab may be removing the same ones.
 fn remove_abandoned_namespaces() {
     let mut abandoned = existing_namespaces();
-    // A namespace may be gone, and its files not.
+    // A namespace may be gone while its files remain.
     abandoned.extend(names_in(Path::new(ETC_NETNS)));
     abandoned.retain(|name| is_abandoned(name));
     if !abandoned.is_empty() {

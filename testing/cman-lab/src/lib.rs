@@ -1,8 +1,9 @@
 //! Real daemons in network namespaces. The sandbox, the end-to-end tests and the benchmarks all
 //! build on this crate. It is kept small, because a newcomer's first command has to compile it.
 //!
-//! A lab creates its own namespaces, processes and directories, and removes them again. Its
-//! addresses exist only inside those namespaces, so several labs can run at the same time.
+//! A *lab* is a test network. It creates its own namespaces, processes and directories, and removes
+//! them again. Its addresses exist only inside those namespaces, so several labs can run at the
+//! same time.
 //!
 //! | module | content |
 //! |---|---|

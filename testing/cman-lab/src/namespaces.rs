@@ -1,13 +1,15 @@
-//! Whether this user may make network namespaces, and how.
+//! Finds out whether this user may create network namespaces, either directly or inside a user
+//! namespace, and runs commands with that right.
 
 use crate::command::{system_command, system_path};
 use std::process::{Command, Stdio};
 
-/// Set for programs that run in the user namespace.
+/// This environment variable is set for programs that run in the user namespace.
 const INSIDE: &str = "CMAN_USER_NAMESPACE";
 
-/// `ip netns` writes to `/run` and `/etc`, so the user namespace gets its own. The files that this
-/// user cannot read are missing in the copy.
+/// The script that prepares the user namespace, and then runs a command. `ip netns` writes to
+/// `/run` and `/etc`, so the namespace gets a new `/run` and a copy of what this user can read of
+/// `/etc`.
 const PREPARE: &str = "mount -t tmpfs tmpfs /run
 cp -R /etc /run/etc 2>/dev/null || true
 rm -rf /run/etc/netns
@@ -15,14 +17,15 @@ mount --bind /run/etc /etc
 ip link set lo up
 exec \"$@\"";
 
-/// Everything that a lab needs from the kernel. It ends with its mount namespace.
+/// A script that tries everything that a test network needs from the kernel. It runs in a mount
+/// namespace of its own, so nothing remains of it.
 const PROBE: &str = "mount -t tmpfs tmpfs /run
 ip netns add probe
 ip -n probe link add br0 type bridge
 ip -n probe link add v0 type veth peer name v1
 ip netns exec probe nft add table bridge probe";
 
-/// The way to network namespaces.
+/// How network namespaces can be created on this machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Namespaces {
     /// This process may make them.
@@ -32,9 +35,9 @@ pub enum Namespaces {
 }
 
 impl Namespaces {
-    /// Tries both ways, because neither the user id nor a setting of the kernel tells: root in a
-    /// container may have no right, and a security module may forbid user namespaces. The error
-    /// is the reason.
+    /// Tries both methods, and returns the first that works, or else the reason for the failure.
+    /// Only trying gives the answer: root in a container may lack the right, and a security module
+    /// may forbid user namespaces.
     pub fn find() -> Result<Self, String> {
         Self::Direct.probe().or_else(|_| Self::AsUser.probe())
     }
@@ -44,9 +47,11 @@ impl Namespaces {
         probe.args(["--mount", "sh", "-ec", PROBE]);
         let output = self.wrap(probe).stdin(Stdio::null()).output();
         let output = output.map_err(|error| format!("cannot run unshare: {error}"))?;
+        if output.status.success() {
+            return Ok(self);
+        }
         let printed = String::from_utf8_lossy(&output.stderr);
-        let reason = || printed.lines().next().unwrap_or("no reason is given").to_owned();
-        output.status.success().then_some(self).ok_or_else(reason)
+        Err(printed.lines().next().unwrap_or("no reason is given").to_owned())
     }
 
     /// The same command with the right to make network namespaces.
@@ -71,7 +76,8 @@ pub fn is_inside() -> bool {
     std::env::var_os(INSIDE).is_some()
 }
 
-/// What a command in another terminal needs in front to see the namespaces of this process.
+/// The prefix with which a command in another terminal enters the namespaces of this process. It is
+/// empty outside of a user namespace.
 pub fn entry() -> String {
     if !is_inside() {
         return String::new();

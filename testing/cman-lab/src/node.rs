@@ -1,4 +1,5 @@
-//! One daemon: start, kill, stop, and the output of its tools.
+//! One node of a test cluster: its files, its daemon as a real process, and the tools that talk to
+//! it.
 
 use crate::{
     conf::Conf,
@@ -36,7 +37,7 @@ impl Programs {
             return Self::in_directory(Path::new(&directory));
         }
         let own = std::env::current_exe().context("cannot tell where this program is")?;
-        // A test binary lies in `deps`, one below the programs.
+        // Cargo puts tests into `deps`, one level below the programs.
         let beside = own.ancestors().skip(1).take(2).find(|d| d.join("cmand").is_file());
         let directory = beside.context(
             "cmand is not beside this program: build it with \
@@ -45,12 +46,12 @@ impl Programs {
         Self::in_directory(directory)
     }
 
-    /// Those in this directory.
+    /// The programs in this directory.
     pub fn in_directory(directory: &Path) -> Result<Self> {
         let find = |name: &str| {
             let path = directory.join(name);
             ensure!(path.is_file(), "{} is missing: build it first", path.display());
-            // The daemons run from elsewhere.
+            // The path must be absolute, because the daemons have another working directory.
             path.canonicalize().with_context(|| format!("cannot use {}", path.display()))
         };
         Ok(Self { cmand: find("cmand")?, cman_tool: find("cman_tool")? })
@@ -172,6 +173,7 @@ impl Node {
         } else {
             self.command(&self.programs.cmand)
         };
+
         command
             .args(["--foreground", "--name", &Lab::name(self.number)])
             .arg("--config")
@@ -194,7 +196,9 @@ impl Node {
 
     /// A command that runs on this node.
     fn command(&self, program: &Path) -> Command {
-        self.namespace.as_ref().map_or_else(|| Command::new(program), |it| command_in(it, program))
+        self.namespace
+            .as_ref()
+            .map_or_else(|| Command::new(program), |namespace| command_in(namespace, program))
     }
 
     /// Whether its daemon runs.
@@ -202,7 +206,7 @@ impl Node {
         self.daemon.as_mut().is_some_and(|daemon| matches!(daemon.try_wait(), Ok(None)))
     }
 
-    /// The pid of its daemon, as far as it was started and not yet waited for.
+    /// The pid of its daemon, if one was started and has not been waited for yet.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.daemon.as_ref().map(Child::id)
@@ -217,13 +221,14 @@ impl Node {
             .with_context(|| format!("cannot signal the daemon of node {}", self.number))
     }
 
-    /// The machine dies: nothing reports the end of the daemon, which is gone when this returns.
+    /// Simulates that the machine dies. The other nodes are not told, and have to wait for their
+    /// timeout. The daemon is gone when this returns.
     pub fn kill(&mut self) -> Result<()> {
         self.kill_companion()?;
         self.kill_daemon()
     }
 
-    /// Ends the process that would report the end of the daemon.
+    /// Kills the daemon's companion, the child process that tells the other nodes of its crash.
     pub fn kill_companion(&self) -> Result<()> {
         let pid = self.pid().with_context(|| format!("node {} has no daemon", self.number))?;
         // A daemon that has just started has none yet.
@@ -236,23 +241,25 @@ impl Node {
         Ok(())
     }
 
-    /// `kill -9` of the daemon alone, which is gone when this returns.
+    /// Simulates a crash of the daemon alone, on a machine that keeps running. The daemon is gone
+    /// when this returns.
     pub fn kill_daemon(&mut self) -> Result<()> {
         self.signal(Signal::KILL)?;
         self.wait_exit(Duration::from_secs(5)).map(drop)
     }
 
-    /// SIGSTOP: the daemon is stalled until [`Node::resume`].
+    /// Stalls the daemon with SIGSTOP, until [`Node::resume`].
     pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)
     }
 
-    /// SIGCONT.
+    /// Lets a paused daemon continue.
     pub fn resume(&self) -> Result<()> {
         self.signal(Signal::CONT)
     }
 
-    /// SIGTERM: an orderly leave; fails if that takes longer than `bound`.
+    /// Lets the daemon leave the cluster and end, with SIGTERM. Fails if that takes longer than
+    /// `bound`.
     pub fn stop(&mut self, bound: Duration) -> Result<ExitStatus> {
         self.signal(Signal::TERM)?;
         self.wait_exit(bound)
@@ -294,7 +301,7 @@ impl Node {
 
     /// Runs the tool outside of the namespace. That is enough for commands that only use the
     /// daemon's socket, and faster.
-    fn near_tool_command(&self) -> Command {
+    fn local_tool_command(&self) -> Command {
         self.with_run_dir(Command::new(&self.programs.cman_tool))
     }
 
@@ -306,7 +313,7 @@ impl Node {
 
     /// Runs `cman_tool` with these arguments, to its end.
     pub fn tool(&self, arguments: &[&str]) -> Result<Output> {
-        self.near_tool_command()
+        self.local_tool_command()
             .args(arguments)
             .stdin(Stdio::null())
             .output()
@@ -346,7 +353,7 @@ impl Node {
 
     /// Starts gathering its events; its daemon must answer already.
     pub fn events(&self) -> Result<EventStream> {
-        let mut command = self.near_tool_command();
+        let mut command = self.local_tool_command();
         command.args(["events", "--json"]);
         EventStream::start(command)
     }
@@ -354,7 +361,7 @@ impl Node {
     /// Everything its daemons logged so far.
     #[must_use]
     pub fn log(&self) -> String {
-        // No daemon was started yet: nothing was logged.
+        // The file is missing until a daemon has been started.
         fs::read(self.log_file())
             .map_or_else(|_| String::new(), |log| String::from_utf8_lossy(&log).into_owned())
     }

@@ -1,4 +1,4 @@
-//! Installing what a task needs.
+//! Installs the Debian packages that a test or a task needs.
 
 use crate::command::{run, system_command, system_path};
 use anyhow::{Context, Result, bail};
@@ -10,13 +10,13 @@ pub type Need = (&'static str, &'static str);
 /// The programs for network namespaces with faults.
 pub const LAB: &[Need] = &[("ip", "iproute2"), ("nft", "nftables")];
 
-/// The programs of others that tests run with cman.
+/// The programs of other projects that tests run together with cman.
 pub const OTHER_PROGRAMS: &[Need] = &[
     ("corosync", "corosync"),
     ("corosync-notifyd", "corosync-notifyd"),
     ("corosync-qdevice", "corosync-qdevice"),
     ("corosync-qnetd", "corosync-qnetd"),
-    // A library: on other architectures apt-get finds out that it is installed.
+    // This library has another path on other architectures. There, apt-get is called needlessly.
     ("/usr/lib/x86_64-linux-gnu/libsam.so.4", "libsam4"),
     ("aiosmtpd", "python3-aiosmtpd"),
     ("chromium", "chromium"),
@@ -33,7 +33,7 @@ pub const OTHER_PROGRAMS: &[Need] = &[
 /// advice.
 pub fn ensure(needs: &[Need]) -> Result<()> {
     install_missing(needs)?;
-    // An older package of another source may have been removed in favour of a new one.
+    // Installing one package may have removed a conflicting one that had another needed program.
     install_missing(needs)
 }
 
@@ -46,6 +46,7 @@ fn install_missing(needs: &[Need]) -> Result<()> {
     if missing.is_empty() {
         return Ok(());
     }
+
     let packages = missing.join(" ");
     if !installed("apt-get") {
         bail!("install the packages that Debian calls {packages}");
@@ -53,13 +54,14 @@ fn install_missing(needs: &[Need]) -> Result<()> {
     if !is_root() {
         bail!("packages are missing; install them with `sudo apt-get install {packages}`");
     }
+
     println!("installing {packages}");
-    // The old list may still contain an available package, so continue after a failure.
+    // If the update fails, the old package lists may still be good enough.
     let _ = apt_get(&["update", "--quiet", "--quiet"]);
     let install = ["install", "--quiet", "--quiet", "--yes", "--no-install-recommends"];
     let outcome = apt_get(&[&install, missing.as_slice()].concat())
         .with_context(|| format!("cannot install {packages}"));
-    // Some of the packages may be there after a failure.
+    // Even after a failure, some packages may have been installed, so disable their services.
     outcome.and(missing.into_iter().try_for_each(disable_service))
 }
 

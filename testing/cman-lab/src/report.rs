@@ -58,7 +58,7 @@ pub struct Rejected {
     pub unauthenticated: u64,
     /// Were seen before.
     pub replayed: u64,
-    /// Are no datagrams of this protocol.
+    /// Are not datagrams of this protocol.
     pub malformed: u64,
     /// Belong to a cluster of another name.
     pub foreign_cluster: u64,
@@ -136,8 +136,8 @@ impl Event {
     #[must_use]
     pub fn reason_of(&self, node: u32) -> Option<&str> {
         let reasons = self.fields.get("reasons")?.as_array()?;
-        let of_it = reasons.iter().find(|reason| reason["node"].as_u64() == Some(node.into()))?;
-        of_it["reason"].as_str()
+        let entry = reasons.iter().find(|reason| reason["node"].as_u64() == Some(node.into()))?;
+        entry["reason"].as_str()
     }
 
     /// Whether the node is now quorate, of a `quorum` event.

@@ -20,14 +20,14 @@ pub fn cargo() -> Command {
     command
 }
 
-/// That cargo with these arguments.
+/// The same with these arguments.
 pub fn cargo_with(arguments: &[&str]) -> Command {
     let mut command = cargo();
     command.args(arguments);
     command
 }
 
-/// The profile of everything that runs for a test, a simulation or the sandbox, with assertions.
+/// The cargo profile for tests, simulations and the sandbox. It has assertions.
 pub const PROFILE: &str = "dev";
 
 /// Where cargo puts what it builds for this machine with a profile.
@@ -42,16 +42,16 @@ pub fn build_tested() -> Command {
     build(&TESTED_TARGETS)
 }
 
-/// Builds these targets as the tests build them. The small example is there because cargo otherwise
-/// gives the dependencies other features, and builds them again for the tests.
+/// Builds these targets so that the tests can reuse the result. For that, a small example is built
+/// too: it brings in the dev-dependencies, without which cargo would choose other features.
 pub fn build(targets: &[&str]) -> Command {
     let mut command = cargo_with(&["build", "--workspace"]);
     command.args(["--example", "group_chat"]).args(targets);
     command
 }
 
-/// A seed that is the same in each run of one commit, and another one for each commit. It is 0 in
-/// sources without git.
+/// A random seed that is derived from the commit, so that a run can be repeated, and each commit
+/// tries something new. It is 0 in sources without git.
 pub fn seed() -> u64 {
     let commit = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(root()).output();
     let commit = commit.ok().and_then(|output| String::from_utf8(output.stdout).ok());
@@ -91,8 +91,8 @@ pub fn files() -> Result<Vec<PathBuf>> {
     );
     let listed = String::from_utf8(listed.stdout).context("a file name is not UTF-8")?;
     let mut files: Vec<_> =
-        listed.split('\0').filter(|f| !f.is_empty()).map(PathBuf::from).collect();
-    // Deleted, but not committed yet.
+        listed.split('\0').filter(|name| !name.is_empty()).map(PathBuf::from).collect();
+    // Git still lists a deleted file until the deletion is staged.
     files.retain(|file| root().join(file).is_file());
     files.sort();
     files.dedup();
@@ -108,8 +108,8 @@ pub fn text_of(path: &Path) -> Result<&str> {
 mod tests {
     use super::*;
 
-    /// The script cannot ask `xtask`, which is not built yet. With other targets, CI would build
-    /// twice.
+    /// The CI script has to list the targets itself, because `xtask` is not built yet. If the two
+    /// lists differed, CI would build twice.
     #[test]
     fn ci_builds_the_targets_that_the_tests_need() {
         let script = std::fs::read_to_string(root().join(".ci/run")).unwrap();

@@ -1,12 +1,13 @@
-//! Commands to talk to the nodes, and to cause and end faults: small scripts in the directory of
-//! the sandbox, so that each is short to type.
+//! The scripts with which a user of the sandbox talks to its nodes and causes faults, and the text
+//! that explains them. They are written into the sandbox's directory, so that each is short to
+//! type.
 
 use anyhow::{Context, Result};
 use cman_lab::namespaces;
 use cman_lab::{cluster::Cluster, command::run_with_input, lab::Lab, node::Node};
 use std::{ffi::OsStr, fs, os::unix::fs::PermissionsExt, path::Path};
 
-/// An empty chain for the user's own faults, apart from those that tests make.
+/// Creates an empty nftables chain, to which the scripts add their rules.
 const CHAIN: &str = "add table bridge faults
 add chain bridge faults c { type filter hook forward priority 1; policy accept; }
 ";
@@ -14,7 +15,7 @@ add chain bridge faults c { type filter hook forward priority 1; policy accept; 
 /// Frames that `lose` drops, in percent.
 const LOSS_PERCENT: u32 = 30;
 
-/// What a sandbox without network namespaces lacks.
+/// Tells the user what does not work in a sandbox without network namespaces.
 pub(crate) const ON_LOOPBACK: &str =
     "The nodes run on loopback addresses, where they cannot be cut off, and have no service.";
 
@@ -26,7 +27,7 @@ if [ $# != 1 ] || [ ! -f "n$n" ]; then echo "$0: name one of the nodes:" n[0-9]*
 /// Kills the daemon of a node.
 const KILL: &str = r#"kill -9 "$(cat "node$n/run/cmand.pid")""#;
 
-/// These verbs would start a daemon beside those of the sandbox.
+/// Refuses the commands of `cman` that would start a second daemon on a node.
 const NO_START: &str = r#"case $1 in init|join|start)
     echo "the sandbox starts its daemons itself" >&2; exit 2;;
 esac"#;
@@ -82,11 +83,12 @@ fn write(directory: &Path, name: &str, script: &str) -> Result<()> {
         .with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// The commands, with an example of each. In this order they end in a healthy cluster: each node
-/// fails once, and so rejoins at once.
+/// Lists the scripts, with an example of each. The examples hit different nodes, because a node
+/// that fails repeatedly has to wait before it may rejoin.
 pub(crate) fn text(cluster: &Cluster) -> String {
     let nodes = cluster.nodes().count();
-    let (second, third) = (nodes.min(2), nodes.min(3));
+    let second = nodes.min(2);
+    let third = nodes.min(3);
     let network_faults = if cluster.lab().has_namespaces() {
         format!(
             "  ./n{third} why {service}      where the service runs, and why\n  \

@@ -1,8 +1,9 @@
 //! `cargo sandbox`: a cluster on this machine, to watch, to use and to disturb.
 //!
 //! It runs in network namespaces of its own, and removes them at the end: after Ctrl-C at any
-//! moment, after a termination signal, and after an error. The next lab removes the rest of a
-//! sandbox that was killed (`kill -9`). Without namespaces the daemons run on loopback addresses.
+//! moment, after a termination signal, and after an error. If it is killed with `kill -9`, the
+//! next sandbox or test removes what remains. Without namespaces the daemons run on loopback
+//! addresses.
 //!
 //! | module | content |
 //! |---|---|
@@ -34,14 +35,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often the cluster is looked at.
+/// How often the screen is updated.
 const REFRESH: Duration = Duration::from_secs(1);
 
-/// How long a daemon that ended stays away. Longer than the detection of its death takes, so that
-/// there is something to see.
+/// When a daemon has ended, it is started again after this time. The other nodes notice its death
+/// well before that, so the user has something to see.
 const RESTART_AFTER: Duration = Duration::from_secs(10);
 
-/// How long `--once` waits for the cluster, and per node on top, for slow machines.
+/// `--once` waits for the cluster for the first time, plus the second for each node.
 const FORMED_MAX: Duration = Duration::from_secs(30);
 const FORMED_MAX_PER_NODE: Duration = Duration::from_secs(1);
 
@@ -84,6 +85,7 @@ fn run(options: &Options) -> Result<()> {
     if namespaces == Some(Namespaces::AsUser) {
         return Err(start_in_user_namespace(&programs)?).context("cannot run unshare");
     }
+
     let count = usize::from(options.nodes);
     let prefix = format!("cman-sandbox-{}", std::process::id());
     let lab = if namespaces.is_some() {
@@ -95,6 +97,7 @@ fn run(options: &Options) -> Result<()> {
         }
         Lab::on_loopback(&prefix, count)?
     };
+
     let mut cluster = create(lab, options, &programs)?;
     for node in cluster.nodes_mut() {
         interrupt.check()?;
@@ -102,16 +105,17 @@ fn run(options: &Options) -> Result<()> {
     }
     let mut keepers = Keepers::default();
     keepers.start(&cluster)?;
+
     if options.once {
         return once(&mut cluster, &interrupt);
     }
     let shown = show(&mut cluster, &mut keepers, &interrupt);
     println!("\nremoving the sandbox");
-    // A program that the same Ctrl-C ended is no failure.
+    // Ctrl-C may also have ended a program that `show` was running. That error is not a failure.
     if interrupt.raised() { Ok(()) } else { shown }
 }
 
-/// The way to network namespaces. Prints the reason if there is none.
+/// Finds out how network namespaces can be created. Prints the reason if they cannot.
 fn find_namespaces() -> Option<Namespaces> {
     if namespaces::is_inside() {
         return Some(Namespaces::Direct);
@@ -143,7 +147,8 @@ fn build(interrupt: &Interrupt) -> Result<Programs> {
     Programs::in_directory(&directory)
 }
 
-/// The file of a new cluster. On loopback no hosts file names the nodes, and there is no multicast.
+/// The `cluster.conf` of the sandbox. On loopback no hosts file names the nodes, and there is no
+/// multicast.
 fn configuration(lab: &Lab, token_ms: Option<u64>) -> String {
     let names: Vec<_> = (1..=lab.nodes()).map(Lab::name).collect();
     let nodes: Vec<_> = (1_u32..).zip(names.iter().map(String::as_str)).collect();
@@ -151,8 +156,10 @@ fn configuration(lab: &Lab, token_ms: Option<u64>) -> String {
     if lab.has_namespaces() {
         return service::configured(&conf);
     }
+
     // Sandboxes that run at the same time need different addresses.
-    let ([a, b], c) = (cman_types::address::ONE_MACHINE, std::process::id() % 256);
+    let [a, b] = cman_types::address::ONE_MACHINE;
+    let c = std::process::id() % 256;
     for (id, name) in nodes {
         let name = format!("name=\"{name}\"");
         conf = conf.replace(&name, &format!("{name} address=\"{a}.{b}.{c}.{id}\""));
@@ -165,12 +172,13 @@ fn create(lab: Lab, options: &Options, programs: &Programs) -> Result<Cluster> {
     let mut cluster = Cluster::in_lab(lab, &conf, programs)?;
     guide::prepare(&cluster)?;
     for node in cluster.nodes_mut() {
-        // Ctrl-C ends the sandbox, and the sandbox its daemons.
+        // Ctrl-C must reach only the sandbox, which then ends its daemons.
         node.own_process_group = true;
     }
     Ok(cluster)
 }
 
+/// Carries out `--once`.
 fn once(cluster: &mut Cluster, interrupt: &Interrupt) -> Result<()> {
     let all: Vec<_> = cluster.nodes().map(cman_lab::node::Node::number).collect();
     let count = u32::try_from(all.len())?;
@@ -192,14 +200,18 @@ fn wait_formed(
     let start = Instant::now();
     loop {
         let outcome = cluster.wait_formed(all, REFRESH);
-        // Before anything else: the same Ctrl-C may have ended the tool that was asking.
+        // This comes first, because an error of the wait may only be the result of Ctrl-C.
         interrupt.check()?;
         if outcome.is_ok() {
             return Ok(start.elapsed());
         }
         for node in cluster.nodes_mut() {
-            let (number, ended) = (node.number(), !node.is_running());
-            ensure!(!ended, "the daemon of node {number} has ended\n{}", node.log_tail(TAIL_LINES));
+            let number = node.number();
+            ensure!(
+                node.is_running(),
+                "the daemon of node {number} has ended\n{}",
+                node.log_tail(TAIL_LINES)
+            );
         }
         if start.elapsed() > bound {
             return outcome.with_context(|| format!("waited for {bound:?}"));
@@ -219,8 +231,8 @@ fn show(cluster: &mut Cluster, keepers: &mut Keepers, interrupt: &Interrupt) -> 
     Ok(())
 }
 
-/// Starts the daemons again that have been away for long enough. `ended` has the others by the
-/// numbers of their nodes.
+/// Restarts each daemon that has been down for long enough. `ended` remembers, by node number,
+/// since when a daemon is down.
 fn restart(cluster: &mut Cluster, ended: &mut BTreeMap<usize, Instant>) -> Result<()> {
     for node in cluster.nodes_mut() {
         let number = node.number();

@@ -24,7 +24,7 @@ const CLEAR: &str = "\x1b[H\x1b[2J";
 #[derive(Debug)]
 pub(crate) struct Screen {
     guide: String,
-    /// The events in the last output that went to no terminal.
+    /// If stdout is not a terminal: the events that were printed last.
     printed: Vec<EventMessage>,
 }
 
@@ -36,8 +36,8 @@ impl Screen {
         Self { guide, printed: Vec::new() }
     }
 
-    /// Draws the cluster below the guide, which scrolls away if there is no room. Output that goes
-    /// to no terminal gets the cluster after each event.
+    /// Draws the cluster below the guide, which scrolls away if there is no room. If stdout is
+    /// not a terminal, the cluster is printed only after a new event.
     pub(crate) fn show(&mut self, cluster: &Cluster, interrupt: &Interrupt) -> Result<()> {
         let overview = overview(cluster, interrupt)?;
         if let Some(Terminal { lines, columns }) = Terminal::of_stdout() {
@@ -60,7 +60,8 @@ fn overview(cluster: &Cluster, interrupt: &Interrupt) -> Result<Option<Overview>
     for node in cluster.nodes() {
         interrupt.check()?;
         let Ok(mut overview) = read(node) else { continue };
-        // Without root, the alarms about privileges would take the room of the events for ever.
+        // Without root, the alarms about missing privileges never end, and would crowd out the
+        // events.
         let of_privileges = [ProblemCode::NoRealtime, ProblemCode::MemoryNotLocked];
         overview.diagnosis.problems.retain(|problem| !of_privileges.contains(&problem.code));
         if overview.status.quorum.quorate {

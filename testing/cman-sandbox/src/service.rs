@@ -1,4 +1,5 @@
-//! The service of the sandbox: an address that moves between the nodes, and their keepers.
+//! The example service of the sandbox: an address that moves between the nodes. Each node runs a
+//! *keeper*, the program that starts and stops services.
 
 use anyhow::{Context, Result};
 use cman_lab::{cluster::Cluster, node::Node};
@@ -29,10 +30,13 @@ pub(crate) fn configured(conf: &str) -> String {
 pub(crate) struct Keepers(BTreeMap<usize, Child>);
 
 impl Keepers {
-    /// Starts those that do not run. Without namespaces there is no service.
+    /// Starts the keepers that are not running. Without namespaces there is no service.
     pub(crate) fn start(&mut self, cluster: &Cluster) -> Result<()> {
+        if !cluster.lab().has_namespaces() {
+            return Ok(());
+        }
         self.0.retain(|_, keeper| matches!(keeper.try_wait(), Ok(None)));
-        for node in cluster.nodes().filter(|_| cluster.lab().has_namespaces()) {
+        for node in cluster.nodes() {
             if let Entry::Vacant(place) = self.0.entry(node.number()) {
                 place.insert(spawn(cluster, node)?);
             }
