@@ -1,4 +1,12 @@
-//! Requests and their replies.
+//! A blocking connection to the daemon of this machine, with one method for each kind of request.
+//!
+//! The daemon listens on several Unix sockets in its *run directory*, which differ in who may use
+//! them and in which requests they accept (see [`Socket`]). A *view* is a list of members that the
+//! nodes have agreed on.
+//!
+//! Every request can fail because the daemon refuses it ([`Error::Refused`]), has ended
+//! ([`Error::Closed`]), or does not reply in time ([`Error::TimedOut`]). The methods document only
+//! the errors that are specific to them.
 
 mod fencing;
 mod locks;
@@ -23,7 +31,8 @@ use std::{
 /// The default limit for the daemon's reply. A daemon that takes longer counts as stuck.
 pub const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The limit for a new configuration. The daemon replies after 20 s at the latest.
+/// The timeout for switching the cluster to a new configuration. The daemon itself replies after 20
+/// s at the latest.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The former name of [`REPLY_TIMEOUT`].
@@ -52,7 +61,7 @@ impl Socket {
     }
 }
 
-/// What one member remembers.
+/// The past events that one member of the cluster has recorded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberRecords {
     /// The member.
@@ -66,10 +75,11 @@ pub struct MemberRecords {
 pub struct Connection {
     wire: Wire,
     welcome: Welcome,
-    patience: Duration,
+    reply_timeout: Duration,
 }
 
-/// Another process may keep a copy: the daemon ends what the client holds when the last one closes.
+/// The daemon releases what this client holds only when the last copy of this descriptor is closed,
+/// so another process can keep the connection alive.
 impl AsFd for Connection {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.wire.socket.as_fd()
@@ -87,44 +97,42 @@ impl Connection {
         Self::open_within(run_dir, socket, program, REPLY_TIMEOUT)
     }
 
-    /// The same with another limit for each reply, including the first.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
+    /// Like [`open`](Self::open), but with `timeout` for each reply, including the daemon's
+    /// greeting.
     pub fn open_within(
         run_dir: &Path,
         socket: Socket,
         program: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, Error> {
-        Self::open_at(&run_dir.join(socket.file()), program, patience)
+        Self::open_at(&run_dir.join(socket.file()), program, timeout)
     }
 
-    fn open_at(socket: &Path, program: &str, patience: Duration) -> Result<Self, Error> {
-        let (wire, welcome) = Wire::greet(socket, program, Channel::Stream, patience)?;
-        Ok(Self { wire, welcome, patience })
+    fn open_at(socket: &Path, program: &str, timeout: Duration) -> Result<Self, Error> {
+        let (wire, welcome) = Wire::greet(socket, program, Channel::Stream, timeout)?;
+        Ok(Self { wire, welcome, reply_timeout: timeout })
     }
 
-    /// Opens a connection for reading. If all places for readers are taken, it uses one of the
-    /// places that the daemon reserves for administrators, if the caller may use the admin socket.
-    /// A user who may only monitor the cluster gets a connection for that.
+    /// Opens a connection for read-only requests, on whichever socket is available to the caller.
     ///
-    /// # Errors
-    /// As [`open`](Self::open) of the public socket.
-    pub fn open_to_read(run_dir: &Path, program: &str, patience: Duration) -> Result<Self, Error> {
-        let full = match Self::open_within(run_dir, Socket::Public, program, patience) {
+    /// The public socket is tried first. If it has reached its limit of connections, the admin
+    /// socket is tried, which has connections reserved for administrators. If the caller may not
+    /// use the public socket, the status socket is tried, which is meant for monitoring.
+    pub fn open_to_read(run_dir: &Path, program: &str, timeout: Duration) -> Result<Self, Error> {
+        match Self::open_within(run_dir, Socket::Public, program, timeout) {
             // When many connect at once, the daemon closes some connections without a reply.
-            Err(error) if error.is_busy() || matches!(error, Error::Closed) => error,
-            Err(error @ Error::Forbidden { .. }) => {
-                let monitor = run_dir.join(paths::STATUS_SOCKET);
-                return Self::open_at(&monitor, program, patience).map_err(|second| match second {
-                    Error::Forbidden { .. } | Error::NotRunning { .. } => error,
-                    second => second,
-                });
+            Err(overloaded) if overloaded.is_busy() || matches!(overloaded, Error::Closed) => {
+                Self::open_within(run_dir, Socket::Admin, program, timeout).map_err(|_| overloaded)
             }
-            opened => return opened,
-        };
-        Self::open_within(run_dir, Socket::Admin, program, patience).map_err(|_| full)
+            Err(forbidden @ Error::Forbidden { .. }) => {
+                let status_socket = run_dir.join(paths::STATUS_SOCKET);
+                Self::open_at(&status_socket, program, timeout).map_err(|error| match error {
+                    Error::Forbidden { .. } | Error::NotRunning { .. } => forbidden,
+                    other => other,
+                })
+            }
+            result => result,
+        }
     }
 
     /// The daemon's process id and release.
@@ -134,20 +142,17 @@ impl Connection {
     }
 
     /// Changes the limit for each reply.
-    pub const fn set_reply_timeout(&mut self, patience: Duration) {
-        self.patience = patience;
+    pub const fn set_reply_timeout(&mut self, timeout: Duration) {
+        self.reply_timeout = timeout;
     }
 
     /// The former name of [`set_reply_timeout`](Self::set_reply_timeout).
     #[deprecated(since = "0.1.0", note = "renamed to set_reply_timeout")]
-    pub const fn set_patience(&mut self, patience: Duration) {
-        self.set_reply_timeout(patience);
+    pub const fn set_patience(&mut self, timeout: Duration) {
+        self.set_reply_timeout(timeout);
     }
 
     /// The state of this node and its cluster.
-    ///
-    /// # Errors
-    /// When there is no such answer.
     pub fn status(&mut self) -> Result<StatusReply, Error> {
         match self.request(Request::Status)? {
             Reply::Status(status) => Ok(*status),
@@ -156,9 +161,6 @@ impl Connection {
     }
 
     /// All configured nodes.
-    ///
-    /// # Errors
-    /// When there is no such answer.
     pub fn nodes(&mut self) -> Result<NodesReply, Error> {
         match self.request(Request::Nodes)? {
             Reply::Nodes(nodes) => Ok(nodes),
@@ -169,7 +171,7 @@ impl Connection {
     /// The paths to the other members, over each link.
     ///
     /// # Errors
-    /// When there is no such answer, for example because the daemon is of an earlier release.
+    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn network_paths(&mut self) -> Result<NetworkPathsReply, Error> {
         match self.request(Request::NetworkPaths)? {
             Reply::NetworkPaths(paths) => Ok(paths),
@@ -177,10 +179,10 @@ impl Connection {
         }
     }
 
-    /// The messages of this node since its view began.
+    /// The daemon's counters of messages, since the current view began.
     ///
     /// # Errors
-    /// When there is no such answer. An older daemon replies with [`ErrorCode::Unsupported`].
+    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn daemon_metrics(&mut self) -> Result<DaemonMetrics, Error> {
         match self.request(Request::DaemonMetrics)? {
             Reply::DaemonMetrics(counters) => Ok(counters),
@@ -188,10 +190,10 @@ impl Connection {
         }
     }
 
-    /// The releases of the members. That of a member that has just joined may be missing.
+    /// Which release of cman each member runs. A member that has just joined may be missing.
     ///
     /// # Errors
-    /// When there is no such answer. An older daemon replies with [`ErrorCode::Unsupported`].
+    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn releases(&mut self) -> Result<Vec<NodeRelease>, Error> {
         match self.request(Request::Releases)? {
             Reply::Releases(releases) => Ok(releases),
@@ -200,9 +202,6 @@ impl Connection {
     }
 
     /// The quorum device of this node, if one is registered.
-    ///
-    /// # Errors
-    /// When there is no such answer.
     pub fn quorum_device(&mut self) -> Result<Option<DeviceStatus>, Error> {
         match self.look_up(ClassicRequest::DeviceGet)? {
             Some(Reply::Device(device)) => Ok(Some(device)),
@@ -212,9 +211,6 @@ impl Connection {
     }
 
     /// The versions of the daemon and the configuration.
-    ///
-    /// # Errors
-    /// When there is no such answer.
     pub fn version(&mut self) -> Result<VersionReply, Error> {
         match self.request(Request::Version)? {
             Reply::Version(version) => Ok(version),
@@ -222,11 +218,8 @@ impl Connection {
         }
     }
 
-    /// All groups of the cluster that have members, with their members, in ascending order. The
-    /// list is consistent: it shows one moment.
-    ///
-    /// # Errors
-    /// Fails without such a reply, for example when the daemon's release has no groups.
+    /// All process groups of the cluster that have members, with their members, in ascending order.
+    /// The list is a snapshot of one moment.
     pub fn groups(&mut self) -> Result<Vec<ListedGroup>, Error> {
         self.request_chunks(Request::GroupList, |reply| match reply {
             Reply::GroupList(chunk) => Some((chunk.groups, chunk.last)),
@@ -237,6 +230,9 @@ impl Connection {
     /// Makes the daemon leave the cluster and end. Returns when the daemon has accepted the
     /// request. Admin socket only.
     ///
+    /// With `remove` the remaining members lower their expected votes. With `force` the node leaves
+    /// even if clients object, or a view change is in progress.
+    ///
     /// # Errors
     /// Fails when the daemon refuses, for example with [`Error::is_busy`] during a view change.
     pub fn leave(&mut self, remove: bool, force: bool) -> Result<(), Error> {
@@ -244,7 +240,7 @@ impl Connection {
     }
 
     /// Makes the daemon leave the cluster and end, unless a program on this node objects. Returns
-    /// when the node has left. `patience` limits the time for the reply; `None` is no limit.
+    /// when the node has left. `timeout` limits the time for the reply; `None` is no limit.
     /// Closing the connection earlier cancels the request. Admin socket only.
     ///
     /// With `anyway` the node leaves despite objections. With `remove` the remaining members lower
@@ -257,27 +253,24 @@ impl Connection {
         &mut self,
         anyway: bool,
         remove: bool,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> Result<(), Error> {
-        self.execute_within(Request::Classic(ClassicRequest::Shutdown { anyway, remove }), patience)
+        self.execute_within(Request::Classic(ClassicRequest::Shutdown { anyway, remove }), timeout)
     }
 
-    /// Proposes the configuration in the file of this node, which must have this version; 0 stands
-    /// for any newer one. Returns when all members have switched to it, which may take longer than
-    /// other requests. Admin socket only.
+    /// Proposes the configuration file of this node to the cluster. The file must have this
+    /// `version`; 0 accepts any newer version. Returns when all members have switched to it, which
+    /// may take longer than other requests. Admin socket only.
     ///
     /// # Errors
     /// Fails when the daemon refuses, for example because of an error in its file.
     pub fn set_config_version(&mut self, version: u64) -> Result<(), Error> {
         let request = Request::Classic(ClassicRequest::SetConfigVersion { version });
-        self.execute_within(request, Some(self.patience.max(SWITCH_TIMEOUT)))
+        self.execute_within(request, Some(self.reply_timeout.max(SWITCH_TIMEOUT)))
     }
 
     /// Enables debug messages in the daemon's log; `mask` has the bits of
     /// [`debug`](cman_ipc::classic::debug). Admin socket only.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
     pub fn set_debug(&mut self, mask: u32) -> Result<(), Error> {
         self.execute(Request::Classic(ClassicRequest::SetDebug { mask }))
     }
@@ -291,15 +284,12 @@ impl Connection {
         self.execute(Request::Kill { node })
     }
 
-    /// A node that would have no quorum without its silent members keeps them in its view for up to
-    /// 30 s. This ends that wait, if there is one, and returns after the next view. Admin socket
-    /// only.
-    ///
-    /// # Errors
-    /// When there is no such answer.
+    /// Makes the node drop members that no longer respond from its view now. If it would lose
+    /// quorum without them, it otherwise waits up to 30 s for them. Returns after the next view, if
+    /// the node was waiting. Admin socket only.
     pub fn remove_silent_members(&mut self) -> Result<(), Error> {
         match self.execute_within(Request::RemoveSilent, None) {
-            // An older daemon does not wait.
+            // An older daemon never waits for such members, so there is nothing to do.
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(()),
             result => result,
         }
@@ -325,9 +315,6 @@ impl Connection {
     }
 
     /// The latest lines of the daemon's log, oldest first.
-    ///
-    /// # Errors
-    /// When there is no such answer.
     pub fn logs(&mut self) -> Result<Vec<String>, Error> {
         self.request_chunks(Request::Logs, |reply| match reply {
             Reply::Logs(chunk) => Some((chunk.lines, chunk.last)),
@@ -336,9 +323,6 @@ impl Connection {
     }
 
     /// The events that the daemon remembers, oldest first.
-    ///
-    /// # Errors
-    /// When there is no such answer.
     pub fn past_events(&mut self) -> Result<Vec<EventMessage>, Error> {
         self.send(Request::PastEvents)?;
         match self.receive_events()? {
@@ -349,53 +333,51 @@ impl Connection {
 
     /// The events that this node and the other members remember, this node's first. A daemon of an
     /// earlier release knows only its own.
-    ///
-    /// # Errors
-    /// When there is no such answer.
     pub fn member_events(&mut self) -> Result<Vec<MemberRecords>, Error> {
         let mut reply = match self.request(Request::MemberEvents) {
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
-                let (node, events) = (self.status()?.node, Some(self.past_events()?));
-                return Ok(vec![MemberRecords { node, events }]);
+                let node = self.status()?.node;
+                let events = self.past_events()?;
+                return Ok(vec![MemberRecords { node, events: Some(events) }]);
             }
             reply => reply?,
         };
+
+        // For each member the daemon sends a reply that names it, followed by its events. `Done`
+        // ends the list.
         let mut members = Vec::new();
         while let Reply::MemberEvents(member) = reply {
-            let events;
-            (events, reply) = self.receive_events()?;
+            let (events, next_reply) = self.receive_events()?;
             let events = member.answered.then_some(events);
             members.push(MemberRecords { node: member.node, events });
+            reply = next_reply;
         }
         expect_done(reply).map(|()| members)
     }
 
-    /// The content of the flight recorder, as a file. Admin socket only.
-    ///
-    /// # Errors
-    /// When there is no such answer.
+    /// A dump of the flight recorder, in which the daemon keeps its latest inputs so that they can
+    /// be replayed. Admin socket only.
     pub fn recorder(&mut self) -> Result<Vec<u8>, Error> {
-        self.file(Request::Recorder)
+        self.request_file(Request::Recorder)
     }
 
     /// The configuration in force, as a file. Admin socket only.
     ///
     /// # Errors
-    /// When there is no such answer. An older daemon replies with [`ErrorCode::Unsupported`].
+    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn configuration(&mut self) -> Result<Vec<u8>, Error> {
-        self.file(Request::Configuration)
+        self.request_file(Request::Configuration)
     }
 
     /// The configuration in force with `***` in place of its secrets and comments, on any socket.
     ///
     /// # Errors
-    /// When there is no such answer. An older daemon replies with [`ErrorCode::Unsupported`].
+    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn redacted_configuration(&mut self) -> Result<Vec<u8>, Error> {
-        self.file(Request::RedactedConfiguration)
+        self.request_file(Request::RedactedConfiguration)
     }
 
-    /// Requests a file, and puts its parts together.
-    fn file(&mut self, request: Request) -> Result<Vec<u8>, Error> {
+    fn request_file(&mut self, request: Request) -> Result<Vec<u8>, Error> {
         self.request_chunks(request, |reply| match reply {
             Reply::Configuration(chunk) | Reply::Recorder(chunk) => Some((chunk.bytes, chunk.last)),
             _ => None,
@@ -403,21 +385,18 @@ impl Connection {
     }
 
     /// Turns the connection into a stream of events. The current view and quorum state come first.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
     pub fn subscribe(mut self) -> Result<Events, Error> {
         self.execute(Request::Subscribe)?;
         Ok(Events::new(self.wire))
     }
 
     /// Waits until the daemon closes the connection, which it does when it has left the cluster.
-    /// `patience` limits the wait; `None` is no limit.
+    /// `timeout` limits the wait; `None` is no limit.
     ///
     /// # Errors
     /// [`Error::TimedOut`] when the connection is still open.
-    pub fn wait_for_end(mut self, patience: Option<Duration>) -> Result<(), Error> {
-        match self.wire.receive_answer(patience) {
+    pub fn wait_for_end(mut self, timeout: Option<Duration>) -> Result<(), Error> {
+        match self.wire.receive_answer(timeout) {
             Ok(_) => Err(Error::Unexpected),
             Err(Error::Closed) => Ok(()),
             Err(error) => Err(error),
@@ -426,18 +405,18 @@ impl Connection {
 
     /// Sends a request whose reply is only a confirmation.
     fn execute(&mut self, request: Request) -> Result<(), Error> {
-        self.execute_within(request, Some(self.patience))
+        self.execute_within(request, Some(self.reply_timeout))
     }
 
-    /// Does the same with another limit for the reply; `None` is no limit.
-    fn execute_within(&mut self, request: Request, limit: Option<Duration>) -> Result<(), Error> {
+    /// Like [`Self::execute`], but with its own timeout for the reply; `None` is no limit.
+    fn execute_within(&mut self, request: Request, timeout: Option<Duration>) -> Result<(), Error> {
         self.send(request)?;
-        expect_done(self.receive_reply(limit)?)
+        expect_done(self.receive_reply(timeout)?)
     }
 
     fn request(&mut self, request: Request) -> Result<Reply, Error> {
         self.send(request)?;
-        self.receive_reply(Some(self.patience))
+        self.receive_reply(Some(self.reply_timeout))
     }
 
     /// Returns `None` if the object does not exist, or an older daemon does not know the request.
@@ -449,18 +428,18 @@ impl Connection {
         }
     }
 
-    /// Puts the parts of a reply together. `chunk` returns the items of one, and whether it is the
-    /// last.
+    /// Sends a request whose reply comes in several chunks, and concatenates their items. `unpack`
+    /// returns the items of a chunk and whether it is the last one, or `None` for any other reply.
     fn request_chunks<T>(
         &mut self,
         request: Request,
-        chunk: fn(Reply) -> Option<(Vec<T>, bool)>,
+        unpack: fn(Reply) -> Option<(Vec<T>, bool)>,
     ) -> Result<Vec<T>, Error> {
         self.send(request)?;
         let mut all = Vec::new();
         loop {
-            let reply = self.receive_reply(Some(self.patience))?;
-            let (items, is_last) = chunk(reply).ok_or(Error::Unexpected)?;
+            let reply = self.receive_reply(Some(self.reply_timeout))?;
+            let (items, is_last) = unpack(reply).ok_or(Error::Unexpected)?;
             all.extend(items);
             if is_last {
                 return Ok(all);
@@ -469,13 +448,14 @@ impl Connection {
     }
 
     fn send(&mut self, request: Request) -> Result<(), Error> {
-        self.wire.send(&Message::Request(request), self.patience)
+        self.wire.send(&Message::Request(request), self.reply_timeout)
     }
 
-    fn receive_reply(&mut self, limit: Option<Duration>) -> Result<Reply, Error> {
-        match self.wire.receive_answer(limit)? {
+    fn receive_reply(&mut self, timeout: Option<Duration>) -> Result<Reply, Error> {
+        match self.wire.receive_answer(timeout)? {
             Message::Reply(reply) => Ok(reply),
-            // A client that has used the replicated state gets this event without a subscription.
+            // A daemon that shuts down announces this to some clients that have not subscribed:
+            // those that have used the state that the members replicate.
             Message::Event(EventMessage { event: Event::Shutdown(_), .. }) => Err(Error::Closed),
             _ => Err(Error::Unexpected),
         }
@@ -485,7 +465,7 @@ impl Connection {
     fn receive_events(&mut self) -> Result<(Vec<EventMessage>, Reply), Error> {
         let mut events = Vec::new();
         loop {
-            match self.wire.receive_answer(Some(self.patience))? {
+            match self.wire.receive_answer(Some(self.reply_timeout))? {
                 Message::Event(event) => events.push(event),
                 Message::Reply(reply) => return Ok((events, reply)),
                 _ => return Err(Error::Unexpected),

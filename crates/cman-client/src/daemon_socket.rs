@@ -1,4 +1,7 @@
-//! The socket of a connection to the daemon. Only [`DaemonSocket::wait`] blocks.
+//! A Unix socket that is connected to the daemon, and carries plain bytes.
+//!
+//! A daemon may hang, and its clients must be able to time out. So reads and writes never block,
+//! and a caller that has to wait calls [`DaemonSocket::wait`] with a deadline.
 
 use crate::error::Error;
 use cman_ipc::Decoder;
@@ -18,8 +21,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The shortest timeout: the system takes zero for "no timeout".
-const BRIEF: Duration = Duration::from_millis(1);
+/// The shortest timeout that is set on a socket, because the kernel treats zero as no timeout.
+const SOCKET_TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(crate) struct DaemonSocket {
@@ -28,12 +31,11 @@ pub(crate) struct DaemonSocket {
 }
 
 impl DaemonSocket {
-    /// Connects. If the daemon accepts no connections and its queue is full, it waits at most
-    /// `patience` for a place.
-    pub(crate) fn connect(path: &Path, patience: Duration) -> Result<Self, Error> {
-        match connected(path, patience) {
+    /// If the daemon hangs and its listen backlog is full, this waits for at most `timeout`.
+    pub(crate) fn connect(path: &Path, timeout: Duration) -> Result<Self, Error> {
+        match connect_with_timeout(path, timeout) {
             Ok(fd) => Ok(Self { fd, path: path.to_owned() }),
-            Err(Errno::AGAIN) => Err(Error::TimedOut { after: patience }),
+            Err(Errno::AGAIN) => Err(Error::TimedOut { after: timeout }),
             Err(source) => Err(Error::connecting(path.to_owned(), source.into())),
         }
     }
@@ -58,17 +60,17 @@ impl DaemonSocket {
         }
     }
 
-    /// Reads at most `room` bytes into a decoder, and returns whether there were any. It uses no
+    /// Reads at most `max_len` bytes into a decoder, and returns whether there were any. It uses no
     /// buffer on the stack, because programs may have threads with small stacks.
     pub(crate) fn feed(
         &self,
         decoder: &mut Decoder,
-        room: usize,
+        max_len: usize,
         flags: RecvFlags,
     ) -> Result<bool, Error> {
-        let bytes = decoder.buffer(room);
+        let bytes = decoder.buffer(max_len);
         let before = bytes.len();
-        bytes.resize(before.saturating_add(room), 0);
+        bytes.resize(before.saturating_add(max_len), 0);
         let read = self.read(bytes.get_mut(before..).unwrap_or_default(), flags);
         bytes.truncate(before.saturating_add(*read.as_ref().unwrap_or(&0)));
         read.map(|len| len > 0)
@@ -78,11 +80,12 @@ impl DaemonSocket {
     /// deadline, which signals do not postpone.
     pub(crate) fn wait(&self, events: PollFlags, deadline: Option<Instant>) -> Result<bool, Error> {
         let ready = retry_on_intr(|| {
-            let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-            if left == Some(Duration::ZERO) {
+            let time_left =
+                deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+            if time_left == Some(Duration::ZERO) {
                 return Ok(0);
             }
-            let timeout = left.and_then(|left| Timespec::try_from(left).ok());
+            let timeout = time_left.and_then(|time_left| Timespec::try_from(time_left).ok());
             poll(&mut [PollFd::new(self, events)], timeout.as_ref())
         });
         ready.map(|ready| ready > 0).map_err(|error| self.failed(error))
@@ -122,12 +125,13 @@ pub(crate) fn from_now(time: Duration) -> Option<Instant> {
     Instant::now().checked_add(time)
 }
 
-fn connected(path: &Path, patience: Duration) -> Result<OwnedFd, Errno> {
+fn connect_with_timeout(path: &Path, timeout: Duration) -> Result<OwnedFd, Errno> {
     let address = SocketAddrUnix::new(path)?;
     let fd = socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-    // These limit the calls that cannot be polled: connecting, and receiving a descriptor.
+    // Two calls block without going through `wait`: connecting, and receiving a descriptor. These
+    // timeouts limit them.
     for direction in [Timeout::Send, Timeout::Recv] {
-        set_socket_timeout(&fd, direction, Some(patience.max(BRIEF)))?;
+        set_socket_timeout(&fd, direction, Some(timeout.max(SOCKET_TIMEOUT_MIN)))?;
     }
     retry_on_intr(|| connect(&fd, &address))?;
     Ok(fd)

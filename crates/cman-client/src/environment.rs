@@ -1,16 +1,20 @@
-//! What a library learns from the environment of its program.
+//! Finds the daemon's run directory and the name of this program, for libraries whose callers pass
+//! neither.
 
 use cman_io::privileges;
 use cman_ipc::paths;
 use std::{env, fs, path::PathBuf};
 
-/// The run directory of the daemon: that of `CMAN_RUN_DIR`, or the default. Programs with more
-/// rights than their user ignore the variable.
+/// The directory with the daemon's sockets: the value of `CMAN_RUN_DIR`, or else the default.
+/// Programs with more privileges than their user, such as setuid programs, ignore the variable.
 #[must_use]
 pub fn run_dir() -> PathBuf {
-    let named = env::var_os(paths::RUN_DIR_ENV).filter(|_| !privileges::exceed_those_of_user());
-    let named = named.filter(|directory| !directory.is_empty());
-    named.map_or_else(|| paths::RUN_DIR.into(), PathBuf::from)
+    match env::var_os(paths::RUN_DIR_ENV) {
+        Some(directory) if !privileges::exceed_those_of_user() && !directory.is_empty() => {
+            directory.into()
+        }
+        _ => paths::RUN_DIR.into(),
+    }
 }
 
 /// The name of this program, for the daemon's log.

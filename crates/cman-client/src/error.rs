@@ -119,8 +119,9 @@ pub enum Error {
     /// The daemon's reply does not fit the request.
     #[error("The reply of the cluster daemon does not fit the request.")]
     Unexpected,
-    /// Too many events wait to be received: nothing more can be sent or awaited. The request may
-    /// still be executed; its reply is lost.
+    /// The program has left so many events unread that the buffer for them is full. Until it
+    /// receives some, it can neither send nor wait for a reply. The request may still be executed,
+    /// but its reply is discarded.
     #[error("Too many messages wait to be received.")]
     Unread,
     /// The request is too long for a message.
@@ -146,7 +147,7 @@ impl Error {
                 "Try again in a moment; if that does not help, end it with `kill {pid}` and start \
                  it again."
             ),
-            Self::Forbidden { socket } if is_admin(socket) => {
+            Self::Forbidden { socket } if is_admin_socket(socket) => {
                 "Try again as root, or as the user of the daemon.".to_owned()
             }
             Self::Forbidden { .. } => {
@@ -211,7 +212,7 @@ impl Error {
                 let directory = socket.parent().unwrap_or(&socket);
                 Self::NotADirectory { path: directory.to_owned() }
             }
-            io::ErrorKind::ConnectionRefused if is_something_else(&socket) => {
+            io::ErrorKind::ConnectionRefused if exists_but_is_not_a_socket(&socket) => {
                 Self::NotASocket { path: socket }
             }
             io::ErrorKind::ConnectionRefused => match daemon() {
@@ -227,11 +228,10 @@ impl Error {
     }
 }
 
-/// Returns whether the path exists and is not a socket.
-fn is_something_else(path: &Path) -> bool {
+fn exists_but_is_not_a_socket(path: &Path) -> bool {
     path.metadata().is_ok_and(|found| !found.file_type().is_socket())
 }
 
-fn is_admin(socket: &Path) -> bool {
+fn is_admin_socket(socket: &Path) -> bool {
     socket.ends_with(cman_ipc::paths::ADMIN_SOCKET)
 }

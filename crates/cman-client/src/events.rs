@@ -19,7 +19,7 @@ impl Events {
         Self { wire }
     }
 
-    /// Returns the next event, or `None` when the daemon closed the connection. `patience` limits
+    /// Returns the next event, or `None` when the daemon closed the connection. `timeout` limits
     /// the wait; `None` is no limit. With [`Duration::ZERO`] it returns only events that have
     /// already arrived: a program that waits with poll(2) first takes events this way until there
     /// are none.
@@ -28,9 +28,9 @@ impl Events {
     /// [`Error::TimedOut`] when no event came in time. The stream is still usable then.
     pub fn next_within(
         &mut self,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> Result<Option<EventMessage>, Error> {
-        match self.wire.receive(patience)? {
+        match self.wire.receive(timeout)? {
             Some(Message::Event(event)) => Ok(Some(event)),
             Some(_) => Err(Error::Unexpected),
             None => Ok(None),

@@ -1,4 +1,8 @@
-//! A daemon with prepared answers, for tests.
+//! A stand-in for the cluster daemon, for testing clients.
+//!
+//! It listens on real sockets and performs the handshake. The test supplies a function that answers
+//! each request. A client may use two connections, one for requests and one for events, which the
+//! daemon pairs by a *ticket*. The test can send events to such clients, or disconnect them.
 
 use cman_ipc::{
     Decoder, GroupConfig, GroupEvent, GroupMessage, ListedGroup, Message, NodeStatus, Reply,
@@ -32,75 +36,64 @@ type Answer = dyn Fn(Request) -> Vec<Message> + Send + Sync;
 #[derive(Debug)]
 pub struct FakeDaemon {
     sockets: [PathBuf; 2],
-    lines: Arc<TicketConnections>,
+    connections: Arc<TicketConnections>,
 }
 
 /// The connections that received or presented a ticket.
 #[derive(Debug, Default)]
 struct TicketConnections {
-    calls: Mutex<Vec<UnixStream>>,
+    requests: Mutex<Vec<UnixStream>>,
     events: Mutex<Vec<UnixStream>>,
 }
 
 impl FakeDaemon {
     /// Binds the sockets in `run_dir` and answers with `answer`.
-    ///
-    /// # Errors
-    /// Fails when the sockets cannot be bound.
     pub fn start(
         run_dir: &Path,
         answer: impl Fn(Request) -> Vec<Message> + Send + Sync + 'static,
     ) -> io::Result<Self> {
         let answer: Arc<Answer> = Arc::new(answer);
-        let lines = Arc::<TicketConnections>::default();
+        let connections = Arc::<TicketConnections>::default();
         let sockets = [paths::PUBLIC_SOCKET, paths::ADMIN_SOCKET].map(|file| run_dir.join(file));
         for socket in &sockets {
             let listener = UnixListener::bind(socket)?;
-            let (answer, lines) = (Arc::clone(&answer), Arc::clone(&lines));
-            thread::spawn(move || accept_all(&listener, &answer, &lines));
+            let answer = Arc::clone(&answer);
+            let connections = Arc::clone(&connections);
+            thread::spawn(move || accept_all(&listener, &answer, &connections));
         }
-        Ok(Self { sockets, lines })
+        Ok(Self { sockets, connections })
     }
 
     /// Sends a message on all event connections.
-    ///
-    /// # Errors
-    /// Fails when a connection cannot be written to.
     pub fn send_event(&self, message: &Message) -> io::Result<()> {
         let frame = encode(message).map_err(io::Error::other)?;
         self.send_event_bytes(&frame)
     }
 
     /// Writes bytes to all event connections.
-    ///
-    /// # Errors
-    /// Fails when a connection cannot be written to.
     pub fn send_event_bytes(&self, bytes: &[u8]) -> io::Result<()> {
-        lock(&self.lines.events).iter_mut().try_for_each(|line| line.write_all(bytes))
+        for stream in lock(&self.connections.events).iter_mut() {
+            stream.write_all(bytes)?;
+        }
+        Ok(())
     }
 
     /// Closes all connections for requests and for events.
     pub fn disconnect_all(&self) {
-        for lines in [&self.lines.calls, &self.lines.events] {
-            for line in lock(lines).drain(..) {
-                let _gone_already = line.shutdown(Shutdown::Both);
+        for streams in [&self.connections.requests, &self.connections.events] {
+            for stream in lock(streams).drain(..) {
+                let _gone_already = stream.shutdown(Shutdown::Both);
             }
         }
     }
 
     /// The former name of [`send_event`](Self::send_event).
-    ///
-    /// # Errors
-    /// As there.
     #[deprecated(since = "0.1.0", note = "renamed to send_event")]
     pub fn tell(&self, message: &Message) -> io::Result<()> {
         self.send_event(message)
     }
 
     /// The former name of [`send_event_bytes`](Self::send_event_bytes).
-    ///
-    /// # Errors
-    /// As there.
     #[deprecated(since = "0.1.0", note = "renamed to send_event_bytes")]
     pub fn tell_bytes(&self, bytes: &[u8]) -> io::Result<()> {
         self.send_event_bytes(bytes)
@@ -124,40 +117,42 @@ impl Drop for FakeDaemon {
 /// Answers requests about groups like a daemon without other nodes, whose only client is `pid`.
 pub fn single_node(pid: u32) -> impl Fn(Request) -> Vec<Message> + Send + Sync + 'static {
     let number = AtomicU64::new(0);
-    move |request| match (request, NodeId::new(1)) {
-        (_, None) => Vec::new(),
-        // The event comes first, because it may arrive before the reply.
-        (Request::GroupJoin { group, .. }, Some(node)) => {
-            let me = Process { node, pid };
-            let joined = vec![(me, Reason::Join)];
-            let config = GroupConfig { group, members: vec![me], left: Vec::new(), joined };
-            vec![Message::Group(GroupEvent::Config(config)), Message::Reply(Reply::Done)]
+    move |request| {
+        let Some(node) = NodeId::new(1) else { return Vec::new() };
+        let client = Process { node, pid };
+
+        match request {
+            // The event comes first, because a real daemon may send it before the reply too.
+            Request::GroupJoin { group, .. } => {
+                let joined = vec![(client, Reason::Join)];
+                let config = GroupConfig { group, members: vec![client], left: Vec::new(), joined };
+                vec![Message::Group(GroupEvent::Config(config)), Message::Reply(Reply::Done)]
+            }
+            Request::GroupLeave { group } => {
+                let left = vec![(client, Reason::Leave)];
+                let config = GroupConfig { group, members: Vec::new(), left, joined: Vec::new() };
+                vec![Message::Reply(Reply::Done), Message::Group(GroupEvent::Config(config))]
+            }
+            // The list always has the same two groups, each in a chunk of its own.
+            Request::GroupList => {
+                let chunk = |name: &[u8], last| {
+                    let groups = GroupName::new(name)
+                        .into_iter()
+                        .map(|group| ListedGroup { group, members: vec![client] })
+                        .collect();
+                    Message::Reply(Reply::GroupList(GroupListChunk { groups, last }))
+                };
+                vec![chunk(b"chat", false), chunk(b"votes", true)]
+            }
+            Request::GroupMembers { .. } => vec![Message::Reply(Reply::GroupMembers(vec![client]))],
+            Request::GroupSend { group, payload, .. } => {
+                let number = number.fetch_add(1, Ordering::Relaxed) + 1;
+                let incarnation = Incarnation(7);
+                let message = GroupMessage { group, sender: client, incarnation, number, payload };
+                vec![Message::Group(GroupEvent::Message(message))]
+            }
+            _ => vec![Message::Reply(Reply::Done)],
         }
-        (Request::GroupLeave { group }, Some(node)) => {
-            let left = vec![(Process { node, pid }, Reason::Leave)];
-            let config = GroupConfig { group, members: Vec::new(), left, joined: Vec::new() };
-            vec![Message::Reply(Reply::Done), Message::Group(GroupEvent::Config(config))]
-        }
-        (Request::GroupList, Some(node)) => {
-            let chunk = |name: &[u8], last| {
-                let groups = GroupName::new(name).into_iter();
-                let members = vec![Process { node, pid }];
-                let listed = groups.map(|group| ListedGroup { group, members: members.clone() });
-                Message::Reply(Reply::GroupList(GroupListChunk { groups: listed.collect(), last }))
-            };
-            vec![chunk(b"chat", false), chunk(b"votes", true)]
-        }
-        (Request::GroupMembers { .. }, Some(node)) => {
-            vec![Message::Reply(Reply::GroupMembers(vec![Process { node, pid }]))]
-        }
-        (Request::GroupSend { group, payload, .. }, Some(node)) => {
-            let number = number.fetch_add(1, Ordering::Relaxed) + 1;
-            let sender = Process { node, pid };
-            let incarnation = Incarnation(7);
-            let message = GroupMessage { group, sender, incarnation, number, payload };
-            vec![Message::Group(GroupEvent::Message(message))]
-        }
-        _ => vec![Message::Reply(Reply::Done)],
     }
 }
 
@@ -253,26 +248,31 @@ pub fn alone(pid: u32) -> impl Fn(Request) -> Vec<Message> + Send + Sync + 'stat
     single_node(pid)
 }
 
-fn accept_all(listener: &UnixListener, answer: &Arc<Answer>, lines: &Arc<TicketConnections>) {
+fn accept_all(listener: &UnixListener, answer: &Arc<Answer>, connections: &Arc<TicketConnections>) {
     while let Ok((stream, _)) = listener.accept() {
-        let (answer, lines) = (Arc::clone(answer), Arc::clone(lines));
+        let answer = Arc::clone(answer);
+        let connections = Arc::clone(connections);
         // The fake daemon ignores clients that disconnect early.
-        thread::spawn(move || drop(converse(stream, &*answer, &lines)));
+        thread::spawn(move || drop(serve_client(stream, &*answer, &connections)));
     }
 }
 
-fn converse(mut stream: UnixStream, answer: &Answer, lines: &TicketConnections) -> io::Result<()> {
+fn serve_client(
+    mut stream: UnixStream,
+    answer: &Answer,
+    connections: &TicketConnections,
+) -> io::Result<()> {
     let mut decoder = Decoder::new();
     let mut bytes = [0; 4096];
     loop {
         while let Some(message) = decoder.next_message().map_err(io::Error::other)? {
-            let answered = is_answered(&message);
+            let needs_reply = expects_reply(&message);
             let answers = match message {
-                Message::Hello(hello) => vec![greeted(hello.channel, &stream, lines)?],
+                Message::Hello(hello) => vec![welcome(hello.channel, &stream, connections)?],
                 Message::Request(request) => answer(request),
                 _ => Vec::new(),
             };
-            if answered && answers.is_empty() {
+            if needs_reply && answers.is_empty() {
                 // Another descriptor of this connection may exist, so closing one is not enough.
                 return stream.shutdown(Shutdown::Both);
             }
@@ -280,6 +280,7 @@ fn converse(mut stream: UnixStream, answer: &Answer, lines: &TicketConnections) 
                 stream.write_all(&encode(answer).map_err(io::Error::other)?)?;
             }
         }
+
         match stream.read(&mut bytes)? {
             0 => return Ok(()),
             len => decoder.feed(bytes.get(..len).unwrap_or_default()),
@@ -287,22 +288,22 @@ fn converse(mut stream: UnixStream, answer: &Answer, lines: &TicketConnections) 
     }
 }
 
-fn is_answered(message: &Message) -> bool {
+fn expects_reply(message: &Message) -> bool {
     !matches!(message, Message::Request(Request::Classic(request)) if !request.is_answered())
 }
 
-fn greeted(
+fn welcome(
     channel: Channel,
     stream: &UnixStream,
-    lines: &TicketConnections,
+    connections: &TicketConnections,
 ) -> io::Result<Message> {
     let ticket = match channel {
         Channel::Calls => {
-            lock(&lines.calls).push(stream.try_clone()?);
+            lock(&connections.requests).push(stream.try_clone()?);
             Some(Ticket(4711))
         }
         Channel::Events(_) => {
-            lock(&lines.events).push(stream.try_clone()?);
+            lock(&connections.events).push(stream.try_clone()?);
             None
         }
         _ => None,

@@ -1,4 +1,7 @@
-//! Reads from a shared page whether this node has quorum.
+//! Tells whether this node has quorum, without asking the daemon.
+//!
+//! Quorum is a *lease*: it expires unless a majority of the cluster keeps renewing it. The daemon
+//! writes the time of expiry into a page of shared memory, which clients compare with the clock.
 
 use crate::error::Error;
 use cman_io::lease_page::LeaseReader;
@@ -24,12 +27,12 @@ impl Lease {
     /// Returns whether this node has quorum at this moment.
     #[must_use]
     pub fn is_quorate(&mut self) -> bool {
-        self.page.is_quorate() || self.is_quorate_by_another_page()
+        self.page.is_quorate() || self.reopen_and_check_quorum()
     }
 
     /// If the run directory was removed and recreated, the old page never shows quorum again. So
     /// before the answer is "no", look for a new page.
-    fn is_quorate_by_another_page(&mut self) -> bool {
+    fn reopen_and_check_quorum(&mut self) -> bool {
         let Ok(page) = LeaseReader::open(&self.run_dir) else { return false };
         self.page = page;
         self.page.is_quorate()

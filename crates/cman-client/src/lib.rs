@@ -3,8 +3,8 @@
 //! The interface blocks; it uses the Unix sockets of the standard library and needs no runtime.
 //! Each method of a [`Connection`] sends a request and waits for the reply.
 //! [`Connection::subscribe`] turns a connection into a stream of [`Events`]. [`Groups`] has a
-//! connection of its own. [`Lease`] shows whether this node has quorum without a request to the
-//! daemon, so that a stalled daemon cannot claim quorum.
+//! connection of its own. [`Lease`] reads from shared memory whether this node has quorum, so its
+//! answer is correct even while the daemon hangs.
 //!
 //! ```no_run
 //! use cman_client::{Connection, Socket};
@@ -29,7 +29,7 @@
 //! | [`groups`] | process groups with totally ordered messages |
 //! | [`locks`] | names that one program of the cluster holds at a time |
 //! | [`lease`] | the quorum lease, read from a shared page |
-//! | [`environment`] | the run directory of the environment, and the name of this program |
+//! | [`environment`] | the daemon's run directory, and the name of this program |
 //! | [`process`] | detects a running daemon that does not answer |
 //! | [`error`] | errors, with advice for each |
 #![forbid(unsafe_code)]

@@ -1,4 +1,8 @@
-//! Detects a running daemon that does not answer.
+//! Finds out whether a daemon process is running, without connecting to it.
+//!
+//! When a connection fails, the advice to the user depends on whether there is no daemon, or one
+//! that is not listening. The daemon writes its process id into a lock file and a pid file in its
+//! run directory, and `/proc` shows whether that process is still alive.
 
 use cman_ipc::paths::{LOCK_FILE, PID_FILE};
 use std::{fs, path::Path};
@@ -30,7 +34,8 @@ fn daemon_named_in(path: &Path) -> Option<u32> {
     is_daemon(pid).then_some(pid)
 }
 
-/// Reads a line of `/proc/PID/stat`: number, name in parentheses, state.
+/// Parses `/proc/PID/stat`, which begins with the pid, the name in parentheses, and the state. The
+/// states `Z` and `X` mean zombie and dead.
 fn is_living_daemon(stat: &str) -> bool {
     let Some((head, rest)) = stat.rsplit_once(')') else { return false };
     let is_dead = rest.trim_start().starts_with(['Z', 'X']);
@@ -42,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_living_daemon_is_one() {
+    fn zombies_and_other_programs_are_not_daemons() {
         assert!(is_living_daemon("4711 (cmand) S 1 4711 4711 0 -1"));
         assert!(!is_living_daemon("4711 (cmand) Z 1 4711 4711 0 -1"));
         assert!(!is_living_daemon("4711 (a (cmand) S) S 1 4711"));
@@ -50,9 +55,10 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_file_that_names_no_daemon_is_nobodys() {
+    fn lock_file_without_the_pid_of_a_daemon_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(daemon_of(dir.path()), None);
+
         // This process is running and is not a daemon.
         let own = std::process::id().to_string();
         for text in ["", "-1", "none", own.as_str(), "1".repeat(30).as_str()] {

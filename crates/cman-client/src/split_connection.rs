@@ -1,18 +1,19 @@
 //! Two connections for one client: one for requests and replies, one for events.
 //!
-//! This is the interface for libraries whose programs wait with poll(2) themselves. Several threads
-//! may use one [`RequestConnection`]: only one request at a time waits for its reply, and messages
-//! without a reply are sent meanwhile. An [`EventConnection`] is readable exactly when
-//! [`EventConnection::take`] would return a message: it reads one frame and not a byte more.
+//! This interface is for libraries whose programs call poll(2) themselves, and so need a descriptor
+//! that is readable exactly when an event is waiting. [`EventConnection`] provides that descriptor.
 //!
-//! Each operation that may have to wait also exists in [steps](Progress) that never block, for
-//! callers that must be able to stop in the middle or that wait in their own way.
+//! Several threads may share one [`RequestConnection`]. Only one request at a time waits for its
+//! reply, but requests that have no reply can be sent meanwhile.
+//!
+//! Each blocking operation also has a non-blocking form, whose `step` method is called until it
+//! returns [`Progress::Done`]. Use it to cancel an operation, or to do the waiting yourself.
 //!
 //! | module | content |
 //! |---|---|
 //! | `pending` | a request in progress, and its reply |
 //! | `event_connection` | the connection for events |
-//! | `witness` | the requests about the witness |
+//! | `witness` | the requests of `cman-witness`, the quorum device on shared storage |
 
 mod event_connection;
 mod pending;
@@ -60,15 +61,15 @@ pub enum Wait {
     Arrival,
     /// The connection becomes writable.
     Room,
-    /// Another thread has received its reply. There is no notification for this: try again after
-    /// [`RETRY_PAUSE`].
+    /// Another thread has received its reply, or the queue in shared memory has room again. Neither
+    /// causes a notification, so try again after [`RETRY_PAUSE`].
     Turn,
 }
 
 /// The pause before a step is tried again when there is no notification to wait for.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// The same for room in shared memory.
+/// The pause that replaces [`RETRY_PAUSE`] on a connection that uses shared memory.
 const SHARED_RETRY_PAUSE: Duration = Duration::from_millis(1);
 
 /// A connection for requests and their replies. Replies may take any time.
@@ -94,44 +95,43 @@ impl RequestConnection {
         Self::open_within(run_dir, socket, program, REPLY_TIMEOUT)
     }
 
-    /// The same with another limit for the answer to the greeting.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
+    /// Like [`open`](Self::open), but waits at most `timeout` for the daemon's greeting.
     pub fn open_within(
         run_dir: &Path,
         socket: Socket,
         program: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, Error> {
-        Self::open_channel(run_dir, socket, program, patience, Channel::Calls)
+        Self::open_channel(run_dir, socket, program, timeout, Channel::Calls)
     }
 
-    /// The same for a connection on which messages to groups have no replies. While the daemon
-    /// cannot take more of them, the socket is full: see [`try_send`](Self::try_send).
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
+    /// Like [`open_within`](Self::open_within), but the daemon does not reply to messages that are
+    /// sent to process groups. When it cannot take more of them, it lets the socket fill up
+    /// instead, which [`try_send`](Self::try_send) detects.
     pub fn open_streamed_within(
         run_dir: &Path,
         socket: Socket,
         program: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, Error> {
-        Self::open_channel(run_dir, socket, program, patience, Channel::StreamedCalls)
+        Self::open_channel(run_dir, socket, program, timeout, Channel::StreamedCalls)
     }
 
     fn open_channel(
         run_dir: &Path,
         socket: Socket,
         program: &str,
-        patience: Duration,
+        timeout: Duration,
         channel: Channel,
     ) -> Result<Self, Error> {
-        let (wire, welcome) =
-            Wire::greet(&run_dir.join(socket.file()), program, channel, patience)?;
-        let (replies, outgoing) = (Mutex::default(), Mutex::default());
-        Ok(Self { socket: wire.socket, welcome, replies, outgoing, shares_memory: false })
+        let (wire, welcome) = Wire::greet(&run_dir.join(socket.file()), program, channel, timeout)?;
+        Ok(Self {
+            socket: wire.socket,
+            welcome,
+            replies: Mutex::default(),
+            outgoing: Mutex::default(),
+            shares_memory: false,
+        })
     }
 
     /// Sends all later requests through memory that the daemon shares with this process. So a
@@ -142,8 +142,11 @@ impl RequestConnection {
     /// The connection is unusable.
     pub fn share_memory(&mut self) -> Result<(), Error> {
         self.send(Request::Corosync(CorosyncRequest::ShareMemory))?;
+
+        // The daemon passes the descriptor of the memory along with its reply.
         let mut replies = lock(&self.replies);
-        let (mut bytes, mut descriptor) = ([0; 256], None);
+        let mut bytes = [0; 256];
+        let mut descriptor = None;
         let reply = loop {
             if let Some(message) = replies.decoder.next_message()? {
                 break message;
@@ -159,6 +162,7 @@ impl RequestConnection {
             }
         };
         drop(replies);
+
         if let (Message::Reply(Reply::Done), Some(descriptor)) = (reply, descriptor) {
             let queue =
                 QueueWriter::open(&descriptor).map_err(|error| self.socket.failed(error))?;
@@ -174,7 +178,8 @@ impl RequestConnection {
         &self.welcome
     }
 
-    /// The ticket with which an [`EventConnection`] belongs to this connection.
+    /// The ticket that [`EventConnection::open`] presents, so that the daemon can pair the two
+    /// connections.
     ///
     /// # Errors
     /// [`Error::Unexpected`] when the daemon sent no ticket, because its release is older.
@@ -194,7 +199,7 @@ impl RequestConnection {
         complete(|| pending.step(), |wait| self.wait(wait))
     }
 
-    /// The same in steps that never block.
+    /// The non-blocking form of [`request`](Self::request). Nothing is sent before the first step.
     ///
     /// # Errors
     /// Fails when the request is too long.
@@ -214,9 +219,6 @@ impl RequestConnection {
 
     /// Sends a request that has no reply if the socket has room. Returns `false` if it has none;
     /// the request is not sent then. Blocks only to complete a request of which a part was sent.
-    ///
-    /// # Errors
-    /// As [`send`](Self::send).
     pub fn try_send(&self, request: Request) -> Result<bool, Error> {
         let mut pending = self.begin_send(request)?;
         loop {
@@ -228,7 +230,7 @@ impl RequestConnection {
         }
     }
 
-    /// The same in steps that never block.
+    /// The non-blocking form of [`send`](Self::send). Nothing is sent before the first step.
     ///
     /// # Errors
     /// Fails when the request is too long.
@@ -237,27 +239,18 @@ impl RequestConnection {
     }
 
     /// The former name of [`request`](Self::request).
-    ///
-    /// # Errors
-    /// As there.
     #[deprecated(since = "0.1.0", note = "renamed to request")]
     pub fn ask(&self, request: Request) -> Result<Reply, Error> {
         self.request(request)
     }
 
     /// The former name of [`begin_request`](Self::begin_request).
-    ///
-    /// # Errors
-    /// As there.
     #[deprecated(since = "0.1.0", note = "renamed to begin_request")]
     pub fn asking(&self, request: Request) -> Result<PendingReply<'_>, Error> {
         self.begin_request(request)
     }
 
     /// The former name of [`begin_send`](Self::begin_send).
-    ///
-    /// # Errors
-    /// As there.
     #[deprecated(since = "0.1.0", note = "renamed to begin_send")]
     pub fn sending(&self, request: Request) -> Result<PendingSend<'_>, Error> {
         self.begin_send(request)
@@ -301,7 +294,7 @@ fn complete<T>(
     loop {
         match step()? {
             Progress::Done(result) => return Ok(result),
-            Progress::Waits(what) => wait(what)?,
+            Progress::Waits(event) => wait(event)?,
         }
     }
 }

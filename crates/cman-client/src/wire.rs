@@ -1,4 +1,4 @@
-//! Sends and receives whole messages, for one thread that blocks.
+//! Sends and receives complete messages over the daemon's socket. All calls block, up to a timeout.
 
 use crate::{
     daemon_socket::{DaemonSocket, from_now},
@@ -19,40 +19,42 @@ pub(crate) struct Wire {
 }
 
 impl Wire {
-    pub(crate) fn connect(socket: &Path, patience: Duration) -> Result<Self, Error> {
-        Ok(Self { socket: DaemonSocket::connect(socket, patience)?, decoder: Decoder::new() })
+    pub(crate) fn connect(socket: &Path, timeout: Duration) -> Result<Self, Error> {
+        Ok(Self { socket: DaemonSocket::connect(socket, timeout)?, decoder: Decoder::new() })
     }
 
-    /// Connects to the socket of a daemon and exchanges greetings. On a connection for requests the
-    /// daemon then sends nothing until it receives one, so the caller may take the socket.
+    /// Connects to the daemon and performs the handshake. The daemon then sends nothing until it
+    /// gets a request, so no bytes are buffered here, and the caller may keep just the socket.
     pub(crate) fn greet(
         socket: &Path,
         program: &str,
         channel: Channel,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(Self, Welcome), Error> {
-        let mut wire = Self::connect(socket, patience)?;
-        wire.send(&Message::Hello(Hello { channel, ..Hello::from_program(program) }), patience)?;
-        match wire.receive_answer(Some(patience))? {
+        let mut wire = Self::connect(socket, timeout)?;
+        wire.send(&Message::Hello(Hello { channel, ..Hello::from_program(program) }), timeout)?;
+        match wire.receive_answer(Some(timeout))? {
             Message::Welcome(welcome) => Ok((wire, welcome)),
             _ => Err(Error::Unexpected),
         }
     }
 
-    /// Sends one message. Waits at most `patience` while the socket is full. A daemon that refuses
-    /// a client may send its error and close before that: this error is returned.
-    pub(crate) fn send(&mut self, message: &Message, patience: Duration) -> Result<(), Error> {
+    /// Sends one message, and waits for at most `timeout` whenever the socket is full.
+    pub(crate) fn send(&mut self, message: &Message, timeout: Duration) -> Result<(), Error> {
         let frame = encode(message)?;
         let mut rest = frame.as_slice();
         while !rest.is_empty() {
             match self.socket.write(rest) {
-                Ok(0) if !self.socket.wait(PollFlags::OUT, from_now(patience))? => {
-                    return Err(Error::TimedOut { after: patience });
+                Ok(0) if !self.socket.wait(PollFlags::OUT, from_now(timeout))? => {
+                    return Err(Error::TimedOut { after: timeout });
                 }
                 Ok(sent) => rest = rest.get(sent..).unwrap_or_default(),
                 Err(Error::Closed) => {
-                    let reason = self.receive_answer(Some(Duration::ZERO)).err();
-                    return Err(reason.filter(|why| why.code().is_some()).unwrap_or(Error::Closed));
+                    // A daemon that rejects a client sends the reason before it closes.
+                    return match self.receive_answer(Some(Duration::ZERO)) {
+                        Err(refusal @ Error::Refused(_)) => Err(refusal),
+                        _ => Err(Error::Closed),
+                    };
                 }
                 Err(error) => return Err(error),
             }
@@ -61,9 +63,9 @@ impl Wire {
     }
 
     /// Returns the next message, or `None` when the daemon closed the connection between two
-    /// messages. Without `patience` there is no limit; with zero it returns only what has arrived.
-    pub(crate) fn receive(&mut self, patience: Option<Duration>) -> Result<Option<Message>, Error> {
-        let deadline = patience.and_then(from_now);
+    /// messages. Without `timeout` there is no limit; with zero it returns only what has arrived.
+    pub(crate) fn receive(&mut self, timeout: Option<Duration>) -> Result<Option<Message>, Error> {
+        let deadline = timeout.and_then(from_now);
         loop {
             match self.decoder.next_message()? {
                 // An event of a newer daemon that this release does not know.
@@ -71,19 +73,20 @@ impl Wire {
                 Some(message) => return Ok(Some(message)),
                 None => {}
             }
+
             let has_read = match self.socket.feed(&mut self.decoder, READ_MAX, RecvFlags::empty()) {
                 Err(Error::Closed) if !self.decoder.is_inside_message() => return Ok(None),
                 has_read => has_read?,
             };
             if !has_read && !self.socket.wait(PollFlags::IN, deadline)? {
-                return Err(Error::TimedOut { after: patience.unwrap_or_default() });
+                return Err(Error::TimedOut { after: timeout.unwrap_or_default() });
             }
         }
     }
 
-    /// Does the same where a message has to come: a refusal and the end are errors.
-    pub(crate) fn receive_answer(&mut self, patience: Option<Duration>) -> Result<Message, Error> {
-        match self.receive(patience)?.ok_or(Error::Closed)? {
+    /// Like [`Self::receive`], but returns an error for a closed connection and for an error reply.
+    pub(crate) fn receive_answer(&mut self, timeout: Option<Duration>) -> Result<Message, Error> {
+        match self.receive(timeout)?.ok_or(Error::Closed)? {
             Message::Reply(Reply::Error(error)) => Err(Error::Refused(error)),
             message => Ok(message),
         }

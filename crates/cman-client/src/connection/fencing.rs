@@ -1,4 +1,12 @@
-//! The requests about fencing.
+//! The requests with which programs coordinate fencing through the daemon.
+//!
+//! The daemon does not fence nodes itself. A client, usually the *fence service* of a node, first
+//! *claims* the lost node so that no other client fences it too. It then runs a fence agent, and
+//! reports the result, which the daemon passes on to all members.
+//!
+//! A *guard* is the program that stops the protected programs of its node when the node's quorum
+//! lease ends, or else lets the watchdog reset the machine. It reports how long that takes, so that
+//! the other nodes know how long to wait.
 
 use super::Connection;
 use crate::Error;
@@ -16,9 +24,6 @@ use std::time::Duration;
 impl Connection {
     /// The fencing record of a node. It is empty if the daemon does not know the node or keeps no
     /// records.
-    ///
-    /// # Errors
-    /// When there is no such answer.
     pub fn fencing(&mut self, node: NodeId) -> Result<FenceStatus, Error> {
         match self.look_up(ClassicRequest::FenceGet { node })? {
             Some(Reply::Fence(status)) => Ok(status),
@@ -27,21 +32,23 @@ impl Connection {
         }
     }
 
-    /// Reports to all members that a node was fenced, at a time in seconds since 1970. Of the name
-    /// of the agent, the first [`AGENT_NAME_MAX`] bytes are stored. Returns when the report is
-    /// stored on this node. Admin socket only.
+    /// Reports to all members that a node was fenced. `at` is the time in seconds since 1970, and
+    /// `agent` is truncated to [`AGENT_NAME_MAX`] bytes. Returns when the report is stored on this
+    /// node. Admin socket only.
     ///
     /// # Errors
     /// Fails when the daemon refuses, for example because it knows no such node.
     pub fn record_fencing(&mut self, node: NodeId, at: u64, agent: &str) -> Result<(), Error> {
-        let agent = shortened(agent);
+        let agent = truncated(agent);
         self.execute(Request::Classic(ClassicRequest::FenceSet { node, at, agent }))
     }
 
-    /// Declares that this client is about to fence a node, so that no other one does; with
-    /// `if_lost` only if the node was lost. That ends with
-    /// [`record_fencing`](Self::record_fencing), [`fencing_failed`](Self::fencing_failed) or the
-    /// connection, or if the client does not repeat it within 15 s. Admin socket only.
+    /// Claims the exclusive right to fence a node. With `if_lost`, the claim succeeds only if the
+    /// node was lost. Admin socket only.
+    ///
+    /// The claim ends when the client calls [`record_fencing`](Self::record_fencing) or
+    /// [`fencing_failed`](Self::fencing_failed), disconnects, or does not repeat this request
+    /// within 15 s.
     ///
     /// # Errors
     /// [`ErrorCode::Already`] while another client fences the node, [`ErrorCode::Exists`] when it
@@ -50,31 +57,23 @@ impl Connection {
         self.execute(Request::Classic(ClassicRequest::FenceStart { node, if_lost }))
     }
 
-    /// Reports that the cluster has started, and names the nodes whose state is unknown. They then
-    /// have to be fenced, if this is the first such report since the start. `node` is that of this
-    /// client. Admin socket only.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
+    /// Names the nodes that no member has seen since the cluster started, so that they have to be
+    /// fenced. Only the first such report after the start has an effect. `node` is the caller's own
+    /// node. Admin socket only.
     pub fn settle_fencing(&mut self, node: NodeId, unknown: Vec<NodeId>) -> Result<(), Error> {
         self.execute(Request::Classic(ClassicRequest::FenceSettle { node, unknown }))
     }
 
-    /// Reports to all members that this client could not fence a node. Of the reason, the first
-    /// [`AGENT_NAME_MAX`] bytes are stored. Admin socket only.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
+    /// Reports to all members that this client could not fence a node. `problem` is truncated to
+    /// [`AGENT_NAME_MAX`] bytes. Admin socket only.
     pub fn fencing_failed(&mut self, node: NodeId, problem: &str) -> Result<(), Error> {
-        let problem = shortened(problem);
+        let problem = truncated(problem);
         self.execute(Request::Classic(ClassicRequest::FenceFailed { node, problem }))
     }
 
-    /// Reports to all members within which time a guard resets the machine of this node after its
-    /// quorum lease has ended; zero if no guard runs any more. Admin socket only.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
+    /// Reports to all members that the guard of `node`, the caller's own node, resets the machine
+    /// at most `within` after its quorum lease has ended. Zero means that no guard runs any more.
+    /// Admin socket only.
     pub fn report_guard(&mut self, node: NodeId, within: Duration) -> Result<(), Error> {
         let within_ms = u32::try_from(within.as_millis()).unwrap_or(u32::MAX);
         self.execute(Request::Classic(ClassicRequest::FenceGuard { node, within_ms }))
@@ -83,7 +82,7 @@ impl Connection {
     /// The nodes that have to be fenced, in ascending order.
     ///
     /// # Errors
-    /// When there is no such answer. An older daemon replies with [`ErrorCode::Unsupported`].
+    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn open_fencings(&mut self) -> Result<Vec<OpenFencing>, Error> {
         match self.request(Request::Classic(ClassicRequest::FenceOpen))? {
             Reply::FenceOpen(open) => Ok(open),
@@ -94,7 +93,7 @@ impl Connection {
     /// The state of fencing at one instant.
     ///
     /// # Errors
-    /// When there is no such answer. An older daemon replies with [`ErrorCode::Unsupported`].
+    /// [`ErrorCode::Unsupported`] if the daemon is too old for this request.
     pub fn fencing_status(&mut self) -> Result<FencingStatus, Error> {
         match self.request(Request::Classic(ClassicRequest::FenceState))? {
             Reply::FenceState(status) => Ok(status),
@@ -102,11 +101,9 @@ impl Connection {
         }
     }
 
-    /// [`record_fencing`](Self::record_fencing) for one loss. `period` is that of the node in the
-    /// [`fencing_status`](Self::fencing_status) before the fencing began.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
+    /// Like [`record_fencing`](Self::record_fencing), but says which loss of the node was fenced,
+    /// because the node may have rejoined and failed again meanwhile. `period` identifies the loss.
+    /// Take it from [`fencing_status`](Self::fencing_status) before the fencing begins.
     pub fn record_fencing_of(
         &mut self,
         node: NodeId,
@@ -114,34 +111,26 @@ impl Connection {
         at: u64,
         agent: &str,
     ) -> Result<(), Error> {
-        let agent = shortened(agent);
+        let agent = truncated(agent);
         self.execute(Request::Classic(ClassicRequest::FenceDone { node, at, period, agent }))
     }
 
     /// Reports to all members that a node is about to get access to its storage again, so that it
     /// no longer counts as fenced. Admin socket only.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
     pub fn report_unfencing(&mut self, node: NodeId) -> Result<(), Error> {
         self.execute(Request::Classic(ClassicRequest::FenceLifted { node }))
     }
 
-    /// Reports to all members why this node could not fence others; with an empty text that it
-    /// could. That ends like [`start_fencing`](Self::start_fencing). Admin socket only.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
+    /// Reports to all members why `node`, the caller's own node, would be unable to fence the
+    /// others. An empty `problem` means that it is able to. The report has to be repeated, like the
+    /// claim of [`start_fencing`](Self::start_fencing). Admin socket only.
     pub fn report_fence_check(&mut self, node: NodeId, problem: &str) -> Result<(), Error> {
-        let problem = shortened(problem);
+        let problem = truncated(problem);
         self.execute(Request::Classic(ClassicRequest::FenceChecked { node, problem }))
     }
 
-    /// [`report_guard`](Self::report_guard) that counts only while the settings with this digest
-    /// are in force.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
+    /// Like [`report_guard`](Self::report_guard), but the report counts only while the settings
+    /// that the guard uses are in force. `settings` is their digest.
     pub fn report_guard_with(
         &mut self,
         node: NodeId,
@@ -154,22 +143,16 @@ impl Connection {
 
     /// Tells the daemon what the fence service of this machine is waiting for, so that the status
     /// can show it. The report expires after a few seconds. Admin socket only.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
     pub fn report_fence_forecasts(&mut self, forecasts: Vec<FenceForecast>) -> Result<(), Error> {
         self.execute(Request::FenceForecasts { forecasts })
     }
 
-    /// Reports to the daemon what the guard of this machine sees. Admin socket only.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
+    /// Reports the state of this machine's guard to the daemon. Admin socket only.
     pub fn report_guard_state(&mut self, state: GuardState) -> Result<(), Error> {
         self.execute(Request::Classic(ClassicRequest::GuardSees { state }))
     }
 }
 
-fn shortened(text: &str) -> Bytes {
+fn truncated(text: &str) -> Bytes {
     text.bytes().take(AGENT_NAME_MAX).collect()
 }

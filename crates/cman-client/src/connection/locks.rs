@@ -1,4 +1,10 @@
-//! The lists of locks and of services, and moves.
+//! The requests with which tools inspect and move the locks and services of the cluster.
+//!
+//! A service runs on the node that holds the service's lock, so moving a service means moving its
+//! lock. Programs that want to hold a lock themselves use [`crate::locks`].
+//!
+//! The daemon may be older than this library, and not know a request. The queries then return an
+//! empty result rather than an error.
 
 use super::Connection;
 use crate::{
@@ -12,28 +18,19 @@ use cman_ipc::{
 use cman_types::lock::SERVICE_PREFIX;
 
 impl Connection {
-    /// The requests of all members for locks, in ascending order of the names. Those for one lock
-    /// begin with its holder, and continue in the order in which they win. An older daemon has
-    /// none.
-    ///
-    /// # Errors
-    /// Fails without such a reply.
+    /// Lists the lock requests of all members, sorted by the name of the lock. For each lock the
+    /// holder comes first, followed by the waiting requests in the order in which they would get
+    /// it.
     pub fn locks(&mut self) -> Result<Vec<ListedLock>, Error> {
         self.locks_below("")
     }
 
-    /// The same for the locks of services.
-    ///
-    /// # Errors
-    /// Fails without such a reply.
+    /// Like [`locks`](Self::locks), but lists only the locks of services.
     pub fn service_locks(&mut self) -> Result<Vec<ListedLock>, Error> {
         self.locks_below(SERVICE_PREFIX)
     }
 
-    /// The same for the locks whose names begin with `prefix`.
-    ///
-    /// # Errors
-    /// Fails without such a reply.
+    /// Like [`locks`](Self::locks), but lists only the locks whose names begin with `prefix`.
     pub fn locks_below(&mut self, prefix: &str) -> Result<Vec<ListedLock>, Error> {
         let listed =
             self.request_chunks(Request::LockList { prefix: prefix.into() }, |reply| match reply {
@@ -46,10 +43,7 @@ impl Connection {
         }
     }
 
-    /// Where the services of the configuration run, or why nowhere. An older daemon has none.
-    ///
-    /// # Errors
-    /// Fails without such a reply.
+    /// For each configured service, where it runs, or why it does not run.
     pub fn services(&mut self) -> Result<Vec<ServiceStatus>, Error> {
         match self.request(Request::Services) {
             Ok(Reply::Services(services)) => Ok(services),
@@ -59,11 +53,8 @@ impl Connection {
         }
     }
 
-    /// The problems of the cluster, and what its services depend on. A daemon up to release 0.3.0
-    /// has only the sentences in its status, and returns `None`.
-    ///
-    /// # Errors
-    /// Fails without a reply.
+    /// The problems of the cluster, and what its services depend on. Returns `None` for a daemon up
+    /// to release 0.3.0, which reports problems only as text in its status.
     pub fn diagnosis(&mut self) -> Result<Option<Diagnosis>, Error> {
         match self.request(Request::Diagnosis) {
             Ok(Reply::Diagnosis(diagnosis)) => Ok(Some(*diagnosis)),
@@ -75,9 +66,6 @@ impl Connection {
 
     /// The diagnosis and the services at one instant, and which of their problems will end by
     /// themselves. A daemon up to release 0.4.0 returns `None`.
-    ///
-    /// # Errors
-    /// Fails without a reply.
     pub fn assessment(&mut self) -> Result<Option<Assessment>, Error> {
         match self.request(Request::Assessment) {
             Ok(Reply::Assessment(assessment)) => Ok(Some(*assessment)),
@@ -89,9 +77,6 @@ impl Connection {
 
     /// The recorded outages, by service, and then oldest first. A daemon up to release 0.5.0 has
     /// none.
-    ///
-    /// # Errors
-    /// Fails without a reply.
     pub fn outages(&mut self) -> Result<Vec<ServiceOutage>, Error> {
         match self.request(Request::Outages) {
             Ok(Reply::Outages(outages)) => Ok(outages),
@@ -102,9 +87,6 @@ impl Connection {
     }
 
     /// Records that an alert has reported an outage, so that no node repeats it. Admin socket only.
-    ///
-    /// # Errors
-    /// Fails without a reply.
     pub fn mark_reported(&mut self, outage: &ServiceOutage) -> Result<(), Error> {
         let service = outage.service.clone();
         self.execute(Request::OutageReported { service, number: outage.number })
@@ -119,8 +101,9 @@ impl Connection {
         self.execute(Request::ClearOverlap { name: name.to_owned() })
     }
 
-    /// Asks the holder of a lock to release it, and lets a waiting request win next. Returns when
-    /// that is sent to the members. Admin socket only.
+    /// Asks the holder of a lock to release it, so that a waiting request of `target` gets it next.
+    /// Returns when the move has been sent to the members, not when it is complete. Admin socket
+    /// only.
     ///
     /// # Errors
     /// [`ErrorCode::NotFound`] if the target neither waits for the lock nor holds it.

@@ -1,8 +1,11 @@
-//! Groups for programs that block.
+//! Process groups with a blocking interface.
+//!
+//! The members of a group, on all nodes, receive its messages and membership changes in the same
+//! order. [`GroupProtocol`] does the encoding and buffering, and this file adds the waiting.
 
 use super::{
     GroupName, Incoming, ListedGroup, Lost, Process,
-    protocol::{self, GroupProtocol, OUT_BYTES},
+    protocol::{self, GroupProtocol, SEND_BUFFER_BYTES},
 };
 use crate::{
     connection::{REPLY_TIMEOUT, expect_done},
@@ -19,7 +22,7 @@ use std::{
 };
 
 /// The pause between two attempts to reach a daemon that does not run.
-const AGAIN_AFTER: Duration = Duration::from_millis(100);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The membership of this process in groups. See the [module](super).
 #[derive(Debug)]
@@ -29,7 +32,7 @@ pub struct Groups {
     protocol: GroupProtocol,
     /// The longest time without any progress of the daemon while this process waits for it; `None`
     /// is no limit.
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
 }
 
 impl Groups {
@@ -43,40 +46,36 @@ impl Groups {
         Self::open_as(run_dir, program, std::process::id())
     }
 
-    /// The same with another process number. On one node each pair of process number and group can
-    /// exist once.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
+    /// Like [`open`](Self::open), but other members see this process under `pid`. On one node, each
+    /// pid can be in a group only once.
     pub fn open_as(run_dir: &Path, program: &str, pid: u32) -> Result<Self, Error> {
         Self::connect(run_dir, program, pid, None)
     }
 
-    /// The same with a limit for a daemon that hangs: this call, and each later call that waits for
-    /// the daemon, fails with [`Error::TimedOut`] when the daemon has neither sent nor read
-    /// anything for `patience`. The request may still be executed later; a message for which
-    /// [`send`](Self::send) failed was not sent. [`receive`](Self::receive) has its own limit.
+    /// Like [`open_as`](Self::open_as), but with a timeout for a daemon that hangs.
     ///
-    /// # Errors
-    /// As [`open`](Self::open).
+    /// This call, and each later call that waits for the daemon, fails with [`Error::TimedOut`]
+    /// when the daemon has neither sent nor read anything for `timeout`. A request that timed out
+    /// may still be executed later, but a message for which [`send`](Self::send) failed was not
+    /// sent. [`receive`](Self::receive) has its own timeout.
     pub fn open_within(
         run_dir: &Path,
         program: &str,
         pid: u32,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, Error> {
-        Self::connect(run_dir, program, pid, Some(patience))
+        Self::connect(run_dir, program, pid, Some(timeout))
     }
 
     fn connect(
         run_dir: &Path,
         program: &str,
         pid: u32,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> Result<Self, Error> {
         let protocol =
-            GroupProtocol::open(run_dir, program, pid, patience.unwrap_or(REPLY_TIMEOUT))?;
-        Ok(Self { run_dir: run_dir.to_owned(), program: program.to_owned(), protocol, patience })
+            GroupProtocol::open(run_dir, program, pid, timeout.unwrap_or(REPLY_TIMEOUT))?;
+        Ok(Self { run_dir: run_dir.to_owned(), program: program.to_owned(), protocol, timeout })
     }
 
     /// The daemon's process id and release.
@@ -88,7 +87,7 @@ impl Groups {
     /// The address of this process in groups.
     #[must_use]
     pub const fn own_process(&self) -> Process {
-        self.protocol.me
+        self.protocol.own_process
     }
 
     /// The former name of [`own_process`](Self::own_process).
@@ -106,7 +105,7 @@ impl Groups {
     /// Fails when this process is already a member ([`Error::code`] `Exists`), when an earlier
     /// membership has not ended yet ([`Error::is_busy`]), or without a reply.
     pub fn join(&mut self, group: &GroupName) -> Result<(), Error> {
-        self.request(self.protocol.join(group)).and_then(expect_done)
+        self.request(self.protocol.join_request(group)).and_then(expect_done)
     }
 
     /// Requests to leave a group. Messages arrive until the [`GroupConfig`](cman_ipc::GroupConfig)
@@ -119,9 +118,6 @@ impl Groups {
     }
 
     /// The current members of a group, in ascending order.
-    ///
-    /// # Errors
-    /// Fails without a reply.
     pub fn members(&mut self, group: &GroupName) -> Result<Vec<Process>, Error> {
         self.request(Request::GroupMembers { group: group.clone() })
             .and_then(protocol::expect_members)
@@ -129,37 +125,31 @@ impl Groups {
 
     /// All groups of the cluster that have members, with their members, in ascending order. The
     /// list shows one moment and includes groups that this process has not joined.
-    ///
-    /// # Errors
-    /// Fails without a reply.
     pub fn list(&mut self) -> Result<Vec<ListedGroup>, Error> {
         self.request(Request::GroupList).and_then(protocol::expect_group_list)
     }
 
     /// Subscribes to events of the cluster, such as views and quorum. They arrive in one order with
     /// the events of groups. The current view and quorum state come first.
-    ///
-    /// # Errors
-    /// Fails without a reply.
     pub fn subscribe(&mut self) -> Result<(), Error> {
         self.request(Request::Subscribe).and_then(expect_done)
     }
 
     /// Sends a message to all members of a group, including this process. With `safe` it is
-    /// delivered only when all nodes of the view have received it, or else when that view ends.
-    /// Blocks while the daemon cannot take more.
+    /// delivered only when all current nodes of the cluster have received it, or else when the set
+    /// of nodes changes. Blocks while the daemon cannot take more.
     ///
     /// # Errors
     /// Fails when this process has not joined the group, when the message is longer than
     /// [`GROUP_MESSAGE_MAX`](super::GROUP_MESSAGE_MAX), when too many events wait to be
     /// [received](Self::receive), or when the connection is broken.
     pub fn send(&mut self, group: &GroupName, payload: &[u8], safe: bool) -> Result<(), Error> {
-        if self.protocol.unwritten() >= OUT_BYTES {
-            // This comes first, so that a message for which this function fails was not sent.
-            self.write_down_to(OUT_BYTES - 1)?;
+        if self.protocol.unwritten() >= SEND_BUFFER_BYTES {
+            // Make room before the message is buffered, so that it is not sent if the wait fails.
+            self.write_until_at_most(SEND_BUFFER_BYTES - 1)?;
         }
         self.protocol.send(group, payload, safe)?;
-        if self.protocol.unwritten() >= OUT_BYTES {
+        if self.protocol.unwritten() >= SEND_BUFFER_BYTES {
             self.protocol.write()?;
         }
         Ok(())
@@ -171,13 +161,10 @@ impl Groups {
     /// Fails when too many events wait to be [received](Self::receive), or when the connection is
     /// broken.
     pub fn flush(&mut self) -> Result<(), Error> {
-        self.write_down_to(0)
+        self.write_until_at_most(0)
     }
 
     /// Waits until the node has accepted all messages sent so far.
-    ///
-    /// # Errors
-    /// Fails without a reply.
     pub fn confirm(&mut self) -> Result<(), Error> {
         self.request(Request::GroupFlush).and_then(expect_done)
     }
@@ -194,37 +181,42 @@ impl Groups {
         self.protocol.lost()
     }
 
-    /// Returns the next event. `patience` limits the wait, `None` is no limit; the result is `None`
+    /// Returns the next event. `timeout` limits the wait, `None` is no limit; the result is `None`
     /// if no event came in time. Passes buffered messages to the daemon before it waits.
     ///
     /// # Errors
     /// [`Error::Closed`] when the daemon has ended, [`Error::Refused`] with the reason when the
     /// daemon disconnected this client. See [`reconnect`](Self::reconnect).
-    pub fn receive(&mut self, patience: Option<Duration>) -> Result<Option<Incoming>, Error> {
-        let deadline = patience.and_then(from_now);
+    pub fn receive(&mut self, timeout: Option<Duration>) -> Result<Option<Incoming>, Error> {
+        let deadline = timeout.and_then(from_now);
         loop {
-            if let Some(incoming) = self.protocol.next()? {
+            if let Some(incoming) = self.protocol.next_event()? {
                 return Ok(Some(incoming));
             }
             match self.transfer(deadline) {
                 Ok(true) => {}
                 Ok(false) => return Ok(None),
-                Err(end) => return self.protocol.next_or(end).map(Some),
+                Err(end) => return self.protocol.next_event_or(end).map(Some),
             }
         }
     }
 
-    /// Connects again to the daemon of the same run directory, and waits at most `patience` for it.
+    /// Connects again to the daemon of the same run directory, and waits at most `timeout` for it.
     /// The process is then in no group and has no subscription, and events that happened meanwhile
     /// are not delivered.
     ///
     /// # Errors
     /// Fails with the error of the last attempt when no daemon answered in time.
-    pub fn reconnect(&mut self, patience: Duration) -> Result<Lost, Error> {
-        let deadline = from_now(patience);
+    pub fn reconnect(&mut self, timeout: Duration) -> Result<Lost, Error> {
+        let deadline = from_now(timeout);
         let lost = self.protocol.lost();
         loop {
-            match Self::connect(&self.run_dir, &self.program, self.protocol.me.pid, self.patience) {
+            match Self::connect(
+                &self.run_dir,
+                &self.program,
+                self.protocol.own_process.pid,
+                self.timeout,
+            ) {
                 Ok(new) => {
                     *self = new;
                     return Ok(lost);
@@ -232,13 +224,13 @@ impl Groups {
                 Err(error) if deadline.is_some_and(|end| Instant::now() >= end) => {
                     return Err(error);
                 }
-                Err(_) => thread::sleep(AGAIN_AFTER),
+                Err(_) => thread::sleep(RECONNECT_PAUSE),
             }
         }
     }
 
     fn request(&mut self, request: Request) -> Result<Reply, Error> {
-        self.write_down_to(0)?;
+        self.write_until_at_most(0)?;
         self.protocol.queue_request(request)?;
         loop {
             if let Some(reply) = self.protocol.reply()? {
@@ -248,18 +240,18 @@ impl Groups {
         }
     }
 
-    /// Writes until at most `len` bytes are left, and reads meanwhile.
-    fn write_down_to(&mut self, len: usize) -> Result<(), Error> {
+    /// Writes until at most `max_unwritten` bytes are left in the buffer, and reads meanwhile.
+    fn write_until_at_most(&mut self, max_unwritten: usize) -> Result<(), Error> {
         self.protocol.write()?;
-        while self.protocol.must_write(len)? {
+        while self.protocol.prepare_to_write(max_unwritten)? {
             self.wait_for_daemon()?;
         }
         Ok(())
     }
 
-    /// Transfers or waits, at most as long as the daemon may make no progress.
+    /// Like [`Self::transfer`], but fails if the daemon makes no progress within the timeout.
     fn wait_for_daemon(&mut self) -> Result<(), Error> {
-        let Some(after) = self.patience else { return self.transfer(None).map(drop) };
+        let Some(after) = self.timeout else { return self.transfer(None).map(drop) };
         if self.transfer(from_now(after))? { Ok(()) } else { Err(Error::TimedOut { after }) }
     }
 

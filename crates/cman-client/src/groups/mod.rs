@@ -9,11 +9,11 @@
 //!   waits and reads events meanwhile. [`Groups::open_within`] limits that time; without it a
 //!   program waits as long as the daemon hangs.
 //! - The daemon disconnects a program that does not read its events. Other programs are not
-//!   affected. Events that arrive while a call waits for another one are kept, up to 64 MiB. After
-//!   that the result is [`Error::Unread`].
-//! - A message is sent when its sender receives it, in the same place as all others. If the
-//!   connection breaks before, other members may have received it or not: [`Lost`] contains the
-//!   number of such messages.
+//!   affected. Events that arrive while a call waits for the daemon are buffered, up to 64 MiB.
+//!   After that the call fails with [`Error::Unread`].
+//! - A sender receives its own messages too, at the same position in the order as all other
+//!   members. Only then does it know that a message was sent. If the connection breaks earlier, the
+//!   others may or may not have received the message. [`Lost`] counts such messages.
 //!
 //! ```no_run
 //! use cman_client::groups::{GroupName, Groups, Incoming};

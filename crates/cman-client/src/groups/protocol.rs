@@ -1,4 +1,14 @@
-//! The connection for groups, in steps that never block. The two kinds of `Groups` add the waiting.
+//! The client's side of the protocol for process groups, without any waiting.
+//!
+//! The members of a group receive its messages and membership changes, together called *events*, in
+//! the same order. Events share one socket with the replies to requests, so they are buffered while
+//! a caller waits for a reply. Outgoing messages are buffered too, so that many are written at
+//! once.
+//!
+//! A caller may *abandon* a request, because it times out or is cancelled. The reply still arrives
+//! later, and has to be matched to that request rather than to the next one.
+//!
+//! The blocking `Groups` and the asynchronous `Groups` both drive this state, and add the waiting.
 
 use super::{GROUP_MESSAGE_MAX, GroupName, Incoming, Lost, Process};
 use crate::{connection::Socket, daemon_socket::DaemonSocket, error::Error, wire::Wire};
@@ -14,8 +24,8 @@ use std::{
     time::Duration,
 };
 
-/// Bytes to send that are buffered before they are written.
-pub(super) const OUT_BYTES: usize = 64 << 10;
+/// Outgoing messages are collected until they have this many bytes.
+pub(super) const SEND_BUFFER_BYTES: usize = 64 << 10;
 /// The size of the read buffer in bytes.
 const READ_BYTES: usize = 128 << 10;
 /// The limit in bytes for events that arrived during a request. Above it nothing more is read.
@@ -30,28 +40,28 @@ pub(super) struct GroupProtocol {
     pub(super) welcome: Welcome,
     read_buffer: Box<[u8]>,
     decoder: Decoder,
-    /// Bytes to send.
-    out: BytesMut,
+    send_buffer: BytesMut,
     /// Events that arrived during a request.
     buffered: VecDeque<Incoming>,
     buffered_bytes: usize,
     /// The address of this process in groups.
-    pub(super) me: Process,
+    pub(super) own_process: Process,
+    /// The groups that this process is a member of, or has asked to join.
     groups: BTreeSet<GroupName>,
-    /// Requests without a reply, oldest first. The caller waits only for the last one.
+    /// The requests whose replies are still to come, oldest first. All but the last were abandoned.
     pending: VecDeque<PendingRequest>,
     /// Own messages that were neither refused nor received back.
     pub(super) unconfirmed: u64,
-    /// An error that arrived last and that answers no current request: a late reply, or the reason
-    /// why the daemon closes the connection.
-    final_error: Option<ErrorReply>,
+    /// Set if the last message was an error that no caller was waiting for. It may be the reply to
+    /// an abandoned request. If the connection closes next, it was the daemon's reason for closing.
+    last_error: Option<ErrorReply>,
 }
 
-/// A request, as far as its reply changes the state.
+/// What has to be remembered about a request in order to handle its reply.
 #[derive(Debug)]
 enum PendingRequest {
-    /// A request to join; true if this process was not a member before.
-    Join(GroupName, bool),
+    /// A request to join. `is_new` says that this process was not in the group before.
+    Join { group: GroupName, is_new: bool },
     /// A request for all groups, with the groups received so far.
     List(Vec<ListedGroup>),
     /// Any other request.
@@ -64,24 +74,24 @@ impl GroupProtocol {
         run_dir: &Path,
         program: &str,
         pid: u32,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, Error> {
         let socket = run_dir.join(Socket::Public.file());
-        let (wire, welcome) = Wire::greet(&socket, program, Channel::Stream, patience)?;
-        let me = Process { node: welcome.session.ok_or(Error::NoGroups)?.node, pid };
+        let (wire, welcome) = Wire::greet(&socket, program, Channel::Stream, timeout)?;
+        let own_process = Process { node: welcome.session.ok_or(Error::NoGroups)?.node, pid };
         Ok(Self {
             socket: wire.socket,
             welcome,
             read_buffer: vec![0; READ_BYTES].into(),
             decoder: Decoder::new(),
-            out: BytesMut::new(),
+            send_buffer: BytesMut::new(),
             buffered: VecDeque::new(),
             buffered_bytes: 0,
-            me,
+            own_process,
             groups: BTreeSet::new(),
             pending: VecDeque::new(),
             unconfirmed: 0,
-            final_error: None,
+            last_error: None,
         })
     }
 
@@ -93,23 +103,23 @@ impl GroupProtocol {
     /// Buffers a request. It is pending until [`Self::reply`] has returned its reply.
     pub(super) fn queue_request(&mut self, request: Request) -> Result<(), Error> {
         self.buffer_all()?;
-        self.check_room()?;
+        self.check_buffer_limit()?;
         let pending = match &request {
-            // Events of the group may arrive before the reply.
+            // Events of the group may arrive before the reply, so it counts as joined from now on.
             Request::GroupJoin { group, .. } => {
-                PendingRequest::Join(group.clone(), self.groups.insert(group.clone()))
+                let is_new = self.groups.insert(group.clone());
+                PendingRequest::Join { group: group.clone(), is_new }
             }
             Request::GroupList => PendingRequest::List(Vec::new()),
             _ => PendingRequest::Other,
         };
         self.pending.push_back(pending);
-        self.out.extend_from_slice(&encode(&Message::Request(request))?);
+        self.send_buffer.extend_from_slice(&encode(&Message::Request(request))?);
         Ok(())
     }
 
-    /// The request to join a group.
-    pub(super) fn join(&self, group: &GroupName) -> Request {
-        Request::GroupJoin { group: group.clone(), pid: self.me.pid }
+    pub(super) fn join_request(&self, group: &GroupName) -> Request {
+        Request::GroupJoin { group: group.clone(), pid: self.own_process.pid }
     }
 
     /// Buffers a message to a group.
@@ -120,42 +130,44 @@ impl GroupProtocol {
         if payload.len() > GROUP_MESSAGE_MAX {
             return Err(Error::MessageTooLong { len: payload.len() });
         }
-        group::put_send_head(to, payload.len(), safe, &mut self.out);
-        self.out.extend_from_slice(payload);
+        group::put_send_head(to, payload.len(), safe, &mut self.send_buffer);
+        self.send_buffer.extend_from_slice(payload);
         self.unconfirmed += 1;
         Ok(())
     }
 
     /// The number of bytes that are not written yet.
     pub(super) fn unwritten(&self) -> usize {
-        self.out.len()
+        self.send_buffer.len()
     }
 
-    /// Returns whether more than `len` bytes are not written yet. The caller must then read while
-    /// it waits, because the daemon reads only after it could send its own messages.
-    pub(super) fn must_write(&mut self, len: usize) -> Result<bool, Error> {
-        if self.out.len() <= len {
+    /// Returns whether more than `max_unwritten` bytes are still unwritten. If so, the caller has
+    /// to keep reading while it waits to write, because the daemon reads only after it could send
+    /// its own messages. So this also buffers the events that have arrived, and fails if there are
+    /// too many.
+    pub(super) fn prepare_to_write(&mut self, max_unwritten: usize) -> Result<bool, Error> {
+        if self.send_buffer.len() <= max_unwritten {
             return Ok(false);
         }
         self.buffer_all()?;
-        self.check_room().map(|()| true)
+        self.check_buffer_limit().map(|()| true)
     }
 
     /// Writes as much as the socket takes. Returns whether it took anything.
     pub(super) fn write(&mut self) -> Result<bool, Error> {
-        if self.out.is_empty() {
+        if self.send_buffer.is_empty() {
             return Ok(false);
         }
-        match self.socket.write(&self.out) {
+        match self.socket.write(&self.send_buffer) {
             Ok(len) => {
-                self.out.advance(len);
+                self.send_buffer.advance(len);
                 Ok(len > 0)
             }
             // The daemon's reason for closing may still be unread.
             Err(Error::Closed) => loop {
                 self.buffer_all()?;
                 if !self.read()? {
-                    return Err(self.closed());
+                    return Err(self.close_reason());
                 }
             },
             Err(error) => Err(error),
@@ -165,7 +177,7 @@ impl GroupProtocol {
     /// Reads once. Returns whether there was data.
     pub(super) fn read(&mut self) -> Result<bool, Error> {
         let len = match self.socket.read(&mut self.read_buffer, RecvFlags::empty()) {
-            Err(Error::Closed) => return Err(self.closed()),
+            Err(Error::Closed) => return Err(self.close_reason()),
             len => len?,
         };
         self.decoder.feed(self.read_buffer.get(..len).unwrap_or_default());
@@ -173,14 +185,14 @@ impl GroupProtocol {
     }
 
     /// Fails if the program must take events before more may be read.
-    const fn check_room(&self) -> Result<(), Error> {
+    const fn check_buffer_limit(&self) -> Result<(), Error> {
         if self.buffered_bytes < BUFFERED_BYTES_MAX { Ok(()) } else { Err(Error::Unread) }
     }
 
     /// Returns the next event.
-    pub(super) fn next(&mut self) -> Result<Option<Incoming>, Error> {
+    pub(super) fn next_event(&mut self) -> Result<Option<Incoming>, Error> {
         if let Some(incoming) = self.buffered.pop_front() {
-            self.buffered_bytes -= weight(&incoming);
+            self.buffered_bytes -= buffered_size(&incoming);
             return Ok(Some(incoming));
         }
         while let Some(message) = self.decoder.next_message()? {
@@ -199,13 +211,13 @@ impl GroupProtocol {
                 self.buffer(message)?;
                 continue;
             };
-            self.final_error = None;
+            self.last_error = None;
             let reply = self.complete_reply(reply);
             if self.pending.is_empty() {
                 return reply.map(Some);
             }
         }
-        self.check_room().map(|()| None)
+        self.check_buffer_limit().map(|()| None)
     }
 
     /// Handles a reply that no caller waits for: its request was abandoned, or it is the daemon's
@@ -213,7 +225,7 @@ impl GroupProtocol {
     fn handle_late_reply(&mut self, reply: Reply) -> Result<(), Error> {
         if !self.pending.is_empty() {
             if let Err(Error::Refused(error)) = self.complete_reply(reply) {
-                self.final_error = Some(error);
+                self.last_error = Some(error);
             }
             return Ok(());
         }
@@ -224,13 +236,14 @@ impl GroupProtocol {
     fn complete_reply(&mut self, reply: Reply) -> Result<Reply, Error> {
         match (reply, self.pending.pop_front()) {
             (Reply::Error(error), pending) => {
-                if let Some(PendingRequest::Join(group, true)) = pending {
+                if let Some(PendingRequest::Join { group, is_new: true }) = pending {
                     self.groups.remove(&group);
                 }
                 Err(Error::Refused(error))
             }
-            (Reply::Done, Some(PendingRequest::Join(group, _))) => {
-                // The end of an earlier membership may have arrived after the request.
+            (Reply::Done, Some(PendingRequest::Join { group, .. })) => {
+                // If the process left and rejoined at once, the event of the leave may have removed
+                // the group again since this request was queued.
                 self.groups.insert(group);
                 Ok(Reply::Done)
             }
@@ -257,34 +270,35 @@ impl GroupProtocol {
 
     fn buffer(&mut self, message: Message) -> Result<(), Error> {
         if let Some(incoming) = self.handle(message)? {
-            self.buffered_bytes += weight(&incoming);
+            self.buffered_bytes += buffered_size(&incoming);
             self.buffered.push_back(incoming);
         }
         Ok(())
     }
 
     /// The error for the end of the connection.
-    fn closed(&mut self) -> Error {
-        self.final_error.take().map_or(Error::Closed, Error::Refused)
+    fn close_reason(&mut self) -> Error {
+        self.last_error.take().map_or(Error::Closed, Error::Refused)
     }
 
-    /// Returns the next event that arrived before the connection ended, and after the last one the
-    /// reason for the end.
-    pub(super) fn next_or(&mut self, end: Error) -> Result<Incoming, Error> {
-        let Some(incoming) = self.next()? else { return Err(end) };
-        if let Error::Refused(reason) = end {
-            self.final_error = Some(reason);
+    /// For use after the connection has failed with `error`. Returns the next event that arrived
+    /// before the failure, or the error if there is none left.
+    pub(super) fn next_event_or(&mut self, error: Error) -> Result<Incoming, Error> {
+        let Some(incoming) = self.next_event()? else { return Err(error) };
+        // Keep the daemon's reason for the call that finds no more events.
+        if let Error::Refused(reason) = error {
+            self.last_error = Some(reason);
         }
         Ok(incoming)
     }
 
     /// Handles a message that no caller waits for. Returns it if it is an event for the program.
     fn handle(&mut self, message: Message) -> Result<Option<Incoming>, Error> {
-        self.final_error = None;
+        self.last_error = None;
         match message {
             Message::Event(event) => Ok(Some(Incoming::Cluster(event))),
             Message::Group(event) => {
-                self.track_membership(&event);
+                self.track_groups_and_unconfirmed(&event);
                 Ok(Some(Incoming::Group(event)))
             }
             Message::Reply(reply) => self.handle_late_reply(reply).map(|()| None),
@@ -294,16 +308,17 @@ impl GroupProtocol {
         }
     }
 
-    fn track_membership(&mut self, event: &GroupEvent) {
+    fn track_groups_and_unconfirmed(&mut self, event: &GroupEvent) {
         match event {
             GroupEvent::Config(config) => {
-                if config.left.iter().any(|(process, _)| *process == self.me) {
+                if config.left.iter().any(|(process, _)| *process == self.own_process) {
                     self.groups.remove(&config.group);
                 }
             }
             GroupEvent::Message(message) => {
-                let own = message.sender == self.me;
-                self.unconfirmed = self.unconfirmed.saturating_sub(own.into());
+                if message.sender == self.own_process {
+                    self.unconfirmed = self.unconfirmed.saturating_sub(1);
+                }
             }
             GroupEvent::Refused(_) => self.unconfirmed = self.unconfirmed.saturating_sub(1),
         }
@@ -320,7 +335,7 @@ pub(super) fn expect_group_list(reply: Reply) -> Result<Vec<ListedGroup>, Error>
     if let Reply::GroupList(list) = reply { Ok(list.groups) } else { Err(Error::Unexpected) }
 }
 
-fn weight(incoming: &Incoming) -> usize {
+fn buffered_size(incoming: &Incoming) -> usize {
     match incoming {
         Incoming::Group(GroupEvent::Message(message)) => {
             EVENT_OVERHEAD_BYTES + message.payload.len()

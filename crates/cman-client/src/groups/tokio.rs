@@ -1,8 +1,11 @@
-//! Groups for asynchronous programs.
+//! Process groups for programs that run on tokio.
+//!
+//! The members of a group, on all nodes, receive its messages and membership changes in the same
+//! order. [`GroupProtocol`] does the encoding and buffering, and this file adds the waiting.
 
 use super::{
     GroupName, Incoming, ListedGroup, Process,
-    protocol::{self, GroupProtocol, OUT_BYTES},
+    protocol::{self, GroupProtocol, SEND_BUFFER_BYTES},
 };
 use crate::{
     connection::{REPLY_TIMEOUT, expect_done},
@@ -35,10 +38,13 @@ impl Groups {
     /// Fails when no daemon runs there, when the caller may not use the socket, or when the daemon
     /// has no groups.
     pub async fn open(run_dir: &Path, program: &str) -> Result<Self, Error> {
-        let (run_dir, program) = (run_dir.to_owned(), program.to_owned());
+        // Connecting blocks, so it runs on another thread.
+        let run_dir = run_dir.to_owned();
+        let program = program.to_owned();
         let open =
             move || GroupProtocol::open(&run_dir, &program, std::process::id(), REPLY_TIMEOUT);
         let protocol = spawn_blocking(open).await.map_err(|_| Error::Closed)??;
+
         let watched = protocol.socket.as_fd().try_clone_to_owned().and_then(|socket| {
             let socket = net::UnixStream::from(socket);
             socket.set_nonblocking(true)?;
@@ -56,7 +62,7 @@ impl Groups {
     /// The address of this process in groups.
     #[must_use]
     pub const fn own_process(&self) -> Process {
-        self.protocol.me
+        self.protocol.own_process
     }
 
     /// The former name of [`own_process`](Self::own_process).
@@ -79,25 +85,16 @@ impl Groups {
     }
 
     /// See [`super::Groups::join`].
-    ///
-    /// # Errors
-    /// As there.
     pub async fn join(&mut self, group: &GroupName) -> Result<(), Error> {
-        self.request(self.protocol.join(group)).await.and_then(expect_done)
+        self.request(self.protocol.join_request(group)).await.and_then(expect_done)
     }
 
     /// See [`super::Groups::leave`].
-    ///
-    /// # Errors
-    /// As there.
     pub async fn leave(&mut self, group: &GroupName) -> Result<(), Error> {
         self.request(Request::GroupLeave { group: group.clone() }).await.and_then(expect_done)
     }
 
     /// See [`super::Groups::members`].
-    ///
-    /// # Errors
-    /// As there.
     pub async fn members(&mut self, group: &GroupName) -> Result<Vec<Process>, Error> {
         self.request(Request::GroupMembers { group: group.clone() })
             .await
@@ -105,51 +102,36 @@ impl Groups {
     }
 
     /// See [`super::Groups::list`].
-    ///
-    /// # Errors
-    /// As there.
     pub async fn list(&mut self) -> Result<Vec<ListedGroup>, Error> {
         self.request(Request::GroupList).await.and_then(protocol::expect_group_list)
     }
 
     /// See [`super::Groups::subscribe`].
-    ///
-    /// # Errors
-    /// As there.
     pub async fn subscribe(&mut self) -> Result<(), Error> {
         self.request(Request::Subscribe).await.and_then(expect_done)
     }
 
     /// See [`super::Groups::send`].
-    ///
-    /// # Errors
-    /// As there.
     pub async fn send(
         &mut self,
         group: &GroupName,
         payload: &[u8],
         safe: bool,
     ) -> Result<(), Error> {
-        if self.protocol.unwritten() >= OUT_BYTES {
-            // This comes first, so that a message for which this function fails, or is cancelled,
-            // was not sent.
-            self.write_down_to(OUT_BYTES - 1).await?;
+        if self.protocol.unwritten() >= SEND_BUFFER_BYTES {
+            // Make room before the message is buffered, so that it is not sent if the wait fails or
+            // is cancelled.
+            self.write_until_at_most(SEND_BUFFER_BYTES - 1).await?;
         }
         self.protocol.send(group, payload, safe)
     }
 
     /// See [`super::Groups::flush`].
-    ///
-    /// # Errors
-    /// As there.
     pub async fn flush(&mut self) -> Result<(), Error> {
-        self.write_down_to(0).await
+        self.write_until_at_most(0).await
     }
 
     /// See [`super::Groups::confirm`].
-    ///
-    /// # Errors
-    /// As there.
     pub async fn confirm(&mut self) -> Result<(), Error> {
         self.request(Request::GroupFlush).await.and_then(expect_done)
     }
@@ -160,17 +142,17 @@ impl Groups {
     /// As [`super::Groups::receive`].
     pub async fn receive(&mut self) -> Result<Incoming, Error> {
         loop {
-            if let Some(incoming) = self.protocol.next()? {
+            if let Some(incoming) = self.protocol.next_event()? {
                 return Ok(incoming);
             }
             if let Err(end) = self.wait_for_io().await {
-                return self.protocol.next_or(end);
+                return self.protocol.next_event_or(end);
             }
         }
     }
 
     async fn request(&mut self, request: Request) -> Result<Reply, Error> {
-        self.write_down_to(0).await?;
+        self.write_until_at_most(0).await?;
         self.protocol.queue_request(request)?;
         loop {
             if let Some(reply) = self.protocol.reply()? {
@@ -180,8 +162,8 @@ impl Groups {
         }
     }
 
-    async fn write_down_to(&mut self, len: usize) -> Result<(), Error> {
-        while self.protocol.must_write(len)? {
+    async fn write_until_at_most(&mut self, max_unwritten: usize) -> Result<(), Error> {
+        while self.protocol.prepare_to_write(max_unwritten)? {
             self.wait_for_io().await?;
         }
         Ok(())
@@ -190,16 +172,17 @@ impl Groups {
     /// Waits until the socket is readable, or writable if there is something to write, and reads
     /// and writes once.
     async fn wait_for_io(&mut self) -> Result<(), Error> {
-        let write = self.protocol.unwritten() > 0;
+        let has_output = self.protocol.unwritten() > 0;
         let interest =
-            if write { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
+            if has_output { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
         self.watched.ready(interest).await.map_err(|error| self.protocol.socket.failed(error))?;
         self.if_ready(Interest::READABLE, GroupProtocol::read)?;
-        if write { self.if_ready(Interest::WRITABLE, GroupProtocol::write) } else { Ok(()) }
+        if has_output { self.if_ready(Interest::WRITABLE, GroupProtocol::write) } else { Ok(()) }
     }
 
-    /// Reads or writes if the socket is ready. If that moves nothing, the runtime waits for the
-    /// socket again.
+    /// Runs `step`, which reads or writes, if the socket is ready for it. If no bytes are
+    /// transferred, this reports `WouldBlock` to tokio, which then clears its readiness flag and
+    /// waits again.
     fn if_ready(
         &mut self,
         interest: Interest,

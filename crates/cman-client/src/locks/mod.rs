@@ -1,9 +1,11 @@
 //! Locks: names that one program of the cluster holds at a time.
 //!
-//! A holder loses its lock when its node loses quorum, or its daemon ends. It promises that its
-//! work has ended [`STOP_TIME`] after [`Lock::is_held`] last returned true, and the next holder
-//! waits for that. A program that may stall for longer passes [`Lock::token`] to what it changes,
-//! so that this can refuse an older token.
+//! A holder loses its lock when its node loses quorum, or when its daemon ends. It must then stop
+//! the work that the lock protects, at the latest [`STOP_TIME`] after [`Lock::is_held`] last
+//! returned true. The next holder waits that long before it gets the lock.
+//!
+//! A program that may stall for longer should pass the fencing token, [`Lock::token`], to the
+//! resource that it changes. The resource can then reject a former holder by its older token.
 //!
 //! ```no_run
 //! use cman_client::{Lock, locks::LockName};
@@ -21,7 +23,7 @@
 //! ```
 //!
 //! [`Lock`] has a connection of its own. [`LockSession`] has many requests on one connection, and
-//! never waits for the daemon. Locks need feature level 2.
+//! never waits for the daemon. Locks need feature level 2 in the cluster's configuration.
 
 mod blocking;
 mod session;

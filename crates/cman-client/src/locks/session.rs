@@ -1,4 +1,10 @@
-//! Many requests for locks on one connection.
+//! Requests any number of cluster-wide locks over one connection, without waiting for replies.
+//!
+//! A holder has to stop its work when it loses a lock, even if the daemon hangs and cannot tell it
+//! so. A lock is valid only while the node's *quorum lease* is, which is its time-limited
+//! permission to act. The daemon publishes the end of that lease in shared memory, the *lease
+//! page*, where [`LockSession::held_at`] checks it. For the same reason sending never blocks:
+//! requests that do not fit into the socket are buffered.
 
 use super::{Grant, LockChange, LockName, LockTerms};
 use crate::{
@@ -20,7 +26,7 @@ use std::{
     time::Duration,
 };
 
-/// More requests than this wait only for a daemon that hangs.
+/// If more bytes than this wait to be sent, the daemon must be hanging, and the session is closed.
 const UNSENT_BYTES_MAX: usize = 8 << 20;
 
 /// Names a request within its [`LockSession`].
@@ -58,8 +64,8 @@ impl AsFd for LockSession {
 }
 
 impl LockSession {
-    /// Connects to the daemon of `run_dir`. `program` appears in the daemon's log. The locks of
-    /// services need the admin socket, and so do all kinds but `Process`.
+    /// Connects to the daemon of `run_dir`. `program` appears in the daemon's log. The admin socket
+    /// is required for the locks of services, and for every kind of lock other than `Process`.
     ///
     /// # Errors
     /// Fails when no daemon runs there, or when the caller may not use the socket.
@@ -67,18 +73,15 @@ impl LockSession {
         Self::open_within(run_dir, socket, program, REPLY_TIMEOUT)
     }
 
-    /// The same with another limit for the daemon's greeting.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
+    /// Like [`open`](Self::open), but waits at most `timeout` for the daemon's greeting.
     pub fn open_within(
         run_dir: &Path,
         socket: Socket,
         program: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, Error> {
         let (wire, _) =
-            Wire::greet(&run_dir.join(socket.file()), program, Channel::Stream, patience)?;
+            Wire::greet(&run_dir.join(socket.file()), program, Channel::Stream, timeout)?;
         Ok(Self { wire, page: LeaseReader::open(run_dir)?, unsent: Vec::new(), last_id: 0 })
     }
 
@@ -92,8 +95,9 @@ impl LockSession {
         Ok(RequestId(self.last_id))
     }
 
-    /// Ends a request, whether it waits, holds or has lost. The work under it must have ended.
-    /// [`LockChange::Released`] follows; a grant that comes before that does not count.
+    /// Ends a request, whether it is waiting, holds the lock or has lost it. The work under the
+    /// lock must have stopped. [`LockChange::Released`] follows. Ignore a grant that arrives before
+    /// it.
     ///
     /// # Errors
     /// The connection has ended.
@@ -101,7 +105,7 @@ impl LockSession {
         self.send(KeeperRequest::Release { id })
     }
 
-    /// Replaces the note of a request.
+    /// Replaces the note of a request, which is the free text that the list of locks shows with it.
     ///
     /// # Errors
     /// The connection has ended.
@@ -109,9 +113,13 @@ impl LockSession {
         self.send(KeeperRequest::Describe { id, note: note.to_owned() })
     }
 
-    /// Reports that the work of former keepers of services on this node has ended, except under the
-    /// `remaining` locks. Repeat it every few seconds, because the daemon may notice the end of a
-    /// former keeper later. Admin socket only.
+    /// Lets the daemon release the locks that a dead *keeper* has left behind, except for those in
+    /// `remaining`. Admin socket only.
+    ///
+    /// A keeper is the program that runs services under their locks. If it dies, the services may
+    /// still be running, so the daemon retains their locks until the next keeper reports with this
+    /// call that they have stopped. Repeat the call every few seconds, because the daemon may
+    /// notice the death only later.
     ///
     /// # Errors
     /// The connection has ended.
@@ -119,25 +127,27 @@ impl LockSession {
         self.send(KeeperRequest::Sweep { remaining: remaining.to_vec() })
     }
 
-    /// Returns the next event, or `None` if none came within `patience`; `None` is no limit. A
+    /// Returns the next event, or `None` if none came within `timeout`; `None` is no limit. A
     /// program that waits with poll(2) first takes events with [`Duration::ZERO`] until there are
     /// none. This also sends requests for which the socket had no room.
     ///
     /// # Errors
     /// The connection has ended, or the daemon does not accept a request on this socket.
-    pub fn next_event(&mut self, patience: Option<Duration>) -> Result<Option<LockEvent>, Error> {
-        let deadline = patience.and_then(from_now);
+    pub fn next_event(&mut self, timeout: Option<Duration>) -> Result<Option<LockEvent>, Error> {
+        let deadline = timeout.and_then(from_now);
         loop {
             self.flush()?;
             match self.wire.receive_answer(Some(Duration::ZERO)) {
                 Ok(Message::Keeper(KeeperEvent::Changed { id, change })) => {
                     return Ok(Some(LockEvent { id: RequestId(id), change }));
                 }
-                // The daemon announces its end, which the connection shows too.
+                // The daemon may announce its shutdown. Skip that, because the connection closes
+                // next.
                 Ok(_) => continue,
                 Err(Error::TimedOut { .. }) => {}
                 Err(error) => return Err(error),
             }
+
             let out = if self.unsent.is_empty() { PollFlags::empty() } else { PollFlags::OUT };
             if !self.wire.socket.wait(PollFlags::IN | out, deadline)? {
                 return Ok(None);
@@ -145,12 +155,15 @@ impl LockSession {
         }
     }
 
-    /// Returns a time during this call at which the grant was valid, on the clock of
-    /// [`boot_time`](crate::boot_time). The work must have ended [`STOP_TIME`](super::STOP_TIME)
-    /// after the last such time. `None` is final: end the work, and release.
+    /// Checks whether a grant is still valid, and if so returns the time of the check, on the clock
+    /// of [`boot_time`](crate::boot_time). The work must stop within
+    /// [`STOP_TIME`](super::STOP_TIME) of the last time that this returned.
+    ///
+    /// After `None` the grant never becomes valid again: stop the work, and release the lock.
     #[must_use]
     pub fn held_at(&self, grant: &Grant) -> Option<Instant> {
-        // The clock comes first: a stall before the page is read makes the result only older.
+        // Read the clock before the page. If this process stalls in between, the result is then too
+        // early, which is safe.
         let now = clock::now();
         let is_leased = self.page.deadline_of(grant.tenure).is_some_and(|end| now < end);
         (is_leased && !self.wire.socket.is_closed()).then_some(now)

@@ -1,4 +1,7 @@
-//! One request on a connection of its own: what the blocking and the asynchronous lock share.
+//! Tracks one request for a lock, on a connection of its own, from the grant to the release.
+//!
+//! The blocking lock and the asynchronous lock are both built on this, and differ only in how they
+//! wait.
 
 use super::{Grant, Hindrance, LockChange, LockName, LockSession, LockTerms, RequestId};
 use crate::{connection::Socket, environment::program_name, error::Error};
@@ -14,8 +17,15 @@ pub enum LockEnd {
     Lost,
 }
 
+/// What a request does if the lock cannot be granted now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum IfBusy {
+    Wait,
+    GiveUp,
+}
+
 #[derive(Debug)]
-pub(super) struct Single {
+pub(super) struct SingleRequest {
     pub(super) session: LockSession,
     id: RequestId,
     pub(super) grant: Option<Grant>,
@@ -23,21 +33,22 @@ pub(super) struct Single {
     is_released: bool,
 }
 
-impl Single {
-    pub(super) fn request(run_dir: &Path, name: &LockName, is_try: bool) -> Result<Self, Error> {
+impl SingleRequest {
+    pub(super) fn request(run_dir: &Path, name: &LockName, if_busy: IfBusy) -> Result<Self, Error> {
         let program = program_name();
         let mut session = LockSession::open(run_dir, Socket::Public, &program)?;
         let note = format!("{program}, process {}", std::process::id());
+        let is_try = if_busy == IfBusy::GiveUp;
         let id = session.request(LockTerms { is_try, note, ..LockTerms::new(name.clone()) })?;
         Ok(Self { session, id, grant: None, end: None, is_released: false })
     }
 
-    /// Waits for the answer to the request; `None` if none came in time.
+    /// Waits for the daemon to grant the lock, or to say why it is busy. Returns `None` on timeout.
     pub(super) fn answer(
         &mut self,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> Result<Option<Result<(), Hindrance>>, Error> {
-        match self.session.next_event(patience)?.map(|event| event.change) {
+        match self.session.next_event(timeout)?.map(|event| event.change) {
             None => Ok(None),
             Some(LockChange::Granted(grant)) => {
                 self.grant = Some(grant);
@@ -53,12 +64,13 @@ impl Single {
         self.grant.is_some_and(|grant| self.session.held_at(&grant).is_some())
     }
 
-    /// Waits at most `patience` for an event, and returns whether the work has to end.
-    pub(super) fn end(&mut self, patience: Duration) -> Option<LockEnd> {
-        let patience = if self.end.is_some() { Duration::ZERO } else { patience };
-        match self.session.next_event(Some(patience)).map(|it| it.map(|event| event.change)) {
+    /// Waits at most `timeout` for an event. Returns the reason if the holder has to stop its work.
+    pub(super) fn check_for_end(&mut self, timeout: Duration) -> Option<LockEnd> {
+        // Once the lock is revoked, do not wait any more, but still notice if it is lost.
+        let timeout = if self.end.is_some() { Duration::ZERO } else { timeout };
+        match self.session.next_event(Some(timeout)) {
             Ok(None) if self.is_held() => {}
-            Ok(Some(LockChange::Revoked)) if self.end.is_none() => {
+            Ok(Some(event)) if event.change == LockChange::Revoked && self.end.is_none() => {
                 self.end = Some(LockEnd::Revoked)
             }
             _ => self.end = Some(LockEnd::Lost),
@@ -66,8 +78,8 @@ impl Single {
         self.end
     }
 
-    /// How long the lock is held unless the daemon extends the lease or sends an event.
-    pub(super) fn time_left(&self) -> Duration {
+    /// The time until the node's quorum lease expires, and the lock with it, unless it is renewed.
+    pub(super) fn lease_left(&self) -> Duration {
         self.session.lease_end().map_or(Duration::ZERO, |end| end.since(clock::now()))
     }
 
@@ -76,9 +88,9 @@ impl Single {
         self.session.release(self.id)
     }
 
-    /// Waits at most `patience` for each event, and returns whether the release is complete.
-    pub(super) fn is_release_complete(&mut self, patience: Duration) -> Result<bool, Error> {
-        while let Some(event) = self.session.next_event(Some(patience))? {
+    /// Waits at most `timeout` for each event, and returns whether the release is complete.
+    pub(super) fn is_release_complete(&mut self, timeout: Duration) -> Result<bool, Error> {
+        while let Some(event) = self.session.next_event(Some(timeout))? {
             if event.change == LockChange::Released {
                 return Ok(true);
             }
@@ -87,10 +99,10 @@ impl Single {
     }
 }
 
-impl Drop for Single {
+impl Drop for SingleRequest {
     fn drop(&mut self) {
         if !self.is_released {
-            // Without it the successor only waits longer.
+            // If this fails, the only harm is that the next holder has to wait longer.
             let _closed = self.release();
         }
     }

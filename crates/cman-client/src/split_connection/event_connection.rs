@@ -1,4 +1,12 @@
-//! The connection for events.
+//! The connection on which the daemon sends events to a client.
+//!
+//! Programs wait for events by calling poll(2) on this socket, so it must be readable whenever an
+//! event has yet to be processed. A message that sits in a buffer of this library would break that
+//! rule. There are two ways to keep it:
+//!
+//! - Read exactly one message at a time, and not a byte more.
+//! - Copy the last received bytes with `MSG_PEEK`, so that they also stay in the socket and keep it
+//!   readable. Such bytes are called *held*. *Releasing* them reads and discards them.
 
 use super::{Progress, Wait, complete, lock};
 use crate::{
@@ -18,9 +26,9 @@ use std::{
 
 /// The largest number of bytes that one read takes.
 const READ_MAX: usize = 16 << 10;
-/// The same when later messages may be read, too.
+/// The largest number of bytes that one read takes in [`ReadMode::Ahead`].
 const READ_AHEAD_MAX: usize = 64 << 10;
-/// The first read of these only copies so many bytes, which is enough for a single small message.
+/// How many bytes [`ReadMode::Ahead`] peeks at first. This is enough for a single small message.
 const PEEK_MAX: usize = 2 << 10;
 
 /// A connection on which the daemon sends events.
@@ -28,25 +36,25 @@ const PEEK_MAX: usize = 2 << 10;
 pub struct EventConnection {
     socket: DaemonSocket,
     /// Locked briefly, never while this client waits.
-    frames: Mutex<Frames>,
+    received: Mutex<Received>,
 }
 
-/// How much is read from the socket, and when it stays readable.
+/// How much is read from the socket, and whether bytes are held.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Reading {
+enum ReadMode {
     /// One message.
     One,
-    /// One message, of which a byte stays in the socket.
+    /// One message, whose last byte is held.
     OneAndHold,
-    /// All messages that have arrived. A byte stays in the socket while one of them waits here.
+    /// All messages that have arrived. Bytes are held until the last of them has been taken.
     Ahead,
 }
 
 /// The received part of the stream.
 #[derive(Debug, Default)]
-struct Frames {
+struct Received {
     decoder: Decoder,
-    /// So many of the last received bytes were also left in the socket, to keep that readable.
+    /// How many bytes at the front of the socket the decoder has already been given.
     held: usize,
 }
 
@@ -65,29 +73,28 @@ impl EventConnection {
         Self::open_within(run_dir, socket, program, ticket, REPLY_TIMEOUT)
     }
 
-    /// The same with another limit for the daemon's answer.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
+    /// Like [`open`](Self::open), but waits at most `timeout` for the daemon's greeting.
     pub fn open_within(
         run_dir: &Path,
         socket: Socket,
         program: &str,
         ticket: Ticket,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, Error> {
-        let end = from_now(patience);
-        let mut wire = Wire::connect(&run_dir.join(socket.file()), patience)?;
+        let deadline = from_now(timeout);
+        let mut wire = Wire::connect(&run_dir.join(socket.file()), timeout)?;
         let hello = Hello { channel: Channel::Events(ticket), ..Hello::from_program(program) };
-        wire.send(&Message::Hello(hello), patience)?;
-        // Events may follow the greeting, and must stay in the socket.
-        let line = Self { socket: wire.socket, frames: Mutex::default() };
+        wire.send(&Message::Hello(hello), timeout)?;
+
+        // Events may follow the daemon's greeting at once. They must stay in the socket, so the
+        // greeting is not read through `wire`, which would buffer them.
+        let connection = Self { socket: wire.socket, received: Mutex::default() };
         loop {
-            match line.try_take()? {
-                Progress::Done(Some(Message::Welcome(_))) => return Ok(line),
+            match connection.try_take()? {
+                Progress::Done(Some(Message::Welcome(_))) => return Ok(connection),
                 Progress::Done(Some(_)) => return Err(Error::Unexpected),
-                _ if line.socket.wait(PollFlags::IN, end)? => {}
-                _ => return Err(Error::TimedOut { after: patience }),
+                _ if connection.socket.wait(PollFlags::IN, deadline)? => {}
+                _ => return Err(Error::TimedOut { after: timeout }),
             }
         }
     }
@@ -99,50 +106,40 @@ impl EventConnection {
     /// [`Error::Closed`] when the daemon has ended, [`Error::Refused`] with the reason when the
     /// daemon disconnected this client.
     pub fn take(&self) -> Result<Option<Message>, Error> {
-        self.read_whole(Reading::One)
+        self.read_complete(ReadMode::One)
     }
 
-    /// The same without waiting for the rest of a partial message.
-    ///
-    /// # Errors
-    /// As [`take`](Self::take).
+    /// Like [`take`](Self::take), but does not wait for the rest of a partial message.
     pub fn try_take(&self) -> Result<Progress<Option<Message>>, Error> {
-        self.read(Reading::One)
+        self.read(ReadMode::One)
     }
 
-    /// As [`try_take`](Self::try_take), but leaves one byte of the message in the socket. So the
-    /// connection stays readable for programs that still have to process the message, until
-    /// [`release`](Self::release) removes the byte. The next message replaces it.
-    ///
-    /// # Errors
-    /// As [`take`](Self::take).
+    /// Like [`try_take`](Self::try_take), but leaves the last byte of the message in the socket, so
+    /// that the connection stays readable while the program has yet to process the message. The
+    /// byte is removed by [`release`](Self::release), or when the next message is read.
     pub fn try_take_and_hold(&self) -> Result<Progress<Option<Message>>, Error> {
-        self.read(Reading::OneAndHold)
+        self.read(ReadMode::OneAndHold)
     }
 
-    /// The same without a limit for the rest of a partial message.
-    ///
-    /// # Errors
-    /// As [`take`](Self::take).
+    /// Like [`try_take_and_hold`](Self::try_take_and_hold), but waits for the rest of a partial
+    /// message.
     pub fn take_and_hold(&self) -> Result<Option<Message>, Error> {
-        self.read_whole(Reading::OneAndHold)
+        self.read_complete(ReadMode::OneAndHold)
     }
 
     /// As [`take`](Self::take), but reads later messages at the same time, which is faster if there
     /// are many. The connection stays readable until all of them were taken.
-    ///
-    /// # Errors
-    /// As [`take`](Self::take).
     pub fn take_ahead(&self) -> Result<Option<Message>, Error> {
-        self.read_whole(Reading::Ahead)
+        self.read_complete(ReadMode::Ahead)
     }
 
     /// Ends the effect of [`try_take_and_hold`](Self::try_take_and_hold): the connection is
     /// readable only if another message has arrived.
     pub fn release(&self) {
-        let mut frames = lock(&self.frames);
-        if frames.decoder.missing() > 0 {
-            frames.release(&self.socket);
+        let mut received = lock(&self.received);
+        // If another complete message has been read ahead, the socket must stay readable.
+        if received.decoder.missing() > 0 {
+            received.release(&self.socket);
         }
     }
 
@@ -151,29 +148,29 @@ impl EventConnection {
         self.socket.close();
     }
 
-    /// Waits for the rest of a partial message.
-    fn read_whole(&self, reading: Reading) -> Result<Option<Message>, Error> {
+    /// Like [`Self::read`], but waits for the rest of a partial message.
+    fn read_complete(&self, mode: ReadMode) -> Result<Option<Message>, Error> {
         let wait = |_| {
             // A byte that is held would end the wait at once.
             self.release();
             self.socket.wait(PollFlags::IN, None).map(drop)
         };
-        complete(|| self.read(reading), wait)
+        complete(|| self.read(mode), wait)
     }
 
     /// Returns the next message if all of it has arrived.
-    fn read(&self, reading: Reading) -> Result<Progress<Option<Message>>, Error> {
-        let mut frames = lock(&self.frames);
-        while let missing @ 1.. = frames.decoder.missing() {
-            let room = missing.min(READ_MAX);
-            let has_read = match reading {
-                Reading::One => frames.receive(&self.socket, room)?,
-                Reading::OneAndHold => frames.receive_and_hold(&self.socket, room)?,
-                Reading::Ahead if frames.held == 0 => frames.peek(&self.socket)?,
-                Reading::Ahead => frames.receive_and_hold(&self.socket, READ_AHEAD_MAX)?,
+    fn read(&self, mode: ReadMode) -> Result<Progress<Option<Message>>, Error> {
+        let mut received = lock(&self.received);
+        while let missing @ 1.. = received.decoder.missing() {
+            let max_len = missing.min(READ_MAX);
+            let has_read = match mode {
+                ReadMode::One => received.receive(&self.socket, max_len)?,
+                ReadMode::OneAndHold => received.receive_and_hold(&self.socket, max_len)?,
+                ReadMode::Ahead if received.held == 0 => received.peek(&self.socket)?,
+                ReadMode::Ahead => received.receive_and_hold(&self.socket, READ_AHEAD_MAX)?,
             };
             if !has_read {
-                let is_partial = frames.decoder.is_inside_message();
+                let is_partial = received.decoder.is_inside_message();
                 return Ok(if is_partial {
                     Progress::Waits(Wait::Arrival)
                 } else {
@@ -181,9 +178,11 @@ impl EventConnection {
                 });
             }
         }
-        let message = frames.decoder.next_message();
-        if reading != Reading::OneAndHold && frames.decoder.missing() > 0 {
-            frames.release(&self.socket);
+
+        // Unless the caller wants to hold this message, release once no complete message is left.
+        let message = received.decoder.next_message();
+        if mode != ReadMode::OneAndHold && received.decoder.missing() > 0 {
+            received.release(&self.socket);
         }
         match message? {
             Some(Message::Reply(Reply::Error(error))) => Err(Error::Refused(error)),
@@ -192,14 +191,15 @@ impl EventConnection {
     }
 }
 
-impl Frames {
-    /// Receives at most `room` bytes. Returns whether there were any.
-    fn receive(&mut self, socket: &DaemonSocket, room: usize) -> Result<bool, Error> {
+impl Received {
+    /// Receives at most `max_len` bytes. Returns whether there were any.
+    fn receive(&mut self, socket: &DaemonSocket, max_len: usize) -> Result<bool, Error> {
         self.release(socket);
-        socket.feed(&mut self.decoder, room, RecvFlags::empty())
+        socket.feed(&mut self.decoder, max_len, RecvFlags::empty())
     }
 
-    /// Does the same with one system call, but leaves all in the socket. Nothing must be held.
+    /// Receives up to [`PEEK_MAX`] bytes with a single system call, and holds all of them. No bytes
+    /// may be held yet. Returns whether there were any.
     fn peek(&mut self, socket: &DaemonSocket) -> Result<bool, Error> {
         let before = self.decoder.buffer(PEEK_MAX).len();
         let has_read = socket.feed(&mut self.decoder, PEEK_MAX, RecvFlags::PEEK)?;
@@ -207,23 +207,27 @@ impl Frames {
         Ok(has_read)
     }
 
-    /// Does the same, but leaves the last byte in the socket, which is never empty meanwhile.
-    fn receive_and_hold(&mut self, socket: &DaemonSocket, room: usize) -> Result<bool, Error> {
+    /// Receives at most `max_len` new bytes, and holds the last one. The socket never becomes empty
+    /// in between, so a thread that polls it misses nothing. Returns whether there were new bytes.
+    fn receive_and_hold(&mut self, socket: &DaemonSocket, max_len: usize) -> Result<bool, Error> {
         let held = self.held;
-        let waiting = ioctl_fionread(socket).map_err(|error| socket.failed(error))?;
-        let waiting = usize::try_from(waiting).unwrap_or(usize::MAX);
-        if waiting <= held {
+        let in_socket = ioctl_fionread(socket).map_err(|error| socket.failed(error))?;
+        let in_socket = usize::try_from(in_socket).unwrap_or(usize::MAX);
+        if in_socket <= held {
             return if socket.is_closed() { Err(Error::Closed) } else { Ok(false) };
         }
-        let removed = room.saturating_add(held).min(waiting).saturating_sub(1);
-        let before = self.decoder.buffer(removed.saturating_add(1)).len();
-        if removed > 0 {
-            socket.feed(&mut self.decoder, removed, RecvFlags::empty())?;
+
+        // Consume the held bytes and all new ones but the last, and only peek at that one.
+        let to_consume = max_len.saturating_add(held).min(in_socket).saturating_sub(1);
+        let before = self.decoder.buffer(to_consume.saturating_add(1)).len();
+        if to_consume > 0 {
+            socket.feed(&mut self.decoder, to_consume, RecvFlags::empty())?;
         }
         if !socket.feed(&mut self.decoder, 1, RecvFlags::PEEK)? {
             return Ok(false);
         }
-        // The bytes that were held are part of an earlier read.
+
+        // The decoder now has the previously held bytes twice, so cut out the second copy.
         let bytes = self.decoder.buffer(0);
         bytes.copy_within(before.saturating_add(held).., before);
         bytes.truncate(bytes.len().saturating_sub(held));
@@ -231,6 +235,7 @@ impl Frames {
         Ok(true)
     }
 
+    /// Removes the held bytes from the socket. The decoder has them already, so they are discarded.
     fn release(&mut self, socket: &DaemonSocket) {
         let held = core::mem::take(&mut self.held);
         if held > 0 {

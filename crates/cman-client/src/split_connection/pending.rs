@@ -1,7 +1,12 @@
-//! A request in progress, and its reply.
+//! Sends a request and receives its reply in non-blocking steps, on a connection that threads
+//! share.
 //!
-//! The caller may stop at any step. The daemon still answers each request that it received, so the
-//! connection counts the replies that no caller waits for any more.
+//! Replies do not say which request they answer, so callers take turns: only one at a time sends a
+//! request and waits for its reply.
+//!
+//! A caller may abandon its request after any step, and that must not confuse the next caller. If a
+//! frame was only partly written, the next writer completes it. The daemon still replies to an
+//! abandoned request, so the connection counts such replies and discards them.
 
 use super::{Progress, RequestConnection, Wait, lock};
 use crate::error::Error;
@@ -20,15 +25,16 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 #[derive(Debug, Default)]
 pub(super) struct ReplyQueue {
     pub(super) decoder: Decoder,
-    /// One caller waits for its reply. The others wait for their turn.
-    taken: bool,
-    /// Replies still to come whose callers have stopped.
-    unwanted: u64,
+    /// Whether a caller is sending its request, or waiting for its reply.
+    is_turn_taken: bool,
+    /// How many replies to abandoned requests are still to come.
+    abandoned: u64,
 }
 
-/// The unsent rest of a frame of which the socket took only a part.
+/// The sending side of a connection for requests.
 #[derive(Debug, Default)]
 pub(super) struct SendBuffer {
+    /// The unsent rest of a frame that was only partly written.
     rest: Vec<u8>,
     pub(super) shared: Option<SharedQueue>,
 }
@@ -48,9 +54,9 @@ impl SharedQueue {
 }
 
 impl RequestConnection {
-    /// Writes a frame as soon as the socket has room. Returns `false` while the frame, or the rest
-    /// of an earlier one, waits for room. Once a part of a frame is written, the next writer
-    /// completes it.
+    /// Writes the rest of an earlier frame, and then `frame`, as far as there is room. Returns
+    /// whether both are completely written. `frame` becomes `None` as soon as any of it is written,
+    /// because the connection is then responsible for the rest.
     fn write(&self, frame: &mut Option<Vec<u8>>) -> Result<bool, Error> {
         let mut outgoing = lock(&self.outgoing);
         let SendBuffer { rest, shared } = &mut *outgoing;
@@ -58,28 +64,33 @@ impl RequestConnection {
             if !self.write_some(rest, shared)? {
                 return Ok(false);
             }
+
             let Some(mut next) = frame.take() else { return Ok(true) };
             let len = next.len();
-            let whole = self.write_some(&mut next, shared)?;
+            let is_complete = self.write_some(&mut next, shared)?;
             if next.len() == len {
+                // Nothing was written, so the caller can still abandon the frame.
                 *frame = Some(next);
-                return Ok(whole);
+                return Ok(is_complete);
             }
             *rest = next;
         }
     }
 
-    /// Appends as much as there is room for, and wakes the daemon if it waits. Nothing else would
-    /// show that the daemon has ended, so this is checked now and then.
+    /// Moves as many bytes as fit into the shared queue, and wakes the daemon if it is asleep.
     fn write_shared(&self, shared: &mut SharedQueue, bytes: &mut Vec<u8>) -> Result<(), Error> {
         match shared.queue.write(bytes) {
             written if written == bytes.len() => bytes.clear(),
             written => drop(bytes.drain(..written)),
         }
+
         if shared.queue.must_wake_reader() {
-            // A full socket wakes the daemon, too.
+            // If the socket has no room for this byte, the bytes in it will wake the daemon.
             return self.socket.write(&[0]).map(drop);
         }
+
+        // Writing to shared memory succeeds even if the daemon has ended, so check the socket now
+        // and then.
         if shared.checked_at.elapsed() < CHECK_INTERVAL {
             return Ok(());
         }
@@ -107,7 +118,7 @@ impl RequestConnection {
         let mut replies = lock(&self.replies);
         loop {
             match replies.decoder.next_message()? {
-                Some(Message::Reply(_)) if replies.unwanted > 0 => replies.unwanted -= 1,
+                Some(Message::Reply(_)) if replies.abandoned > 0 => replies.abandoned -= 1,
                 Some(Message::Reply(reply)) => return Ok(Some(reply)),
                 Some(_) => return Err(Error::Unexpected),
                 None => {
@@ -123,14 +134,14 @@ impl RequestConnection {
 /// A request that has no reply, or whose reply is not awaited yet.
 #[derive(Debug)]
 pub struct PendingSend<'a> {
-    calls: &'a RequestConnection,
-    /// `None` once the frame is handed over.
+    connection: &'a RequestConnection,
+    /// The encoded request. `None` once any of it has been written.
     frame: Option<Vec<u8>>,
 }
 
 impl<'a> PendingSend<'a> {
-    pub(super) fn new(calls: &'a RequestConnection, request: Request) -> Result<Self, Error> {
-        Ok(Self { calls, frame: Some(encode(&Message::Request(request))?) })
+    pub(super) fn new(connection: &'a RequestConnection, request: Request) -> Result<Self, Error> {
+        Ok(Self { connection, frame: Some(encode(&Message::Request(request))?) })
     }
 
     /// Whether a part of the request was sent. The connection then sends the rest in any case.
@@ -144,10 +155,10 @@ impl<'a> PendingSend<'a> {
     /// # Errors
     /// Fails when the connection is unusable.
     pub fn step(&mut self) -> Result<Progress<()>, Error> {
-        Ok(match self.calls.write(&mut self.frame)? {
+        Ok(match self.connection.write(&mut self.frame)? {
             true => Progress::Done(()),
             // Shared memory does not notify anyone of its room.
-            false if self.calls.shares_memory => Progress::Waits(Wait::Turn),
+            false if self.connection.shares_memory => Progress::Waits(Wait::Turn),
             false => Progress::Waits(Wait::Room),
         })
     }
@@ -172,30 +183,33 @@ impl<'a> PendingReply<'a> {
     /// [`Error::Refused`] when the daemon refuses. After any other error the connection is
     /// unusable.
     pub fn step(&mut self) -> Result<Progress<Reply>, Error> {
-        match self.go_on() {
+        match self.advance() {
             Ok(Progress::Done(Reply::Error(error))) => Err(Error::Refused(error)),
             Err(error) => {
                 // Later replies could no longer be matched to their requests.
-                self.sending.calls.close();
+                self.sending.connection.close();
                 Err(error)
             }
             progress => progress,
         }
     }
 
-    fn go_on(&mut self) -> Result<Progress<Reply>, Error> {
-        let calls = self.sending.calls;
+    fn advance(&mut self) -> Result<Progress<Reply>, Error> {
+        let connection = self.sending.connection;
         if !self.has_turn {
-            let taken = &mut lock(&calls.replies).taken;
-            if *taken {
+            let mut replies = lock(&connection.replies);
+            if replies.is_turn_taken {
                 return Ok(Progress::Waits(Wait::Turn));
             }
-            (*taken, self.has_turn) = (true, true);
+            replies.is_turn_taken = true;
+            self.has_turn = true;
         }
+
         if let Progress::Waits(wait) = self.sending.step()? {
             return Ok(Progress::Waits(wait));
         }
-        let Some(reply) = calls.reply()? else { return Ok(Progress::Waits(Wait::Arrival)) };
+
+        let Some(reply) = connection.reply()? else { return Ok(Progress::Waits(Wait::Arrival)) };
         self.is_answered = true;
         Ok(Progress::Done(reply))
     }
@@ -204,10 +218,11 @@ impl<'a> PendingReply<'a> {
 impl Drop for PendingReply<'_> {
     fn drop(&mut self) {
         if self.has_turn {
-            let mut replies = lock(&self.sending.calls.replies);
-            replies.taken = false;
-            let is_sent = self.sending.frame.is_none();
-            replies.unwanted += u64::from(is_sent && !self.is_answered);
+            let mut replies = lock(&self.sending.connection.replies);
+            replies.is_turn_taken = false;
+            if self.sending.has_begun() && !self.is_answered {
+                replies.abandoned += 1;
+            }
         }
     }
 }

@@ -1,5 +1,15 @@
-//! The requests about the witness. The protocol has them among those of the corosync interface and
-//! the classic one, because the witness is a quorum device.
+//! The requests with which `cman-witness` reports its votes to the daemon.
+//!
+//! The *witness* is a quorum device that needs no server. It is a log on shared storage, whose last
+//! record names the nodes that have its vote. On each node, `cman-witness` fetches a *question*
+//! from the daemon, which describes the node's *view* (the agreed list of members). It then
+//! consults the log, and reports whether the witness votes for that view.
+//!
+//! An ordinary vote expires unless it is reported again. A *sole* vote is one that the daemon
+//! renews by itself, until the program shares or withdraws it.
+//!
+//! Because the witness is a quorum device, these requests are part of the corosync and classic
+//! interfaces of the protocol.
 
 use super::RequestConnection;
 use crate::error::Error;
@@ -27,34 +37,30 @@ impl MemberDevice {
         node: NodeId,
         mut request: impl FnMut(Request) -> Result<Reply, Error>,
     ) -> Result<Self, Error> {
-        let mut bytes = |key| match request(Request::Corosync(CorosyncRequest::KeyGet { key })) {
+        // The daemon publishes both values as corosync keys. A missing key counts as empty.
+        let mut read_key = |key| match request(Request::Corosync(CorosyncRequest::KeyGet { key })) {
             Ok(Reply::Key(value)) => Ok(value.bytes),
             Ok(_) => Err(Error::Unexpected),
             Err(error) if error.code() == Some(ErrorCode::NotFound) => Ok(Vec::new()),
             Err(error) => Err(error),
         };
-        let flags = bytes(device_key::flags(node))?.try_into().map_or(0, u32::from_ne_bytes);
-        let extra_info = bytes(device_key::extra_info(node))?;
+
+        let flags = read_key(device_key::flags(node))?.try_into().map_or(0, u32::from_ne_bytes);
+        let extra_info = read_key(device_key::extra_info(node))?;
         Ok(Self { has_vote: flags & device_flag::CAST_VOTE != 0, extra_info })
     }
 }
 
 impl RequestConnection {
     /// The device of a member. A member without one has no vote.
-    ///
-    /// # Errors
-    /// As [`request`](Self::request).
     pub fn device_of(&self, node: NodeId) -> Result<MemberDevice, Error> {
         MemberDevice::read(node, |request| self.request(request))
     }
 
-    /// What the node asks its witness. `None` while it has no view, or is about to switch its
-    /// configuration.
-    ///
-    /// # Errors
-    /// As [`request`](Self::request).
+    /// Fetches the node's current question. Returns `None` while the node has no view, or is about
+    /// to switch its configuration.
     pub fn witness_question(&self) -> Result<Option<Question>, Error> {
-        match self.request_unless(CorosyncRequest::WitnessAsk, ErrorCode::Busy)? {
+        match self.request_ignoring(CorosyncRequest::WitnessAsk, ErrorCode::Busy)? {
             Some(Reply::WitnessQuestion(question)) => Ok(Some((*question).into())),
             Some(_) => Err(Error::Unexpected),
             None => Ok(None),
@@ -62,18 +68,13 @@ impl RequestConnection {
     }
 
     /// Makes this connection the one that reports the votes of the witness.
-    ///
-    /// # Errors
-    /// As [`request`](Self::request).
     pub fn register_witness(&self) -> Result<(), Error> {
         self.request(Request::Corosync(CorosyncRequest::WitnessRegister)).map(drop)
     }
 
-    /// Reports a vote. One that comes too late has no effect. The node keeps a sole vote until it
-    /// is shared or withdrawn. A new vote does not count before `clear_at`.
-    ///
-    /// # Errors
-    /// As [`request`](Self::request).
+    /// Reports that the witness voted for the view `ring` at `confirmed_at`. A report that comes
+    /// too late is ignored. A new vote does not count before `clear_at`, because until then other
+    /// nodes may still act on earlier records of the log.
     pub fn cast_witness_vote(
         &self,
         ring: ViewName,
@@ -81,43 +82,38 @@ impl RequestConnection {
         clear_at: Instant,
         is_sole: bool,
     ) -> Result<(), Error> {
-        let (ring, confirmed_at_ns) = (ring.into(), confirmed_at.as_nanos());
+        let ring = ring.into();
+        let confirmed_at_ns = confirmed_at.as_nanos();
         let clear_at_ns = clear_at.as_nanos();
         let vote = if is_sole || clear_at_ns > 0 {
             CorosyncRequest::WitnessVoteWithTerms { ring, confirmed_at_ns, clear_at_ns, is_sole }
         } else {
             CorosyncRequest::WitnessVote { ring, confirmed_at_ns }
         };
-        self.request_unless(vote, ErrorCode::TimedOut).map(drop)
+        self.request_ignoring(vote, ErrorCode::TimedOut).map(drop)
     }
 
-    /// Reports the present streak of the log (W-20). Earlier daemons ignore it.
-    ///
-    /// # Errors
-    /// As [`request`](Self::request).
+    /// Reports the identifier of the log's current *streak*: a series of records in which no record
+    /// names a node that the previous one left out. A node that finds the same streak after a
+    /// reboot knows that no such node has had the vote meanwhile (W-20). Older daemons ignore the
+    /// report.
     pub fn report_witness_streak(&self, streak: Option<u64>) -> Result<(), Error> {
         let report = CorosyncRequest::WitnessStreak { streak };
-        self.request_unless(report, ErrorCode::Unsupported).map(drop)
+        self.request_ignoring(report, ErrorCode::Unsupported).map(drop)
     }
 
-    /// Turns a sole vote into one that ends without further reports.
-    ///
-    /// # Errors
-    /// As [`request`](Self::request).
+    /// Turns a sole vote into an ordinary one, which expires unless it is reported again.
     pub fn share_witness_vote(&self) -> Result<(), Error> {
         self.request(Request::Corosync(CorosyncRequest::WitnessShare)).map(drop)
     }
 
     /// Ends the vote at once.
-    ///
-    /// # Errors
-    /// As [`request`](Self::request).
     pub fn withdraw_witness_vote(&self) -> Result<(), Error> {
         self.request(Request::Classic(ClassicRequest::DevicePoll { available: false })).map(drop)
     }
 
-    /// `None` if the daemon refuses with this code.
-    fn request_unless(
+    /// Sends a request, and returns `None` if the daemon refuses it with the error `code`.
+    fn request_ignoring(
         &self,
         request: CorosyncRequest,
         code: ErrorCode,
