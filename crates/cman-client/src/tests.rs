@@ -1,4 +1,5 @@
-//! Conversations with a fake daemon, and with none.
+//! Tests the blocking connection against a fake daemon, and the errors that a client gets when
+//! there is no daemon, or one that misbehaves.
 
 use crate::{
     Connection, Error, Lease, Socket, connection::REPLY_TIMEOUT, fake_daemon::FakeDaemon,
@@ -45,14 +46,14 @@ fn connected(
     (open(dir.path()).unwrap(), daemon, dir)
 }
 
-/// A daemon that sends these bytes regardless of its input, and closes.
-fn connect_to_bytes(bytes: Vec<u8>) -> Error {
+/// Connects to a daemon that sends these bytes instead of a greeting, and then closes.
+fn error_from_daemon_that_sends(bytes: Vec<u8>) -> Error {
     let dir = tempfile::tempdir().unwrap();
     let listener = UnixListener::bind(dir.path().join(PUBLIC_SOCKET)).unwrap();
     let daemon = thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
         stream.write_all(&bytes).unwrap();
-        // Closing with something unread would take the bytes away from the client.
+        // Closing with unread input would reset the connection before the client has the bytes.
         let mut hello = [0; 64];
         assert!(stream.read(&mut hello).unwrap() > 0);
     });
@@ -104,7 +105,7 @@ fn invalid_run_directory_is_reported() {
 }
 
 #[test]
-fn a_path_too_long_for_a_socket_is_called_that() {
+fn overlong_socket_path_is_explained() {
     let dir = tempfile::tempdir().unwrap();
     let run_dir = dir.path().join("x".repeat(120));
     let error = open(&run_dir).unwrap_err();
@@ -122,6 +123,7 @@ fn missing_permission_is_explained() {
     );
     assert!(matches!(error, Error::Forbidden { .. }));
     assert!(error.advice().contains("as root"));
+
     let public = Error::connecting(
         dir.path().join(PUBLIC_SOCKET),
         std::io::ErrorKind::PermissionDenied.into(),
@@ -130,7 +132,7 @@ fn missing_permission_is_explained() {
 }
 
 #[test]
-fn an_answer_arrives() {
+fn greeting_and_reply_reach_the_caller() {
     let version = VersionReply { release: "9.9.9".into(), config_version: 4, wire_version: 1 };
     let answer = version.clone();
     let (mut connection, _daemon, _dir) = connected(move |request| {
@@ -142,7 +144,7 @@ fn an_answer_arrives() {
 }
 
 #[test]
-fn orders_arrive_as_they_were_given() {
+fn kill_and_leave_pass_on_their_arguments() {
     let (mut connection, _daemon, _dir) = connected(|request| {
         let seven = NodeId::new(7).unwrap();
         assert!(
@@ -155,6 +157,7 @@ fn orders_arrive_as_they_were_given() {
         );
         reply(Reply::Done)
     });
+
     connection.kill(NodeId::new(7).unwrap()).unwrap();
     connection.leave(true, false).unwrap();
     connection.leave(false, true).unwrap();
@@ -164,12 +167,13 @@ fn orders_arrive_as_they_were_given() {
 fn votes_are_changed_and_refusals_passed_on() {
     let node = NodeId::new(7);
     let (mut connection, _daemon, _dir) = connected(move |request| match request {
-        Request::Classic(ClassicRequest::SetVotes { node: of, votes: 2 }) if of == node => {
+        Request::Classic(ClassicRequest::SetVotes { node: target, votes: 2 }) if target == node => {
             reply(Reply::Done)
         }
         Request::Classic(ClassicRequest::SetExpectedVotes { votes: 4 }) => reply(Reply::Done),
         _ => refusal(ErrorCode::Invalid),
     });
+
     connection.set_votes(node, 2).unwrap();
     connection.set_expected_votes(4).unwrap();
     assert!(matches!(connection.set_votes(None, 2), Err(Error::Refused(_))));
@@ -177,22 +181,23 @@ fn votes_are_changed_and_refusals_passed_on() {
 }
 
 #[test]
-fn a_refusal_keeps_its_words() {
+fn refusal_keeps_the_text_and_advice_of_the_daemon() {
     let (mut connection, _daemon, _dir) = connected(|_| refusal(ErrorCode::Busy));
     let error = connection.leave(false, false).unwrap_err();
     assert!(error.is_busy());
     assert_eq!((error.to_string(), error.advice()), ("No.".into(), "Do not ask.".into()));
 }
 
-/// A client is rejected. It sent its greeting before, or only after the daemon had closed.
+/// The daemon rejects a client and closes the connection. The client sends its greeting either
+/// before that, or only afterwards.
 #[track_caller]
-fn turned_away(early: bool) {
+fn assert_rejection_is_received(client_sends_first: bool) {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join(PUBLIC_SOCKET);
     let listener = UnixListener::bind(&socket).unwrap();
     let daemon = thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
-        if early {
+        if client_sends_first {
             // The input of the client has arrived, and stays unread.
             poll(&mut [PollFd::new(&stream, PollFlags::IN)], None).unwrap();
         }
@@ -200,11 +205,13 @@ fn turned_away(early: bool) {
             stream.write_all(&encode(&message).unwrap()).unwrap();
         }
     });
+
     let mut wire = Wire::connect(&socket, REPLY_TIMEOUT).unwrap();
     let hello = Message::Hello(Hello::from_program("test"));
-    if !early {
+    if !client_sends_first {
         daemon.join().unwrap();
     }
+
     match wire.send(&hello, REPLY_TIMEOUT).and_then(|()| wire.receive_answer(Some(REPLY_TIMEOUT))) {
         Err(Error::Refused(error)) => assert_eq!(error.text, "No."),
         other => panic!("{other:?}"),
@@ -213,12 +220,13 @@ fn turned_away(early: bool) {
 
 #[test]
 fn rejected_client_receives_the_reason() {
-    turned_away(true);
-    turned_away(false);
+    for client_sends_first in [true, false] {
+        assert_rejection_is_received(client_sends_first);
+    }
 }
 
 #[test]
-fn another_answer_than_asked_for_is_refused() {
+fn reply_of_the_wrong_kind_is_an_error() {
     let (mut connection, _daemon, _dir) = connected(|_| reply(Reply::Done));
     assert!(matches!(connection.status(), Err(Error::Unexpected)));
     assert!(matches!(connection.nodes(), Err(Error::Unexpected)));
@@ -226,8 +234,8 @@ fn another_answer_than_asked_for_is_refused() {
 }
 
 #[test]
-fn a_daemon_that_ends_in_place_of_a_reply_has_closed_the_connection() {
-    let (mut connection, _daemon, _dir) = connected(|_| vec![Message::Event(shutdown())]);
+fn shutdown_event_instead_of_a_reply_counts_as_closed() {
+    let (mut connection, _daemon, _dir) = connected(|_| vec![Message::Event(shutdown_event())]);
     assert!(matches!(connection.status(), Err(Error::Closed)));
 }
 
@@ -243,6 +251,7 @@ fn chunks_are_put_together() {
             .map(|chunk| Message::Reply(Reply::Recorder(chunk)))
             .into(),
     });
+
     assert_eq!(connection.logs().unwrap(), ["one", "two"]);
     assert_eq!(connection.recorder().unwrap(), [1, 2, 3]);
     assert_eq!(connection.configuration().unwrap(), [1, 2, 3]);
@@ -259,14 +268,14 @@ fn a_new_configuration_may_take_longer_than_other_requests() {
     assert!(matches!(connection.kill(NodeId::new(1).unwrap()), Err(Error::TimedOut { .. })));
 }
 
-fn shutdown() -> EventMessage {
+fn shutdown_event() -> EventMessage {
     let event = Event::Shutdown(ShutdownEvent { text: "told to".into() });
     EventMessage { at: 1, monotonic_ns: 2, event }
 }
 
 #[test]
 fn events_come_until_the_daemon_closes_and_unknown_ones_are_skipped() {
-    let event = shutdown();
+    let event = shutdown_event();
     let sent = event.clone();
     let (connection, _daemon, _dir) = connected(move |_| {
         vec![
@@ -275,8 +284,10 @@ fn events_come_until_the_daemon_closes_and_unknown_ones_are_skipped() {
             Message::Event(sent.clone()),
         ]
     });
+
     let mut events = connection.subscribe().unwrap();
     assert_eq!(events.next().unwrap().unwrap(), event);
+
     let brief = Some(Duration::from_millis(20));
     assert!(matches!(events.next_within(brief), Err(Error::TimedOut { .. })));
     let now = Some(Duration::ZERO);
@@ -285,7 +296,7 @@ fn events_come_until_the_daemon_closes_and_unknown_ones_are_skipped() {
 
 #[test]
 fn past_events_come_before_the_reply() {
-    let sent = shutdown();
+    let sent = shutdown_event();
     let past = sent.clone();
     let (mut connection, _daemon, _dir) = connected(move |request| match request {
         Request::PastEvents => {
@@ -294,14 +305,15 @@ fn past_events_come_before_the_reply() {
         }
         _ => vec![Message::Reply(Reply::Done)],
     });
+
     assert_eq!(connection.past_events().unwrap(), [sent.clone(), sent]);
     // The connection remains usable.
     connection.leave(false, false).unwrap();
 }
 
 #[test]
-fn events_of_members_are_separate() {
-    let sent = shutdown();
+fn events_are_grouped_by_member() {
+    let sent = shutdown_event();
     let event = sent.clone();
     let (mut connection, _daemon, _dir) = connected(move |request| {
         let member = |node, answered| {
@@ -320,8 +332,9 @@ fn events_of_members_are_separate() {
             _ => vec![Message::Reply(Reply::Done)],
         }
     });
+
     let all = connection.member_events().unwrap();
-    let all: Vec<_> = all.into_iter().map(|it| (it.node.get(), it.events)).collect();
+    let all: Vec<_> = all.into_iter().map(|member| (member.node.get(), member.events)).collect();
     assert_eq!(all, [(1, Some(vec![sent])), (2, None), (3, Some(Vec::new()))]);
 }
 
@@ -333,27 +346,28 @@ fn waiting_time_is_printed_readably() {
 
 #[test]
 fn polling_program_receives_all_arrived_events() {
-    let event = shutdown();
+    let event = shutdown_event();
     let sent = event.clone();
     let (connection, _daemon, _dir) = connected(move |_| {
         thread::sleep(Duration::from_millis(50));
         vec![Message::Reply(Reply::Done), Message::Event(sent.clone())]
     });
     let mut events = connection.subscribe().unwrap();
+
     // The event may have arrived together with the reply. Then the descriptor is not readable.
-    let requests = loop {
+    let received = loop {
         match events.next_within(Some(Duration::ZERO)) {
             Err(Error::TimedOut { .. }) => {
                 poll(&mut [PollFd::new(&events, PollFlags::IN)], None).unwrap()
             }
-            requests => break requests,
+            received => break received,
         };
     };
-    assert_eq!(requests.unwrap(), Some(event));
+    assert_eq!(received.unwrap(), Some(event));
 }
 
 #[test]
-fn a_daemon_that_ends_ends_the_events() {
+fn daemon_that_closes_before_its_greeting_is_reported_as_closed() {
     let listener_dir = tempfile::tempdir().unwrap();
     let socket = listener_dir.path().join(PUBLIC_SOCKET);
     let listener = UnixListener::bind(&socket).unwrap();
@@ -363,16 +377,20 @@ fn a_daemon_that_ends_ends_the_events() {
 }
 
 #[test]
-fn leaving_is_over_when_the_daemon_closes() {
+fn wait_for_end_returns_only_when_the_daemon_closes() {
     let (mut connection, _daemon, _dir) = connected(|request| match request {
         Request::Leave { .. } => reply(Reply::Done),
         _ => Vec::new(),
     });
+
+    // The daemon has accepted the request, but keeps the connection open.
     connection.leave(false, false).unwrap();
     assert!(matches!(
         connection.wait_for_end(Some(Duration::from_millis(20))),
         Err(Error::TimedOut { .. })
     ));
+
+    // This daemon closes the connection at the first request.
     let (mut connection, _daemon, _dir) = connected(|_| Vec::new());
     assert!(matches!(connection.status(), Err(Error::Closed)));
     connection.wait_for_end(Some(Duration::from_secs(5))).unwrap();
@@ -380,16 +398,19 @@ fn leaving_is_over_when_the_daemon_closes() {
 
 #[test]
 fn garbage_from_a_daemon_is_an_error() {
-    let mut endless = vec![0; HEADER_LEN];
-    endless[..4].copy_from_slice(&u32::try_from(BODY_MAX + 1).unwrap().to_le_bytes());
-    assert!(matches!(connect_to_bytes(endless), Error::Malformed { .. }));
-    assert!(matches!(connect_to_bytes(vec![0xff; 64]), Error::Malformed { .. }));
+    // A header begins with the length of the body, which here exceeds the limit.
+    let mut oversized = vec![0; HEADER_LEN];
+    oversized[..4].copy_from_slice(&u32::try_from(BODY_MAX + 1).unwrap().to_le_bytes());
+    assert!(matches!(error_from_daemon_that_sends(oversized), Error::Malformed { .. }));
+
+    assert!(matches!(error_from_daemon_that_sends(vec![0xff; 64]), Error::Malformed { .. }));
+
     // A greeting cut off in the middle.
-    assert!(matches!(connect_to_bytes(vec![9, 0, 0, 0, 1]), Error::Closed));
+    assert!(matches!(error_from_daemon_that_sends(vec![9, 0, 0, 0, 1]), Error::Closed));
 }
 
 #[test]
-fn the_lease_is_read_from_the_page_and_followed_to_another() {
+fn lease_follows_a_recreated_run_directory() {
     let dir = tempfile::tempdir().unwrap();
     let run_dir = dir.path().join("run");
     fs::create_dir(&run_dir).unwrap();
@@ -401,12 +422,14 @@ fn the_lease_is_read_from_the_page_and_followed_to_another() {
         writer.publish(Some(cman_io::clock::now() + Duration::from_secs(60)));
         writer
     };
+
     let first = publish();
     let mut lease = Lease::open(&run_dir).unwrap();
     assert!(lease.is_quorate());
     drop(first);
     assert!(!lease.is_quorate());
 
+    // A new daemon publishes its lease in a new file under the same path.
     fs::remove_dir_all(&run_dir).unwrap();
     fs::create_dir(&run_dir).unwrap();
     let _second = publish();

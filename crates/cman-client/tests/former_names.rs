@@ -50,8 +50,10 @@ fn requests_and_events_on_two_connections() {
     assert_eq!(line.take().unwrap(), Some(notice.clone()));
     daemon.tell_bytes(&cman_client::ipc::encode(&notice).unwrap()).unwrap();
     assert_eq!(line.take().unwrap(), Some(notice));
+
     daemon.hang_up();
     assert!(matches!(line.take(), Err(Error::Closed)));
+
     let other: Result<calls::Calls, Error> = calls::Calls::open(dir.path(), Socket::Admin, "test");
     assert!(!other.unwrap().is_closed());
     let unknown = calls::EventLine::open(&dir.path().join("none"), Socket::Public, "test", ticket);
@@ -59,7 +61,7 @@ fn requests_and_events_on_two_connections() {
 }
 
 #[test]
-fn a_connection_with_patience() {
+fn set_patience_is_still_accepted() {
     let dir = tempfile::tempdir().unwrap();
     let _daemon = FakeDaemon::start(dir.path(), answer).unwrap();
     let mut connection = Connection::open(dir.path(), Socket::Admin, "test").unwrap();
@@ -68,7 +70,7 @@ fn a_connection_with_patience() {
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn the_own_address_in_groups() {
+async fn me_still_returns_the_own_process() {
     let pid = std::process::id();
     let me = Process { node: NodeId::new(1).unwrap(), pid };
     let dir = tempfile::tempdir().unwrap();
@@ -80,6 +82,7 @@ async fn the_own_address_in_groups() {
         panic!("no configuration");
     };
     assert_eq!(config.members, [me]);
+
     let groups = cman_client::groups::tokio::Groups::open(dir.path(), "test").await.unwrap();
     assert_eq!(groups.me(), me);
 }
