@@ -1,4 +1,8 @@
-//! Keeps new jobs away from a drained node.
+//! Keeps new jobs, which are the commands of `cman run`, away from a drained node.
+//!
+//! An operator *drains* a node to free it of all work, for example before a reboot. That is
+//! recorded in the cluster's configuration. A drained node starts no new job, but lets running jobs
+//! finish.
 
 use super::job_mark::enclosing_token;
 use crate::{submit, ui::output};
@@ -6,14 +10,15 @@ use cman_client::{Connection, Error, Socket, ipc::status::StatusReply};
 use cman_config::Config;
 use std::{path::Path, time::Duration};
 
-/// The most replies for which [`Admission::drained_node`] waits.
+/// The greatest number of replies from the daemon for which [`Admission::drained_node`] waits.
 pub(super) const REPLIES_MAX: u32 = 5;
 
-/// Follows whether this node takes jobs.
+/// Checks whether this node admits a new job. A positive answer is cached until the configuration
+/// changes.
 #[derive(Debug)]
 pub(super) struct Admission<'a> {
     run_dir: &'a Path,
-    /// The last version of the configuration under which it did.
+    /// The last version of the configuration under which the job was admitted.
     admitted_version: Option<u64>,
 }
 
@@ -22,38 +27,45 @@ impl<'a> Admission<'a> {
         Self { run_dir, admitted_version: None }
     }
 
-    pub(super) fn covers(&self, config_version: u64) -> bool {
+    /// Whether the job has already been admitted under this version of the configuration.
+    pub(super) fn is_admitted_under(&self, config_version: u64) -> bool {
         self.admitted_version == Some(config_version)
     }
 
-    /// Returns the name of this node if it takes no new job. `patience` limits each reply.
-    pub(super) fn drained_node(&mut self, patience: Duration) -> Result<Option<String>, Error> {
-        let mut daemon = self.connect(Socket::Public, patience)?;
+    /// Returns the name of this node if it refuses the job because it is drained. `timeout` applies
+    /// to each reply of the daemon.
+    pub(super) fn drained_node(&mut self, timeout: Duration) -> Result<Option<String>, Error> {
+        let mut daemon = self.connect(Socket::Public, timeout)?;
         let status = daemon.status()?;
-        if self.covers(status.config_version) {
+        if self.is_admitted_under(status.config_version) {
             return Ok(None);
         }
-        let Some(config) = self.configuration(&status, patience)? else { return Ok(None) };
+
+        // A user who cannot read the configuration is admitted.
+        let Some(config) = self.configuration(&status, timeout)? else { return Ok(None) };
         let is_drained = config.node(status.node).is_some_and(|node| node.drained);
-        if is_drained && !is_step_of_running_job(&mut daemon, &status)? {
+        if is_drained && !is_nested_in_running_job(&mut daemon, &status)? {
             return Ok(Some(status.node_name));
         }
+
         self.admitted_version = Some(config.config_version);
         Ok(None)
     }
 
-    fn connect(&self, socket: Socket, patience: Duration) -> Result<Connection, Error> {
-        Connection::open_within(self.run_dir, socket, output::program(), patience)
+    fn connect(&self, socket: Socket, timeout: Duration) -> Result<Connection, Error> {
+        Connection::open_within(self.run_dir, socket, output::program(), timeout)
     }
 
-    /// `None` for a user who may read neither the configuration in force nor its file.
+    /// Asks the daemon for the configuration in force, and falls back to its file. Returns `None`
+    /// if this user may read neither.
     fn configuration(
         &self,
         status: &StatusReply,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Option<Config>, Error> {
         let file = &status.daemon.config_file;
-        let in_force = self.connect(Socket::Admin, patience).and_then(|mut it| it.configuration());
+        let in_force =
+            self.connect(Socket::Admin, timeout).and_then(|mut daemon| daemon.configuration());
         let bytes = match in_force {
             Ok(bytes) => Some(bytes),
             Err(error @ Error::TimedOut { .. }) => return Err(error),
@@ -63,8 +75,9 @@ impl<'a> Admission<'a> {
     }
 }
 
-/// A drain lets a running job finish, which may need further locks.
-fn is_step_of_running_job(daemon: &mut Connection, status: &StatusReply) -> Result<bool, Error> {
+/// Whether this process was started by a job that holds a lock on this node. Such a nested `cman
+/// run` is admitted, because the outer job may need it in order to finish.
+fn is_nested_in_running_job(daemon: &mut Connection, status: &StatusReply) -> Result<bool, Error> {
     let Some(token) = enclosing_token() else { return Ok(false) };
-    Ok(daemon.locks()?.iter().any(|it| it.node == status.node && it.token == Some(token)))
+    Ok(daemon.locks()?.iter().any(|lock| lock.node == status.node && lock.token == Some(token)))
 }

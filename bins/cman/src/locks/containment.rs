@@ -1,4 +1,9 @@
-//! Chooses what ends the processes of a job if its supervisor cannot.
+//! Chooses how the processes of a job are killed if their supervisor cannot do it.
+//!
+//! A *job* is the command of `cman run` with all its descendants. None of them may outlive the
+//! lock. Normally their parent, the *supervisor*, kills them, but it may itself be killed. So the
+//! job is put into a control group if possible, and otherwise into a PID namespace. The namespace
+//! is the second choice, because it hides the machine's other processes from the command.
 
 use super::job_group::JobGroup;
 use crate::ui::output;
@@ -8,9 +13,12 @@ use cman_tool_support::Failure;
 
 #[derive(Debug)]
 pub(super) enum Containment {
+    /// A control group, which is killed as a whole when `cman run` ends.
     Group(JobGroup),
-    /// The next child of this process is the first one of a PID namespace.
+    /// The next child of this process becomes process 1 of a new PID namespace. When it ends, the
+    /// kernel kills all processes in there.
     Namespace,
+    /// Neither of them, so processes can survive if the supervisor is killed.
     SupervisorOnly,
 }
 
@@ -28,27 +36,30 @@ impl ContainmentOptions {
     /// Prepares the best containment that the options and the machine permit.
     pub(super) fn prepare(&self, is_verbose: bool) -> Result<Containment, Failure> {
         process_tree::keep_exit_statuses();
-        let namespace = || process_tree::enclose_next_child().map(|()| Containment::Namespace);
+        let create_namespace =
+            || process_tree::enclose_next_child().map(|()| Containment::Namespace);
         if self.namespace {
-            return namespace().map_err(|error| {
+            return create_namespace().map_err(|error| {
                 let sentence = format!("Cannot create a PID namespace: {error}.");
                 Failure::new(sentence, "Run this as root, or without --namespace.")
             });
         }
-        let no_group = match JobGroup::create() {
+
+        let group_error = match JobGroup::create() {
             Ok(group) => return Ok(Containment::Group(group)),
             Err(_) if self.no_namespace => return Ok(Containment::SupervisorOnly),
             Err(error) => error,
         };
-        let fallback = namespace();
+
+        let fallback = create_namespace();
         match &fallback {
             Ok(_) if is_verbose => output::remark(&format!(
-                "No control group: {no_group}. The command runs in a PID namespace, and sees only \
+                "No control group: {group_error}. The command runs in a PID namespace, and sees only \
                  its own processes. If it needs to see other processes, add --no-namespace."
             )),
             Ok(_) => {}
             Err(error) => output::remark(&format!(
-                "Warning: no PID namespace: {error}. No control group: {no_group}. Children of the \
+                "Warning: no PID namespace: {error}. No control group: {group_error}. Children of the \
                  command can outlive the lock. Run this as root, or accept that with \
                  --no-namespace."
             )),

@@ -1,12 +1,13 @@
-//! `cman lock ctdb`: the cluster mutex helper of Samba's CTDB.
+//! `cman lock ctdb`: the cluster mutex helper for Samba's CTDB.
 //!
-//! CTDB reads one character. It takes the end of the helper for the loss of the lock, and sends
-//! SIGTERM to release it.
+//! CTDB elects its leader with a lock, and starts a helper program to take it. The helper prints
+//! one character that tells whether it has got the lock, and keeps running for as long as it holds
+//! it. CTDB treats the exit of the helper as the loss of the lock, and sends SIGTERM to release it.
 
 use super::{
     cannot,
     held_lock::{HeldLock, Miss},
-    run::named,
+    run::describe_hindrance,
 };
 use crate::{
     submit::Cluster,
@@ -22,10 +23,12 @@ use cman_types::Instant;
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 use std::process;
 
+// The answers that CTDB expects on standard output.
 const HELD: &str = "0";
 const BUSY: &str = "1";
 const ERROR: &str = "3";
 
+/// Tries to get the lock, answers CTDB, and holds the lock until it is lost or CTDB releases it.
 pub(crate) fn run(
     common: &Common,
     cluster: impl Fn() -> Cluster,
@@ -33,9 +36,13 @@ pub(crate) fn run(
 ) -> Result<(), Failure> {
     match obtain(common, cluster, name) {
         Ok(Ok(lock)) => hold(lock, name),
-        Ok(Err(why)) => {
-            if !matches!(why, Hindrance::Held(_)) {
-                output::remark(&format!("The lock {name} is not free: {}.", named(common, &why)));
+        Ok(Err(hindrance)) => {
+            // It is normal that another node holds the lock. Only other reasons are worth logging.
+            if !matches!(hindrance, Hindrance::Held(_)) {
+                output::remark(&format!(
+                    "The lock {name} is not free: {}.",
+                    describe_hindrance(common, &hindrance)
+                ));
             }
             output::text(BUSY).and(Err(Failure::silent(FAILED)))
         }
@@ -46,23 +53,26 @@ pub(crate) fn run(
     }
 }
 
+/// Tries to get the lock without waiting for it. A [`Hindrance`] tells why it is not available.
 fn obtain(
     common: &Common,
     cluster: impl Fn() -> Cluster,
     name: &LockName,
 ) -> Result<Result<HeldLock, Hindrance>, Failure> {
-    // If the parent has ended before this, nothing reads the answer, and writing it fails.
+    // The lock must not outlive CTDB. If CTDB has ended even before the first `getppid`, that goes
+    // unnoticed here, but then writing the answer fails.
     let parent = getppid();
     set_parent_process_death_signal(Some(Signal::TERM))
         .map_err(|error| cannot("watch the parent process")(error.into()))?;
     if getppid() != parent {
         return Err(Failure::new("CTDB has ended.", ""));
     }
+
     let note = format!("CTDB, process {}", process::id());
     let terms = LockTerms { is_try: true, note, ..LockTerms::new(name.clone()) };
     match HeldLock::obtain(&common.run_dir, cluster, &terms, None, clock::now() + REPLY_TIMEOUT)? {
         Ok(lock) => Ok(Ok(lock)),
-        Err(Miss::Busy(why)) => Ok(Err(why)),
+        Err(Miss::Busy(hindrance)) => Ok(Err(hindrance)),
         Err(_) => Err(Failure::new("The cluster daemon did not answer.", "Its log says why.")),
     }
 }
@@ -72,9 +82,11 @@ fn hold(mut lock: HeldLock, name: &LockName) -> Result<(), Failure> {
         lock.release();
         return Err(failure);
     }
+
     super::holding::keep(&mut lock, Instant::FAR);
     if lock.check().is_some() {
-        // CTDB still leads until it notices this end. Without a release the successor waits.
+        // CTDB acts as the leader until it notices that this process has exited. A release would
+        // let the next leader start at once, so the lock is only dropped, which makes it wait.
         drop(lock);
         return Err(Failure::new(format!("This node no longer holds the lock {name}."), ""));
     }

@@ -1,4 +1,13 @@
-//! Obtains a lock, and lets the kernel kill this process if it would hold for too long (LK-03).
+//! Obtains a cluster lock, and makes sure that this process does not outlive it.
+//!
+//! A node holds its locks under a *lease*, which expires unless a majority of the cluster renews
+//! it. Another node may get the lock soon afterwards, so the holder must have stopped its work
+//! within [`STOP_TIME`] of the last moment at which it knew that it held the lock (LK-03). A
+//! process that hangs or is suspended cannot see to that. So it arms a kernel timer that kills it
+//! at that time, and postpones the timer after each successful check of the lock.
+//!
+//! A *job*, which is a command of `cman run`, also needs *admission*: it must not start on a node
+//! that the operator has drained of all work.
 
 use super::{
     FORWARDED, STOPPING,
@@ -27,7 +36,7 @@ use std::{
     time::Duration,
 };
 
-/// How often the lease is read, and the timer is moved.
+/// How often the lock is checked, and the kill timer is postponed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a release is awaited. Without quorum it does not complete.
@@ -36,26 +45,31 @@ const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a waiting job checks whether its node was drained.
 const ADMISSION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long such a check may take. The timer runs meanwhile.
+/// How long such a check may take. The kill timer runs meanwhile, so this must be well below
+/// [`STOP_TIME`].
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a lock was not obtained.
 #[derive(Debug)]
 pub(super) enum Miss {
+    /// The lock is not available, and the request was only a try, which does not wait.
     Busy(Hindrance),
     TimedOut,
     /// The daemon ended during the wait.
     Closed,
-    /// This node, which has this name, takes no jobs.
+    /// This node is drained. The string is its name.
     Drained(String),
 }
 
-/// The end of one request.
+/// How the wait for one request has ended.
 enum Answer {
+    /// The lock was granted, and was certainly still held at the given time.
     Granted(Grant, Instant),
     Missed(Miss),
+    /// A signal has interrupted the wait.
     Signal(Signal),
-    /// The grant was lost before this process saw it, or its admission is unknown.
+    /// The grant was lost before this process saw it, or the check for admission has failed. The
+    /// request has to be repeated.
     Outdated,
 }
 
@@ -67,9 +81,12 @@ pub(super) struct HeldLock {
     grant: Grant,
     /// The last time at which the lock was certainly held.
     pub(super) held_at: Instant,
+    /// Set once the lock has been lost, or has been revoked. A revoked lock is still held, but has
+    /// to be given up.
     end: Option<LockEnd>,
 }
 
+/// A request that has been sent to the daemon, and may or may not have been granted.
 #[derive(Debug)]
 struct Request {
     session: LockSession,
@@ -79,7 +96,9 @@ struct Request {
 }
 
 impl HeldLock {
-    /// Waits for the lock until `deadline`, and raises the feature level if that is too low.
+    /// Waits for the lock until `deadline`. The cluster's configuration has a *feature level*,
+    /// which says which features may be used. If it is too low for locks, this raises it and tries
+    /// again.
     pub(super) fn obtain(
         run_dir: &Path,
         cluster: impl Fn() -> Cluster,
@@ -87,20 +106,23 @@ impl HeldLock {
         mut admission: Option<Admission<'_>>,
         deadline: Instant,
     ) -> Result<Result<Self, Miss>, Failure> {
-        // A process that waits for swap misses its timer, which kills the work.
-        let _needs_privilege = sched::lock_memory();
-        let is_level = |error: &Error| error.code() == Some(ErrorCode::Unsupported);
-        match Self::obtain_at_level(run_dir, terms, &mut admission, deadline)? {
-            Err(error) if is_level(&error) => {}
+        // A process that waits for swap may be too late to postpone its kill timer.
+        let _fails_without_privilege = sched::lock_memory();
+
+        let is_level_too_low = |error: &Error| error.code() == Some(ErrorCode::Unsupported);
+        match Self::request_until_answered(run_dir, terms, &mut admission, deadline)? {
+            Err(error) if is_level_too_low(&error) => {}
             result => return Ok(result?),
         }
+
         let raised = level::raise(&cluster(), FeatureLevel::LOCKS);
         for message in raised.iter().flat_map(|answer| &answer.messages) {
             output::remark(message);
         }
-        // Another node may have raised it, although this one has failed.
-        match (Self::obtain_at_level(run_dir, terms, &mut admission, deadline)?, raised) {
-            (Err(error), Err(failure)) if is_level(&error) => {
+
+        // Try again even if raising the level has failed, because another node may have raised it.
+        match (Self::request_until_answered(run_dir, terms, &mut admission, deadline)?, raised) {
+            (Err(error), Err(failure)) if is_level_too_low(&error) => {
                 let sentence = format!("Locks need feature level 2: {}", failure.sentence);
                 Err(Failure { sentence, ..failure })
             }
@@ -108,30 +130,37 @@ impl HeldLock {
         }
     }
 
-    fn obtain_at_level(
+    /// Requests the lock, and repeats the request if a signal or an outdated grant ends the wait.
+    ///
+    /// The outer `Result` has the failures to send a request. The middle one has the daemon's
+    /// errors about the request, in which the caller can recognize a feature level that is too low.
+    fn request_until_answered(
         run_dir: &Path,
         terms: &LockTerms,
         admission: &mut Option<Admission<'_>>,
         deadline: Instant,
     ) -> Result<Result<Result<Self, Miss>, Error>, Failure> {
         loop {
-            let patience = deadline.since(clock::now()).clamp(STOP_TIME, REPLY_TIMEOUT);
-            // Even a short request would make the tries of the other nodes give up.
+            let reply_timeout = deadline.since(clock::now()).clamp(STOP_TIME, REPLY_TIMEOUT);
+            // A drained node must not request the lock at all. If it held it even briefly, a `cman
+            // run --try` on another node could give up, and the job would run nowhere.
             if let Some(admission) = admission
-                && let Some(node) = admission.drained_node(patience)?
+                && let Some(node) = admission.drained_node(reply_timeout)?
             {
                 return Ok(Ok(Err(Miss::Drained(node))));
             }
-            let mut request = Request::send(run_dir, terms, patience)?;
+
+            let mut request = Request::send(run_dir, terms, reply_timeout)?;
             let answer = request.admitted_answer(admission.as_mut(), deadline);
             if let Ok(Answer::Granted(grant, held_at)) = answer {
                 return Ok(Ok(Ok(Self { request, grant, held_at, end: None })));
             }
+
             request.release();
             signal_queue::unblock_all();
             match answer {
                 Ok(Answer::Missed(miss)) => return Ok(Ok(Err(miss))),
-                // Without a request, the signal can do what it does to any program.
+                // The request is withdrawn, so the signal may now have its default effect.
                 Ok(Answer::Signal(signal)) => drop(kill_process(getpid(), signal)),
                 Ok(Answer::Granted(..) | Answer::Outdated) => {}
                 Err(Error::Closed) => return Ok(Ok(Err(Miss::Closed))),
@@ -140,13 +169,15 @@ impl HeldLock {
         }
     }
 
+    /// The fencing token: a number that is greater for each new holder of the lock.
     pub(super) const fn token(&self) -> u64 {
         self.grant.token
     }
 
-    /// Replaces the note of the request.
+    /// Replaces the note that `cman lock list` shows for this lock.
     pub(super) fn describe(&mut self, note: &str) {
-        let _next_check_fails = self.request.session.describe(self.request.id, note);
+        // If the connection is broken, the next check reports the lock as lost.
+        let _ignored = self.request.session.describe(self.request.id, note);
     }
 
     /// The signals that would otherwise end or stop this process.
@@ -154,11 +185,13 @@ impl HeldLock {
         &self.request.signals
     }
 
-    /// Moves the timer if the lock is held, and returns whether the work has to end.
+    /// Processes the daemon's events, and postpones the kill timer if the lock is still held.
+    /// Returns the reason if the work has to stop.
     pub(super) fn check(&mut self) -> Option<LockEnd> {
         let Request { session, timer, .. } = &mut self.request;
         while self.end != Some(LockEnd::Lost) {
-            match session.next_event(Some(Duration::ZERO)).map(|it| it.map(|event| event.change)) {
+            let pending = session.next_event(Some(Duration::ZERO));
+            match pending.map(|event| event.map(|event| event.change)) {
                 Ok(Some(LockChange::Revoked)) => self.end = Some(LockEnd::Revoked),
                 Ok(Some(_)) | Err(_) => self.end = Some(LockEnd::Lost),
                 Ok(None) => match session.held_at(&self.grant) {
@@ -174,25 +207,27 @@ impl HeldLock {
         self.end
     }
 
-    /// Sleeps until the next check is due, a signal arrives, `other` is readable, or `until`.
+    /// Sleeps until the next check is due, a signal arrives, `other` is readable, or the time
+    /// `until` is reached.
     pub(super) fn sleep(&self, other: Option<BorrowedFd<'_>>, until: Instant) {
-        let session = Some(&self.request.session).filter(|_| self.end != Some(LockEnd::Lost));
+        let is_lost = self.end == Some(LockEnd::Lost);
+        let session = if is_lost { None } else { Some(&self.request.session) };
         let lease_end = session.and_then(LockSession::lease_end).unwrap_or(Instant::FAR);
         let sources = [Some(self.signals().as_fd()), session.map(AsFd::as_fd), other];
         let left = until.min(lease_end).since(clock::now()).min(CHECK_INTERVAL);
         wait_for(&sources.into_iter().flatten().collect::<Vec<_>>(), Some(left));
     }
 
-    /// Lets the successor start at once. The work must have ended.
+    /// Releases the lock. The work must have ended, because the next holder may start at once.
     pub(super) fn release(self) {
         self.request.release();
     }
 }
 
 impl Request {
-    fn send(run_dir: &Path, terms: &LockTerms, patience: Duration) -> Result<Self, Failure> {
+    fn send(run_dir: &Path, terms: &LockTerms, reply_timeout: Duration) -> Result<Self, Failure> {
         let mut session =
-            LockSession::open_within(run_dir, Socket::Public, output::program(), patience)?;
+            LockSession::open_within(run_dir, Socket::Public, output::program(), reply_timeout)?;
         let mut timer = KillTimer::new().map_err(cannot("create a timer"))?;
         let signals = SignalQueue::new(&[&FORWARDED[..], &STOPPING].concat());
         let signals = signals.map_err(cannot("handle signals"))?;
@@ -200,8 +235,12 @@ impl Request {
         Ok(Self { id: session.request(terms.clone())?, session, timer, signals })
     }
 
-    /// Also ends the wait when the node is drained. A grant names its configuration, so a job is
-    /// either refused here, or held its lock before the drain, which then waits for it.
+    /// Waits like [`Self::answer`], but also ends the wait when the node is drained.
+    ///
+    /// A drain may begin just as the lock is granted. A grant names the version of the
+    /// configuration under which it was made, and admission is checked again if that version is
+    /// new. So a job is either refused here, or got its lock before the drain, which then waits for
+    /// it.
     fn admitted_answer(
         &mut self,
         admission: Option<&mut Admission<'_>>,
@@ -209,12 +248,18 @@ impl Request {
     ) -> Result<Answer, Error> {
         let Some(admission) = admission else { return self.answer(deadline) };
         loop {
-            let grant = match self.answer(deadline.min(clock::now() + ADMISSION_INTERVAL))? {
-                Answer::Granted(grant, _) if !admission.covers(grant.config_version) => Some(grant),
+            let pending_grant = match self
+                .answer(deadline.min(clock::now() + ADMISSION_INTERVAL))?
+            {
+                Answer::Granted(grant, _) if !admission.is_admitted_under(grant.config_version) => {
+                    Some(grant)
+                }
                 Answer::Missed(Miss::TimedOut) if clock::now() < deadline => None,
                 answer => return Ok(answer),
             };
-            match (admission.drained_node(ADMISSION_TIMEOUT / admission::REPLIES_MAX), grant) {
+
+            let drained_node = admission.drained_node(ADMISSION_TIMEOUT / admission::REPLIES_MAX);
+            match (drained_node, pending_grant) {
                 (Ok(Some(node)), _) => return Ok(Answer::Missed(Miss::Drained(node))),
                 (Ok(None), Some(grant)) => return Ok(self.confirm(grant)),
                 (Err(_), Some(_)) => return Ok(Answer::Outdated),
@@ -223,17 +268,21 @@ impl Request {
         }
     }
 
+    /// Checks that a grant is still valid, and sets the kill timer accordingly.
     fn confirm(&mut self, grant: Grant) -> Answer {
         let Some(held_at) = self.session.held_at(&grant) else { return Answer::Outdated };
         self.timer.set(held_at + STOP_TIME);
         Answer::Granted(grant, held_at)
     }
 
+    /// Waits for the daemon's answer, for a signal, or until `deadline`.
     fn answer(&mut self, deadline: Instant) -> Result<Answer, Error> {
         loop {
-            // A waiter that is frozen would otherwise get the lock, and keep it for ever.
+            // The kill timer runs during the wait too. A process that is suspended while it waits
+            // would otherwise be granted the lock, and keep it for ever.
             let now = clock::now();
             self.timer.set(now + STOP_TIME);
+
             if let Some(arrival) = self.signals.take() {
                 return Ok(Answer::Signal(arrival.signal));
             }
@@ -251,7 +300,8 @@ impl Request {
         }
     }
 
-    /// Waits for the release, so that the next line of a script finds the lock free.
+    /// Withdraws the request, and waits for the confirmation, so that the next line of a script
+    /// finds the lock free.
     fn release(mut self) {
         let sent = self.session.release(self.id);
         self.timer.clear();

@@ -1,4 +1,13 @@
-//! Runs a job while its lock is held, and ends it in time.
+//! The main loop of `cman run`, which watches the lock and the job until the job has ended.
+//!
+//! A *job* is the command with all its descendants. Their parent is a separate process, the
+//! *supervisor*, which signals them on behalf of this one. The job is terminated in two cases:
+//!
+//! - The lock is lost or revoked. Another node may get it soon, so no process may be left
+//!   [`STOP_TIME`] after the lock was last known to be held.
+//! - The command has exited, and some of its descendants linger for too long.
+//!
+//! In both cases the processes get SIGTERM first, and SIGKILL after a grace time.
 
 use super::{
     FORWARDED,
@@ -13,8 +22,8 @@ use cman_types::Instant;
 use rustix::process::Signal;
 use std::{fs::File, os::fd::AsFd, time::Duration};
 
-/// From the last time at which the lock was held until SIGKILL. The rest of [`STOP_TIME`] is for
-/// the release, before the timer kills this process too.
+/// How long after the last successful check of the lock a terminated job gets SIGKILL. A kernel
+/// timer kills this process too after [`STOP_TIME`], so some time is left to release the lock.
 const GRACE_TIME: Duration = STOP_TIME.saturating_sub(Duration::from_millis(300));
 
 /// How long processes may outlive an interrupted command, so that `>(tee log)` can finish.
@@ -25,7 +34,7 @@ const INTERRUPTED_LINGER_TIME: Duration = Duration::from_millis(200);
 pub(super) struct Outcome {
     /// How the command has ended; `None` if it was killed together with its supervisor.
     pub(super) ending: Option<Ending>,
-    /// Why the lock ended before the command.
+    /// Set if the lock was lost or revoked while the command was still running.
     pub(super) cut_short: Option<LockEnd>,
     /// The last signal that asked this process to end.
     pub(super) interrupt: Option<Signal>,
@@ -36,7 +45,7 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
-    /// How long the remaining processes may go on; `None` while the command runs.
+    /// How long the remaining processes may outlive the command; `None` while it runs.
     fn linger_time(&self, usual: Duration) -> Option<Duration> {
         self.ending.map(|ending| match (ending, self.interrupt) {
             (Ending::Exited(_), None) => usual,
@@ -45,40 +54,50 @@ impl Outcome {
     }
 }
 
-/// The next step towards the end of a job.
+/// The next step in terminating a job, and when it is due.
 #[derive(Clone, Copy, Debug)]
-enum Next {
+enum NextStep {
+    /// Send SIGTERM. The time is [`Instant::FAR`] while there is no reason to.
     Terminate(Instant),
     Kill(Instant),
+    /// SIGKILL has been sent.
     Nothing,
 }
 
 /// Returns when the job has ended. Its other processes may outlive the command for `linger`.
 pub(super) fn run(lock: &mut HeldLock, mut job: Job, linger: Duration) -> Outcome {
     let mut outcome = Outcome::default();
-    let mut next = Next::Terminate(Instant::FAR);
+    let mut next = NextStep::Terminate(Instant::FAR);
     let mut needs_terminal = false;
     loop {
-        let end = lock.check();
+        let lock_end = lock.check();
         let progress = job.progress();
         if outcome.ending.is_none() {
-            outcome.cut_short = end;
+            outcome.cut_short = lock_end;
         }
         outcome.ending = job.ending;
+
         while let Some(arrival) = lock.signals().take() {
             needs_terminal |= on_signal(&job, arrival, needs_terminal);
-            outcome.interrupt = Some(arrival.signal).filter(is_interrupt).or(outcome.interrupt);
+            if is_interrupt(arrival.signal) {
+                outcome.interrupt = Some(arrival.signal);
+            }
         }
         if progress != Progress::Running {
             return Outcome { is_clean: progress == Progress::Ended, ..outcome };
         }
-        // The shell does not continue a job that it never saw stopped.
+
+        // The command was stopped when it used the terminal from the background. The shell saw only
+        // this process, which never stopped, so `fg` sends no SIGCONT.
         if needs_terminal && has_terminal() {
             needs_terminal = false;
             job.order(Order::SignalAll(Signal::CONT));
         }
-        if let Some(time_left) = end.map(|_| Duration::ZERO).or(outcome.linger_time(linger))
-            && let Next::Terminate(at) = &mut next
+
+        let time_left =
+            if lock_end.is_some() { Some(Duration::ZERO) } else { outcome.linger_time(linger) };
+        if let Some(time_left) = time_left
+            && let NextStep::Terminate(at) = &mut next
         {
             *at = (clock::now() + time_left).min(*at);
         }
@@ -87,7 +106,8 @@ pub(super) fn run(lock: &mut HeldLock, mut job: Job, linger: Duration) -> Outcom
     }
 }
 
-impl Next {
+impl NextStep {
+    /// Takes this step if it is due, and returns the step that is next afterwards.
     fn advance(self, job: &Job, held_at: Instant, outcome: &mut Outcome) -> Self {
         let now = clock::now();
         match self {
@@ -119,24 +139,26 @@ impl Next {
 pub(super) fn keep(lock: &mut HeldLock, until: Instant) {
     while lock.check().is_none() && clock::now() < until {
         match lock.signals().take() {
-            Some(arrival) if is_interrupt(&arrival.signal) => return,
+            Some(arrival) if is_interrupt(arrival.signal) => return,
             Some(_) => {}
             None => lock.sleep(None, until),
         }
     }
 }
 
-/// Whether the command gets this signal only through this process. It shares the process group, so
-/// the keys of the terminal reach it; a hangup may reach only the leader of the session.
+/// Whether this process has to pass a signal on to the command. The two share a process group, so
+/// signals that the kernel sends for keys such as Ctrl-C reach the command directly. A hangup is
+/// the exception, because the kernel may send it only to the leader of the session.
 pub(super) fn is_forwarded(Arrival { signal, is_from_kernel }: Arrival) -> bool {
     FORWARDED.contains(&signal) && (!is_from_kernel || signal == Signal::HUP)
 }
 
-const fn is_interrupt(signal: &Signal) -> bool {
-    matches!(*signal, Signal::HUP | Signal::INT | Signal::QUIT | Signal::TERM)
+const fn is_interrupt(signal: Signal) -> bool {
+    matches!(signal, Signal::HUP | Signal::INT | Signal::QUIT | Signal::TERM)
 }
 
-/// Returns whether the job was stopped because it used the terminal from the background.
+/// Handles a signal that this process has received. Returns `true` if it newly shows that the job
+/// was stopped for using the terminal from the background.
 fn on_signal(job: &Job, arrival: Arrival, needs_terminal: bool) -> bool {
     match arrival.signal {
         Signal::TSTP => {

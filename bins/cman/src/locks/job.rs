@@ -1,4 +1,11 @@
-//! The processes of a command, as `cman run` sees them through their supervisor.
+//! Starts a job, and follows and controls its processes on behalf of `cman run`.
+//!
+//! A *job* is the command of `cman run` with all its descendants. None of them may outlive the
+//! lock, so the command is started by a *supervisor*: a second instance of this program, which
+//! adopts all orphans. A socket pair links the two. `cman run` sends orders to signal the
+//! processes, and the supervisor reports how the command has ended. When `cman run` closes the link
+//! or dies, the supervisor kills the job. In case the supervisor dies too, the job normally has a
+//! [`Containment`]: a control group or a PID namespace.
 
 use super::{
     containment::Containment,
@@ -28,23 +35,26 @@ pub(super) struct Job {
     supervisor: Child,
     link: UnixStream,
     is_link_open: bool,
+    /// Receives SIGCHLD, which announces the exit of the supervisor.
     children: SignalQueue,
     containment: Containment,
     /// How the command itself has ended.
     pub(super) ending: Option<Ending>,
 }
 
-/// How far the processes of a job are.
+/// Whether a job still has processes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Progress {
     Running,
     /// No process is left.
     Ended,
-    /// The supervisor was killed, and no containment has ended the others.
+    /// The supervisor was killed, and without a containment other processes may have survived.
     Unknown,
 }
 
 impl Job {
+    /// Starts the supervisor, which starts `command`. `token` is the fencing token of the lock,
+    /// which the command gets in its environment.
     pub(super) fn start(
         command: &[OsString],
         token: u64,
@@ -52,14 +62,18 @@ impl Job {
     ) -> io::Result<Self> {
         let (link, other_end) = UnixStream::pair()?;
         link.set_nonblocking(true)?;
+        // Clearing close-on-exec lets the supervisor inherit its end.
         fcntl_setfd(&other_end, FdFlags::empty())?;
         let children = SignalQueue::new(&[Signal::CHILD])?;
+
         // This path also works after an upgrade has replaced the file.
         let mut supervisor = Command::new("/proc/self/exe");
         supervisor.arg0(supervisor::NAME).arg(other_end.as_raw_fd().to_string());
+        // The next argument is the directory of the control group, or empty if there is none.
         match &containment {
-            Containment::Group(it) => supervisor.arg(it.group.path()),
-            // systemctl refuses the private socket of a manager whose process it cannot see.
+            Containment::Group(job_group) => supervisor.arg(job_group.group.path()),
+            // In a PID namespace, systemctl cannot see the process of systemd, and therefore
+            // refuses its private socket. It has to use D-Bus.
             Containment::Namespace => supervisor.arg("").env("SYSTEMCTL_FORCE_BUS", "1"),
             Containment::SupervisorOnly => supervisor.arg(""),
         };
@@ -82,18 +96,20 @@ impl Job {
 
     /// Kills all processes, also if the supervisor is stopped.
     pub(super) fn kill(&self) {
+        // The supervisor kills the job when it finds the link closed, so it only needs to be woken.
+        // In a namespace it is process 1, and killing it kills all others.
         let has_namespace = matches!(self.containment, Containment::Namespace);
         let signal = if has_namespace { Signal::KILL } else { Signal::CONT };
         let _supervisor_has_ended = self.link.shutdown(Shutdown::Write);
         let _supervisor_has_ended = kill_process(Pid::from_child(&self.supervisor), signal);
     }
 
-    /// Reads the reports of the supervisor. It closes the link when it begins to end, and has ended
-    /// only when the kernel has removed all processes of its namespace.
+    /// Reads the reports of the supervisor, and tells whether any process is left. Never blocks.
     pub(super) fn progress(&mut self) -> Progress {
         if let Containment::Group(group) = &mut self.containment {
             group.keep_guarded();
         }
+
         let mut report = [0; 2];
         while self.is_link_open {
             match self.link.read_exact(&mut report) {
@@ -102,11 +118,15 @@ impl Job {
                 Err(_) => self.is_link_open = false,
             }
         }
+
+        // The link closes as soon as the supervisor begins to exit. The kernel may still be
+        // removing the processes of its namespace then, so only its exit status counts.
         let _examined_below = self.children.take();
         match (self.supervisor.try_wait(), &self.containment) {
             (Ok(None), _) => Progress::Running,
-            (_, Containment::Group(group)) if !group.kill() => Progress::Running,
+            (_, Containment::Group(group)) if !group.kill_and_check_empty() => Progress::Running,
             (Ok(_), Containment::Group(_) | Containment::Namespace) => Progress::Ended,
+            // A supervisor exits by itself only after its last descendant.
             (Ok(Some(status)), _) if status.code().is_some() => Progress::Ended,
             _ => Progress::Unknown,
         }

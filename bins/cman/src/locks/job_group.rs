@@ -1,9 +1,14 @@
 //! The control group of a job, and the sentinel that kills it when this process has ended.
 //!
-//! The kernel ties no control group to the life of a process. So the sentinel has to survive what
-//! ends `cman run` and the supervisor together. It is a shell in a session of its own: it shares
-//! neither their process group nor their terminal, and `pkill`, `killall` and `pidof` find no
-//! `cman` in its name, its arguments or its executable.
+//! A *job* is the command of `cman run` with all its descendants. They must not outlive `cman run`,
+//! which holds their lock. Normally their parent, the *supervisor*, kills them, but something like
+//! `pkill -9 cman` ends both at once, and the kernel does not tie a control group to the life of a
+//! process.
+//!
+//! So a third process, the *sentinel*, reads from a pipe that closes when `cman run` ends, and then
+//! kills the group. It has to survive whatever ends the other two. Therefore it is a shell in a
+//! session of its own: it shares neither their process group nor their terminal, and `pkill`,
+//! `killall` and `pidof` find no `cman` in its name, its arguments or its executable.
 
 use cman_io::{clock, control_group::ControlGroup, process_tree};
 use cman_types::Instant;
@@ -14,13 +19,14 @@ use std::{
     time::Duration,
 };
 
-/// The name of a group continues with the process id and the time of its creation.
+/// A group is named `cman-job-PID-TIME`, where `TIME` is the time of its creation in nanoseconds.
 const PREFIX: &str = "cman-job-";
 
-/// A younger group may be empty because its command has not started yet.
+/// The age from which an empty group counts as abandoned. A younger group may be empty because its
+/// command has not started yet.
 const ABANDONED_AGE_MIN: Duration = Duration::from_secs(10);
 
-/// A group below that of the caller. Dropping it removes the group.
+/// A control group below the one that this process is in. Dropping it removes the group.
 #[derive(Debug)]
 pub(super) struct JobGroup {
     pub(super) group: ControlGroup,
@@ -33,9 +39,11 @@ impl JobGroup {
         let parent = ControlGroup::own().or_else(ControlGroup::root);
         let parent = parent.ok_or_else(|| io::Error::other("/sys/fs/cgroup is not mounted"))?;
         remove_abandoned(&parent);
+
         let group = parent.below(&format!("{PREFIX}{}-{}", process::id(), clock::now().as_nanos()));
         let created = Self { sentinel: start_sentinel(&group)?, group };
-        // Only an attempt shows whether the kernel lets a process in.
+        // Only an attempt shows whether the kernel lets a process enter the group, so run a shell
+        // in it that does nothing.
         fs::create_dir(created.group.path())
             .and_then(|()| created.group.enclose(&mut shell(":"))?.status())
             .map_err(|error| io::Error::other(format!("{}: {error}", parent.path().display())))?;
@@ -51,8 +59,8 @@ impl JobGroup {
         }
     }
 
-    /// Kills its processes, and returns whether none is left.
-    pub(super) fn kill(&self) -> bool {
+    /// Kills the processes of the group, and returns whether none is left.
+    pub(super) fn kill_and_check_empty(&self) -> bool {
         let _examined_below = self.group.kill();
         self.group.processes().is_ok_and(|left| left.is_empty())
     }
@@ -60,9 +68,10 @@ impl JobGroup {
 
 impl Drop for JobGroup {
     fn drop(&mut self) {
-        // Otherwise the sentinel keeps trying.
+        // If the group cannot be removed yet, the sentinel is left running, and keeps trying.
         if self.group.remove().is_ok() {
-            let _has_ended = (self.sentinel.kill(), self.sentinel.wait());
+            let _already_ended = self.sentinel.kill();
+            let _exit_status = self.sentinel.wait();
         }
     }
 }
@@ -75,7 +84,7 @@ fn shell(script: &str) -> Command {
 }
 
 fn start_sentinel(group: &ControlGroup) -> io::Result<Child> {
-    // `pkill -f` does not search the environment.
+    // The script and the path are passed in the environment, which `pkill -f` does not search.
     let mut sentinel = shell("eval \"$SENTINEL\"");
     sentinel.env("SENTINEL", include_str!("sentinel.sh")).env("GROUP", group.path());
     let started = process_tree::detach(&mut sentinel).spawn();
@@ -90,9 +99,10 @@ fn remove_abandoned(parent: &ControlGroup) {
         Some(clock::now().since(Instant::from_nanos(created_ns.parse().ok()?)))
     };
     for group in parent.children().unwrap_or_default() {
-        if age(&group) > Some(ABANDONED_AGE_MIN) && group.processes().is_ok_and(|it| it.is_empty())
+        if age(&group) > Some(ABANDONED_AGE_MIN)
+            && group.processes().is_ok_and(|pids| pids.is_empty())
         {
-            let _of_another_user = group.remove();
+            let _fails_for_another_user = group.remove();
         }
     }
 }

@@ -1,11 +1,14 @@
-//! Tells the jobs of `cman run` from the other requests in the table of locks.
+//! Lets other commands recognize the locks of jobs, which are the commands of `cman run`.
 //!
-//! The mark is encoded in the note, which daemons of all releases pass on.
+//! Draining a node, for example, waits for its jobs to finish, but not for other holders of locks.
+//! Each request for a lock has a *note*, a free text that all nodes can read. A job marks its
+//! request with a prefix in that note, because daemons of all releases pass notes on unchanged.
 
 use cman_client::locks::ListedLock;
 use std::env;
 
-/// The variable in which a job gets its token.
+/// The environment variable in which a job gets the fencing token of its lock, a number that is
+/// greater for each new holder.
 pub(super) const TOKEN_VARIABLE: &str = "CMAN_LOCK_TOKEN";
 
 const MARK: &str = "[job] ";
@@ -30,7 +33,7 @@ impl<'a> LockNote<'a> {
     }
 }
 
-/// The token of the job that has started this process.
+/// If this process was started by a job, returns the fencing token of that job's lock.
 pub(crate) fn enclosing_token() -> Option<u64> {
     env::var(TOKEN_VARIABLE).ok()?.parse().ok()
 }

@@ -1,4 +1,8 @@
-//! `cman lock list`.
+//! `cman lock list`: shows who holds each lock of the cluster, and who waits for it and why.
+//!
+//! There is one row for each request. Services use locks too: each node that may run a service
+//! requests its lock. A request carries a *note*, a free text from the program that made it, and,
+//! once it is granted, a fencing token.
 
 use super::job_mark::LockNote;
 use crate::ui::{Common, json::Schema, output};
@@ -23,14 +27,16 @@ struct Listing<'a> {
 /// Shows the requests of all members.
 pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     let mut daemon = common.connect()?;
-    let (mut requests, nodes) = (daemon.locks()?, daemon.nodes()?.nodes);
-    // These only carry notices between the nodes.
+    let mut requests = daemon.locks()?;
+    let nodes = daemon.nodes()?.nodes;
+    // The senders of alerts use requests only to pass notices between the nodes. Hide those.
     requests.retain(|request| {
         !request.terms.name.as_str().starts_with(cman_verdict::alerts::requests::PREFIX)
     });
     let quorate = daemon.status()?.quorum.quorate;
+
     if common.json {
-        let requests = requests.iter().map(|request| object(request, &nodes)).collect();
+        let requests = requests.iter().map(|request| request_json(request, &nodes)).collect();
         return output::json_line(&Listing { schema: Schema, quorate, requests });
     }
     if !quorate {
@@ -45,11 +51,13 @@ const fn state(request: &ListedLock) -> &'static str {
     match (request.token, request.terms.is_candidate) {
         (Some(_), _) => "holds",
         (None, true) => "waits",
+        // The request does not want the lock, and only publishes its note.
         (None, false) => "declines",
     }
 }
 
-/// A standby has the note `starting`, which only describes what it would do with the lock.
+/// The note as the table shows it. A node that waits for the lock of a service already has the note
+/// `starting`, because that is what it would do with the lock. It is shown as `standby`.
 fn note(request: &ListedLock) -> String {
     let text = LockNote::of(request).text;
     let is_standby = request.terms.name.service().is_some()
@@ -74,7 +82,7 @@ struct RequestJson<'a> {
     waits_because: Option<String>,
 }
 
-fn object<'a>(request: &'a ListedLock, nodes: &[NodeStatus]) -> RequestJson<'a> {
+fn request_json<'a>(request: &'a ListedLock, nodes: &[NodeStatus]) -> RequestJson<'a> {
     let kind = match request.terms.kind {
         LockKind::Address => "address",
         LockKind::Process => "process",

@@ -1,4 +1,10 @@
-//! `cman run`.
+//! `cman run NAME -- COMMAND`: runs a command under a cluster-wide lock, so that it runs on at most
+//! one node at a time.
+//!
+//! It waits for the lock, starts the command, and releases the lock when the command and all its
+//! descendants, together called a *job*, have ended. If the lock is lost, the job is terminated.
+//! While this process holds the lock, it has to check it regularly, or else a kernel timer kills
+//! it.
 
 use super::{
     admission::Admission,
@@ -39,10 +45,10 @@ const NOT_OBTAINED: u8 = 75;
 /// The exit status if the command was ended because of the lock.
 const LOST: u8 = 76;
 
-/// The longest time of an option.
+/// The longest time that an option accepts.
 const TIME_MAX: Duration = duration::DAY.saturating_mul(366);
 
-/// The most processes that a message names.
+/// How many leftover processes a message lists by name.
 const NAMED_MAX: usize = 10;
 
 #[derive(Args, Debug)]
@@ -83,6 +89,7 @@ impl Run {
         common: &Common,
         cluster: impl Fn() -> Cluster,
     ) -> Result<(), Failure> {
+        // The timer cannot kill process 1 of a container, so a child has to hold the lock there.
         let status = if getpid().is_init() {
             supervisor::repeat_as_child()?
         } else {
@@ -92,27 +99,35 @@ impl Run {
     }
 
     fn obtain(&self, common: &Common, cluster: impl Fn() -> Cluster) -> Result<HeldLock, Failure> {
-        let limit = self.timeout.filter(|it| !it.is_zero());
+        let limit = self.timeout.filter(|timeout| !timeout.is_zero());
         let limit = limit.or(self.is_try.then_some(REPLY_TIMEOUT));
         let deadline = limit.map_or(Instant::FAR, |limit| clock::now() + limit);
+
+        // A try fails at once with the reason why the lock is busy. In verbose mode the first
+        // request is always a try, so that the user can be told what the wait is for.
         let is_verbose = self.is_verbose();
-        // A try shows what a person will be waiting for.
-        let (is_try, note) = (self.is_try || is_verbose, self.note(true));
+        let is_try = self.is_try || is_verbose;
+        let note = LockNote { is_job: true, text: &self.note_text() }.encode();
         let mut terms = LockTerms { is_try, note, ..LockTerms::new(self.name.clone()) };
+
         let name = &self.name;
-        let sentence = loop {
+        let reason = loop {
             let admission = Some(Admission::new(&common.run_dir));
             match HeldLock::obtain(&common.run_dir, &cluster, &terms, admission, deadline)? {
                 Ok(lock) => return Ok(lock),
                 Err(Miss::Busy(why)) if !self.is_try => {
-                    output::remark(&format!("Waiting for {name}: {}.", named(common, &why)));
+                    output::remark(&format!(
+                        "Waiting for {name}: {}.",
+                        describe_hindrance(common, &why)
+                    ));
                     terms.is_try = false;
                 }
-                // All nodes but one end like this, and cron would mail it.
+                // If cron starts the job on every node, all but one find the lock held. They stay
+                // silent, because cron would mail any output.
                 Err(Miss::Busy(Hindrance::Held(_))) if !is_verbose && !common.json => {
                     return Err(Failure::silent(NOT_OBTAINED));
                 }
-                Err(Miss::Busy(why)) => break format!(": {}", named(common, &why)),
+                Err(Miss::Busy(why)) => break format!(": {}", describe_hindrance(common, &why)),
                 Err(Miss::TimedOut) => break format!(" in {}", Span(limit.unwrap_or_default())),
                 Err(Miss::Drained(node)) => {
                     break format!(": {node} is drained until `cman node resume {node}`");
@@ -120,7 +135,7 @@ impl Run {
                 Err(Miss::Closed) => break ": the cluster daemon has stopped".to_owned(),
             }
         };
-        let sentence = format!("The lock {name} was not obtained{sentence}.");
+        let sentence = format!("The lock {name} was not obtained{reason}.");
         Err(Failure { status: NOT_OBTAINED, ..Failure::new(sentence, "") })
     }
 
@@ -128,15 +143,16 @@ impl Run {
         self.verbose || io::stderr().is_terminal()
     }
 
-    /// The note has no arguments, because they may be secret.
-    fn note(&self, is_job: bool) -> String {
+    /// The text that `cman lock list` shows for this job. It leaves out the arguments of the
+    /// command, because they may be secret.
+    fn note_text(&self) -> String {
         let program = self.command.first().and_then(|path| Path::new(path).file_name());
-        let text = format!("{}, process {}", program.unwrap_or_default().display(), process::id());
-        LockNote { is_job, text: &text }.encode()
+        format!("{}, process {}", program.unwrap_or_default().display(), process::id())
     }
 
+    /// Runs the job, releases the lock, and returns the exit status for this process.
     fn run_locked(&self, mut lock: HeldLock) -> Result<u8, Failure> {
-        let until = lock.held_at + self.hold_for.unwrap_or_default();
+        let hold_until = lock.held_at + self.hold_for.unwrap_or_default();
         let job = match self.start(lock.token()) {
             Ok(job) => job,
             Err(failure) => {
@@ -144,20 +160,25 @@ impl Run {
                 return Err(failure);
             }
         };
+
         let outcome = holding::run(&mut lock, job, self.linger);
         if !outcome.is_clean {
+            // Processes may have survived, so the lock is not released, which would let the next
+            // holder start at once.
             drop(lock);
             let advice = "The command was killed with it, but its children may still run.";
             return Err(Failure::new("The supervisor of the command was killed.", advice));
         }
-        if outcome.interrupt.is_none() && clock::now() < until {
-            // A drain has nothing to wait for any more.
-            lock.describe(&self.note(false));
-            holding::keep(&mut lock, until);
+
+        if outcome.interrupt.is_none() && clock::now() < hold_until {
+            // The lock is now kept only for `--hold-for`. It no longer counts as a job, so that
+            // draining this node does not wait for it.
+            lock.describe(&LockNote { is_job: false, text: &self.note_text() }.encode());
+            holding::keep(&mut lock, hold_until);
         }
         lock.release();
         report_leftovers(&outcome.leftovers);
-        self.status(&outcome)
+        self.exit_status(&outcome)
     }
 
     fn start(&self, token: u64) -> Result<Job, Failure> {
@@ -165,7 +186,7 @@ impl Run {
         Job::start(&self.command, token, containment).map_err(cannot("start a process"))
     }
 
-    fn status(&self, outcome: &Outcome) -> Result<u8, Failure> {
+    fn exit_status(&self, outcome: &Outcome) -> Result<u8, Failure> {
         if let Some(end) = outcome.cut_short {
             let why = match end {
                 LockEnd::Revoked => "was handed over, because this node is leaving the cluster",
@@ -174,11 +195,13 @@ impl Run {
             let sentence = format!("The lock {} {why}. The command was terminated.", self.name);
             return Err(Failure { status: LOST, ..Failure::new(sentence, "") });
         }
+
         let killed_by = |signal: Signal| Ending::Killed(signal.as_raw().try_into().unwrap_or(0));
         if (outcome.interrupt, outcome.ending) == (Some(Signal::INT), Some(killed_by(Signal::INT)))
         {
-            // Only then does a shell end its script or loop after Ctrl-C.
-            let _returns_on_error = emulate_default_handler(Signal::INT.as_raw());
+            // After Ctrl-C, a shell aborts its script or loop only if its child died of SIGINT. So
+            // this process dies of it, as the command did.
+            let _returns_only_on_error = emulate_default_handler(Signal::INT.as_raw());
         }
         Ok(outcome.ending.unwrap_or(killed_by(Signal::KILL)).status())
     }
@@ -197,13 +220,13 @@ fn report_leftovers(processes: &[String]) {
     ));
 }
 
-/// A hindrance with the names of its nodes, if the daemon provides them.
-pub(super) fn named(common: &Common, hindrance: &Hindrance) -> String {
+/// Describes why a lock is not available. Nodes are given by name if the daemon provides the names.
+pub(super) fn describe_hindrance(common: &Common, hindrance: &Hindrance) -> String {
     let nodes = common.connect().and_then(|mut daemon| daemon.nodes());
     let nodes = nodes.map(|reply| reply.nodes).unwrap_or_default();
     let clause = hindrance.describe(|node| history::name(node, &nodes));
     match hindrance {
-        // Only the status knows whether the fencing needs an operator.
+        // Only `cman status` can tell whether the fencing needs an operator.
         Hindrance::Fencing(_) => format!("{clause}; see `cman status`"),
         _ => clause,
     }
@@ -215,6 +238,7 @@ mod tests {
 
     #[test]
     fn a_time_is_at_most_a_year() {
-        assert_eq!(["366d", "9000h"].map(|text| parse_time(text).is_ok()), [true, false]);
+        assert!(parse_time("366d").is_ok());
+        assert!(parse_time("9000h").is_err());
     }
 }

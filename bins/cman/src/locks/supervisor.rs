@@ -1,9 +1,14 @@
-//! The parent of a command of `cman run`, and of all its orphans. It ends after the last of them.
+//! The supervisor: the process that `cman run` starts to be the parent of its command.
 //!
-//! It is a subreaper outside of the control group of the job, so it also finds and kills processes
-//! that have left the group, as those of `su -` do. In a PID namespace it is the first process,
-//! whose end kills all others. The command cannot take that place: process 1 gets no signal without
-//! a handler, and has to reap orphans.
+//! No descendant of the command may outlive the lock that `cman run` holds. The supervisor is a
+//! subreaper, so it adopts all orphans, and it exits only after the last of them. A socket, the
+//! *link*, connects it to `cman run`. It signals the processes when it is ordered to, and kills
+//! them all when the link closes, which also happens if `cman run` dies.
+//!
+//! If the command runs in a control group, the supervisor stays outside of it, and also finds
+//! processes that have left the group, as those of `su -` do. If the command runs in a PID
+//! namespace, the supervisor is process 1 there, whose exit kills all others. The command cannot
+//! take that place, because process 1 gets no signal without a handler, and has to reap orphans.
 
 use super::{FORWARDED, cannot, wait_for};
 use crate::ui::output;
@@ -12,6 +17,7 @@ use cman_io::{
 };
 use cman_tool_support::{FAILED, Failure};
 use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
     process::{
         Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, set_child_subreaper,
@@ -33,21 +39,25 @@ use std::{
 /// The name under which `cman run` starts this program.
 pub(crate) const NAME: &str = "cman-supervisor";
 
-/// How often processes are killed that began while the others were killed.
+/// How often the killing is repeated, to catch processes that were forked in the meantime.
 const KILL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The statuses of a shell for a command that it cannot start.
 const NOT_EXECUTABLE: u8 = 126;
 const NOT_FOUND: u8 = 127;
 
-/// A message of `cman run`. The end of the messages means that all processes are to be killed.
+/// A shell reports the death by a signal as this status plus the number of the signal.
+const SIGNAL_STATUS_BASE: u8 = 128;
+
+/// A message from `cman run`. On the link it takes two bytes: the variant, and the signal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Order {
     SignalCommand(Signal),
     SignalAll(Signal),
 }
 
-/// How a command has ended: the only message to `cman run`.
+/// How the command has ended, with its exit status or the number of the signal. This is the only
+/// message to `cman run`, and is encoded like an [`Order`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Ending {
     Exited(u8),
@@ -93,21 +103,23 @@ impl Ending {
     pub(super) const fn status(self) -> u8 {
         match self {
             Self::Exited(status) => status,
-            Self::Killed(signal) => signal.saturating_add(128),
+            Self::Killed(signal) => signal.saturating_add(SIGNAL_STATUS_BASE),
         }
     }
 }
 
-/// The arguments are the number of the socket to `cman run`, the directory of the control group or
-/// an empty word, and the command.
+/// Runs the supervisor. Its arguments are the file descriptor of the link, the directory of the
+/// control group (empty if there is none), and the command with its arguments.
 pub(crate) fn main() -> ExitCode {
     let mut args = env::args_os().skip(1);
     let link = args.next().and_then(|number| inherited_fds::take(number.to_str()?.parse().ok()?));
-    let group = args.next().filter(|it| !it.is_empty()).map(|it| ControlGroup::at(it.into()));
+    let group =
+        args.next().filter(|path| !path.is_empty()).map(|path| ControlGroup::at(path.into()));
     let (Some(link), Some(program)) = (link.map(UnixStream::from), args.next()) else {
         output::remark("This command is only for internal use by `cman run`.");
         return ExitCode::FAILURE;
     };
+
     match start(&link, group.as_ref(), &program, args) {
         Ok(Some((command, children))) => supervise(&link, group.as_ref(), command, &children),
         Ok(None) => {}
@@ -119,14 +131,15 @@ pub(crate) fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Starts the command, unless `cman run` has ended already.
+/// Starts the command, unless `cman run` has ended already. Returns its process id, and the queue
+/// that receives SIGCHLD.
 fn start(
     link: &UnixStream,
     group: Option<&ControlGroup>,
     program: &OsString,
     arguments: impl Iterator<Item = OsString>,
 ) -> Result<Option<(Pid, SignalQueue)>, Failure> {
-    let children = adopt_all(link).map_err(cannot("supervise the command"))?;
+    let children = become_supervisor(link).map_err(cannot("supervise the command"))?;
     if getpid().is_init()
         && let Err(error) = process_tree::mount_own_proc()
     {
@@ -135,11 +148,14 @@ fn start(
              sees."
         ));
     }
-    // An earlier end of the parent has caused no signal. Its last orders may precede the end.
-    let mut hung_up = [rustix::event::PollFd::new(link, rustix::event::PollFlags::RDHUP)];
-    if rustix::event::poll(&mut hung_up, Some(&rustix::event::Timespec::default())) != Ok(0) {
+
+    // If `cman run` died before the parent death signal was set, no signal has come. So check the
+    // link for a hangup. Reading would not show it, because unread orders may come first.
+    let mut hung_up = [PollFd::new(link, PollFlags::RDHUP)];
+    if poll(&mut hung_up, Some(&Timespec::default())) != Ok(0) {
         return Ok(None);
     }
+
     let mut command = Command::new(program);
     if let Some(group) = group {
         group.enclose(&mut command).map_err(cannot(&format!("use {}", group.path().display())))?;
@@ -154,15 +170,19 @@ fn start(
     }
 }
 
-/// The signals of `cman run` stay blocked here, so those for its process group do nothing.
-fn adopt_all(link: &UnixStream) -> io::Result<SignalQueue> {
-    // Without a namespace this process has to kill the others, also if it was stopped.
+/// Prepares this process for its role, and returns the queue that receives SIGCHLD.
+///
+/// The signals that `cman run` has blocked stay blocked here, so sending them to the whole process
+/// group does not end the supervisor.
+fn become_supervisor(link: &UnixStream) -> io::Result<SignalQueue> {
+    // When `cman run` dies, all processes have to be killed. In a namespace, the death of this
+    // process does that. Otherwise it has to do it itself, and must be woken if it was stopped.
     let signal = if getpid().is_init() { Signal::KILL } else { Signal::CONT };
     set_parent_process_death_signal(Some(signal))?;
     process_tree::require_descendants_visible()?;
     set_child_subreaper(Some(getpid()))?;
     rustix::thread::set_name(c"cman-supervisor")?;
-    let _needs_privilege = sched::lock_memory();
+    let _fails_without_privilege = sched::lock_memory();
     link.set_nonblocking(true)?;
     SignalQueue::new(&[Signal::CHILD])
 }
@@ -171,6 +191,7 @@ fn report(mut link: &UnixStream, ending: Ending) {
     let _parent_has_ended = link.write(&ending.encode());
 }
 
+/// Reaps children and carries out orders until no child is left.
 fn supervise(
     mut link: &UnixStream,
     group: Option<&ControlGroup>,
@@ -189,15 +210,17 @@ fn supervise(
         if !is_any_left {
             return;
         }
+
         match link.read_exact(&mut order).map(|()| (Order::decode(order), command)) {
             Ok((Some(Order::SignalAll(signal)), _)) => process_tree::signal_descendants(signal),
-            Ok((Some(Order::SignalCommand(signal)), Some(it))) => drop(kill_process(it, signal)),
+            Ok((Some(Order::SignalCommand(signal)), Some(pid))) => drop(kill_process(pid, signal)),
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 wait_for(&[link.as_fd(), children.as_fd()], None);
             }
+            // The link is closed: `cman run` has died, or wants the job killed.
             Err(_) => {
-                let _repeated = group.map(ControlGroup::kill);
+                let _retried_next_round = group.map(ControlGroup::kill);
                 process_tree::signal_descendants(Signal::KILL);
                 wait_for(&[children.as_fd()], Some(KILL_INTERVAL));
             }
@@ -211,7 +234,8 @@ fn reap(command: Option<Pid>) -> (Option<Ending>, bool) {
     let mut ending = None;
     loop {
         match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
-            // A program that handles Ctrl-Z by itself stops, and no shell would continue it.
+            // The command starts with Ctrl-Z ignored, but it may install a handler and then stop
+            // itself. No shell knows of that, so nothing else would continue it.
             Ok(Some((_, status))) if status.stopping_signal() == Some(Signal::TSTP.as_raw()) => {
                 process_tree::signal_descendants(Signal::CONT);
             }
@@ -222,8 +246,9 @@ fn reap(command: Option<Pid>) -> (Option<Ending>, bool) {
     }
 }
 
-/// Runs this program again as a child, and returns its status. The first process of a container
-/// needs that, because no timer can kill it.
+/// Runs this program again as a child, and returns its status. `cman run` needs that if it is
+/// process 1 of a container, because the timer that limits how long it holds a lock cannot kill
+/// process 1.
 pub(super) fn repeat_as_child() -> Result<u8, Failure> {
     process_tree::keep_exit_statuses();
     let mut again = Command::new("/proc/self/exe");
@@ -232,15 +257,22 @@ pub(super) fn repeat_as_child() -> Result<u8, Failure> {
     let signals = signals.map_err(cannot("handle signals"))?;
     let child = process_tree::supervise(&mut again).spawn().map_err(cannot("start a process"))?;
     let child = Pid::from_child(&child);
+
     loop {
-        match (signals.take(), reap(Some(child))) {
-            (_, (Some(ending), _)) => return Ok(ending.status()),
-            (_, (None, false)) => return Ok(FAILED),
-            (None, _) => wait_for(&[signals.as_fd()], None),
-            (Some(arrival), _) if super::holding::is_forwarded(arrival) => {
+        let arrival = signals.take();
+        let (ending, is_any_left) = reap(Some(child));
+        if let Some(ending) = ending {
+            return Ok(ending.status());
+        }
+        if !is_any_left {
+            return Ok(FAILED);
+        }
+        match arrival {
+            None => wait_for(&[signals.as_fd()], None),
+            Some(arrival) if super::holding::is_forwarded(arrival) => {
                 let _reaped_next = kill_process(child, arrival.signal);
             }
-            (Some(_), _) => {}
+            Some(_) => {}
         }
     }
 }
