@@ -1,4 +1,8 @@
-//! Files that were written for earlier releases keep their effect on a new cluster (CF-18).
+//! Tests that configuration files from the manuals of earlier releases are still safe to apply.
+//!
+//! `cman config apply` replaces the whole configuration, and a file under version control outlives
+//! many releases. Applying it must not remove settings that its author could not have known, such
+//! as the node addresses and the tolerated outage that `cman init` now writes (CF-18).
 
 use crate::{
     cman::{done, fresh_machines},
@@ -15,7 +19,7 @@ const SHORT_FILE: &str = r#"<cluster name="alpha"><totem token="3000"/>
 <fence_daemon automatic="1" post_join_delay="180"/><clusternodes>
 <clusternode name="n1"/><clusternode name="n2"/><clusternode name="n3"/></clusternodes></cluster>"#;
 
-/// What `cman init` writes, and none of these files mentions.
+/// The command that prints the settings which `cman init` writes, and which the old files lack.
 const LATER_SETTINGS: &str = "config get /cluster/@tolerance //clusternode/@address";
 
 fn git(arguments: &[&str]) -> Result<String> {

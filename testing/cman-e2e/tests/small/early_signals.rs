@@ -1,5 +1,6 @@
-//! A program that is told to end while it installs its signal handlers does end. systemd stops
-//! units right after their start when the daemon keeps failing, and would wait for minutes.
+//! Tests that each long-running program ends on a SIGTERM that arrives while it is still installing
+//! its signal handlers. When the daemon keeps failing, systemd stops the other units right after
+//! their start, and would wait for minutes if one of them missed the signal.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{binaries, cluster::Cluster, conf::Conf, timeout::TIMEOUT};
@@ -14,11 +15,13 @@ fn catches_sigterm(process: &Child) -> Result<bool> {
     let status = fs::read_to_string(format!("/proc/{}/status", process.id()))?;
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
     let caught = u64::from_str_radix(caught.context("no SigCgt")?.trim(), 16)?;
+    // The process is `strace` until it has executed the program.
     let is_strace = status.starts_with("Name:\tstrace\n");
     Ok(!is_strace && caught & (1 << (Signal::TERM.as_raw() - 1)) != 0)
 }
 
-/// Runs a program of the node, which `strace` holds up after each installation of a handler.
+/// Prepares a program of the node to run under `strace`, which delays it after each installation of
+/// a signal handler.
 fn slowed_down(cluster: &Cluster, program: &str) -> Result<Command> {
     let node = cluster.node(1)?;
     let mut command = cluster.lab().command(1, "strace");

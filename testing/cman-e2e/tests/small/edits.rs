@@ -1,4 +1,5 @@
-//! `ccs_tool` on members of a running cluster.
+//! Tests `ccs_tool`, which edits the configuration, on members of a running cluster. The tool must
+//! start from the configuration in force, even if the node's local file differs from it.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -9,7 +10,7 @@ use cman_e2e::{
 };
 use std::{fs, process::Command};
 
-/// A `ccs_tool` for the daemon of a node.
+/// Prepares a `ccs_tool` command for the daemon of a node.
 fn ccs_tool(watched: &WatchedCluster, number: usize, arguments: &[&str]) -> Result<Command> {
     let node = watched.cluster.node(number)?;
     let mut command = watched.cluster.lab().command(number, node.program("ccs_tool"));
@@ -26,14 +27,15 @@ fn done(command: &mut Command) -> Result<String> {
     Ok(printed)
 }
 
-/// Changes the token with an editor that needs no terminal.
+/// Changes the token timeout with an editor that needs no terminal.
 fn set_token(watched: &WatchedCluster, number: usize, token: u32) -> Result<()> {
     let mut command = ccs_tool(watched, number, &["edit"])?;
     command.env("EDITOR", format!("sed -i 's/token=\"[0-9]*\"/token=\"{token}\"/'"));
     expect_words(&done(&mut command)?, &["is in force"])
 }
 
-/// A member whose file was edited, or replaced by an old one, reverts nothing.
+/// If the file of a member was edited by hand or replaced by an old one, a change that is made on
+/// that member must not undo the changes of the cluster. The local file is kept as a copy.
 #[test]
 fn a_local_file_does_not_revert_the_cluster() -> Result<()> {
     let watched = WatchedCluster::new(&Scale::short(), 3)?;
@@ -43,19 +45,24 @@ fn a_local_file_does_not_revert_the_cluster() -> Result<()> {
     watched.cluster.wait_until("the file of node 3", TIMEOUT, |_| {
         Ok(fs::read_to_string(&file)?.contains("token=\"700\""))
     })?;
+
+    // The hand-edited file has a higher version, but lacks the second change of the token.
     let edited = fs::read_to_string(&file)?
         .replace("config_version=\"2\"", "config_version=\"9\"")
         .replace("token=\"700\"", "token=\"701\"");
     fs::write(&file, &edited)?;
     set_token(&watched, 1, 800)?;
+
     for (local, node) in [(&edited, "n4"), (&old, "n5")] {
         fs::write(&file, local)?;
         let listed = done(&mut ccs_tool(&watched, 3, &["lsnode"])?)?;
         expect_words(&listed, &["not the configuration in force", "ccs_tool diff"])?;
         refused(&mut ccs_tool(&watched, 3, &["diff", path(&file)?])?, 1, &["token \"800\" -> "])?;
+
         let added = done(&mut ccs_tool(&watched, 3, &["addnode", node])?)?;
         expect_words(&added, &["is kept as", "cluster.conf.old"])?;
         ensure!(fs::read_to_string(file.with_extension("conf.old"))? == *local, "it was lost");
+
         for number in 1..=3 {
             let query = ["query", "//totem/@token", "//clusternode[last()]/@name"];
             let found = done(&mut ccs_tool(&watched, number, &query)?)?;
@@ -72,7 +79,8 @@ fn a_file_of_another_cluster_is_refused() -> Result<()> {
     let text = Conf { cluster: "beta".into(), version: 2, ..Scale::short().conf(2) }.to_xml();
     fs::write(&file, text)?;
     let words = ["names the cluster beta, expected ", "cannot change", "was not changed"];
-    refused(&mut ccs_tool(&watched, 1, &["update", path(&file)?])?, 1, &words).map(drop)
+    refused(&mut ccs_tool(&watched, 1, &["update", path(&file)?])?, 1, &words)?;
+    Ok(())
 }
 
 fn path(path: &std::path::Path) -> Result<&str> {

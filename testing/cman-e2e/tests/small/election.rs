@@ -1,4 +1,6 @@
-//! The three programs of `docs/manual/first-program.md`, together in one group.
+//! Tests the example of `docs/manual/first-program.md`, a leader election written in Rust, C and
+//! Python. The three programs join one process group, in which the member with the lowest node id
+//! leads as long as it has quorum.
 
 use crate::corosync::formed;
 use anyhow::{Context, Result, ensure};
@@ -80,7 +82,8 @@ fn wait_for_roles(cluster: &Cluster, roles: &[(&Candidate, &str)]) -> Result<()>
         }
         Ok(true)
     });
-    waited.map(drop)
+    waited?;
+    Ok(())
 }
 
 /// Compares the messages that the programs have received since `newest` began to send.
@@ -88,9 +91,11 @@ fn check_order(cluster: &Cluster, all: &[&Candidate], newest: &Candidate) -> Res
     let mut expected = Vec::new();
     cluster.wait_until("messages from every program", BOUND, |_| {
         expected = newest.messages_since(newest)?;
-        let count = |sender: &Candidate| expected.iter().filter(|m| sender.has_sent(m)).count();
+        let count =
+            |sender: &Candidate| expected.iter().filter(|message| sender.has_sent(message)).count();
         Ok(all.iter().all(|sender| count(sender) >= MESSAGES_MIN))
     })?;
+
     for candidate in all {
         cluster.wait_until("as many messages everywhere", BOUND, |_| {
             Ok(candidate.messages_since(newest)?.len() >= expected.len())
@@ -107,6 +112,7 @@ fn the_programs_of_the_manual_agree_on_a_leader_and_an_order() -> Result<()> {
         let block = format!("```{language}\n{source}```\n");
         ensure!(PAGE.contains(&block), "the {language} block of the page differs from its file");
     }
+
     let mut cluster = formed(3)?;
     let compiled = Program::compile_corosync(&cluster, "examples/election", Watched::No)?;
     let in_rust = || Command::new(env!("CARGO_BIN_EXE_election"));

@@ -1,4 +1,9 @@
-//! Events of `cman_tool events` other than views and quorum, and how many are kept.
+//! Tests the events that `cman_tool events` prints about nodes, network links and message ports,
+//! and the past events in the archive of `cman_tool report`.
+//!
+//! A `WatchedCluster` runs `cman_tool events` on each node, and its `watch` collects the output. A
+//! *view* is the agreed list of members, and the *coordinator* is the node that proposed it. A
+//! `link` event concerns the path to one node, or the whole link if its field `node` is null.
 
 use anyhow::{Context, Result, ensure};
 use cman_client::{
@@ -18,21 +23,21 @@ use cman_e2e::{
 use serde_json::{Value, json};
 use std::{fs, thread::sleep, time::Duration};
 
-/// Events of a kind that a node reported since then and that have these fields.
-fn reported(
+/// Counts the events of this kind and with these fields that a node has reported since `since`.
+fn count_events(
     watched: &WatchedCluster,
     number: usize,
     since: u64,
     kind: &str,
     fields: &Value,
 ) -> Result<usize> {
-    let fits = |event: &Event| {
-        let promised = fields.as_object().into_iter().flatten();
+    let matches = |event: &Event| {
+        let mut expected = fields.as_object().into_iter().flatten();
         event.event == kind
             && event.monotonic_ns >= since
-            && promised.into_iter().all(|(name, value)| event.fields.get(name) == Some(value))
+            && expected.all(|(name, value)| event.fields.get(name) == Some(value))
     };
-    Ok(watched.watch.events(number)?.iter().filter(|event| fits(event)).count())
+    Ok(watched.watch.events(number)?.iter().filter(|event| matches(event)).count())
 }
 
 /// Waits until a node has reported exactly one such event, and fails if it reports more.
@@ -46,9 +51,9 @@ fn wait_once(
     let what = format!("event {kind} {fields} of node {number}");
     watched
         .watch
-        .wait(TIMEOUT, &what, |_| Ok(reported(watched, number, since, kind, fields)? > 0))?;
+        .wait(TIMEOUT, &what, |_| Ok(count_events(watched, number, since, kind, fields)? > 0))?;
     sleep(Duration::from_millis(300));
-    let times = reported(watched, number, since, kind, fields)?;
+    let times = count_events(watched, number, since, kind, fields)?;
     ensure!(times == 1, "{times} times: {what}");
     Ok(())
 }
@@ -58,15 +63,18 @@ fn loss_and_return_of_a_node_are_reported_with_the_reason() -> Result<()> {
     let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
     let Loss { victim, stayers, since } = watched.lose_node()?;
     watched.restore(&[victim])?;
+
     for &stayer in &stayers {
         let left = json!({ "node": victim, "state": "dead", "change": "left", "reason": "silent" });
         wait_once(&watched, stayer, since, "node", &left)?;
         let returned = json!({ "node": victim, "state": "member", "change": "returned" });
         wait_once(&watched, stayer, since, "node", &returned)?;
+
+        // The new view is reported first, and the last event of the node says how long it was away.
         let all = watched.watch.events(stayer)?;
-        let kinds: Vec<_> = all.iter().filter(|event| event.monotonic_ns >= since).collect();
-        ensure!(kinds.first().is_some_and(|first| first.event == "view"), "first came {kinds:?}");
-        let returned = kinds.iter().rev().find(|event| event.event == "node");
+        let recent: Vec<_> = all.iter().filter(|event| event.monotonic_ns >= since).collect();
+        ensure!(recent.first().is_some_and(|first| first.event == "view"), "first came {recent:?}");
+        let returned = recent.iter().rev().find(|event| event.event == "node");
         let text = returned.map(|event| event.fields["text"].to_string()).unwrap_or_default();
         expect_words(&text, &["it was away for"])?;
     }
@@ -78,23 +86,29 @@ fn pulled_cable_is_reported_also_to_later_subscribers() -> Result<()> {
     let watched = WatchedCluster::new(&Scale::short(), 3)?;
     let unplugged = watched.ordinary()?.last().copied().unwrap_or(3);
     let others = watched.others(&[unplugged]);
+
     let since = now_ns();
     watched.cluster.lab().plug(unplugged, false)?;
     let down = json!({ "link": 0, "node": null, "up": false });
     wait_once(&watched, unplugged, since, "link", &down)?;
     watched.watch.wait_formed(&others, &others, since, TIMEOUT)?;
+
+    // A client that subscribes only now still learns that the link is down.
     let late = watched.cluster.node(unplugged)?.events()?;
     watched.watch.wait(TIMEOUT, "link that is down, reported to a late listener", |_| {
         Ok(late.of_kind_since("link", since)?.len() == 1)
     })?;
+
     let again = now_ns();
     watched.cluster.lab().plug(unplugged, true)?;
     let up = json!({ "link": 0, "node": null, "up": true });
     wait_once(&watched, unplugged, again, "link", &up)?;
+
+    // The other nodes lost a peer, but not their link.
     for other in others {
-        let whole = json!({ "node": null });
+        let whole_link = json!({ "node": null });
         ensure!(
-            reported(&watched, other, since, "link", &whole)? == 0,
+            count_events(&watched, other, since, "link", &whole_link)? == 0,
             "node {other} lost no link"
         );
     }
@@ -106,17 +120,20 @@ fn broken_path_is_reported_without_other_effects() -> Result<()> {
     let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
     let coordinator = watched.coordinator()?;
     let cut_off = watched.ordinary()?.last().copied().unwrap_or(3);
+
     let since = now_ns();
     watched.cluster.lab_mut().cut(coordinator, cut_off)?;
     let down = json!({ "link": 0, "node": cut_off, "up": false });
     wait_once(&watched, coordinator, since, "link", &down)?;
+
     let again = now_ns();
     watched.cluster.lab_mut().heal()?;
     let up = json!({ "link": 0, "node": cut_off, "up": true });
     wait_once(&watched, coordinator, again, "link", &up)?;
+
     for &number in &watched.all {
         for kind in ["view", "quorum", "node"] {
-            let times = reported(&watched, number, since, kind, &json!({}))?;
+            let times = count_events(&watched, number, since, kind, &json!({}))?;
             ensure!(times == 0, "node {number} reported {times} {kind} events");
         }
     }
@@ -138,7 +155,7 @@ fn loss_and_return_of_multicast_are_reported() -> Result<()> {
         for &number in &watched.all {
             let link = json!({ "link": 0, "node": null, "up": true, "multicast_heard": passes });
             watched.watch.wait(TIMEOUT, &format!("event {link} of node {number}"), |_| {
-                Ok(reported(&watched, number, since, "link", &link)? > 0)
+                Ok(count_events(&watched, number, since, "link", &link)? > 0)
             })?;
         }
     }
@@ -153,27 +170,23 @@ fn report_contains_past_events_and_the_present_state() -> Result<()> {
     let stayer = watched.others(&[victim]).first().copied().unwrap_or(1);
     watched.cluster.node_mut(victim)?.stop(TIMEOUT)?;
     watched.restore(&[victim])?;
+
+    // Create a report. `file` extracts one of its files, without the directories in its name.
     let archive = watched.cluster.lab().directory().join("report.tar.gz");
     let path = archive.to_str().context("not UTF-8")?;
     watched.cluster.node(stayer)?.tool_prints(&["report", "--output", path])?;
     let file = |name: &str| -> Result<String> {
         let directory = watched.cluster.lab().directory();
+        let target = directory.display().to_string();
         let pattern = format!("*/{name}");
         run(
             "tar",
-            &[
-                "-xzf",
-                path,
-                "-C",
-                &directory.display().to_string(),
-                "--wildcards",
-                &pattern,
-                "--transform",
-                "s,.*/,,",
-            ],
+            &["-xzf", path, "-C", &target, "--wildcards", &pattern, "--transform", "s,.*/,,"],
         )?;
         Ok(fs::read_to_string(directory.join(name))?)
     };
+
+    // The past events are complete and in order, both as JSON and as text.
     let past = file("events.jsonl")?;
     let past: Vec<Value> = past.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
     let first = past.first().context("nothing has ever happened")?;
@@ -184,6 +197,8 @@ fn report_contains_past_events_and_the_present_state() -> Result<()> {
     let ordered = past.is_sorted_by_key(|event| event["monotonic_ns"].as_u64());
     ensure!(ordered, "the past is in disorder");
     ensure!(file("events.txt")?.lines().count() == past.len(), "the text has other events");
+
+    // The present state has no past events.
     let present = file("present.txt")?;
     expect_words(&present, &["view", "quorate"])?;
     ensure!(!present.contains("returned"), "the present holds the past: {present}");
@@ -195,10 +210,12 @@ fn silence_of_a_daemon_is_reported_in_round_numbers() -> Result<()> {
     let mut cluster = binaries::cluster(&Scale::short().conf(1))?;
     cluster.node_mut(1)?.start()?;
     cluster.wait_formed(&[1], TIMEOUT)?;
+
     cluster.node(1)?.pause()?;
     let output = cluster.node(1)?.tool(&["wait", "-t", "1"]);
     cluster.node(1)?.resume()?;
     let printed = String::from_utf8_lossy(&output?.stderr).into_owned();
+    // The time of the silence must not be printed as a fraction, such as 0.998.
     ensure!(!printed.contains('.') || !printed.contains("0."), "it printed {printed}");
     expect_words(&printed, &["no answer for"])
 }

@@ -1,5 +1,9 @@
-//! Dead machines: one new view at all survivors one detection time later, and no loss of quorum
-//! where a majority stays. Dead daemons are noticed at once.
+//! Tests how fast a cluster notices a failure.
+//!
+//! A dead machine is noticed after the *token*, the timeout for a silent member. All survivors must
+//! then change their list of members exactly once, and keep quorum if they are a majority.
+//! `failure::kill_once` measures this, and `check_all` compares the results with their limits. The
+//! *coordinator* is the node that proposed the current list of members.
 
 use anyhow::Result;
 use cman_e2e::{
@@ -12,7 +16,7 @@ fn one_of_three(who: Victims) -> Result<()> {
     check_all(&failure::kill_once(&Scale::short(), 3, who)?)
 }
 
-///
+/// If only the daemon dies, a small process on its machine tells the other nodes at once.
 #[test]
 fn a_killed_daemon_is_noticed_long_before_the_token() -> Result<()> {
     let scale = Scale { token_ms: Some(10_000), ..Scale::short() };

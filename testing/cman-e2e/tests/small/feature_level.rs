@@ -1,5 +1,7 @@
-//! The feature level of a new cluster, and files of a later release: a node refuses their level,
-//! and keeps what it cannot read.
+//! Tests feature levels, and what a node does with the files of a later release.
+//!
+//! The *feature level* is a number in the configuration that says which features the cluster may
+//! use. A node must refuse a level that it does not know, because it could misunderstand the file.
 
 use crate::cman::{done, fresh_machines};
 use anyhow::{Result, ensure};
@@ -16,12 +18,13 @@ use std::fs;
 /// The exit status after which the service manager does not start the daemon again.
 const REFUSED: i32 = 3;
 
-/// A file of version 2 for two nodes.
+/// Returns a configuration for two nodes, with version 2 and this feature level.
 fn with_level(level: u16) -> String {
     let text = Conf { version: 2, ..Scale::short().conf(2) }.to_xml();
     text.replace("<cluster ", &format!("<cluster feature_level=\"{level}\" "))
 }
 
+/// Starts two nodes, and waits until node 2 has stored the configuration that they agreed on.
 fn formed() -> Result<Cluster> {
     let mut cluster = binaries::cluster(&Scale::short().conf(2))?;
     cluster.start_all()?;
@@ -31,14 +34,17 @@ fn formed() -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// CF-10: each of the two files would stand in for the other one if that were only damaged.
+/// A node has two files: the stored agreed configuration, and the operator's. If one is damaged it
+/// uses the other, but an unknown level must not be treated as damage (CF-10).
 #[test]
 fn a_node_does_not_start_while_one_of_its_files_has_an_unknown_level() -> Result<()> {
     let mut cluster = formed()?;
     let node = cluster.node_mut(2)?;
     node.stop(TIMEOUT)?;
+
     for file in [node.state_dir().join("cluster.conf"), node.config()] {
-        let (before, logged) = (fs::read(&file)?, node.log().len());
+        let before = fs::read(&file)?;
+        let logged = node.log().len();
         fs::write(&file, with_level(999))?;
         node.start()?;
         let status = node.wait_exit(TIMEOUT)?;
@@ -48,11 +54,13 @@ fn a_node_does_not_start_while_one_of_its_files_has_an_unknown_level() -> Result
         ensure!(fs::read_to_string(&file)? == with_level(999), "the file was replaced");
         fs::write(&file, before)?;
     }
+
     node.start()?;
-    cluster.wait_formed(&[1, 2], TIMEOUT).map(drop)
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
+    Ok(())
 }
 
-/// CF-10
+/// A running cluster refuses a change to an unknown level, and keeps its configuration (CF-10).
 #[test]
 fn only_a_known_level_is_proposed() -> Result<()> {
     let cluster = formed()?;
@@ -61,7 +69,8 @@ fn only_a_known_level_is_proposed() -> Result<()> {
     let refused = bounded(node.tool_command().args(["version", "-r"]), TIMEOUT)?;
     ensure!(!refused.status.success(), "{}", printed(&refused));
     expect_words(&printed(&refused), &["version 1 stays", "feature level 999", "upgrade cman"])?;
-    // Unknown elements stay warnings.
+
+    // An unknown element is only a warning, and has no effect.
     node.configure_text(&with_level(1).replace("</cluster>", "<later votes=\"2\"/></cluster>"))?;
     node.tool_prints(&["version", "-r"])?;
     let status = node.status()?;
@@ -69,17 +78,23 @@ fn only_a_known_level_is_proposed() -> Result<()> {
     Ok(())
 }
 
+/// After a downgrade, state files have a format that the daemon cannot read. It moves them aside.
 #[test]
 fn a_node_that_goes_back_keeps_the_files_of_the_later_release() -> Result<()> {
     let mut cluster = formed()?;
     let node = cluster.node_mut(2)?;
     node.stop(TIMEOUT)?;
-    let (directory, names) = (node.state_dir(), ["history", "token"]);
+    let directory = node.state_dir();
+    let names = ["history", "token"];
     let later = |name| format!("cman-{name}-99\nlater\n");
-    names.iter().try_for_each(|name| fs::write(directory.join(name), later(name)))?;
+    for name in &names {
+        fs::write(directory.join(name), later(name))?;
+    }
+
     node.start()?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
     cluster.node_mut(2)?.stop(TIMEOUT)?;
+
     for name in &names {
         let kept = directory.join(format!("{name}.unreadable"));
         ensure!(fs::read_to_string(&kept)? == later(name), "{name} was not kept");
@@ -88,21 +103,25 @@ fn a_node_that_goes_back_keeps_the_files_of_the_later_release() -> Result<()> {
     Ok(())
 }
 
-/// AN-02
+/// The daemons tell each other their release, and forget that of a member that leaves (AN-02).
 #[test]
 fn a_node_knows_the_releases_of_the_members() -> Result<()> {
     let mut cluster = formed()?;
-    let know = |count: usize| {
+    let knows_releases = |count: usize| {
         move |cluster: &Cluster| {
             let run_dir = cluster.node(1)?.run_dir();
             let known =
                 cman_client::Connection::open_to_read(&run_dir, "test", TIMEOUT)?.releases()?;
-            Ok(known.iter().map(|it| &*it.release).eq(vec![env!("CARGO_PKG_VERSION"); count]))
+            Ok(known
+                .iter()
+                .map(|member| &*member.release)
+                .eq(vec![env!("CARGO_PKG_VERSION"); count]))
         }
     };
-    cluster.wait_until("both releases are known", TIMEOUT, know(2))?;
+    cluster.wait_until("both releases are known", TIMEOUT, knows_releases(2))?;
     cluster.node_mut(2)?.stop(TIMEOUT)?;
-    cluster.wait_until("only the own release is known", TIMEOUT, know(1)).map(drop)
+    cluster.wait_until("only the own release is known", TIMEOUT, knows_releases(1))?;
+    Ok(())
 }
 
 #[test]

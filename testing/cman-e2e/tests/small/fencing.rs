@@ -1,4 +1,4 @@
-//! `fence_node` with real daemons.
+//! Tests `fence_node`, which switches a lost node off, with real daemons.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{attempt::expect_words, binaries, conf::Conf, timeout::TIMEOUT};
@@ -7,8 +7,8 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// How `dlm_controld` has a dead node fenced: by its id, on standard input. The agent of the test
-/// is `true`, which succeeds with any options.
+/// `dlm_controld` has a dead node fenced by running `fence_node` with the node's id on standard
+/// input. The fence agent of this test is the program `true`, which succeeds with any options.
 #[test]
 fn all_members_know_who_fenced_a_dead_node() -> Result<()> {
     let mut conf = Conf::new(3).token(500);
@@ -19,9 +19,12 @@ fn all_members_know_who_fenced_a_dead_node() -> Result<()> {
     ensure!(text.contains(node), "{text}");
     let text = text.replace(&format!("{node}/>"), &format!("{node}>{fence}</clusternode>"));
     let mut cluster = binaries::cluster(&conf)?;
-    cluster.nodes().try_for_each(|node| node.configure_text(&text))?;
+    for node in cluster.nodes() {
+        node.configure_text(&text)?;
+    }
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
+
     cluster.node_mut(3)?.kill()?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
     let unfenced = "Node has not been fenced since it went down";
@@ -42,15 +45,15 @@ fn all_members_know_who_fenced_a_dead_node() -> Result<()> {
     let output = agent.wait_with_output()?;
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success() && errors.is_empty(), "{}: {errors}", output.status);
-    cluster
-        .wait_until("the fencing is known everywhere", TIMEOUT, |cluster| {
-            for number in [1, 2] {
-                let text = cluster.node(number)?.tool_prints(&["nodes", "--fence"])?;
-                if !text.contains("by true") || text.contains(unfenced) {
-                    return Ok(false);
-                }
+
+    cluster.wait_until("the fencing is known everywhere", TIMEOUT, |cluster| {
+        for number in [1, 2] {
+            let text = cluster.node(number)?.tool_prints(&["nodes", "--fence"])?;
+            if !text.contains("by true") || text.contains(unfenced) {
+                return Ok(false);
             }
-            Ok(true)
-        })
-        .map(drop)
+        }
+        Ok(true)
+    })?;
+    Ok(())
 }

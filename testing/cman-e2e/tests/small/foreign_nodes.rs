@@ -1,5 +1,9 @@
-//! Foreign nodes on the same port and multicast address do not disturb a cluster, and are reported
-//! by cause.
+//! Tests that foreign nodes on the same port and multicast address do not disturb a cluster, and
+//! that the cluster reports why it rejects each of them.
+//!
+//! A `Neighbourhood` is a cluster of three running nodes, with spare machines on its network. A
+//! fourth node, `ABSENT`, is configured but not started. The scenarios return measurements, which
+//! `check_all` compares with their limits.
 
 use anyhow::{Result, ensure};
 use cman_e2e::{
@@ -28,18 +32,17 @@ fn refused_nodes_are_reported_and_one_with_another_file_joins() -> Result<()> {
     check_all(&neighbourhood.same_id()?)?;
     check_all(&neighbourhood.not_configured()?)?;
 
+    // The absent node starts with a file that has the cluster's version, but other votes.
     let mut other = Conf::new(ABSENT).token(scale().token());
-    (other.version, other.votes) = (VERSION, vec![(1, 7)]);
+    other.version = VERSION;
+    other.votes = vec![(1, 7)];
     neighbourhood.configure_absent(&other)?;
     neighbourhood.watched.cluster.node_mut(ABSENT)?.start()?;
     neighbourhood.watched.cluster.wait_formed(&[1, 2, 3, ABSENT], Duration::from_secs(60))?;
 
     let reported = |_: &_| expect_events(&neighbourhood).map(|()| true);
-    neighbourhood
-        .watched
-        .cluster
-        .wait_until("reported", Duration::from_secs(30), reported)
-        .map(drop)
+    neighbourhood.watched.cluster.wait_until("reported", Duration::from_secs(30), reported)?;
+    Ok(())
 }
 
 /// Clients receive an event for each foreign node, from the node that rejected it.

@@ -1,4 +1,5 @@
-//! Messages to groups, through real daemons.
+//! Tests that all members of a process group receive its messages in the same order, through real
+//! daemons. The senders and receivers are instances of `cman_bench`.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -22,6 +23,7 @@ fn formed(nodes: usize) -> Result<Cluster> {
 #[test]
 fn all_members_see_the_same_messages_of_all_sizes_in_the_same_order() -> Result<()> {
     let cluster = formed(3)?;
+    // The size of a message, the number that each node sends, and further options of the sender.
     let loads = [
         (0, 100, ""),
         (64, 20_000, ""),
@@ -30,20 +32,22 @@ fn all_members_see_the_same_messages_of_all_sizes_in_the_same_order() -> Result<
         (65_536, 100, ""),
         (4 << 20, 3, ""),
     ];
-    for (size, count, how) in loads {
-        let mut running = Vec::new();
+    for (size, count, options) in loads {
+        // Each node runs a receiver and a sender, so the group has six members.
+        let mut receivers = Vec::new();
         for node in cluster.nodes() {
-            // Each member sends, and counts all messages.
-            let words = format!("receive --group g{size} --count {} --members 6", 3 * count);
-            running.push(start(node, &words)?);
+            let arguments = format!("receive --group g{size} --count {} --members 6", 3 * count);
+            receivers.push(start(node, &arguments)?);
         }
         let mut senders = Vec::new();
         for node in cluster.nodes() {
-            let words =
-                format!("send --group g{size} --size {size} --count {count} --members 6{how}");
-            senders.push(start(node, &words)?);
+            let arguments =
+                format!("send --group g{size} --size {size} --count {count} --members 6{options}");
+            senders.push(start(node, &arguments)?);
         }
-        let loads = finish_alike(running, BOUND).with_context(|| format!("{size} bytes"))?;
+
+        // `finish_alike` fails unless all receivers saw the same order.
+        let loads = finish_alike(receivers, BOUND).with_context(|| format!("{size} bytes"))?;
         ensure!(loads.iter().all(|load| load.delivered == 3 * count), "{loads:?}");
         for sender in senders {
             ensure!(sender.finish(BOUND)?.sent == Some(count), "not all were sent");

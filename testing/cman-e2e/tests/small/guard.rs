@@ -1,5 +1,12 @@
-//! `cman-guard` and `fence_cman` beside real daemons. The watchdog is a file that grows with each
-//! renewal; `strace` lets its timeout be set, and makes the second renewal fail.
+//! Tests fencing by watchdog, with real daemons.
+//!
+//! The *guard*, `cman-guard`, renews the watchdog of its machine. When the node has no quorum, the
+//! guard ends the *protected programs*, or else lets the watchdog reset the machine. It promises
+//! the other nodes a time within which that happens, and their fence agent, `fence_cman`, only
+//! waits for that time.
+//!
+//! Here the watchdog is a file that grows with each renewal, and a final `V` means that it was
+//! disarmed. `strace` makes its `ioctl` calls succeed, and makes the second renewal fail.
 
 use anyhow::{Context, Result, ensure};
 use cman_client::{Connection, Socket};
@@ -21,7 +28,8 @@ use std::{
 };
 use tempfile::TempDir;
 
-const WATCHDOG: Duration = Duration::from_secs(2);
+const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(2);
+/// What the guard and the status say of a machine without a working guard.
 const UNGUARDED: &str = "nothing resets this machine";
 
 /// Three nodes, the last of which may have a guard.
@@ -46,16 +54,20 @@ impl Guarded {
         Ok(Self { cluster, directory, guard: None })
     }
 
-    /// With a guard, and a protected program if `has_program`.
-    fn protected(has_program: bool) -> Result<Self> {
+    /// Starts the cluster and a guard on node 3, with no protected program.
+    fn with_guard() -> Result<Self> {
         let mut guarded = Self::new()?;
         fs::write(guarded.path("watchdog"), "")?;
         guarded.guard = Some(guarded.guard_command()?.spawn()?);
         guarded.wait_for_status("Fencing: this machine is reset by")?;
         guarded.wait_for_promise()?;
-        if has_program {
-            fs::write(guarded.path("programs/test"), "")?;
-        }
+        Ok(guarded)
+    }
+
+    /// Also registers a protected program, which only a reset can end.
+    fn with_protected_program() -> Result<Self> {
+        let guarded = Self::with_guard()?;
+        fs::write(guarded.path("programs/test"), "")?;
         Ok(guarded)
     }
 
@@ -66,7 +78,7 @@ impl Guarded {
     fn guard_command(&self) -> Result<Command> {
         let node = self.cluster.node(3)?;
         let mut command = Command::new("strace");
-        // With `-D` the guard is the child.
+        // With `-D`, the child process is the guard, and not the tracer.
         command.args(["-D", "-o", "/dev/null", "-e", "inject=ioctl:retval=0"]);
         // If each system call stopped the guard, its search through /proc would take seconds on a
         // busy machine, and it would give up on the programs before it has killed them.
@@ -82,28 +94,32 @@ impl Guarded {
         Ok(kill_process(Pid::from_child(self.guard.as_ref().context("no guard")?), signal)?)
     }
 
+    /// Waits until `cman_tool status` on node 3 prints this text.
     fn wait_for_status(&self, text: &str) -> Result<()> {
         let shows = |cluster: &Cluster| {
             let Output { stdout, stderr, .. } = cluster.node(3)?.tool(&["status"])?;
             Ok(String::from_utf8_lossy(&[stdout, stderr].concat()).contains(text))
         };
-        self.cluster.wait_until(text, TIMEOUT, shows).map(drop)
+        self.cluster.wait_until(text, TIMEOUT, shows)?;
+        Ok(())
     }
 
-    /// The guard shows its state on its own node before its promise has reached the others.
+    /// Waits until node 1 knows the guard's promise, which can be later than node 3 shows its
+    /// guard.
     fn wait_for_promise(&self) -> Result<()> {
         let is_known = |cluster: &Cluster| {
             let mut daemon = Connection::open(&cluster.node(1)?.run_dir(), Socket::Admin, "test")?;
             Ok(daemon.fencing_status()?.nodes.iter().any(|node| node.guard_ms.is_some()))
         };
-        self.cluster.wait_until("n1 knows the guard", TIMEOUT, is_known).map(drop)
+        self.cluster.wait_until("n1 knows the guard", TIMEOUT, is_known)?;
+        Ok(())
     }
 
     fn cut_off(&mut self) -> Result<()> {
         self.cluster.lab_mut().partition(&[&[1, 2], &[3]])
     }
 
-    /// The first node fences the last one, when that is no member.
+    /// Waits until node 3 is no longer a member, and runs `fence_cman` against it on node 1.
     fn fence(&self) -> Result<Output> {
         let node = self.cluster.node(1)?;
         self.cluster.wait_formed(&[1, 2], TIMEOUT)?;
@@ -112,13 +128,13 @@ impl Guarded {
         Ok(agent.env("CMAN_RUN_DIR", node.run_dir()).args(["-o", "off", "-n", "n3"]).output()?)
     }
 
-    /// The agent succeeds, and only after the watchdog has run out.
+    /// Checks that the fence agent succeeds, and only after the watchdog would have reset node 3.
     fn expect_reset(&self) -> Result<()> {
         let output = self.fence()?;
         let fenced_at = SystemTime::now();
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let renewed_at = fs::metadata(self.path("watchdog"))?.modified()?;
-        ensure!(renewed_at + WATCHDOG <= fenced_at, "the machine still runs");
+        ensure!(renewed_at + WATCHDOG_TIMEOUT <= fenced_at, "the machine still runs");
         ensure!(!fs::read(self.path("watchdog"))?.ends_with(b"V"), "the watchdog was stopped");
         Ok(())
     }
@@ -132,10 +148,11 @@ impl Drop for Guarded {
     }
 }
 
-/// FR-09. Without quorum the others do not learn that the guard is asked to end.
+/// A node that is cut off cannot withdraw its promise. So its guard must let the watchdog reset the
+/// machine, even though it is asked to end (FR-09).
 #[test]
 fn a_machine_that_is_cut_off_is_reset_before_it_counts_as_fenced() -> Result<()> {
-    let mut guarded = Guarded::protected(true)?;
+    let mut guarded = Guarded::with_protected_program()?;
     guarded.cut_off()?;
     guarded.signal_guard(Signal::TERM)?;
     guarded.expect_reset()
@@ -143,7 +160,7 @@ fn a_machine_that_is_cut_off_is_reset_before_it_counts_as_fenced() -> Result<()>
 
 #[test]
 fn a_machine_whose_daemon_is_stopped_is_reset() -> Result<()> {
-    let guarded = Guarded::protected(true)?;
+    let guarded = Guarded::with_protected_program()?;
     guarded.cluster.node(3)?.pause()?;
     guarded.expect_reset()?;
     guarded.cluster.node(3)?.resume()
@@ -151,7 +168,7 @@ fn a_machine_whose_daemon_is_stopped_is_reset() -> Result<()> {
 
 #[test]
 fn a_new_guard_does_not_renew_the_watchdog_of_a_killed_one() -> Result<()> {
-    let mut guarded = Guarded::protected(true)?;
+    let mut guarded = Guarded::with_protected_program()?;
     guarded.signal_guard(Signal::KILL)?;
     guarded.cut_off()?;
     let second = guarded.guard_command()?.output()?;
@@ -159,14 +176,17 @@ fn a_new_guard_does_not_renew_the_watchdog_of_a_killed_one() -> Result<()> {
     guarded.expect_reset()
 }
 
+/// With no protected program, a guard may disarm the watchdog and end even without quorum. Once its
+/// node has rejoined, the others must no longer rely on its promise.
 #[test]
 fn a_guard_that_ends_without_quorum_does_not_count_afterwards() -> Result<()> {
-    let mut guarded = Guarded::protected(false)?;
+    let mut guarded = Guarded::with_guard()?;
     guarded.cut_off()?;
     guarded.cluster.wait_formed(&[1, 2], TIMEOUT)?;
     guarded.signal_guard(Signal::TERM)?;
     let status = guarded.guard.take().context("no guard")?.wait()?;
     ensure!(status.success() && fs::read(guarded.path("watchdog"))?.ends_with(b"V"));
+
     guarded.cluster.lab_mut().heal()?;
     guarded.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     guarded.wait_for_status(UNGUARDED)?;
@@ -185,31 +205,40 @@ fn without_a_watchdog_the_status_says_that_nothing_protects_the_machine() -> Res
     expect_words(&printed(&guarded.cluster.node(1)?.tool(&["status"])?), &["n3 has no guard"])
 }
 
+/// A reset that the guard has decided on is not cancelled when quorum returns, so `check` reports
+/// it.
 #[test]
 fn a_decided_reset_is_critical_also_with_quorum() -> Result<()> {
-    let mut guarded = Guarded::protected(true)?;
+    let mut guarded = Guarded::with_protected_program()?;
     guarded.cut_off()?;
     guarded.wait_for_status("about to reset this machine")?;
     guarded.cluster.lab_mut().heal()?;
     guarded.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
-    refused(guarded.cluster.node(3)?.tool_command().arg("check"), 2, &["critical"]).map(drop)
+    refused(guarded.cluster.node(3)?.tool_command().arg("check"), 2, &["critical"])?;
+    Ok(())
 }
 
-/// FR-09. The log of this guard is full from the beginning.
+/// The guard picks up a newly protected program from the configuration. Without quorum it kills
+/// that program, and keeps renewing the watchdog (FR-09).
 #[test]
 fn the_guard_follows_the_configuration_and_stops_programs_without_a_reset() -> Result<()> {
     let mut guarded = Guarded::new()?;
+
+    // The guard logs to a pipe that is already full, which must not block it.
     let (_unread, mut log) = std::io::pipe()?;
     log.write_all(&[0; 1 << 16])?;
     fs::write(guarded.path("watchdog"), "")?;
     guarded.guard = Some(guarded.guard_command()?.stderr(log).spawn()?);
     guarded.wait_for_status("no protected program runs")?;
+
+    // Start a program that ignores SIGTERM.
     let name = format!("db{}", std::process::id());
     symlink("/bin/sh", guarded.path(&name))?;
     let mut program = Command::new(guarded.path(&name));
     let mut program =
         program.args(["-c", "trap '' TERM; read line"]).stdin(Stdio::piped()).spawn()?;
 
+    // Protect the program while the guard is frozen. The status warns until the guard resumes.
     guarded.signal_guard(Signal::STOP)?;
     let node = guarded.cluster.node(3)?;
     let text =
@@ -220,6 +249,8 @@ fn the_guard_follows_the_configuration_and_stops_programs_without_a_reset() -> R
     guarded.wait_for_status("is not using the current configuration")?;
     guarded.signal_guard(Signal::CONT)?;
     guarded.wait_for_status(&format!("protected programs that run: {name}"))?;
+
+    // The node may not leave while the program runs.
     refused(node.tool_command().arg("leave"), 1, &[&name])?;
     // A guard that is late with its next report has not ended.
     guarded.signal_guard(Signal::STOP)?;
@@ -233,7 +264,8 @@ fn the_guard_follows_the_configuration_and_stops_programs_without_a_reset() -> R
     ensure!(program.try_wait()?.is_some(), "the protected program still runs");
     let renewals = || anyhow::Ok(fs::metadata(guarded.path("watchdog"))?.len());
     let before = renewals()?;
-    guarded.cluster.wait_until("renewed", TIMEOUT, |_| Ok(renewals()? > before)).map(drop)
+    guarded.cluster.wait_until("renewed", TIMEOUT, |_| Ok(renewals()? > before))?;
+    Ok(())
 }
 
 #[test]
@@ -242,5 +274,6 @@ fn a_watchdog_that_never_fires_fails_its_test() -> Result<()> {
     fs::write(guarded.path("watchdog"), "")?;
     let mut test = guarded.guard_command()?;
     test.arg("--test-reset").env("CMAN_STATE_DIR", guarded.directory.path());
-    refused(&mut test, 1, &["did not reset this machine"]).map(drop)
+    refused(&mut test, 1, &["did not reset this machine"])?;
+    Ok(())
 }

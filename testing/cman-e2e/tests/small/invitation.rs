@@ -1,4 +1,8 @@
-//! A new machine joins with the line that a member printed.
+//! Tests invitations, with which a new machine joins a cluster.
+//!
+//! On a member, `cman_tool invite` adds the node and prints a line with a secret. On the new
+//! machine, `cman_tool accept` uses that line to fetch the configuration and the key, and starts
+//! the daemon.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -45,6 +49,7 @@ fn invite(member: &Node, options: &[&str]) -> Result<String> {
     Ok(line.to_owned())
 }
 
+/// Prepares `cman_tool accept` for a new machine. It waits up to 30 s for quorum.
 fn accept(machine: &Node, line: &str) -> Command {
     let mut command = machine.tool_command();
     command.args(["accept", line, "-q", "-t", "30", "--config"]).arg(machine.config());
@@ -52,8 +57,8 @@ fn accept(machine: &Node, line: &str) -> Command {
     command
 }
 
-fn accepted(command: &mut Command) -> Result<()> {
-    let output = bounded(command, TIMEOUT + TIMEOUT)?;
+fn expect_success(command: &mut Command) -> Result<()> {
+    let output = bounded(command, TIMEOUT * 2)?;
     ensure!(output.status.success(), "accept: {}", printed(&output));
     Ok(())
 }
@@ -61,9 +66,11 @@ fn accepted(command: &mut Command) -> Result<()> {
 #[test]
 fn a_machine_joins_with_two_commands() -> Result<()> {
     let watched = watched(&Scale::short().conf(3))?;
-    let [member, four, five] = [1, 4, 5].map(|number| watched.cluster.node(number));
-    let (member, four, five) = (member?, four?, five?);
+    let member = watched.cluster.node(1)?;
+    let four = watched.cluster.node(4)?;
+    let five = watched.cluster.node(5)?;
 
+    // A wrong argument, a mistyped line and the wrong machine are refused.
     let line = invite(member, &["n4"])?;
     refused(&mut accept(four, "n4"), 1, &["not an invitation", "cman_tool invite"])?;
     let other = if line.ends_with('a') { "b" } else { "a" };
@@ -71,22 +78,26 @@ fn a_machine_joins_with_two_commands() -> Result<()> {
     refused(&mut accept(four, &modified), 1, &["typing error", "copy the line again"])?;
     refused(&mut accept(five, &line), 1, &["for n4 with the address 10.77.0.4", "does not have"])?;
     ensure!(!five.config().exists(), "the files of another machine were stored");
-    accepted(&mut accept(four, &line))?;
+
+    // The right machine joins, and gets the configuration and the key.
+    expect_success(&mut accept(four, &line))?;
     watched.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
     ensure!(fs::read(four.config())? == fs::read(member.config())?, "another configuration");
     ensure!(fs::read(four.keyfile())? == fs::read(member.keyfile())?, "another key");
     let mode = four.keyfile().metadata()?.permissions().mode() & 0o777;
     ensure!(mode == 0o600, "the mode of the key is {mode:o}");
 
+    // An invitation works only once.
     let line = invite(member, &["n5"])?;
-    accepted(accept(five, &line).arg("--no-join"))?;
+    expect_success(accept(five, &line).arg("--no-join"))?;
     refused(&mut accept(five, &line), 1, &["already been used", "cman_tool invite n5"])?;
+
     // The next invitation has the same port, but another secret.
     let next = invite(member, &["n5"])?;
     fs::remove_file(five.keyfile())?;
     refused(&mut accept(five, &line), 1, &["does not accept", "cman_tool invite n5"])?;
     ensure!(!five.keyfile().exists(), "a wrong line was accepted");
-    accepted(&mut accept(five, &next))?;
+    expect_success(&mut accept(five, &next))?;
     watched.cluster.wait_formed(&[1, 2, 3, 4, 5], TIMEOUT)?;
     Ok(())
 }
@@ -95,14 +106,17 @@ fn a_machine_joins_with_two_commands() -> Result<()> {
 fn an_expired_line_is_replaced_by_a_new_one() -> Result<()> {
     let conf = Conf { plain: true, ..Scale::short().conf(3) };
     let watched = watched(&conf)?;
-    let (member, four) = (watched.cluster.node(2)?, watched.cluster.node(4)?);
+    let member = watched.cluster.node(2)?;
+    let four = watched.cluster.node(4)?;
+
     let line = invite(member, &["n4", "--valid-for", "1s"])?;
     sleep(Duration::from_secs(2));
     refused(&mut accept(four, &line), 1, &["expired at", "cman_tool invite n4"])?;
+
     let added = fs::read(member.config())?;
     let line = invite(member, &["n4"])?;
     ensure!(fs::read(member.config())? == added, "the node was added twice");
-    accepted(&mut accept(four, &line))?;
+    expect_success(&mut accept(four, &line))?;
     watched.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
     ensure!(!four.keyfile().exists(), "a cluster without encryption has no key");
     Ok(())
@@ -113,7 +127,7 @@ fn link_local(node: usize) -> String {
     format!("fe80::77:ff:fe00:{node:x}%eth0")
 }
 
-/// Each machine has its own number for the interface, which such an address needs.
+/// A link-local address includes the index of its interface, which differs from machine to machine.
 #[test]
 fn machines_with_link_local_addresses_are_invited() -> Result<()> {
     let mut conf = Scale::short().conf(4).to_xml();
@@ -126,12 +140,16 @@ fn machines_with_link_local_addresses_are_invited() -> Result<()> {
         fs::remove_file(cluster.node(number)?.config())?;
         fs::remove_file(cluster.node(number)?.keyfile())?;
     }
-    (1..=3).try_for_each(|number| cluster.node_mut(number)?.start())?;
+    for number in 1..=3 {
+        cluster.node_mut(number)?.start()?;
+    }
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
+
+    // Node 4 is already configured, and is invited by name. Node 5 is invited by its address.
     let line = invite(cluster.node(1)?, &["n4"])?;
-    accepted(&mut accept(cluster.node(4)?, &line))?;
+    expect_success(&mut accept(cluster.node(4)?, &line))?;
     let line = invite(cluster.node(2)?, &[&link_local(5)])?;
-    accepted(&mut accept(cluster.node(5)?, &line))?;
+    expect_success(&mut accept(cluster.node(5)?, &line))?;
     cluster.wait_formed(&[1, 2, 3, 4, 5], TIMEOUT)?;
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! The lab itself: a test on a broken laboratory proves nothing.
+//! Tests the *lab*, the network of namespaces in which the other tests run their nodes. If its
+//! faults had no effect, those tests would prove nothing.
 
 use anyhow::{Context, Result};
 use cman_e2e::{command::run, lab::Lab};
@@ -24,15 +25,19 @@ fn pings(lab: &Lab, from: usize, to: usize) -> Result<bool> {
 fn faults_take_effect_and_heal() -> Result<()> {
     let mut lab = Lab::new(3)?;
     assert!(pings(&lab, 1, 2)? && pings(&lab, 2, 3)?);
+
     lab.partition(&[&[1], &[2, 3]])?;
     assert!(!pings(&lab, 1, 2)? && pings(&lab, 2, 3)?);
     lab.heal()?;
+
     lab.one_way(1, 2)?;
     assert!(!pings(&lab, 2, 1)? && pings(&lab, 1, 3)?);
     lab.heal()?;
+
     lab.loss(1, 2, 100.0)?;
     assert!(!pings(&lab, 1, 2)? && pings(&lab, 1, 3)?);
     lab.heal()?;
+
     assert!(multicast_received(&lab, 1, 2)? >= 5);
     lab.block_multicast(2)?;
     assert!(multicast_received(&lab, 1, 2)? < 5 && multicast_received(&lab, 1, 3)? >= 5);
@@ -45,20 +50,23 @@ fn faults_take_effect_and_heal() -> Result<()> {
 fn labs_stand_side_by_side_and_leave_nothing() -> Result<()> {
     let first = Lab::new(2)?;
     let second = Lab::new(2)?;
-    let (a, b) = (first.namespace(1), second.namespace(1));
-    assert_ne!(a, b);
-    // A program that would outlive the test.
+    let first_namespace = first.namespace(1);
+    let second_namespace = second.namespace(1);
+    assert_ne!(first_namespace, second_namespace);
+
+    // Start a program that would outlive the test.
     let mut sleeper = first.command(1, "sh");
-    let mut paused =
+    let mut sleeping =
         sleeper.args(["-c", "echo && exec sleep 60"]).stdout(Stdio::piped()).spawn()?;
     // The lab finds its programs by their namespace, which this one has entered when it prints.
-    paused.stdout.take().context("no output")?.read_exact(&mut [0])?;
+    sleeping.stdout.take().context("no output")?.read_exact(&mut [0])?;
+
     let directory = first.directory().to_owned();
     drop(first);
-    assert!(!paused.wait()?.success(), "the lab ends what runs in it");
+    assert!(!sleeping.wait()?.success(), "the lab ends what runs in it");
     assert!(!directory.exists());
     let left = run("ip", &["netns", "list"])?;
-    assert!(!left.contains(&a) && left.contains(&b));
+    assert!(!left.contains(&first_namespace) && left.contains(&second_namespace));
     Ok(())
 }
 
@@ -76,7 +84,8 @@ fn hardware_addresses_need_no_requests() -> Result<()> {
             assert!(pings(&lab, node, other)?, "{other} is not where {node} looks for it");
         }
         assert_eq!(neighbours(&lab, node, "permanent")?.len(), 4, "two each by IPv4 and IPv6");
-        // The size of the machine's neighbour table. Packets are dropped when it is full.
+        // Entries in these states count against the size of the neighbour table, which all
+        // namespaces share. Packets are dropped when it is full.
         for state in ["reachable", "stale", "delay", "probe", "incomplete", "failed"] {
             let counted = neighbours(&lab, node, state)?;
             assert!(counted.is_empty(), "node {node} had to request addresses: {counted:?}");

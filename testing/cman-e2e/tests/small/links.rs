@@ -1,4 +1,8 @@
-//! Several links between the nodes.
+//! Tests clusters with redundant *links*, which are separate networks between the same nodes.
+//!
+//! Link 0 is `eth0` with 10.77.0.x, and link 1 is `eth1` with 10.78.0.x. `partition` and `heal`
+//! affect only link 0. While one link works, neither the list of members (the *view*) nor quorum
+//! may change.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -16,15 +20,16 @@ use serde_json::Value;
 use std::{thread::sleep, time::Duration};
 
 const NODES: usize = 3;
-/// The load of a member.
+/// How much each member sends.
 const LOAD: Load = Load { rate: 50, size: None };
 
 fn wait_log(watched: &WatchedCluster, number: usize, text: &str) -> Result<()> {
     let found = |cluster: &Cluster| Ok(cluster.node(number)?.log().contains(text));
-    watched.cluster.wait_until(text, TIMEOUT, found).map(drop)
+    watched.cluster.wait_until(text, TIMEOUT, found)?;
+    Ok(())
 }
 
-/// Three members with two links.
+/// Starts three members with two links.
 fn started() -> Result<WatchedCluster> {
     let mut lab = Lab::new(NODES)?;
     lab.add_networks(2)?;
@@ -33,7 +38,8 @@ fn started() -> Result<WatchedCluster> {
     WatchedCluster::started(cluster, &[1, 2, 3])
 }
 
-/// R-199: each link fails in turn while messages flow. Nothing happens but log messages.
+/// Each link fails in turn while messages flow. The only effects are log messages and the state
+/// that the tool shows (R-199).
 #[test]
 fn the_loss_of_a_link_has_no_effect() -> Result<()> {
     let mut watched = started()?;
@@ -47,6 +53,7 @@ fn the_loss_of_a_link_has_no_effect() -> Result<()> {
         let nodes = printed(&cluster.node(1)?.tool(&["nodes", "-a"])?);
         Ok((1..=3).all(|n| nodes.contains(&format!("Addresses: 10.77.0.{n} 10.78.0.{n}"))))
     })?;
+
     let since = now_ns();
     let receiver =
         load::start(watched.cluster.node(2)?, "receive --group busy --members 2 --count 6000")?;
@@ -54,30 +61,37 @@ fn the_loss_of_a_link_has_no_effect() -> Result<()> {
         watched.cluster.node(1)?,
         "send --group busy --members 2 --size 400 --rate 300 --count 6000",
     )?;
+
+    // Link 0 fails and returns.
     watched.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
     wait_log(&watched, 1, "n2 is no longer reachable on link 0")?;
     watched.cluster.lab_mut().heal()?;
     wait_log(&watched, 1, "n2 is reachable on link 0 again")?;
+
+    // Link 1 fails on node 2.
     watched.cluster.lab().ip(2, &["link", "set", "eth1", "down"])?;
     wait_log(&watched, 2, "link 1 is down")?;
-    sleep(Duration::from_secs(2)); // More than a token.
+    sleep(Duration::from_secs(2)); // Longer than the timeout for a silent member.
     let down = "Link 1: 10.78.0.2 port 5405, down";
     watched.cluster.wait_until(down, TIMEOUT, |cluster| {
         Ok(printed(&cluster.node(2)?.tool(&["links"])?).contains(down))
     })?;
+
     load::finish_alike(vec![sender, receiver], TIMEOUT)?;
     let changes = watched.watch.most_changes(&[1, 2, 3], since)?;
     ensure!((changes.views, changes.quorum) == (0, 0), "{}", watched.watch.timeline());
     Ok(())
 }
 
-/// R-204: a switch of the second network drops multicasts, and nobody needs that network. Then it
-/// is the only one.
+/// The second network drops multicasts, which does not matter as long as the first one works. When
+/// the first one fails, messages must continue without a long gap (R-204).
 #[test]
 fn a_link_without_multicast_takes_over() -> Result<()> {
     let mut watched = started()?;
     watched.cluster.lab_mut().change_on(Network::SECOND, |faults| {
-        (1..=NODES).for_each(|node| faults.block_multicast(node));
+        for node in 1..=NODES {
+            faults.block_multicast(node);
+        }
     })?;
     let members = Members::start(&watched.cluster, LOAD, 1, TIMEOUT)?;
     watched.cluster.wait_until("multicasts on the first link only", TIMEOUT, |cluster| {
@@ -88,9 +102,11 @@ fn a_link_without_multicast_takes_over() -> Result<()> {
             .collect();
         Ok(states == ["received", "not received"])
     })?;
+
     let since = now_ns();
     watched.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
     sleep(Duration::from_secs(8));
+
     let sessions = members.settle(&watched.cluster, TIMEOUT)?;
     let changes = watched.watch.most_changes(&[1, 2, 3], since)?;
     ensure!((changes.views, changes.quorum) == (0, 0), "{}", watched.watch.timeline());
@@ -109,49 +125,60 @@ fn wait_second_link(watched: &WatchedCluster) -> Result<()> {
     let all = |cluster: &Cluster| {
         [1, 2, 3].into_iter().try_fold(true, |all, number| Ok(all && works(cluster, number)?))
     };
-    watched.cluster.wait_until("the second link", TIMEOUT, all).map(drop)
+    watched.cluster.wait_until("the second link", TIMEOUT, all)?;
+    Ok(())
 }
 
-/// The system checks a new IPv6 address before it can be used. The first attempt to open the link
-/// fails then.
+/// Link 1 uses IPv6 here. The kernel checks a new IPv6 address for duplicates before it can be
+/// used, so the daemon's first attempt to reopen the link fails, and it has to try again.
 #[test]
 fn a_link_returns_with_other_settings_and_after_its_address_was_checked() -> Result<()> {
     let mut lab = Lab::new(NODES)?;
     lab.add_networks(2)?;
     let address = |node: usize| format!("fd00:78::{node}");
-    let add = |lab: &Lab, node| {
+    let add_address = |lab: &Lab, node| {
         lab.ip(node, &["address", "add", &format!("{}/64", address(node)), "dev", "eth1"])
     };
     let text = |version, cman: &str| {
         let mut conf = Scale::short().conf(NODES);
-        (conf.version, conf.cman) = (version, cman.to_owned());
-        let first = links::with_links(&conf, 2);
-        (1..=NODES)
-            .fold(first, |text, node| text.replace(&Network::SECOND.address(node), &address(node)))
+        conf.version = version;
+        conf.cman = cman.to_owned();
+        let with_ipv4 = links::with_links(&conf, 2);
+        (1..=NODES).fold(with_ipv4, |text, node| {
+            text.replace(&Network::SECOND.address(node), &address(node))
+        })
     };
-    (1..=NODES).try_for_each(|node| add(&lab, node))?;
+    for node in 1..=NODES {
+        add_address(&lab, node)?;
+    }
     let cluster = Cluster::in_lab(lab, &text(1, ""), &binaries::programs()?)?;
     let watched = WatchedCluster::started(cluster, &[1, 2, 3])?;
     wait_second_link(&watched)?;
+
+    // The link keeps working after a change of its socket options.
     let since = now_ns();
     let node = watched.cluster.node(1)?;
     node.configure_text(&text(2, "ip_dscp=\"46\""))?;
     node.tool_prints(&["version", "-r"])?;
-    // Longer than the daemons need to notice it.
+    // Give the daemons enough time to notice if the link has broken.
     sleep(Duration::from_secs(3));
     wait_second_link(&watched)?;
+
+    // Taking the interface down removes its address, so the address is new when it is added again.
     let lab = watched.cluster.lab();
     lab.ip(2, &["link", "set", "eth1", "down"])?;
     wait_log(&watched, 2, "link 1 is down")?;
     lab.ip(2, &["link", "set", "eth1", "up"])?;
-    add(lab, 2)?;
+    add_address(lab, 2)?;
     wait_second_link(&watched)?;
+
     let changes = watched.watch.most_changes(&[1, 2, 3], since)?;
     ensure!(changes.quorum == 0, "{}", watched.watch.timeline());
     Ok(())
 }
 
-/// AN-01
+/// Members share the state of their paths, so node 3 can show a fault between nodes 1 and 2
+/// (AN-01).
 #[test]
 fn each_node_shows_which_others_cannot_reach_each_other() -> Result<()> {
     let mut watched = started()?;
@@ -169,9 +196,11 @@ fn each_node_shows_which_others_cannot_reach_each_other() -> Result<()> {
     wait(&watched, false)
 }
 
-/// R-200 to R-203: everything that can happen to a link, one after the other.
+/// The scenario applies every kind of link fault, one after the other (R-200 to R-203).
 #[test]
 fn messages_flow_while_links_fail() -> Result<()> {
     let scale = Scale { token_ms: None, ..Scale::short() };
-    check_all(&links::links(&scale, 2, true)?)
+    // In passive mode, messages use one link at a time.
+    let passive = true;
+    check_all(&links::links(&scale, 2, passive)?)
 }

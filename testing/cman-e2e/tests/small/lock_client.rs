@@ -1,4 +1,8 @@
-//! Locks through the Rust client, with real daemons.
+//! Tests cluster-wide locks through the Rust client, with real daemons.
+//!
+//! Each grant has a fencing *token*, a number that grows from holder to holder. A holder either
+//! *loses* its lock, which ends it at once, or the lock is *revoked*, which asks the holder to
+//! release it.
 
 use anyhow::{Context, Result, ensure};
 use cman_client::{
@@ -13,6 +17,7 @@ use cman_client::{
 use cman_e2e::{binaries, cases::Scale, cluster::Cluster, timeout::TIMEOUT};
 use std::time::Duration;
 
+/// Starts three nodes at this feature level. Locks need level 2.
 fn formed(level: u16) -> Result<Cluster> {
     let conf = Scale::short().conf(3);
     let mut cluster = binaries::cluster(&conf)?;
@@ -27,10 +32,13 @@ fn acquire(cluster: &Cluster, node: usize, name: &LockName) -> Result<Lock> {
     Lock::acquire_within(&cluster.node(node)?.run_dir(), name, TIMEOUT)?.context("no grant")
 }
 
-/// LK-01, LK-02, LK-03, LK-09
+/// The lock passes on when its holder releases it, when the holder's daemon hangs, and when that
+/// daemon leaves (LK-01, LK-02, LK-03, LK-09).
 #[test]
 fn a_lock_has_one_holder_and_passes_on() -> Result<()> {
-    let (mut cluster, name) = (formed(2)?, LockName::new("größe 1")?);
+    let mut cluster = formed(2)?;
+    let name = LockName::new("größe 1")?;
+
     let first = acquire(&cluster, 1, &name)?;
     let busy = Lock::try_acquire(&cluster.node(2)?.run_dir(), &name)?.err();
     ensure!(matches!(busy, Some(Hindrance::Held(node)) if node.get() == 1), "{busy:?}");
@@ -39,7 +47,8 @@ fn a_lock_has_one_holder_and_passes_on() -> Result<()> {
     let mut second = Lock::try_acquire(&cluster.node(2)?.run_dir(), &name)?.ok().context("busy")?;
     ensure!(second.token() > token && second.is_held());
 
-    // A daemon that hangs sends nothing, and its page shows quorum again when it returns.
+    // A daemon that hangs cannot tell its client, which must notice the loss by itself. The lock
+    // stays lost when the daemon returns and has quorum again.
     cluster.node(2)?.pause()?;
     ensure!(second.wait_for_end(Some(TIMEOUT)) == Some(LockEnd::Lost));
     let mut third = acquire(&cluster, 3, &name)?;
@@ -47,20 +56,26 @@ fn a_lock_has_one_holder_and_passes_on() -> Result<()> {
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     ensure!(third.token() > second.token() && third.is_held() && !second.is_held());
 
+    // A daemon that is asked to leave revokes the lock, and ends after the release.
     cluster.node(3)?.signal(rustix::process::Signal::TERM)?;
     ensure!(third.wait_for_end(Some(TIMEOUT)) == Some(LockEnd::Revoked));
     drop(third);
     cluster.node_mut(3)?.wait_exit(TIMEOUT)?;
-    acquire(&cluster, 1, &name).map(drop)
+    acquire(&cluster, 1, &name)?;
+    Ok(())
 }
 
-/// LK-08
+/// When an operator moves a lock, the holder keeps it until it releases it (LK-08).
 #[tokio::test(flavor = "current_thread")]
 async fn an_asynchronous_holder_learns_of_a_move_and_of_a_loss() -> Result<()> {
-    let (mut cluster, name) = (formed(2)?, LockName::new("a")?);
-    let (one, two) = (cluster.node(1)?.run_dir(), cluster.node(2)?.run_dir());
+    let mut cluster = formed(2)?;
+    let name = LockName::new("a")?;
+    let one = cluster.node(1)?.run_dir();
+    let two = cluster.node(2)?.run_dir();
     let mut first = AsyncLock::acquire(&one, &name).await?;
     ensure!(AsyncLock::try_acquire(&two, &name).await?.is_err());
+
+    // The move fails until the request of node 2 is waiting.
     let mut operator = Connection::open(&one, Socket::Admin, "test")?;
     let hand_over = async {
         while operator.move_lock(&name, MoveTarget::Elsewhere).is_err() {
@@ -70,13 +85,15 @@ async fn an_asynchronous_holder_learns_of_a_move_and_of_a_loss() -> Result<()> {
         Ok(first.release().await?)
     };
     let (second, released) = tokio::join!(AsyncLock::acquire(&two, &name), hand_over);
-    let (mut second, ()) = (second?, released?);
+    let mut second = second?;
+    released?;
+
     cluster.node_mut(2)?.kill_daemon()?;
     ensure!(second.wait_for_end().await == LockEnd::Lost && !second.is_held());
     Ok(())
 }
 
-/// CF-10
+/// A feature may only be used from its level on. The error says how to raise the level (CF-10).
 #[test]
 fn the_first_feature_level_has_no_locks() -> Result<()> {
     let cluster = formed(1)?;
@@ -87,20 +104,26 @@ fn the_first_feature_level_has_no_locks() -> Result<()> {
     Ok(())
 }
 
-/// LK-05. The longest names and notes also fit into a snapshot.
+/// The daemon refuses requests without permission, without the fencing that they need (LK-05), and
+/// beyond its limit. Even the largest set of requests can be transferred to a node that joins.
 #[test]
 fn requests_have_limits() -> Result<()> {
     let mut cluster = formed(2)?;
     let run_dir = cluster.node(1)?.run_dir();
+    // The names and the notes are as long as possible.
     let terms = |number: usize| -> Result<LockTerms> {
         let name = LockName::new(format!("{number:0128}"))?;
         Ok(LockTerms { note: "ä".repeat(200), ..LockTerms::new(name) })
     };
+
+    // Only administrators may request the lock of a service.
     let mut public = LockSession::open(&run_dir, Socket::Public, "test")?;
     public.request(LockTerms::new(LockName::of_service("web")?))?;
     let refused = public.next_event(Some(TIMEOUT)).err().and_then(|error| error.code());
     ensure!(refused == Some(ErrorCode::NotPermitted), "{refused:?}");
 
+    // Two requests are refused: the first because the cluster has no fencing, the last because it
+    // is one too many.
     let mut session = LockSession::open(&run_dir, Socket::Admin, "test")?;
     session.request(LockTerms { kind: LockKind::FencedUnit, ..terms(0)? })?;
     for number in 0..=REQUESTS_MAX {
@@ -127,7 +150,8 @@ fn requests_have_limits() -> Result<()> {
     Ok(())
 }
 
-/// KP-36
+/// `cman` puts questions to the *keepers*, the programs that run the services, in the form of lock
+/// requests below `service/?/`. A question can contain the settings of a service (KP-36).
 #[test]
 fn only_administrators_see_the_questions_to_keepers() -> Result<()> {
     let cluster = formed(2)?;
@@ -137,6 +161,7 @@ fn only_administrators_see_the_questions_to_keepers() -> Result<()> {
         session
             .request(LockTerms { is_candidate: false, ..LockTerms::new(LockName::new(name)?) })?;
     }
+
     let listed = |socket, prefix| -> Result<usize> {
         Ok(Connection::open(&run_dir, socket, "test")?.locks_below(prefix)?.len())
     };

@@ -1,4 +1,9 @@
-//! Rival holders and slow units, with real daemons. The tests take the part of the keepers.
+//! Tests two dangers for locks, with real daemons: two holders that meet when partitions merge, and
+//! a service that needs a long time to stop.
+//!
+//! A *keeper* is a program that holds the lock of a service and runs its systemd unit. Here the
+//! tests request these locks themselves. A service's *stop time* is how long it may keep running
+//! after its node has lost the lock.
 
 use crate::run::{cman, succeeds, with_locks};
 use anyhow::{Context, Result, bail, ensure};
@@ -14,7 +19,7 @@ use cman_e2e::{
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-/// All that `cman` prints, whatever its status is.
+/// Runs `cman`, and returns all that it prints, whether it succeeds or not.
 pub(crate) fn answer(cluster: &Cluster, node: usize, words: &str) -> Result<String> {
     Ok(printed(&bounded(&mut cman(cluster, node, words)?, TIMEOUT)?))
 }
@@ -33,6 +38,7 @@ pub(crate) fn configure_service(cluster: &Cluster, attributes: &str) -> Result<S
     edit(cluster, "</cluster>", &services)
 }
 
+/// Acquires the lock of the service `app` on a node, as its keeper would.
 fn hold_unit(cluster: &Cluster, node: usize) -> Result<(LockSession, RequestId)> {
     let mut keeper = LockSession::open(&cluster.node(node)?.run_dir(), Socket::Admin, "test")?;
     let terms = LockTerms { kind: LockKind::Unit, ..LockTerms::new(LockName::of_service("app")?) };
@@ -43,19 +49,28 @@ fn hold_unit(cluster: &Cluster, node: usize) -> Result<(LockSession, RequestId)>
     }
 }
 
-/// LK-11
+/// An operator can cause two quorums by wrongly declaring nodes off. When the two sides merge, only
+/// the holder with the higher fencing token keeps the lock (LK-11).
 #[test]
 fn one_of_two_holders_loses_at_the_merge_and_all_nodes_warn() -> Result<()> {
-    let (mut cluster, name) = (with_locks(3)?, LockName::new("job")?);
+    let mut cluster = with_locks(3)?;
+    let name = LockName::new("job")?;
     let acquire = |cluster: &Cluster, node| {
         Lock::acquire_within(&cluster.node(node)?.run_dir(), &name, TIMEOUT)?.context("no grant")
     };
+
+    // Node 1 continues alone, and takes the lock.
     cluster.kill_together(&[2, 3])?;
-    let is_declared = |it: &_| Ok(succeeds(&mut cman(it, 1, "quorum expect 1 --yes")?).is_ok());
+    let is_declared =
+        |cluster: &_| Ok(succeeds(&mut cman(cluster, 1, "quorum expect 1 --yes")?).is_ok());
     cluster.wait_until("the others are declared off", TIMEOUT, is_declared)?;
     let first = acquire(&cluster, 1)?;
+
+    // The others start again out of its reach, and take the lock too.
     cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
-    [2, 3].into_iter().try_for_each(|node| cluster.node_mut(node)?.start())?;
+    for node in [2, 3] {
+        cluster.node_mut(node)?.start()?;
+    }
     cluster.wait_formed(&[2, 3], TIMEOUT)?;
     let second = acquire(&cluster, 2)?;
     ensure!(first.is_held() && second.is_held());
@@ -63,7 +78,9 @@ fn one_of_two_holders_loses_at_the_merge_and_all_nodes_warn() -> Result<()> {
     cluster.lab_mut().heal()?;
     let text = "both held the lock job";
     for node in 1..=3 {
-        cluster.wait_until(text, TIMEOUT, |it| Ok(answer(it, node, "check")?.contains(text)))?;
+        cluster.wait_until(text, TIMEOUT, |cluster| {
+            Ok(answer(cluster, node, "check")?.contains(text))
+        })?;
         expect_words(&answer(&cluster, node, "status")?, &["DEGRADED", text])?;
         expect_words(&cluster.node(node)?.log(), &[text])?;
     }
@@ -72,7 +89,8 @@ fn one_of_two_holders_loses_at_the_merge_and_all_nodes_warn() -> Result<()> {
     Ok(())
 }
 
-/// LK-12, LK-13
+/// After its holder is lost, a service may keep running for its stop time. The next holder must
+/// wait that long, and no change of the configuration may shorten the wait (LK-12, LK-13).
 #[test]
 fn no_successor_and_no_change_cuts_a_stop_time_short() -> Result<()> {
     let mut cluster = with_locks(3)?;
@@ -88,28 +106,34 @@ fn no_successor_and_no_change_cuts_a_stop_time_short() -> Result<()> {
     for words in ["service remove app", "node remove n3 --yes"] {
         expect_words(&answer(&cluster, 1, words)?, &["may still run on n3; try again in"])?;
     }
+
     let (mut successor, id) = hold_unit(&cluster, 2)?;
     ensure!(began.elapsed() > Duration::from_secs(12), "after {:?}", began.elapsed());
+
     successor.release(id)?;
-    let is_removed = |it: &_| Ok(succeeds(&mut cman(it, 1, "service remove app")?).is_ok());
-    cluster.wait_until("the service is removed", TIMEOUT, is_removed).map(drop)
+    let is_removed =
+        |cluster: &_| Ok(succeeds(&mut cman(cluster, 1, "service remove app")?).is_ok());
+    cluster.wait_until("the service is removed", TIMEOUT, is_removed)?;
+    Ok(())
 }
 
 /// These outlast a limit of 100 s, so only `cargo xtask test --long` runs them.
 mod long {
     use super::*;
 
-    /// LK-09
+    /// A daemon that is asked to leave revokes the lock of a service, and waits for its release.
+    /// The leave is still clean if the keeper needs 110 s to stop the service (LK-09).
     #[test]
     fn a_node_leaves_in_order_after_a_slow_stop() -> Result<()> {
         let mut cluster = with_locks(3)?;
         let (mut keeper, id) = hold_unit(&cluster, 3)?;
         cluster.node(3)?.signal(Signal::TERM)?;
-        ensure!(
-            keeper.next_event(Some(TIMEOUT))?.is_some_and(|it| it.change == LockChange::Revoked)
-        );
+        let revocation = keeper.next_event(Some(TIMEOUT))?;
+        ensure!(revocation.is_some_and(|event| event.change == LockChange::Revoked));
+
         let event = keeper.next_event(Some(Duration::from_secs(110)))?;
         ensure!(event.is_none(), "{event:?}");
+
         keeper.release(id)?;
         ensure!(cluster.node_mut(3)?.wait_exit(TIMEOUT)?.success());
         ensure!(!cluster.node(3)?.log().contains("counts as lost"), "{}", cluster.log_tails());
