@@ -1,6 +1,12 @@
-//! The value of `--agent`: `NAME PARAMETER=VALUE...`, or a resource as pcs and crm write it.
+//! Parses and prints the value of `--agent`, which adds an OCF resource agent to a service.
 //!
-//! No message repeats a word of the option, because it may be a part of a password.
+//! The value is `NAME PARAMETER=VALUE...`. So that users can copy from an existing Pacemaker
+//! cluster, the syntax of its tools `pcs` and `crm` is accepted too, as in `primitive share
+//! ocf:heartbeat:exportfs params directory=/srv op stop timeout=60s`. The name of the resource and
+//! the settings of the operations become special parameters, such as `cman_stop_timeout`.
+//!
+//! Error messages do not quote the parameters, because any word of them may be a part of a
+//! password.
 
 use super::undo::quoted;
 use crate::ui::{input::Input, output};
@@ -11,7 +17,7 @@ use cman_config::{
 };
 use cman_tool_support::Failure;
 
-/// This value is read from standard input, so that it is in no list of processes.
+/// Stands for a value that is read from standard input, so that it does not show up in `ps`.
 pub(crate) const FROM_INPUT: &str = "-";
 
 /// What the following `NAME=VALUE` words belong to.
@@ -20,10 +26,11 @@ enum Section<'a> {
     Parameters,
     /// `op` was the last word, so an action has to follow.
     Operations,
+    /// The settings of this action, such as `stop`.
     Operation(&'a str),
 }
 
-fn wrong(problem: &str) -> Failure {
+fn syntax_error(problem: &str) -> Failure {
     Failure::new(
         format!("`--agent` {problem}, expected 'NAME PARAMETER=VALUE...'."),
         "Quote a value that contains spaces as in the shell: 'exportfs directory=\"/srv/a b\"'. \
@@ -35,6 +42,7 @@ fn wrong(problem: &str) -> Failure {
 pub(super) fn parse(text: &str) -> Result<Agent, Failure> {
     let words = words(text)?;
     let words: Vec<_> = words.iter().map(String::as_str).collect();
+
     // pcs and crm put the name of the resource before its agent, which they write with a class.
     let is_agent = |word: &str| word.contains(':') && !word.contains('=');
     let (instance, name, rest) = match words.as_slice() {
@@ -45,23 +53,27 @@ pub(super) fn parse(text: &str) -> Result<Agent, Failure> {
             (Some(instance), name, rest)
         }
         [name, rest @ ..] if !name.contains('=') => (None, name, rest),
-        _ => return Err(wrong("has no name")),
+        _ => return Err(syntax_error("has no name")),
     };
+
     let name = ocf_name(name)?;
     let mut parameters = parameters(rest, words.len() - rest.len())?;
     parameters.extend(instance.map(|&instance| (NAME.to_owned(), instance.to_owned())));
     Ok(Agent::new(name, parameters))
 }
 
+/// Splits the text into words, with the shell's rules for quotes.
 fn words(text: &str) -> Result<Vec<String>, Failure> {
-    // For the shell, `#` begins a comment. No argument contains NUL, so that can stand in for it.
+    // `shlex` would take `#` for the start of a comment, so it is replaced with NUL meanwhile,
+    // which no argument can contain.
     let words = shlex::split(&text.replace('#', "\0"));
-    let words = words.ok_or_else(|| wrong("has a quote that is not closed"))?;
+    let words = words.ok_or_else(|| syntax_error("has a quote that is not closed"))?;
     // A backslash at the end of a line leaves an empty word.
     Ok(words.iter().filter(|word| !word.is_empty()).map(|word| word.replace('\0', "#")).collect())
 }
 
-/// Refuses the classes of Pacemaker's resources that are not OCF agents.
+/// Refuses the classes of Pacemaker's resources that are not OCF agents, and shortens `ocf:NAME`,
+/// which has no provider, to `NAME`.
 fn ocf_name(name: &str) -> Result<&str, Failure> {
     match name.split_once(':') {
         Some(("systemd" | "service" | "lsb", unit)) => Err(Failure::new(
@@ -79,27 +91,29 @@ fn ocf_name(name: &str) -> Result<&str, Failure> {
     }
 }
 
-/// `skipped` is the number of words before these.
+/// Parses the words after the agent's name. `skipped` is the number of words before them, so that
+/// an error can give the position of a word.
 fn parameters(words: &[&str], skipped: usize) -> Result<Vec<(String, String)>, Failure> {
     let mut parameters = Vec::new();
     let mut section = Section::Parameters;
-    for (&word, place) in words.iter().zip(skipped + 1..) {
+    for (&word, position) in words.iter().zip(skipped + 1..) {
         match (word.split_once('='), section) {
             (Some((name, value)), Section::Parameters) => parameters.push(parameter(name, value)),
             (Some((name, value)), Section::Operation(action)) => {
                 parameters.extend(operation_setting(action, name, value)?);
             }
-            (Some(_), Section::Operations) => return Err(wrong("has no action after `op`")),
-            (None, _) => section = next_section(word, section, place)?,
+            (Some(_), Section::Operations) => return Err(syntax_error("has no action after `op`")),
+            (None, _) => section = next_section(word, section, position)?,
         }
     }
     Ok(parameters)
 }
 
+/// Interprets a word without `=`, which is either a keyword or the name of an action.
 fn next_section<'a>(
     word: &'a str,
     section: Section<'_>,
-    place: usize,
+    position: usize,
 ) -> Result<Section<'a>, Failure> {
     match (word, section) {
         ("params", _) => Ok(Section::Parameters),
@@ -112,11 +126,12 @@ fn next_section<'a>(
         (_, Section::Operations | Section::Operation(_)) if !word.starts_with('#') => {
             Ok(Section::Operation(word))
         }
-        _ => Err(wrong(&format!("has no `=` in word {place}"))),
+        _ => Err(syntax_error(&format!("has no `=` in word {position}"))),
     }
 }
 
-/// Writes a time limit with several units as seconds, which release 0.4.0 reads too.
+/// Builds a parameter. A timeout with several units, such as `1m30s`, is converted to seconds,
+/// because nodes with release 0.4.0 could not read it.
 fn parameter(name: &str, value: &str) -> (String, String) {
     let unit = value.trim_start_matches(|c: char| c.is_ascii_digit());
     let is_simple = ["", "ms", "msec", "s", "sec", "m", "min", "h", "hr"].contains(&unit.trim());
@@ -136,7 +151,7 @@ fn operation_setting(
 ) -> Result<Option<(String, String)>, Failure> {
     match (action, name) {
         (_, "timeout") => {
-            // cman calls no other action for long.
+            // Only some actions have a configurable timeout. That of any other is ignored.
             let timeout = TIMEOUTS.iter().find(|(_, known)| *known == action);
             Ok(timeout.map(|(timeout, _)| parameter(timeout, value)))
         }

@@ -1,8 +1,14 @@
-//! Tries a new health check or readiness check before it is stored, so that a typo does not cause a
-//! failover (KP-36).
+//! Tries a new check of a service before it is stored, so that a typo does not cause a failover
+//! (KP-36).
+//!
+//! A service can have two checks. The *health check*, a command or a port, runs on the *holder*,
+//! which is the node that runs the service. The *readiness check* is a command that tells whether a
+//! node may take the service. A new check is tested in up to three ways: its shell syntax must be
+//! valid, the program of a health check must exist on the service's nodes, and the check must pass
+//! on the holder.
 
 use super::{
-    Services, composition::Description, inquiry, listing::Snapshot, settings::starts_anew,
+    Services, composition::Description, inquiry, listing::Snapshot, settings::change_restarts,
     trial::present_nodes,
 };
 use crate::config::shell_commands::refuse_bad_syntax;
@@ -12,8 +18,8 @@ use cman_tool_support::Failure;
 use cman_types::{NodeId, holder_state::HolderState, lock::NOTE_BYTES_MAX, secret::secrets_within};
 use std::path::Path;
 
-/// Programs in these directories belong to the machine. Any other path may be on a file system that
-/// only the node which runs the service has mounted.
+/// The directories that are assumed to be on each machine's own disk. Any other path may be on a
+/// file system that only the holder has mounted.
 const MACHINE_DIRECTORIES: [&str; 5] = ["/bin", "/etc", "/root", "/sbin", "/usr"];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,7 +36,7 @@ impl CheckKind {
         }
     }
 
-    /// One run of this check, if the service has it.
+    /// The request to run this check once, if the service has it.
     fn trial_of(self, service: &ServiceConfig) -> Option<CheckTrial> {
         let (command, port, timeout) = match self {
             Self::Health => {
@@ -53,31 +59,39 @@ impl Services<'_> {
         old: Option<&ServiceConfig>,
         new: &ServiceConfig,
         config: &Config,
-        now: &Snapshot,
+        snapshot: &Snapshot,
     ) -> Result<(), Failure> {
-        // A failure proves a check wrong only if the service is healthy and stays as it is.
-        let holder = now.holder(&new.name).filter(|holder| {
+        // A failure proves a check wrong only if the service is healthy and the change does not
+        // restart it.
+        let holder = snapshot.holder(&new.name).filter(|holder| {
             holder.state == HolderState::Running
-                && old.is_some_and(|old| !starts_anew(old, new, config, now))
+                && old.is_some_and(|old| !change_restarts(old, new, config, snapshot))
         });
+
         for kind in [CheckKind::Health, CheckKind::Readiness] {
             let Some(trial) = kind.trial_of(new) else { continue };
             let former = old.and_then(|old| kind.trial_of(old));
             if former.is_some_and(|old| old.command == trial.command && old.port == trial.port) {
                 continue;
             }
+
             if let Some(command) = &trial.command {
                 refuse_bad_syntax(kind.name(), command)?;
                 // A readiness check may well test for a program that only some nodes have.
                 if kind == CheckKind::Health
                     && let Some(program) = first_program(command)
-                    && !may_come_with(new, &program)
+                    && !may_be_provided_by(new, &program)
                 {
-                    self.refuse_missing_program(program, &present_nodes(new, config, now), now)?;
+                    self.refuse_missing_program(
+                        program,
+                        &present_nodes(new, config, snapshot),
+                        snapshot,
+                    )?;
                 }
             }
+
             if let Some(holder) = &holder {
-                self.refuse_failing_check(kind, trial, holder.node, now)?;
+                self.refuse_failing_check(kind, trial, holder.node, snapshot)?;
             }
         }
         Ok(())
@@ -87,10 +101,10 @@ impl Services<'_> {
         &self,
         program: String,
         nodes: &[NodeId],
-        now: &Snapshot,
+        snapshot: &Snapshot,
     ) -> Result<(), Failure> {
         let answers = inquiry::ask(self.common, nodes, &Question::Program(program))?;
-        let names = nodes.iter().map(|&node| (node, now.name(node))).collect();
+        let names = nodes.iter().map(|&node| (node, snapshot.name(node))).collect();
         let obstacles = Description::new(names, answers).obstacles();
         if obstacles.is_empty() {
             return Ok(());
@@ -106,19 +120,28 @@ impl Services<'_> {
         kind: CheckKind,
         mut trial: CheckTrial,
         holder: NodeId,
-        now: &Snapshot,
+        snapshot: &Snapshot,
     ) -> Result<(), Failure> {
-        let (kind, name) = (kind.name(), trial.service.clone());
-        // Questions travel in the notes of locks, which are no place for a password.
-        if trial.command.take_if(|command| secrets_within(command).next().is_some()).is_some() {
+        let kind = kind.name();
+        let name = trial.service.clone();
+        // The command would be sent in a lock request, which others can list, so it must not
+        // contain a password. A port is still tried.
+        let has_password =
+            trial.command.as_ref().is_some_and(|command| secrets_within(command).next().is_some());
+        if has_password {
+            trial.command = None;
             self.tell([format!(
                 "The {kind} contains a password, so its command is not tried first."
             )]);
         }
+
         let answers = inquiry::ask(self.common, &[holder], &Question::Check(trial))?;
         let Some(problem) = inquiry::obstacle(&answers, holder) else { return Ok(()) };
         Err(Failure::new(
-            format!("The new {kind} fails on {}, where {name} runs ({problem}).", now.name(holder)),
+            format!(
+                "The new {kind} fails on {}, where {name} runs ({problem}).",
+                snapshot.name(holder)
+            ),
             format!(
                 "Nothing was changed, because that check would make {name} fail over. Correct \
                  it; or, to store it untried, run `cman service stop {name}` first."
@@ -138,6 +161,7 @@ fn first_program(command: &str) -> Option<String> {
         if word.starts_with("PATH=") || word.contains(['`', '(']) {
             return None;
         }
+        // Skip a negation, and assignments to variables.
         if word != "!" && !word.contains('=') {
             let is_plain = word.chars().all(|c| c.is_alphanumeric() || "/._+-".contains(c));
             return (is_plain && word.len() <= NOTE_BYTES_MAX).then_some(word);
@@ -146,19 +170,20 @@ fn first_program(command: &str) -> Option<String> {
     None
 }
 
-/// Whether a program may exist only while the service runs.
-fn may_come_with(service: &ServiceConfig, program: &str) -> bool {
+/// Whether a program may exist only while the service runs, because one of its steps, such as a
+/// mount, may provide it.
+fn may_be_provided_by(service: &ServiceConfig, program: &str) -> bool {
     let is_below = |directory: &str| Path::new(program).starts_with(directory);
     let mounts_it = |step: &Step| matches!(step, Step::Mount(mount) if is_below(&mount.directory));
-    let is_of_machine = !program.contains('/') || MACHINE_DIRECTORIES.into_iter().any(is_below);
-    service.steps.iter().any(|step| !is_of_machine || mounts_it(step))
+    let is_on_own_disk = !program.contains('/') || MACHINE_DIRECTORIES.into_iter().any(is_below);
+    service.steps.iter().any(|step| !is_on_own_disk || mounts_it(step))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// KP-36
+    /// Otherwise a correct check could be refused for a program that it never runs (KP-36).
     #[test]
     fn a_program_is_looked_up_only_if_the_check_certainly_needs_it() {
         for (command, program) in [

@@ -1,4 +1,10 @@
-//! What the units of a service are on each node, for the operator who adds, shows or removes it.
+//! Tells the operator which systemd units make up a service, and what is wrong with them on some
+//! node.
+//!
+//! A unit brings others with it, such as its mounts, and the unit files may differ between the
+//! nodes. So the commands that add, show or remove a service ask the *keeper* of each node, the
+//! program `cman-services`. Each answer is a list of [`Line`]s. This module merges the answers into
+//! sentences such as "On n1, n2: ...".
 
 use super::inquiry::Answers;
 use crate::ui::Answer;
@@ -28,7 +34,7 @@ pub(super) fn names_unit(given: &str, unit: &str) -> bool {
     unit == given || unit.strip_suffix(".service") == Some(given)
 }
 
-/// Whether a line is no advice that the service follows already.
+/// Whether a line of an answer is relevant to this service. Advice that it follows already is not.
 pub(super) fn applies(line: &Line, service: &ServiceConfig) -> bool {
     match line {
         Line::NeedsTime(_) => !service.fencing && service.stop_time <= STOP_TIME,
@@ -48,6 +54,7 @@ struct UnitsJson<'a> {
 pub(super) struct Description(Vec<(String, Vec<Line>)>);
 
 impl Description {
+    /// Takes the answers of `nodes`. A node that has not answered gets a remark that says so.
     pub(super) fn new(nodes: Vec<(NodeId, String)>, mut answers: Answers) -> Self {
         let silent = || {
             vec![Line::Remark(
@@ -60,20 +67,25 @@ impl Description {
         Self(nodes.into_iter().map(lines).collect())
     }
 
-    /// The members on any node, in the order in which they start.
-    fn members(&self) -> Vec<&str> {
+    /// The units that belong to the service on any node, in the order in which they start.
+    fn units(&self) -> Vec<&str> {
         let mut seen = BTreeSet::new();
         let lines = self.0.iter().flat_map(|(_, lines)| lines);
-        let members =
-            lines.filter_map(|it| if let Line::Unit(it) = it { Some(&**it) } else { None });
-        members.filter(|member| seen.insert(*member)).collect()
+        let units = lines.filter_map(|line| match line {
+            Line::Unit(unit) => Some(unit.as_str()),
+            _ => None,
+        });
+        units.filter(|unit| seen.insert(*unit)).collect()
     }
 
-    /// Each clause once, with the nodes that have it.
+    /// Applies `clauses` to the answer of each node. Returns one sentence for each distinct clause,
+    /// with the nodes to which it applies.
     fn sentences(&self, clauses: impl Fn(&[Line]) -> Vec<String>) -> Vec<String> {
         let mut nodes = BTreeMap::<String, Vec<&str>>::new();
         for (node, lines) in &self.0 {
-            clauses(lines).into_iter().for_each(|it| nodes.entry(it).or_default().push(node));
+            for clause in clauses(lines) {
+                nodes.entry(clause).or_default().push(node);
+            }
         }
         nodes.iter().map(|(clause, nodes)| format!("On {}: {clause}.", nodes.join(", "))).collect()
     }
@@ -90,10 +102,12 @@ impl Description {
             _ => None,
         };
         self.sentences(|lines| {
+            // A node that could start the service, but without a unit that another node has, is
+            // probably set up wrongly.
             let is_ready = lines.contains(&Line::Done)
-                && !lines.iter().any(|it| matches!(it, Line::Obstacle(_)));
+                && !lines.iter().any(|line| matches!(line, Line::Obstacle(_)));
             let lacks = |unit: &&str| is_ready && !lines.contains(&Line::Unit((*unit).to_owned()));
-            let lacking = self.members().into_iter().filter(lacks);
+            let lacking = self.units().into_iter().filter(lacks);
             let lacking = lacking.map(|unit| {
                 format!("the service would run without {unit}; compare the units and /etc/fstab")
             });
@@ -103,23 +117,31 @@ impl Description {
 
     /// Why nodes cannot start the service.
     pub(super) fn obstacles(&self) -> Vec<String> {
-        let clause = |it: &Line| if let Line::Obstacle(it) = it { Some(it.clone()) } else { None };
+        let clause = |line: &Line| match line {
+            Line::Obstacle(text) => Some(text.clone()),
+            _ => None,
+        };
         self.sentences(|lines| lines.iter().filter_map(clause).collect())
     }
 
     /// What a service consists of, and the remarks.
     pub(super) fn overview(&self, service: &str) -> Vec<String> {
-        let members = Some(self.members().join(", ")).filter(|list| !list.is_empty());
-        let members = members.map(|list| format!("Service {service} consists of {list}."));
-        members.into_iter().chain(self.remarks()).collect()
+        let mut sentences = Vec::new();
+        let list = self.units().join(", ");
+        if !list.is_empty() {
+            sentences.push(format!("Service {service} consists of {list}."));
+        }
+        sentences.extend(self.remarks());
+        sentences
     }
 
-    /// The same for `--json`.
+    /// Adds the units and the remarks to the output for `--json`.
     pub(super) fn add_to(&self, answer: Answer) -> Answer {
-        answer.with_fields(UnitsJson { units: self.members(), remarks: self.remarks() })
+        answer.with_fields(UnitsJson { units: self.units(), remarks: self.remarks() })
     }
 
-    /// The messages about units that nothing blocks any more.
+    /// Warnings for units that are taken out of a service. cman no longer blocks them, so those
+    /// that are enabled will start at boot.
     pub(super) fn after_removing(&self) -> Vec<String> {
         let clause = |line: &Line| match line {
             Line::Enabled(unit) => Some(format!(
@@ -135,7 +157,7 @@ impl Description {
 mod tests {
     use super::*;
 
-    /// KP-14
+    /// Only n1 has the mount, and n3 does not answer (KP-14).
     #[test]
     fn a_node_that_differs_or_is_silent_is_named() {
         let node = |id| NodeId::new(id).unwrap();
@@ -145,6 +167,7 @@ mod tests {
         let nodes = (1..=3).map(|id| (node(id), format!("n{id}"))).collect();
         let description =
             Description::new(nodes, [(node(1), with_mount), (node(2), common)].into());
+
         assert_eq!(
             description.overview("db"),
             [
@@ -155,6 +178,7 @@ mod tests {
                  does not answer.",
             ]
         );
+
         let warning =
             "On n1, n2: db.service will start at the next boot; `systemctl disable` prevents that.";
         assert_eq!(description.after_removing(), [warning]);
@@ -171,6 +195,8 @@ mod tests {
             let service = &cman_config::parse("", text.as_bytes()).unwrap().config.services[0];
             [Line::NeedsTime, Line::NeedsCheck].map(|line| applies(&line(String::new()), service))
         };
+
+        // The results are for the advice to set a stop time, and for that to add a check.
         assert_eq!(advised("stop_time='15'"), [false, true]);
         assert_eq!(advised("check='true'"), [true, false]);
     }

@@ -1,5 +1,13 @@
-//! The operator's part in a service that uses DRBD: giving one copy up, and trusting it again
-//! (DR-08).
+//! Lets an operator start a DRBD service with data that is out of date (DR-08).
+//!
+//! Such a service has a *copy* of its data on each of two nodes, and normally starts only with a
+//! copy that has missed no write. If the node with that copy is gone for good, the operator can run
+//! `cman service start --accept-data-loss NODE`. That marks the other copy as given up in the
+//! configuration, and lets `NODE` start the service once. A later `cman service start` removes the
+//! mark if DRBD has resynchronized that copy by then.
+//!
+//! The states of the copies are reported by the *keepers*, the programs that run the services on
+//! each node.
 
 use super::{Services, find, inquiry, listing::Snapshot, waiting::POLL_MAX};
 use cman_client::ipc::copies::{CopyState, DataCopy};
@@ -42,8 +50,10 @@ impl Services<'_> {
 
         // The other copy has to be distrusted first. Otherwise its node could start the service
         // later, and would lose everything that this one has written by then.
-        let now = cman_io::clock::wall().as_secs();
-        self.change(|file| cman_edit::discard_copy(file, name, &choice.partner, now))?;
+        let wall_seconds = cman_io::clock::wall().as_secs();
+        self.change(|file| cman_edit::discard_copy(file, name, &choice.partner, wall_seconds))?;
+
+        // The keeper must have seen that change before it gets the permission to start.
         let id = choice.copy.node;
         let version = Question::Version(self.configuration()?.config_version);
         for question in [version, Question::AcceptLoss(name.to_owned(), id)] {
@@ -67,12 +77,14 @@ impl Services<'_> {
         let Some(node) = service.discarded_copy else { return Ok(()) };
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
         let name = Snapshot::read(&mut daemon)?.name(node);
+
         // Half of the command's time is left for the start itself.
         let half = self.deadline.left().map_or(Duration::MAX, |left| left / 2);
         let copy = wait_for_sync(half.min(REPORT_DELAY_MAX), || {
             let copies = Snapshot::read(&mut daemon)?.copies(service);
-            Ok(copies.into_iter().find(|it| it.node == node).unwrap_or(DataCopy::unknown(node)))
+            Ok(copies.into_iter().find(|copy| copy.node == node).unwrap_or(DataCopy::unknown(node)))
         })?;
+
         if copy.is_in_sync() {
             self.change(|file| cman_edit::trust_both_copies(file, &service.name))?;
             self.tell([format!("The copy on {name} is trusted again.")]);
@@ -113,16 +125,18 @@ struct Choice {
 
 impl Choice {
     /// Fails if the service can run without a loss, or cannot run with this copy at all.
-    fn read(now: &Snapshot, service: &ServiceConfig, node: &str) -> Result<Self, Failure> {
+    fn read(snapshot: &Snapshot, service: &ServiceConfig, node: &str) -> Result<Self, Failure> {
         let name = &service.name;
         let refuse = |sentence: String, advice: &str| {
             Err(Failure::new(sentence, format!("Nothing was changed. {advice}")))
         };
-        let (copy, other) = match now.copies(service)[..] {
-            [first, second] if now.name(first.node) == node => (first, second),
-            [first, second] if now.name(second.node) == node => (second, first),
+
+        let (copy, other) = match snapshot.copies(service)[..] {
+            [first, second] if snapshot.name(first.node) == node => (first, second),
+            [first, second] if snapshot.name(second.node) == node => (second, first),
             [first, second] => {
-                let (first, second) = (now.name(first.node), now.name(second.node));
+                let first = snapshot.name(first.node);
+                let second = snapshot.name(second.node);
                 let advice = format!("The copies are on {first} and {second}.");
                 return refuse(format!("{node} has no copy of {name}."), &advice);
             }
@@ -133,22 +147,23 @@ impl Choice {
                 );
             }
         };
-        let partner = now.name(other.node);
-        if !now.is_quorate {
+        let partner = snapshot.name(other.node);
+        if !snapshot.is_quorate {
             let advice = "`cman status` says what it needs. Then repeat this command.";
             return refuse("This node has no quorum.".to_owned(), advice);
         }
+
         let see_why = format!("`cman why {name}` shows the state of the service.");
         let is_complete = |copy: &DataCopy| copy.state == CopyState::Current || copy.is_in_sync();
         if let Some(complete) = [copy, other].into_iter().find(is_complete) {
-            let place = now.name(complete.node);
+            let place = snapshot.name(complete.node);
             return refuse(
                 format!("No data has to be lost: the copy on {place} is current."),
                 &see_why,
             );
         }
-        if let Some(holder) = now.holder(name) {
-            let holder = now.name(holder.node);
+        if let Some(holder) = snapshot.holder(name) {
+            let holder = snapshot.name(holder.node);
             return refuse(format!("Service {name} is not down: it is on {holder}."), &see_why);
         }
         if copy.state != CopyState::OutOfDate {

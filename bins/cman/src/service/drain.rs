@@ -1,4 +1,9 @@
 //! `cman node drain` and `cman node resume`.
+//!
+//! An operator *drains* a node to free it of all work, for example before a reboot. The command
+//! records that in the cluster's configuration. It then waits until the node's services run
+//! elsewhere, and until its *jobs*, the commands that `cman run` runs under a lock, have finished.
+//! `resume` lets the node take work again.
 
 use super::{Goal, Services, listing::Snapshot, waiting::POLL_MAX};
 use crate::{
@@ -19,8 +24,9 @@ use std::time::Duration;
 /// How often the locks are listed while jobs run.
 const JOB_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long `resume` waits for the keeper. A node that cannot run one of its services uses it up.
-const OFFER_WAIT_MAX: Duration = Duration::from_secs(3);
+/// How long `resume` waits for the node to become a standby. If it cannot run one of its services,
+/// the command takes this whole time.
+const RESUME_WAIT_MAX: Duration = Duration::from_secs(3);
 
 const JOB_ADVICE: &str = "The node stays drained, and its jobs keep running. Repeat this with \
     `--timeout 0` to wait without a limit, or stop those jobs.";
@@ -28,25 +34,29 @@ const JOB_ADVICE: &str = "The node stays drained, and its jobs keep running. Rep
 /// The locks that a node holds, without those of services.
 struct HeldLocks {
     jobs: Vec<ListedLock>,
-    /// CTDB and programs with the library may hold theirs for ever.
+    /// A drain does not wait for these, because CTDB and programs that use the library may hold a
+    /// lock for ever.
     others: Vec<ListedLock>,
 }
 
 impl HeldLocks {
     fn read(daemon: &mut Connection, node: NodeId) -> Result<Self, Failure> {
         let mut held = daemon.locks()?;
-        held.retain(|it| it.node == node && it.token.is_some() && !it.terms.name.is_reserved());
+        held.retain(|lock| {
+            lock.node == node && lock.token.is_some() && !lock.terms.name.is_reserved()
+        });
         // A job that drains its own node would wait for itself.
-        let own = enclosing_token();
-        let is_awaited = |it: &ListedLock| LockNote::of(it).is_job && it.token != own;
+        let own_token = enclosing_token();
+        let is_awaited = |lock: &ListedLock| LockNote::of(lock).is_job && lock.token != own_token;
         let (jobs, others) = held.into_iter().partition(is_awaited);
         Ok(Self { jobs, others })
     }
 }
 
-fn described(locks: &[ListedLock]) -> String {
-    let one = |it: &ListedLock| format!("{} ({})", it.terms.name, one_line(LockNote::of(it).text));
-    locks.iter().map(one).collect::<Vec<_>>().join(", ")
+fn describe_locks(locks: &[ListedLock]) -> String {
+    let describe =
+        |lock: &ListedLock| format!("{} ({})", lock.terms.name, one_line(LockNote::of(lock).text));
+    locks.iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
 #[derive(Serialize)]
@@ -56,7 +66,7 @@ struct LocksJson<'a> {
 }
 
 fn names(locks: &[ListedLock]) -> Vec<&str> {
-    locks.iter().map(|it| it.terms.name.as_str()).collect()
+    locks.iter().map(|lock| lock.terms.name.as_str()).collect()
 }
 
 impl Services<'_> {
@@ -67,19 +77,26 @@ impl Services<'_> {
         let mut daemon = self.common.connect_admin()?;
         let before = Snapshot::read(&mut daemon)?;
         let answer = self.change(|file| cman_edit::drain_node(file, node, true))?;
+
         let jobs = HeldLocks::read(&mut daemon, id)?.jobs;
         if !jobs.is_empty() && !self.common.json {
-            output::message(&format!("Waiting for the jobs on {node}: {}.", described(&jobs)));
+            output::message(&format!("Waiting for the jobs on {node}: {}.", describe_locks(&jobs)));
         }
-        let enabled = config.services.iter().filter(|it| it.enabled).map(|it| it.name.as_str());
+
+        let enabled = config
+            .services
+            .iter()
+            .filter(|service| service.enabled)
+            .map(|service| service.name.as_str());
         let moving: Vec<_> = enabled.filter(|name| before.status(name).node == Some(id)).collect();
         let mut answer =
             self.conclude(answer, &moving, Goal::RunsAnew(&before)).map_err(|failure| {
                 failure.then(&format!("To undo the drain: cman node resume {node}"))
             })?;
+
         let others = self.wait_for_jobs(&mut daemon, id, node)?.others;
         if !others.is_empty() {
-            let locks = described(&others);
+            let locks = describe_locks(&others);
             answer.messages.push(format!("A drain does not wait for these locks: {locks}."));
         }
         let drained = format!(
@@ -98,7 +115,7 @@ impl Services<'_> {
         loop {
             let held = HeldLocks::read(daemon, id)?;
             let obstacle = if !held.jobs.is_empty() {
-                format!("Jobs are still running on {node}: {}", described(&held.jobs))
+                format!("Jobs are still running on {node}: {}", describe_locks(&held.jobs))
             } else if !daemon.status()?.quorum.quorate {
                 format!("Without quorum this node cannot list the jobs on {node}")
             } else {
@@ -115,27 +132,28 @@ impl Services<'_> {
     pub(crate) fn resume(&self, node: &str) -> Result<Answer, Failure> {
         let answer = self.change(|file| cman_edit::drain_node(file, node, false))?;
         // The change is saved, so a failure to watch its effect is not a failure of the command.
-        let _unknown = self.wait_for_offers(node);
+        let _ignored = self.wait_until_standby(node);
         Ok(Answer { text: format!("{node} can run services again.\n").into_bytes(), ..answer })
     }
 
     /// Gives a resumed node a moment to become a standby again. The next command is often the drain
     /// of another node, whose services would otherwise have nowhere to go.
-    fn wait_for_offers(&self, node: &str) -> Result<(), Failure> {
+    fn wait_until_standby(&self, node: &str) -> Result<(), Failure> {
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
         let config = self.configuration()?;
         let id = explain::node(&config, node)?;
         let Some(node) = config.node(id) else { return Ok(()) };
-        let limit = Deadline::after(Some(OFFER_WAIT_MAX));
+
+        let limit = Deadline::after(Some(RESUME_WAIT_MAX));
         while !limit.has_passed() {
-            let now = Snapshot::read(&mut daemon)?;
-            let has_offered = config
+            let snapshot = Snapshot::read(&mut daemon)?;
+            let is_ready = config
                 .services
                 .iter()
                 .filter(|service| service.enabled && service.is_meant_for(node))
-                .map(|service| now.status(&service.name))
+                .map(|service| snapshot.status(&service.name))
                 .all(|status| status.node == Some(id) || status.standby.contains(&id));
-            if has_offered || !now.is_quorate || !now.is_member(id) {
+            if is_ready || !snapshot.is_quorate || !snapshot.is_member(id) {
                 break;
             }
             limit.sleep(POLL_MAX);

@@ -1,4 +1,6 @@
-//! Checks that the new addresses of a service are free.
+//! Checks that the new IP addresses of a service are free, before they go into the configuration.
+//!
+//! Otherwise a typo would let the service take over the address of another machine.
 
 mod probe;
 mod subnets;
@@ -11,8 +13,9 @@ use std::net::IpAddr;
 
 const ADVICE: &str = "Choose a free address of the network in which clients reach the nodes.";
 
-/// Refuses the address of a node, of a local subnet itself, or of a machine that answers for it.
-/// The check of the configuration explains all other problems.
+/// Refuses an address that belongs to a node, is the network or broadcast address of a local
+/// subnet, or is in use by another machine. All other problems are left to the validation of the
+/// configuration.
 pub(super) fn check(daemon: &mut Connection, service: &ServiceConfig) -> Result<(), Failure> {
     if service.addresses.is_empty() {
         return Ok(());
@@ -25,8 +28,11 @@ pub(super) fn check(daemon: &mut Connection, service: &ServiceConfig) -> Result<
             ));
         }
     }
+
     let config = cman_config::parse("the configuration in force", &daemon.configuration()?)?.config;
-    // A service may answer itself, also a removed one that still stops. The daemon names it.
+    // A probe could be answered by one of the cluster's own services. The addresses of the
+    // configured ones are left out below. Those of a removed service are unknown, so nothing is
+    // probed while such a service is still stopping.
     let is_removed = |name: &str| config.services.iter().all(|other| other.name != name);
     let locks = daemon.service_locks()?;
     if reports::all(&locks)
@@ -34,9 +40,13 @@ pub(super) fn check(daemon: &mut Connection, service: &ServiceConfig) -> Result<
     {
         return Ok(());
     }
-    let is_new = |address| config.services.iter().flat_map(|it| it.ips()).all(|ip| ip != address);
-    let mut new = service.addresses.iter().filter(|it| is_new(it.ip));
-    new.try_for_each(|it| check_network(it.ip, it.interface.as_deref()))
+
+    let is_new =
+        |address| config.services.iter().flat_map(|service| service.ips()).all(|ip| ip != address);
+    for address in service.addresses.iter().filter(|address| is_new(address.ip)) {
+        check_network(address.ip, address.interface.as_deref())?;
+    }
+    Ok(())
 }
 
 fn check_network(address: IpAddr, interface: Option<&str>) -> Result<(), Failure> {
@@ -44,9 +54,11 @@ fn check_network(address: IpAddr, interface: Option<&str>) -> Result<(), Failure
     if let Some(role) = subnet.as_ref().and_then(|subnet| subnet.role_of(address)) {
         return Err(Failure::new(format!("{address} is {role}."), ADVICE));
     }
-    let of_subnet = subnet.as_ref().map(|subnet| subnet.interface.as_str());
-    let Some(interface) = interface.or(of_subnet) else { return Ok(()) };
-    // The probe needs an Ethernet interface on this node, and CAP_NET_RAW. The service does not.
+
+    let subnet_interface = subnet.as_ref().map(|subnet| subnet.interface.as_str());
+    let Some(interface) = interface.or(subnet_interface) else { return Ok(()) };
+    // The probe fails without CAP_NET_RAW, or if this node has no such Ethernet interface. The
+    // service may work all the same, so that is not a reason to refuse it.
     let Ok(Some(owner)) = probe::owner(interface, address) else { return Ok(()) };
     let owner = owner.map(|byte| format!("{byte:02x}")).join(":");
     Err(Failure::new(

@@ -1,4 +1,10 @@
-//! Asks the keepers of other nodes (KP-16).
+//! Asks the keepers of some nodes a question, and collects their answers (KP-16).
+//!
+//! The *keeper* is the program `cman-services`, which runs the services of a node. A command has no
+//! connection to it. Instead it publishes its question as requests for a lock with a unique name,
+//! which all nodes see and which are never granted. A keeper answers with requests of its own for
+//! that name, one for each [`Line`], and ends with [`Line::Done`]. The question vanishes when the
+//! command closes its session.
 
 use crate::ui::Common;
 use cman_client::{LockSession, Socket};
@@ -14,12 +20,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-const POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The lines of each node that has answered.
 pub(super) type Answers = BTreeMap<NodeId, Vec<Line>>;
 
-/// Waits for the answers of these nodes.
+/// Sends the question, and waits for the answers of these nodes. A node that does not complete its
+/// answer in time is missing from the result.
 pub(super) fn ask(
     common: &Common,
     nodes: &[NodeId],
@@ -28,6 +35,7 @@ pub(super) fn ask(
     if nodes.is_empty() {
         return Ok(Answers::new());
     }
+
     let mut daemon = common.connect_admin()?;
     let id = format!("{}.{}.", daemon.status()?.node.get(), cman_io::clock::now().as_nanos());
     let name = inquiry::name(&id).map_err(Failure::of)?;
@@ -35,6 +43,7 @@ pub(super) fn ask(
     for terms in question.to_requests(&name) {
         session.request(terms)?;
     }
+
     let began = Instant::now();
     let begin_timeout = if matches!(question, Question::Steps(_)) {
         TRIAL_BEGIN_TIMEOUT
@@ -42,14 +51,16 @@ pub(super) fn ask(
         ANSWER_BEGIN_TIMEOUT
     };
     loop {
-        // This sends the requests for which the socket had no room.
+        // Reading the events also sends the requests for which the socket had no room before.
         while session.next_event(Some(Duration::ZERO))?.is_some() {}
+
         let mut answers = Answers::new();
         for request in daemon.locks_below(name.as_str())? {
             if let Some(line) = Line::from_terms(&request.terms) {
                 answers.entry(request.node).or_default().push(line);
             }
         }
+
         let is_awaited = |node| match answers.get(node) {
             None => began.elapsed() < begin_timeout,
             Some(lines) if lines.contains(&Line::Done) => false,
@@ -59,11 +70,11 @@ pub(super) fn ask(
             answers.retain(|node, lines| nodes.contains(node) && lines.contains(&Line::Done));
             return Ok(answers);
         }
-        thread::sleep(POLL);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// Why a node cannot start a service, by its answer.
+/// The first problem that a node reports in its answer, such as why it cannot start a service.
 pub(super) fn obstacle(answers: &Answers, node: NodeId) -> Option<&str> {
     answers.get(&node)?.iter().find_map(|line| match line {
         Line::Obstacle(text) => Some(text.as_str()),

@@ -1,4 +1,9 @@
-//! The states of the services, as text and as JSON.
+//! Reads the states of the services from the daemon, and prints them for `cman service list`.
+//!
+//! A service runs on the *holder*, the node that has its lock. Each node that is meant to run the
+//! service requests that lock, and publishes a *report* about its own state in the request. The
+//! daemon sums the reports up as the service's status. A [`Snapshot`] has both, and is what the
+//! other commands for services base their decisions on.
 
 use crate::ui::{Answer, Common};
 use cman_client::{
@@ -27,11 +32,12 @@ struct ServicesJson<'a> {
     services: &'a [ServiceRow],
 }
 
-/// What the daemon knows about the services.
+/// What the daemon knew about the services at one moment.
 #[derive(Debug)]
 pub(super) struct Snapshot {
     pub(super) nodes: Vec<NodeStatus>,
-    /// Older than the states, so that a new token never comes with the state of the former holder.
+    /// The requests for the locks of services. They are read before `services`, so that a new
+    /// holder is never seen together with the status from the time of the former one.
     requests: Vec<ListedLock>,
     services: Vec<ServiceStatus>,
     forecast: Forecast,
@@ -40,7 +46,8 @@ pub(super) struct Snapshot {
 
 impl Snapshot {
     pub(super) fn read(daemon: &mut Connection) -> Result<Self, Failure> {
-        let (nodes, requests) = (daemon.nodes()?.nodes, daemon.service_locks()?);
+        let nodes = daemon.nodes()?.nodes;
+        let requests = daemon.service_locks()?;
         let (services, forecast) = services::read(daemon)?;
         let is_quorate = daemon.status()?.quorum.quorate;
         Ok(Self { nodes, requests, services, forecast, is_quorate })
@@ -58,14 +65,16 @@ impl Snapshot {
         self.holder(service).map(|holder| holder.state)
     }
 
-    /// Whether only the pause after a failure keeps a service from this node, or from some node.
+    /// Whether `node`, or any node if that is `None`, is waiting after a failure before it takes
+    /// the service again.
     pub(super) fn is_backing_off(&self, service: &str, node: Option<NodeId>) -> bool {
         let Some(forecast) = self.forecast.of_service(service) else { return false };
         let mut pausing = forecast.failures.iter().filter(|failure| failure.pause.is_some());
         pausing.any(|failure| node.is_none_or(|node| node == failure.node))
     }
 
-    /// Its holder and its stopped units, if a maintenance lets them stay so.
+    /// If units of the service were stopped during a maintenance, and are left stopped, returns the
+    /// holder and those units.
     pub(super) fn paused_on(&self, service: &str) -> Option<(NodeId, Vec<String>)> {
         let holder = self.holder(service)?;
         let HolderState::Paused(units) = holder.state else { return None };
@@ -121,14 +130,18 @@ pub(crate) fn list(common: &Common) -> Result<Answer, Failure> {
         return Ok(Answer::new("There are no services. Add one with `cman service add`.\n", json));
     }
 
-    // The JSON has all nodes to which a service can be moved, even if its start has failed there.
+    // The table leaves out a standby on which the last start has failed. The JSON keeps it, because
+    // the service can still be moved there.
     let diagnosis = daemon.diagnosis()?.unwrap_or_default();
     let shown: Vec<_> =
         rows.iter().map(|row| row.clone().with_dependable_standbys(&diagnosis, &nodes)).collect();
     let mut lines = table(&shown);
-    // The reason of a service that runs nowhere has the obstacles already.
+    // Below the table, explain why nodes cannot run a service. If no node can, its row says so
+    // already.
     for row in rows.iter().filter(|row| row.node.is_some() || !row.standby.is_empty()) {
-        lines.extend(row.obstacles.iter().map(|it| format!("{} cannot run on {it}", row.name)));
+        lines.extend(
+            row.obstacles.iter().map(|obstacle| format!("{} cannot run on {obstacle}", row.name)),
+        );
     }
     lines.extend(rows.iter().flat_map(|row| services::failed_starts(&row.name, &diagnosis)));
     Ok(Answer::new(lines.join("\n") + "\n", json))

@@ -1,5 +1,14 @@
-//! The commands for services. Each changes the configuration or moves a lock, and then waits until
-//! the keepers have followed.
+//! The commands for services, such as `cman service start` and `cman node drain`.
+//!
+//! A *service* is a set of addresses and *steps* (DRBD resources, mounts, systemd units and OCF
+//! agents) that runs on one node at a time. These commands never run a service themselves. That is
+//! the job of the *keeper*, the program `cman-services` on each node. The keepers compete for one
+//! lock per service, and the *holder* of that lock runs it. Each keeper publishes a *report* about
+//! the service in its request for the lock.
+//!
+//! So a command changes the cluster's configuration or moves a lock, and then watches the reports
+//! until the keepers have followed. This file has `start`, `stop` and `remove`, and what all
+//! commands share.
 
 pub(crate) mod agent_option;
 mod check_trial;
@@ -40,11 +49,12 @@ use listing::Snapshot;
 use std::time::Duration;
 use waiting::Goal;
 
-/// The services of the cluster, for one command.
+/// The context of one command. The modules of this directory add the commands as methods.
 #[derive(Debug)]
 pub(crate) struct Services<'a> {
     common: &'a Common,
     cluster: Cluster,
+    /// When the command stops waiting for the keepers.
     deadline: Deadline,
 }
 
@@ -57,14 +67,16 @@ impl<'a> Services<'a> {
     pub(crate) fn start(&self, name: &str) -> Result<Answer, Failure> {
         // An unknown name is reported by the change below.
         let config = self.configuration().ok();
-        let before = config.as_ref().and_then(|config| find(config, name).ok());
-        if let Some(service) = before {
+        let existing = config.as_ref().and_then(|config| find(config, name).ok());
+        if let Some(service) = existing {
             self.trust_resynchronized_copy(service)?;
         }
         self.end_back_off(name)?;
         let goal = if self.end_pause(name)? { Goal::RunsAfterRestart } else { Goal::Runs };
-        match before {
-            // It is running or failing over already, and a move would only add an outage.
+
+        match existing {
+            // An enabled service is running or failing over already. It is not moved to its
+            // preferred node, because that would only add an outage.
             Some(service) if service.enabled && self.cluster.membership().is_some() => {
                 self.wait_for_fresh_check(service)?;
                 // The message that nothing was changed would read like a refusal to start.
@@ -79,26 +91,29 @@ impl<'a> Services<'a> {
 
     /// `cman service stop`.
     pub(crate) fn stop(&self, name: &str) -> Result<Answer, Failure> {
-        self.end(name, |file| cman_edit::enable_service(file, name, false))
+        self.take_down(name, |file| cman_edit::enable_service(file, name, false))
     }
 
     /// `cman service remove`.
     pub(crate) fn remove(&self, name: &str) -> Result<Answer, Failure> {
         let before = self.configuration();
-        let mut answer = self.end(name, |file| cman_edit::remove_service(file, name))?;
+        let mut answer = self.take_down(name, |file| cman_edit::remove_service(file, name))?;
         answer.text = format!("Service {name} has been stopped and removed.\n").into_bytes();
-        // The keepers answer when the blocks are gone.
+        // The keepers answer only after they have unblocked the units, so this also waits for that.
         answer.messages.extend(self.unblocked(&before?, name, &[])?);
         Ok(answer)
     }
 
-    /// Lets each node that has given up on a service try it again. After the answers, the states
-    /// of those nodes are no longer about their earlier attempts.
+    /// After a failure, a node waits for a while before it tries the service again. This ends that
+    /// wait. Once it returns, the reports of the nodes that have answered no longer describe their
+    /// earlier attempts.
     fn end_back_off(&self, name: &str) -> Result<(), Failure> {
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
-        let now = Snapshot::read(&mut daemon)?;
-        let is_troubled = now.holder_state(name).is_some_and(|state| state != HolderState::Running);
-        let nodes: Vec<_> = now
+        let snapshot = Snapshot::read(&mut daemon)?;
+        let is_troubled =
+            snapshot.holder_state(name).is_some_and(|state| state != HolderState::Running);
+
+        let nodes: Vec<_> = snapshot
             .reports(name)
             .iter()
             .filter(|report| {
@@ -112,8 +127,9 @@ impl<'a> Services<'a> {
         inquiry::ask(self.common, &nodes, &Question::Retry(name.to_owned())).map(drop)
     }
 
-    /// The messages about the units of a service that nothing blocks any more. `kept` are the steps
-    /// that it has now.
+    /// Returns warnings about the systemd units that a change has taken out of a service. While a
+    /// unit belongs to a service, the keepers block all other ways of starting it. Afterwards it
+    /// may start at boot again. `kept` are the steps that the service still has.
     fn unblocked(
         &self,
         before: &Config,
@@ -123,13 +139,13 @@ impl<'a> Services<'a> {
         let gone = find(before, name)?.steps.iter().filter(|step| !kept.contains(step));
         let mut messages = Vec::new();
         for unit in gone.filter_map(Step::unit) {
-            messages
-                .extend(self.describe_unit(before, name, Some(unit.to_owned()))?.after_removing());
+            let description = self.describe_unit(before, name, Some(unit.to_owned()))?;
+            messages.extend(description.after_removing());
         }
         Ok(messages)
     }
 
-    /// Asks the nodes of a service about its unit.
+    /// Asks the keepers which systemd units make up a service on their nodes.
     fn describe(&self, config: &Config, name: &str) -> Result<Description, Failure> {
         self.describe_unit(config, name, find(config, name).ok().and_then(ServiceConfig::unit))
     }
@@ -140,7 +156,7 @@ impl<'a> Services<'a> {
         name: &str,
         unit: Option<String>,
     ) -> Result<Description, Failure> {
-        let service = config.services.iter().find(|it| it.name == name);
+        let service = config.services.iter().find(|service| service.name == name);
         let (Some(service), Some(unit)) = (service, unit) else {
             return Ok(Description::default());
         };
@@ -148,7 +164,10 @@ impl<'a> Services<'a> {
         else {
             return Ok(Description::default());
         };
-        answers.values_mut().for_each(|lines| lines.retain(|it| composition::applies(it, service)));
+
+        for lines in answers.values_mut() {
+            lines.retain(|line| composition::applies(line, service));
+        }
         let nodes = config.nodes.iter().filter(|node| service.is_meant_for(node));
         Ok(Description::new(nodes.map(|node| (node.id, node.name.clone())).collect(), answers))
     }
@@ -162,23 +181,29 @@ impl<'a> Services<'a> {
         question: &Question,
     ) -> Result<Option<inquiry::Answers>, Failure> {
         let Some(mut daemon) = self.daemon()? else { return Ok(None) };
-        let now = Snapshot::read(&mut daemon)?;
+        let snapshot = Snapshot::read(&mut daemon)?;
         let nodes = config.nodes.iter().filter(|node| service.is_meant_for(node));
-        let members: Vec<_> = nodes.map(|node| node.id).filter(|id| now.is_member(*id)).collect();
+        let members: Vec<_> =
+            nodes.map(|node| node.id).filter(|id| snapshot.is_member(*id)).collect();
         inquiry::ask(self.common, &members, question).map(Some)
     }
 
-    /// Makes a change that ends a service. Its unit may still run on a node that is not fenced.
-    fn end(
+    /// Makes a change that stops a service, and waits until it has stopped on all members. Fails if
+    /// the service may still be running on a lost node that has not been fenced yet.
+    fn take_down(
         &self,
         name: &str,
         edit: impl Fn(&EditableFile) -> Result<Edited, EditError>,
     ) -> Result<Answer, Failure> {
-        // A change of the file alone would leave the service running on the other nodes.
-        let (mut daemon, config) = (self.common.connect_admin()?, self.configuration()?);
-        let service = config.services.iter().find(|it| it.name == name && it.fencing);
+        // A daemon is required. Changing only the local file would leave the service running on the
+        // other nodes.
+        let mut daemon = self.common.connect_admin()?;
+        let config = self.configuration()?;
+        let service_with_fencing =
+            config.services.iter().find(|service| service.name == name && service.fencing);
         let answer = self.conclude(self.change(edit)?, &[name], Goal::Gone)?;
-        let Some(service) = service else { return Ok(answer) };
+
+        let Some(service) = service_with_fencing else { return Ok(answer) };
         let fencing = daemon.fencing_status()?;
         let mut lost = fencing.with(Standing::Lost).filter_map(|lost| config.node(lost.node));
         let Some(node) = lost.find(|node| service.is_meant_for(node)) else {
@@ -193,12 +218,14 @@ impl<'a> Services<'a> {
         Err(Failure::new(sentence, &advice))
     }
 
-    /// `None` if no daemon runs here, so that a change only goes into the file.
+    /// Connects to the local daemon. Returns `None` if none runs, in which case a command only
+    /// edits the configuration file.
     fn daemon(&self) -> Result<Option<Connection>, Failure> {
         Ok(self.cluster.membership().map(|_| self.common.connect_admin()).transpose()?)
     }
 
-    /// Its messages are printed at once, because the wait may take long, or fail.
+    /// Changes the configuration. The messages of the change are printed at once, because the wait
+    /// that follows may take long, or fail.
     fn change(
         &self,
         change: impl Fn(&EditableFile) -> Result<Edited, EditError>,
@@ -208,9 +235,12 @@ impl<'a> Services<'a> {
         Ok(answer)
     }
 
+    /// Prints messages for the operator, unless the output is JSON.
     fn tell(&self, messages: impl IntoIterator<Item = String>) {
         if !self.common.json {
-            messages.into_iter().for_each(|message| output::message(&message));
+            for message in messages {
+                output::message(&message);
+            }
         }
     }
 
@@ -219,6 +249,7 @@ impl<'a> Services<'a> {
         Ok(cman_config::parse(present.name(), present.bytes())?.config)
     }
 
+    /// Waits until these services have reached the goal, and adds their states to the answer.
     fn conclude(&self, answer: Answer, names: &[&str], goal: Goal<'_>) -> Result<Answer, Failure> {
         let Some(mut daemon) = self.daemon()? else { return Ok(answer) };
         Ok(self.wait(&mut daemon, names, goal)?.report(answer, names))

@@ -1,4 +1,9 @@
-//! `cman service move`.
+//! `cman service move`: stops a service, and starts it on another node.
+//!
+//! A service runs on the *holder*, the node that has its lock. A *standby* is a node that is
+//! waiting for that lock. The command asks the daemon to hand the lock to a standby, and waits
+//! until the service runs there. Because that interrupts the service, it first checks that the
+//! target could start it.
 
 use super::{
     Goal, Services, find, inquiry,
@@ -17,10 +22,13 @@ use std::time::{Duration, Instant};
 
 impl Services<'_> {
     pub(crate) fn move_to(&self, name: &str, node: Option<&str>) -> Result<Answer, Failure> {
-        let (mut daemon, config) = (self.common.connect_admin()?, self.configuration()?);
+        let mut daemon = self.common.connect_admin()?;
+        let config = self.configuration()?;
         let service = find(&config, name)?;
         let target = node.map(|node| explain::node(&config, node)).transpose()?;
-        let (before, answer) = (Snapshot::read(&mut daemon)?, empty_answer());
+        let before = Snapshot::read(&mut daemon)?;
+        let answer = empty_answer();
+
         let Some(holder) = before.status(name).node else {
             let sentence = before.row(name).sentence() + ".";
             return Err(Failure::new(sentence, "Only a running service can be moved."));
@@ -28,8 +36,11 @@ impl Services<'_> {
         if target == Some(holder) {
             return self.conclude(answer, &[name], Goal::Runs);
         }
+
         let (after, _) = self.hand_over(&mut daemon, &config, service, target)?;
         let mut answer = after.report(answer, &[name]);
+
+        // With failback, the move does not last if the service prefers another node.
         let new_holder = after.status(name).node;
         let preferred = service.nodes.iter().take_while(|node| Some(**node) != new_holder);
         let preferred: Vec<_> = preferred.map(|node| after.name(*node)).collect();
@@ -43,7 +54,8 @@ impl Services<'_> {
         Ok(answer)
     }
 
-    /// Moves a service. Returns the new state, and the time from the order until it ran again.
+    /// Moves a service to `target`, or else to the first standby that is ready. Returns the new
+    /// state, and the time from the start of the move until the service was running again.
     pub(super) fn hand_over(
         &self,
         daemon: &mut Connection,
@@ -51,7 +63,8 @@ impl Services<'_> {
         service: &ServiceConfig,
         target: Option<NodeId>,
     ) -> Result<(Snapshot, Duration), Failure> {
-        let (name, before) = (service.name.as_str(), Snapshot::read(daemon)?);
+        let name = service.name.as_str();
+        let before = Snapshot::read(daemon)?;
         if let Some(why) = refusal(&before, config, service, target) {
             let advice = if before.is_backing_off(name, target) {
                 format!(
@@ -63,13 +76,20 @@ impl Services<'_> {
             };
             return Err(cannot_move(name, &why, advice));
         }
+
         let lock = LockName::of_service(name).map_err(Failure::of)?;
         let nodes = target.map_or_else(|| before.status(name).standby, |target| vec![target]);
-        let (ready, began) = (self.first_ready(service, &nodes, &before)?, Instant::now());
+        let ready = self.first_ready(service, &nodes, &before)?;
+        let began = Instant::now();
         daemon.move_lock(&lock, MoveTarget::Node(ready))?;
         let after = self.wait(daemon, &[name], Goal::RunsAnew(&before))?;
+
         let node = after.status(name).node;
-        if target.map_or(node == before.status(name).node, |target| node != Some(target)) {
+        let has_failed = match target {
+            Some(target) => node != Some(target),
+            None => node == before.status(name).node,
+        };
+        if has_failed {
             let row = after.row(name);
             let sentence = format!("The move has failed. {}.", row.sentence());
             return Err(Failure::new(sentence, row.obstacles.join("\n")));
@@ -82,14 +102,14 @@ impl Services<'_> {
         &self,
         service: &ServiceConfig,
         nodes: &[NodeId],
-        now: &Snapshot,
+        snapshot: &Snapshot,
     ) -> Result<NodeId, Failure> {
         let ask = |unit| inquiry::ask(self.common, nodes, &Question::Describe(unit));
         let answers = service.unit().map(ask).transpose()?.unwrap_or_default();
         let mut obstacles = Vec::new();
         for &node in nodes {
             let Some(obstacle) = inquiry::obstacle(&answers, node) else { return Ok(node) };
-            obstacles.push(format!("{}: {obstacle}", now.name(node)));
+            obstacles.push(format!("{}: {obstacle}", snapshot.name(node)));
         }
         Err(cannot_move(&service.name, &obstacles.join("; "), String::new()))
     }
@@ -99,24 +119,30 @@ fn cannot_move(name: &str, why: &str, advice: String) -> Failure {
     Failure::new(format!("Service {name} cannot move: {why}."), advice)
 }
 
-/// Why a service cannot move to this node, or to any other one.
+/// Returns why a service cannot move to `target`, or, without a target, to any other node. Returns
+/// `None` if it can.
 pub(super) fn refusal(
-    now: &Snapshot,
+    snapshot: &Snapshot,
     config: &Config,
     service: &ServiceConfig,
     target: Option<NodeId>,
 ) -> Option<String> {
-    let status = now.status(&service.name);
-    let why = ["no other node is ready to run it".to_owned()].into_iter();
-    let why = why.chain(now.row(&service.name).obstacles).collect::<Vec<_>>().join("; ");
-    let lack = status.standby.is_empty().then_some(why);
-    let Some(target) = target else { return lack };
-    let node = now.name(target);
-    if let Some(obstacle) = status.obstacles.iter().find(|it| it.node == target) {
+    let status = snapshot.status(&service.name);
+    let no_standby = status.standby.is_empty().then(|| {
+        let mut reasons = vec!["no other node is ready to run it".to_owned()];
+        reasons.extend(snapshot.row(&service.name).obstacles);
+        reasons.join("; ")
+    });
+    let Some(target) = target else { return no_standby };
+
+    let node = snapshot.name(target);
+    if let Some(obstacle) = status.obstacles.iter().find(|obstacle| obstacle.node == target) {
         Some(format!("{node}: {}", obstacle.text))
     } else if !config.node(target).is_some_and(|node| service.is_meant_for(node)) {
         Some(format!("{node} is not one of its nodes"))
+    } else if !snapshot.is_member(target) {
+        Some(format!("{node} is not a member"))
     } else {
-        (!now.is_member(target)).then(|| format!("{node} is not a member")).or(lack)
+        no_standby
     }
 }

@@ -1,6 +1,11 @@
-//! What to tell an operator whose command would stop a service that is running.
+//! The warnings for an operator whose command would stop a running service.
 //!
-//! There is no warning if the daemon cannot be asked, because the command itself then reports that.
+//! Each function returns the text that the operator has to confirm, or `None` if there is nothing
+//! to warn of. It also returns `None` if the daemon cannot be asked, because the command itself
+//! then reports that.
+//!
+//! To *drain* a node is to move all services away from it. An *overlap* is a time in which a
+//! service ran on two nodes at once, which raises an alarm until the operator has checked the data.
 
 use crate::ui::Common;
 use cman_client::ipc::{
@@ -15,7 +20,9 @@ use std::collections::BTreeMap;
 pub(crate) fn of_drain(common: &Common, node: &str) -> Option<String> {
     let (mut services, nodes) = read(common)?;
     let id = nodes.iter().find(|status| status.name == node)?.id;
-    // A standby on which the last start has failed would get the service, but not bring it up.
+
+    // A standby on which the last start has failed would get the service, but not bring it up. So
+    // count only the candidates that the daemon's diagnosis relies on.
     let diagnosis = common.connect_admin().ok()?.diagnosis().ok().flatten();
     for places in diagnosis.iter().flat_map(|diagnosis| &diagnosis.redundancy.services) {
         if let Some(service) = services.iter_mut().find(|service| service.name == places.name) {
@@ -93,6 +100,7 @@ mod tests {
             standby: standby.to_vec(),
             obstacles: Vec::new(),
         };
+
         let services =
             [service("db", n1, &[]), service("ip", n1, &[n2]), service("web", n2, &[n1])];
         assert!(drain_warning(&services, n1, "n1").unwrap().starts_with("This stops db, which"));

@@ -1,8 +1,10 @@
-//! Puts a service that was just added or started on the first of its nodes that can run it.
+//! Puts a service that was just added or started on the first of its preferred nodes that can run
+//! it.
 //!
-//! The keepers give the preferred nodes a head start (KP-01), which is usually enough. But a busy
-//! node can miss it, and the lock then goes to another one. The command corrects that with an
-//! ordinary move, which the keepers of all releases understand.
+//! A service runs on the node that wins its lock. The preferred nodes get a head start in that race
+//! (KP-01), which is usually enough. But a busy node can miss it, and the lock then goes to another
+//! one. The command corrects that with an ordinary move, because nodes of all releases understand
+//! that.
 
 use super::{Goal, Services, find, listing::Snapshot};
 use crate::ui::Answer;
@@ -19,8 +21,9 @@ impl Services<'_> {
         let Some(mut daemon) = self.daemon()? else { return Ok(answer) };
         let config = self.configuration()?;
         let service = find(&config, name)?;
+
         let began = Instant::now();
-        let mut now = self.wait(&mut daemon, &[name], Goal::Runs)?;
+        let mut snapshot = self.wait(&mut daemon, &[name], Goal::Runs)?;
         let running_since = Instant::now();
         // A move is a stop and a second start. It must not turn this success into a timeout.
         let time_for_move = 2 * began.elapsed();
@@ -28,11 +31,11 @@ impl Services<'_> {
         // Each node gets one chance, so that the service does not keep moving to one that fails.
         let mut passed_over = Vec::new();
         while !self.deadline.has_passed() {
-            let is_available = |node| now.is_member(node) && !passed_over.contains(&node);
-            match placement(service.preferred_nodes(), &now.reports(name), is_available) {
+            let is_available = |node| snapshot.is_member(node) && !passed_over.contains(&node);
+            match placement(service.preferred_nodes(), &snapshot.reports(name), is_available) {
                 Placement::Stay => break,
                 Placement::WaitFor(node) if running_since.elapsed() >= REQUEST_TIMEOUT => {
-                    let target = now.name(node);
+                    let target = snapshot.name(node);
                     self.tell([format!("The preferred node {target} is not ready to run {name}.")]);
                     passed_over.push(node);
                 }
@@ -40,7 +43,7 @@ impl Services<'_> {
                 Placement::MoveTo(node)
                     if self.deadline.left().is_some_and(|left| left < time_for_move) =>
                 {
-                    let target = now.name(node);
+                    let target = snapshot.name(node);
                     self.tell([format!(
                         "There is no time left to move {name} to its preferred node. To move it, \
                          run `cman service move {name} {target}`."
@@ -49,7 +52,7 @@ impl Services<'_> {
                 }
                 Placement::MoveTo(node) => {
                     passed_over.push(node);
-                    let target = now.name(node);
+                    let target = snapshot.name(node);
                     self.tell([format!(
                         "Service {name} started before its preferred node {target} was ready. \
                          Moving it there."
@@ -61,11 +64,11 @@ impl Services<'_> {
                     }
                 }
             }
-            now = Snapshot::read(&mut daemon)?;
-            if !Goal::Runs.is_reached(&now, name) {
-                now = self.wait(&mut daemon, &[name], Goal::Runs)?;
+            snapshot = Snapshot::read(&mut daemon)?;
+            if !Goal::Runs.is_reached(&snapshot, name) {
+                snapshot = self.wait(&mut daemon, &[name], Goal::Runs)?;
             }
         }
-        Ok(now.report(answer, &[name]))
+        Ok(snapshot.report(answer, &[name]))
     }
 }

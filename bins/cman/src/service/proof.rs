@@ -1,4 +1,9 @@
-//! What `cman service test` has proved about a service, and what it has not.
+//! Tells the operator what `cman service test` has proved about a service, and what it has not.
+//!
+//! The test moves the service to each of its nodes. That it starts there does not mean that it
+//! works: its data may not be on the shared mount, or a firewall may keep clients out. So after
+//! each move the program that runs services, `cman-services`, is asked for evidence, and this
+//! module puts the [`Line`]s of its answers into words.
 
 use cman_config::ServiceConfig;
 use cman_service::inquiry::Line;
@@ -15,7 +20,8 @@ pub(super) struct Proof {
 }
 
 impl Proof {
-    /// `mount_use` is the node's answer about its mounts, which an earlier release does not give.
+    /// `mount_use` is the node's answer to the question which mounts of the service are in use. It
+    /// is `None` if the node has not answered, as with an earlier release.
     pub(super) fn new(service: &ServiceConfig, node: &str, mount_use: Option<&[Line]>) -> Self {
         let name = &service.name;
         let mut proved = Vec::new();

@@ -1,4 +1,9 @@
 //! `cman service rebalance`: moves services until they are spread evenly over the nodes.
+//!
+//! A service stays where a failover has put it, so after an outage one node may run most of them.
+//! This command computes a target for each running service, and moves them there. It then updates
+//! the *spread order* of each service that names no nodes of its own. That is the order of
+//! preference in which nodes take it over, chosen so that failovers spread the load too.
 
 use super::{
     Goal, Services, find,
@@ -47,7 +52,8 @@ impl Services<'_> {
             let Some(&target) = targets.get(name).filter(|&&target| target != node) else {
                 continue;
             };
-            let (from, to) = (before.name(node), before.name(target));
+            let from = before.name(node);
+            let to = before.name(target);
             if is_dry_run {
                 self.tell([format!("Would move {name} from {from} to {to}.")]);
             } else {
@@ -62,7 +68,8 @@ impl Services<'_> {
             self.tell(["No service needs to move.".to_owned()]);
         }
 
-        // This comes last, because a standby withdraws for a moment when its rank changes.
+        // The orders are stored last. A node stops being a standby for a moment when its place in
+        // an order changes, which could make a move fail.
         let store_orders = |file: &_| cman_edit::spread_failovers(file, &targets);
         let file = self.cluster.configuration()?.config;
         let has_new_orders = store_orders(&file)?.bytes != file.bytes();
@@ -83,29 +90,32 @@ impl Services<'_> {
         Ok(Answer { text: text.into_bytes(), ..answer }.with_fields(Rebalanced { changed, moves }))
     }
 
-    /// A service that is under maintenance or in trouble counts for its node, but stays there.
+    /// Lists the running services, each with the nodes to which it may move. A service that is
+    /// under maintenance or in trouble gets no such nodes, so it counts as load but stays where it
+    /// is.
     fn running_services<'c>(
         &self,
         daemon: &mut Connection,
         config: &'c Config,
-        now: &Snapshot,
+        snapshot: &Snapshot,
     ) -> Vec<Running<'c>> {
         let diagnosis = daemon.diagnosis().ok().flatten().unwrap_or_default();
         let overlaps = overlap_alarms(&diagnosis);
+
         let mut running = Vec::new();
         for service in config.services.iter().filter(|service| service.enabled) {
             let name = service.name.as_str();
-            let status = now.status(name);
+            let status = snapshot.status(name);
             let Some(node) = status.node else { continue };
             let mut standbys = Vec::new();
             if config.maintenance.as_ref().is_some_and(|maintenance| maintenance.covers(name)) {
                 self.tell([format!("Service {name} is under maintenance, so it is not moved.")]);
             } else if overlaps.contains_key(name) {
                 self.tell([format!("Service {name} may have run twice, so it is not moved.")]);
-            } else if Goal::Runs.is_reached(now, name) {
+            } else if Goal::Runs.is_reached(snapshot, name) {
                 standbys = status.standby;
             } else {
-                self.tell([format!("{}. It is not moved.", now.row(name).sentence())]);
+                self.tell([format!("{}. It is not moved.", snapshot.row(name).sentence())]);
             }
             running.push(Running { name, node, standbys, named_nodes: &service.nodes });
         }
@@ -113,7 +123,8 @@ impl Services<'_> {
     }
 }
 
-/// Advice for a cluster whose services would spread by themselves at a higher feature level.
+/// Returns advice if the cluster's *feature level*, which says which features it may use, is too
+/// low for spread orders, and it has several services that would use them.
 pub(super) fn level_note(config: &Config) -> Option<String> {
     let level = SPREAD_ORDER.level;
     let without_nodes = config.services.iter().filter(|service| service.nodes.is_empty()).count();

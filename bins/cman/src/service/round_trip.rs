@@ -1,4 +1,9 @@
-//! `cman service test`: moves a service to each of its other nodes, and back.
+//! `cman service test`: moves a service to each of its other nodes, and back to its *home*, the
+//! node on which it was running.
+//!
+//! This shows before a real failure whether every standby can run the service, and how long a move
+//! takes. After each move the nodes are asked for evidence that the service works there, which is
+//! collected in a [`Proof`].
 
 use super::{
     Services, find, inquiry,
@@ -30,7 +35,7 @@ struct Tested {
     not_proved: Vec<String>,
 }
 
-/// The other nodes of a service.
+/// The other nodes of a service, divided into those that the test visits and those that it cannot.
 #[derive(Default)]
 struct Route {
     standbys: Vec<NodeId>,
@@ -41,14 +46,20 @@ struct Route {
 }
 
 impl Route {
-    fn new(service: &ServiceConfig, home: NodeId, config: &Config, now: &Snapshot) -> Self {
-        let mut nodes: Vec<_> =
-            config.nodes.iter().filter(|it| it.id != home && service.is_meant_for(it)).collect();
+    fn new(service: &ServiceConfig, home: NodeId, config: &Config, snapshot: &Snapshot) -> Self {
+        let mut nodes: Vec<_> = config
+            .nodes
+            .iter()
+            .filter(|node| node.id != home && service.is_meant_for(node))
+            .collect();
         nodes.sort_by_key(|node| service.rank(node));
-        let (mut route, obstacles) = (Self::default(), now.status(&service.name).obstacles);
+        let mut route = Self::default();
+        let obstacles = snapshot.status(&service.name).obstacles;
+
         for node in nodes {
-            let is_intended = obstacles.iter().any(|it| it.node == node.id && it.is_intended);
-            match refusal(now, config, service, Some(node.id)) {
+            let is_intended =
+                obstacles.iter().any(|obstacle| obstacle.node == node.id && obstacle.is_intended);
+            match refusal(snapshot, config, service, Some(node.id)) {
                 None => route.standbys.push(node.id),
                 Some(why) if is_intended || node.drained => route.skipped.push(why),
                 Some(why) => route.unable.push(why),
@@ -59,23 +70,26 @@ impl Route {
 }
 
 impl Services<'_> {
-    /// Each move has the whole `timeout`.
+    /// Runs the test, if the operator agrees when `confirm` asks. `timeout` applies to each move.
     pub(crate) fn test(
         &self,
         name: &str,
         timeout: Duration,
         confirm: impl FnOnce(&str) -> Result<(), Failure>,
     ) -> Result<Answer, Failure> {
-        let (mut daemon, config) = (self.common.connect_admin()?, self.configuration()?);
-        let (service, mut now) = (find(&config, name)?, Snapshot::read(&mut daemon)?);
-        let home = healthy_holder(name, &config, &now)?;
-        let Route { standbys, skipped, unable } = Route::new(service, home, &config, &now);
+        let mut daemon = self.common.connect_admin()?;
+        let config = self.configuration()?;
+        let service = find(&config, name)?;
+        let mut snapshot = Snapshot::read(&mut daemon)?;
+        let home = healthy_holder(name, &config, &snapshot)?;
+        let Route { standbys, skipped, unable } = Route::new(service, home, &config, &snapshot);
         if standbys.is_empty() {
             let sentence = format!("No other node could take {name} over.");
             return Err(Failure::new(sentence, [unable, skipped].concat().join("\n")));
         }
-        let names = standbys.iter().map(|&node| now.name(node)).collect::<Vec<_>>().join(", ");
-        let back = now.name(home);
+
+        let names = standbys.iter().map(|&node| snapshot.name(node)).collect::<Vec<_>>().join(", ");
+        let back = snapshot.name(home);
         confirm(&format!(
             "This moves {name} to {names}, and back to {back}. Each move interrupts its clients."
         ))?;
@@ -83,21 +97,23 @@ impl Services<'_> {
         let mut moves = Vec::new();
         let mut previous = home;
         for node in standbys.into_iter().chain([home]) {
-            let from = now.name(previous);
-            let to = now.name(node);
+            let from = snapshot.name(previous);
+            let to = snapshot.name(node);
             let mover = Self::new(self.common, self.cluster.clone(), timeout);
             let moved = mover.hand_over(&mut daemon, &config, service, Some(node));
-            let (after, time) =
-                moved.map_err(|it| it.then(&format!("The test stopped at the move to {to}.")))?;
+            let (after, time) = moved.map_err(|failure| {
+                failure.then(&format!("The test stopped at the move to {to}."))
+            })?;
             self.tell([format!("{from} to {to}: {:.1} s", time.as_secs_f64())]);
 
             let mut proof = self.examine(service, node, &to)?;
             proof.add_connections(&to, &from, &self.connect_from(previous, service)?);
             self.tell(proof.lines(&to));
             moves.push(Move { from, to, duration_ms: time.as_millis(), proof });
-            now = after;
+            snapshot = after;
             previous = node;
         }
+
         self.tell(skipped.iter().map(|why| format!("Not tested: {why}.")));
         let not_proved =
             proof::not_proved(service, moves.iter().all(|done| done.proof.was_reached));
@@ -107,7 +123,11 @@ impl Services<'_> {
                 format!("Service {name} has run on {names}, but cannot run on all its nodes.");
             return Err(Failure::new(sentence, unable.join("\n")));
         }
-        Ok(now.report(empty_answer(), &[name]).with_fields(Tested { moves, skipped, not_proved }))
+        Ok(snapshot.report(empty_answer(), &[name]).with_fields(Tested {
+            moves,
+            skipped,
+            not_proved,
+        }))
     }
 
     /// Finds out what is known about a service that has just started on a node.
@@ -120,8 +140,9 @@ impl Services<'_> {
         Ok(Proof::new(service, name, answers.get(&node).map(Vec::as_slice)))
     }
 
-    /// Lets another node connect to the service's port, and returns its answer. The checks of the
-    /// holder never leave its machine, so they cannot tell whether a firewall keeps clients out.
+    /// Lets another node connect to the service's port, and returns its answer. The health
+    /// checks never leave the machine that runs the service, so they cannot tell whether a firewall
+    /// keeps clients out.
     fn connect_from(&self, client: NodeId, service: &ServiceConfig) -> Result<Vec<Line>, Failure> {
         let Some(check) = &service.check else { return Ok(Vec::new()) };
         if check.port.is_none() || service.addresses.is_empty() {
@@ -139,17 +160,20 @@ impl Services<'_> {
     }
 }
 
-fn healthy_holder(name: &str, config: &Config, now: &Snapshot) -> Result<NodeId, Failure> {
-    // A half-done upgrade must not reach the other nodes.
-    if config.maintenance.as_ref().is_some_and(|it| it.covers(name)) {
+/// Returns the node that runs the service. Fails if the service is in no state to be tested.
+fn healthy_holder(name: &str, config: &Config, snapshot: &Snapshot) -> Result<NodeId, Failure> {
+    // During a maintenance the service may be half upgraded, and must not start on other nodes.
+    if config.maintenance.as_ref().is_some_and(|maintenance| maintenance.covers(name)) {
         let sentence = format!("Service {name} is under maintenance.");
         return Err(Failure::new(sentence, "Run `cman maintenance end` first."));
     }
-    let runs = now.holder_state(name) == Some(HolderState::Running);
-    now.status(name).node.filter(|_| runs).ok_or_else(|| {
-        Failure::new(
-            now.row(name).sentence() + ".",
+
+    let is_healthy = snapshot.holder_state(name) == Some(HolderState::Running);
+    match snapshot.status(name).node {
+        Some(holder) if is_healthy => Ok(holder),
+        _ => Err(Failure::new(
+            snapshot.row(name).sentence() + ".",
             "Only a healthy, running service can be tested.",
-        )
-    })
+        )),
+    }
 }

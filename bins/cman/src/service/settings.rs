@@ -1,4 +1,15 @@
 //! `cman service add` and `cman service set`.
+//!
+//! A service consists of addresses and *steps* (DRBD resources, mounts, systemd units and OCF
+//! agents). It is run by the *keepers*, one program on each node, which follow the cluster's
+//! configuration. Both commands work in the same order:
+//!
+//! 1. They refuse options that are contradictory or useless.
+//! 2. They ask the keepers whether the new settings could work.
+//! 3. They change the configuration, and wait until the keepers have followed.
+//! 4. If the new steps then fail on all nodes, they take them back.
+//!
+//! If no daemon runs on this machine, they only check the options and edit the file.
 
 use super::{
     Goal, Services, composition, find, free_address, listing::Snapshot, rebalance, step_options,
@@ -36,21 +47,25 @@ impl Services<'_> {
         if let Some(existing) = existing {
             return self.add_again(&service, existing);
         }
+
         let answer = match self.add_new(&service) {
             Ok(answer) => answer,
             Err(failure) => {
-                // A playbook runs the same command on all nodes at once.
+                // A playbook may run the same command on all nodes at once. If another node was
+                // faster, the service exists now.
                 let config = self.configuration().ok();
-                let rival = config.as_ref().and_then(|config| find(config, service.name).ok());
-                return self.add_again(&service, rival.ok_or(failure)?);
+                let added_elsewhere =
+                    config.as_ref().and_then(|config| find(config, service.name).ok());
+                return self.add_again(&service, added_elsewhere.ok_or(failure)?);
             }
         };
+
         let file = self.cluster.configuration()?.config;
         let parsed = cman_config::parse(file.name(), file.bytes())?;
         self.tell(split_warning(&parsed, find(&parsed.config, service.name)?));
         self.tell(rebalance::level_note(&parsed.config));
         self.conclude_start(self.tell_units(answer, service.name)?, service.name)
-            .map_err(|failure| self.take_back(service.name, failure))
+            .map_err(|failure| self.remove_if_steps_failed(service.name, failure))
     }
 
     /// Tries a new service out, and puts it into the configuration.
@@ -58,7 +73,8 @@ impl Services<'_> {
         let edit = |file: &EditableFile| {
             cman_edit::spread_new_services(file, cman_edit::add_service(file, service)?)
         };
-        // Without a daemon, the file may be meant for another network.
+        // Without a daemon nothing is tried, not even the addresses, because the file may be meant
+        // for another network.
         if let Some(mut daemon) = self.daemon()? {
             let file = self.cluster.configuration()?.config;
             let next = preview(&file, &edit(&file)?)?;
@@ -78,7 +94,8 @@ impl Services<'_> {
         existing: &ServiceConfig,
     ) -> Result<Answer, Failure> {
         let name = given.name;
-        // Parsed settings are compared, so that defaults and spelling make no difference.
+        // Remove the service from a copy of the file, add it as given, and compare the parsed
+        // results. That way defaults and spelling make no difference.
         let file = self.cluster.configuration()?.config;
         let without =
             EditableFile::read(file.name(), &cman_edit::remove_service(&file, name)?.bytes)?;
@@ -98,39 +115,51 @@ impl Services<'_> {
                 ),
             ));
         }
+
         let mut answer = change::unchanged();
         let Some(mut daemon) = self.daemon()? else { return Ok(answer) };
-        let now = Snapshot::read(&mut daemon)?;
-        if now.is_quorate {
+        let snapshot = Snapshot::read(&mut daemon)?;
+        if snapshot.is_quorate {
             answer = self.tell_units(answer, name)?;
         }
-        Ok(now.report(answer, &[name]))
+        Ok(snapshot.report(answer, &[name]))
     }
 
-    /// `unset` names attributes.
+    /// Changes the `given` settings of a service, and removes those in `unset`, which has the names
+    /// of XML attributes and of kinds of steps.
     pub(crate) fn set(&self, given: &NewService<'_>, unset: &[&str]) -> Result<Answer, Failure> {
-        let (name, file) = (given.name, self.cluster.configuration()?.config);
+        let name = given.name;
+        let file = self.cluster.configuration()?.config;
         let config = cman_config::parse(file.name(), file.bytes())?.config;
         let old = find(&config, name)?;
         refuse_empty(given)?;
         refuse_contradiction(given, unset)?;
+
         let steps = step_options::merge(&old.steps, &with_real_names(given.steps), unset)?;
         let steps = cman_edit::with_lasting_names(name, &old.steps, &steps);
-        let others = unset.iter().copied().filter(|name| !Step::KINDS.contains(name));
-        let loses_steps = steps.is_empty() && !old.steps.is_empty();
-        let unset = &others.chain(loses_steps.then_some("unit")).collect::<Vec<_>>();
+        // The merge has dealt with the kinds of steps in `unset`. For the edit, an empty list of
+        // steps means "unchanged", and unsetting `unit` removes all steps.
+        let mut unset: Vec<_> =
+            unset.iter().copied().filter(|name| !Step::KINDS.contains(name)).collect();
+        if steps.is_empty() && !old.steps.is_empty() {
+            unset.push("unit");
+        }
         let steps = if steps == old.steps { &[][..] } else { &steps };
         let given = NewService { steps, ..*given };
-        refuse_unused(&given, Some(old), unset)?;
+
+        refuse_unused(&given, Some(old), &unset)?;
         refuse_taken(&given, &config)?;
-        let edit = |file: &EditableFile| cman_edit::change_service(file, &given, unset);
+        let edit = |file: &EditableFile| cman_edit::change_service(file, &given, &unset);
         let Some(mut daemon) = self.daemon()? else { return self.change(edit) };
 
         let next = preview(&file, &edit(&file)?)?;
-        let (new, before) = (find(&next, name)?, Snapshot::read(&mut daemon)?);
+        let new = find(&next, name)?;
+        let before = Snapshot::read(&mut daemon)?;
         free_address::check(&mut daemon, new)?;
         self.try_change(old, new, &next, &before)?;
-        let answer = self.change(edit).map_err(|failure| explain_names(failure, new, &config))?;
+
+        let answer =
+            self.change(edit).map_err(|failure| explain_instance_names(failure, new, &config))?;
         self.follow_change(answer, name, &config, &before).map_err(|failure| {
             let has_failed =
                 old.steps != new.steps && self.have_steps_failed(name).unwrap_or(false);
@@ -149,13 +178,15 @@ impl Services<'_> {
         undo::command((file, old), (&present, find(&config, &old.name).ok()?))
     }
 
-    /// KP-36
+    /// Restores the previous steps after the new ones have failed on all nodes (KP-36). Returns
+    /// `failure`, with advice that tells whether this has worked.
     fn take_steps_back(&self, old: &ServiceConfig, failure: Failure) -> Failure {
         let former = NewService { name: &old.name, steps: &old.steps, ..NewService::default() };
-        let unset = Vec::from_iter(old.steps.is_empty().then_some("unit"));
+        // Unsetting `unit` removes all steps.
+        let unset = if old.steps.is_empty() { vec!["unit"] } else { Vec::new() };
         let restore = || {
-            let (config, before) =
-                (self.configuration()?, Snapshot::read(&mut self.common.connect_admin()?)?);
+            let config = self.configuration()?;
+            let before = Snapshot::read(&mut self.common.connect_admin()?)?;
             let answer = self.change(|file| cman_edit::change_service(file, &former, &unset))?;
             self.follow_change(answer, &old.name, &config, &before)
         };
@@ -167,7 +198,8 @@ impl Services<'_> {
         })
     }
 
-    /// Waits until the keepers have followed a change. `config` was in force before it.
+    /// Waits until the keepers have followed a change, and reports the result. `config` and
+    /// `before` are from before the change.
     fn follow_change(
         &self,
         mut answer: Answer,
@@ -176,44 +208,51 @@ impl Services<'_> {
         before: &Snapshot,
     ) -> Result<Answer, Failure> {
         let changed = self.configuration()?;
-        let (old, new) = (find(config, name)?, find(&changed, name)?);
+        let old = find(config, name)?;
+        let new = find(&changed, name)?;
         self.tell(self.unblocked(config, name, &new.steps)?);
+
+        // Several steps are started through one generated unit, whose name does not change with
+        // them. Until the old steps have stopped, the node that runs them would still describe
+        // those.
+        let tell_units_later = old.steps != new.steps && old.unit() == new.unit();
         let has_other_work = Work::of(old) != Work::of(new);
-        // A list of steps keeps its unit, for which the holder names the old steps until they stop.
-        let tells_later = old.steps != new.steps && old.unit() == new.unit();
-        if !tells_later
-            && (has_other_work
-                || (&old.nodes, old.admits_others) != (&new.nodes, new.admits_others))
-        {
+        let has_other_nodes = old.nodes != new.nodes || old.admits_others != new.admits_others;
+        if !tell_units_later && (has_other_work || has_other_nodes) {
             answer = self.tell_units(answer, name)?;
         }
         self.end_back_off(name)?;
-        // A new time limit, for example, cannot make a service healthy that is still recovering.
-        let commands = |service: &ServiceConfig| {
+
+        // Do not wait for a service that is paused for a maintenance. Nor for one that was not
+        // running well, if the change cannot cure that because it neither restarts it nor alters a
+        // check.
+        let checks = |service: &ServiceConfig| {
             let check = service.check.as_ref().map(|check| (check.command.clone(), check.port));
             (check, service.ready.as_ref().map(|ready| ready.command.clone()))
         };
-        let stays_in_trouble = !starts_anew(old, new, &changed, before)
-            && commands(old) == commands(new)
+        let stays_in_trouble = !change_restarts(old, new, &changed, before)
+            && checks(old) == checks(new)
             && before.holder_state(name).is_some_and(|state| state != HolderState::Running);
         if before.paused_on(name).is_some() || stays_in_trouble {
             return Ok(before.report(answer, &[name]));
         }
+
         let goal = if !new.enabled {
             Goal::Gone
-        } else if starts_anew(old, new, &changed, before) {
+        } else if change_restarts(old, new, &changed, before) {
             Goal::RunsAnew(before)
         } else {
             Goal::Runs
         };
         let answer = self.conclude(answer, &[name], goal)?;
-        if tells_later { self.tell_units(answer, name) } else { Ok(answer) }
+        if tell_units_later { self.tell_units(answer, name) } else { Ok(answer) }
     }
 
+    /// Tells the operator which systemd units make up the service, and adds them to the answer.
     fn tell_units(&self, answer: Answer, name: &str) -> Result<Answer, Failure> {
         let config = self.configuration()?;
-        // A keeper that has not seen the change yet would report that the target which it is about
-        // to generate does not exist.
+        // First wait until the keepers have seen the change. Otherwise one could report that the
+        // systemd target which it is about to generate does not exist.
         if let Some(service) = find(&config, name).ok().filter(|service| service.unit().is_some()) {
             self.ask_keepers(service, &config, &Question::Version(config.config_version))?;
         }
@@ -223,7 +262,9 @@ impl Services<'_> {
     }
 }
 
-/// With `two_node`, a node that is only cut off from its disks keeps running, with its addresses.
+/// Warns if the service's addresses could end up on both nodes of a `two_node` cluster. There each
+/// node has quorum alone, so one that is fenced only from its disks keeps running, with its
+/// addresses.
 fn split_warning(file: &Parsed, service: &ServiceConfig) -> Option<String> {
     let mut kinds = file.config.nodes.iter().map(|node| FenceKind::of(&file.fencing, node.id));
     let survives_fencing = file.config.two_node && kinds.any(|kind| kind == FenceKind::Storage);
@@ -243,9 +284,10 @@ fn preview(file: &EditableFile, edited: &Edited) -> Result<Config, Failure> {
     Ok(cman_config::parse(file.name(), &edited.bytes)?.config)
 }
 
-/// Adds advice to the refusal of a change that may have needed a higher feature level only to store
-/// the names of agents (KP-38). `present` is the configuration in force.
-fn explain_names(failure: Failure, new: &ServiceConfig, present: &Config) -> Failure {
+/// Adds advice to a refused change that gives an OCF agent an explicit instance name. cman does
+/// that by itself when an agent changes its position among the steps (KP-38), but it needs a higher
+/// feature level, which may be the reason for the refusal. `present` is the configuration in force.
+fn explain_instance_names(failure: Failure, new: &ServiceConfig, present: &Config) -> Failure {
     let is_named = |step: &Step| step.agent().is_some_and(|agent| agent.value(NAME).is_some());
     if present.feature_level >= FeatureLevel::AGENT_EXTENSIONS || !new.steps.iter().any(is_named) {
         return failure;
@@ -258,52 +300,61 @@ fn explain_names(failure: Failure, new: &ServiceConfig, present: &Config) -> Fai
     ))
 }
 
+/// Replaces aliases of systemd units with their real names.
 fn with_real_names(steps: &[Step]) -> Vec<Step> {
     let real = |step: &Step| step.unit().and_then(composition::real_name).map(Step::Unit);
     steps.iter().map(|step| real(step).unwrap_or_else(|| step.clone())).collect()
 }
 
-/// Whether a change stops the service where it runs.
-pub(super) fn starts_anew(
+/// Whether a change makes the service stop and start again: because its work changes, or because it
+/// may no longer run on its present node.
+pub(super) fn change_restarts(
     old: &ServiceConfig,
     new: &ServiceConfig,
     config: &Config,
-    now: &Snapshot,
+    snapshot: &Snapshot,
 ) -> bool {
-    let holder = now.holder(&old.name).and_then(|it| config.node(it.node));
+    let holder = snapshot.holder(&old.name).and_then(|holder| config.node(holder.node));
     Work::of(old) != Work::of(new) || holder.is_some_and(|node| !new.is_meant_for(node))
 }
 
-/// An empty variable of a script must not remove a setting.
+/// Refuses an empty value, so that an unset variable in a script does not remove a setting.
 fn refuse_empty(given: &NewService<'_>) -> Result<(), Failure> {
-    let empty = given.attributes().find(|(_, value)| value.trim().is_empty());
-    empty.map_or(Ok(()), |(name, _)| {
+    if let Some((name, _)) = given.attributes().find(|(_, value)| value.trim().is_empty()) {
         let sentence = format!("`{}` is empty.", service_option(name));
-        Err(Failure::new(sentence, format!("Give it a value, or use `--unset {name}`.")))
-    })
+        return Err(Failure::new(sentence, format!("Give it a value, or use `--unset {name}`.")));
+    }
+    Ok(())
 }
 
 fn refuse_contradiction(given: &NewService<'_>, unset: &[&str]) -> Result<(), Failure> {
     let is_step = |name: &str| given.steps.iter().any(|step| step.kind() == name);
-    let both = unset.iter().find(|&&name| is_step(name) || name != "unit" && given.has(name));
-    both.map_or(Ok(()), |name| {
+    // `has("unit")` is true for steps of any kind, so only `is_step` counts for that name.
+    let is_given = |name: &str| is_step(name) || (name != "unit" && given.has(name));
+    if let Some(name) = unset.iter().find(|name| is_given(name)) {
         let sentence = format!("`{}` is both given and unset.", service_option(name));
-        Err(Failure::new(sentence, "Leave one of them out."))
-    })
+        return Err(Failure::new(sentence, "Leave one of them out."));
+    }
+    Ok(())
 }
 
-/// The check of the file would name the first of both services as the owner.
+/// Refuses an address or a step that belongs to another service. Validating the file would find
+/// that too, but would name whichever service comes first in it as the owner.
 fn refuse_taken(given: &NewService<'_>, config: &Config) -> Result<(), Failure> {
-    let ips =
-        given.addresses.iter().filter_map(|it| it.split(['/', '@']).next()?.trim().parse().ok());
+    // An address may be followed by `/PREFIX` and `@INTERFACE`.
+    let ips = given
+        .addresses
+        .iter()
+        .filter_map(|address| address.split(['/', '@']).next()?.trim().parse().ok());
     let ips: Vec<IpAddr> = ips.collect();
     let is_given = |step: &&Step| {
-        given.steps.iter().any(|it| match it.unit().zip(step.unit()) {
-            Some((given, unit)) => composition::names_unit(given, unit),
-            None => it.overlaps(step),
+        given.steps.iter().any(|new| match new.unit().zip(step.unit()) {
+            Some((new_unit, unit)) => composition::names_unit(new_unit, unit),
+            None => new.overlaps(step),
         })
     };
-    for other in config.services.iter().filter(|it| it.name != given.name) {
+
+    for other in config.services.iter().filter(|other| other.name != given.name) {
         let address = other.ips().find(|ip| ips.contains(ip)).map(|ip| ip.to_string());
         if let Some(taken) =
             address.or_else(|| other.steps.iter().find(is_given).map(Step::to_string))
@@ -315,16 +366,19 @@ fn refuse_taken(given: &NewService<'_>, config: &Config) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Refuses an option that would have no effect. It might raise the feature level for nothing.
+/// Refuses an option that would have no effect, because the service lacks a setting that it depends
+/// on. Storing it might raise the cluster's feature level for nothing.
 fn refuse_unused(
     given: &NewService<'_>,
     old: Option<&ServiceConfig>,
     unset: &[&str],
 ) -> Result<(), Failure> {
-    let kept = |setting: &Setting| old.filter(|_| !unset.contains(&setting.name));
+    // Returns the old service if it keeps its value of this setting.
+    let kept = |setting: &Setting| if unset.contains(&setting.name) { None } else { old };
     let will_have = |setting: &Setting| {
         given.has(setting.name) || kept(setting).is_some_and(|old| setting.is_present_in(old))
     };
+
     for setting in Order::Validation.settings() {
         if given.has(setting.name)
             && let Some(needed) =
@@ -336,6 +390,7 @@ fn refuse_unused(
             return Err(Failure::new(sentence, format!("Leave it out, or add `{needed}`.")));
         }
     }
+
     let fencing = given.value(&FENCING).or_else(|| kept(&FENCING).and_then(FENCING.value_in));
     if given.has(STOP_TIME.name) && fencing != Some(Value::Switch(false)) {
         return Err(Failure::new(

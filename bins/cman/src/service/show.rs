@@ -1,4 +1,8 @@
-//! `cman service show`: the state of one service, and its settings with their defaults.
+//! `cman service show`: prints the state of one service, and its settings with their defaults.
+//!
+//! The settings come from a common table of [`Setting`]s. A service's addresses, its *steps* (DRBD
+//! resources, mounts, systemd units and OCF agents) and its nodes are lists, and are formatted
+//! separately.
 
 use super::{Services, composition::Description, find, listing::Snapshot, step_options};
 use crate::ui::{Answer, json::Schema};
@@ -24,7 +28,9 @@ struct Shown {
 struct Settings<'a> {
     service: &'a ServiceConfig,
     nodes: Vec<&'a str>,
+    /// The order of preference that cman has chosen, for a service that names no nodes.
     spread_order: Vec<&'a str>,
+    /// The node whose copy of the DRBD data the operator has given up.
     discarded_copy: Option<&'a str>,
 }
 
@@ -115,26 +121,29 @@ impl<'a> Settings<'a> {
 impl Services<'_> {
     pub(crate) fn show(&self, name: &str) -> Result<Answer, Failure> {
         let mut daemon = self.common.connect()?;
-        let now = Snapshot::read(&mut daemon)?;
+        let snapshot = Snapshot::read(&mut daemon)?;
         let diagnosis = daemon.diagnosis()?.unwrap_or_default();
         let config = self.configuration()?;
         let settings = Settings::new(find(&config, name)?, &config);
-        let service = now.row(name);
+        let service = snapshot.row(name);
 
-        // A question to the keepers is a request for a lock.
-        let is_reader = matches!(self.common.connect_admin(), Err(Error::Forbidden { .. }));
-        let may_ask = now.is_quorate && !is_reader;
+        // Only the nodes know which systemd units make up the service. Asking them works through a
+        // lock request, which needs quorum and the rights of an administrator.
+        let is_read_only_user = matches!(self.common.connect_admin(), Err(Error::Forbidden { .. }));
+        let may_ask = snapshot.is_quorate && !is_read_only_user;
         let units = if may_ask { self.describe(&config, name)? } else { Description::default() };
 
         let mut lines = vec![service.sentence() + "."];
         lines.extend(settings.lines());
-        let standby = service.clone().with_dependable_standbys(&diagnosis, &now.nodes).standby;
+        let standby = service.clone().with_dependable_standbys(&diagnosis, &snapshot.nodes).standby;
         if !standby.is_empty() {
             lines.push(format!("Standby: {}.", standby.join(", ")));
         }
         lines.extend(failed_starts(name, &diagnosis));
         lines.extend(service.copies_sentence());
-        lines.extend(service.obstacles.iter().map(|it| format!("It cannot run on {it}.")));
+        lines.extend(
+            service.obstacles.iter().map(|obstacle| format!("It cannot run on {obstacle}.")),
+        );
         lines.extend(units.overview(name));
         let json = Shown { schema: Schema, service, settings: settings.json() };
         Ok(units.add_to(Answer::new(lines.join("\n") + "\n", json)))

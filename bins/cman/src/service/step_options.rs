@@ -1,4 +1,8 @@
-//! Steps as the options `--drbd`, `--mount`, `--unit` and `--agent`.
+//! Converts between the steps of a service and the options `--drbd`, `--mount`, `--unit` and
+//! `--agent`.
+//!
+//! The *steps* are the parts of a service, in the order in which they start. Each option gives one
+//! step, and the name of the option is the *kind* of that step.
 
 mod mount;
 
@@ -6,13 +10,14 @@ use super::agent_option;
 use cman_config::Step;
 use cman_tool_support::Failure;
 
-/// The step of an option in [`Step::KINDS`]. The check of the configuration judges its values.
+/// Parses the value of the option `kind`, which is one of [`Step::KINDS`]. The values within the
+/// step are validated later, with the whole configuration.
 pub(crate) fn parse(kind: &str, text: &str) -> Result<Step, Failure> {
     let step = match kind {
         "drbd" => Ok(Step::Drbd(text.trim().to_owned())),
         "mount" => mount::parse(text).map(Step::Mount),
         "agent" => agent_option::parse(text).map(Step::Agent),
-        // Pacemaker writes the class of a resource before its name.
+        // Users of Pacemaker write a unit as `systemd:NAME`.
         _ => Ok(Step::Unit(text.strip_prefix("systemd:").unwrap_or(text).to_owned())),
     }?;
     if step.rewrites_routes() {
@@ -24,7 +29,8 @@ pub(crate) fn parse(kind: &str, text: &str) -> Result<Step, Failure> {
     Ok(step)
 }
 
-/// The value of the option that gives this step, without the parameters that are marked as secret.
+/// The value of the option that gives this step. Parameters that are marked as secret are shown as
+/// `-`.
 pub(super) fn text(step: &Step) -> String {
     match step {
         Step::Drbd(name) | Step::Unit(name) => name.clone(),
@@ -35,15 +41,22 @@ pub(super) fn text(step: &Step) -> String {
     }
 }
 
-/// All steps after `cman service set`. Those of a kind that is neither given nor unset stay, so
-/// that another `--unit` does not start without its mount.
+/// Returns the steps that a service has after `cman service set`.
+///
+/// The `given` steps replace the old ones of the same kinds, and the kinds in `unset` are removed.
+/// Steps of other kinds stay, so that a new `--unit` does not start without its mount. If any stay,
+/// the given steps must match the replaced ones in number and order of kinds, and take their
+/// places.
 pub(super) fn merge(old: &[Step], given: &[Step], unset: &[&str]) -> Result<Vec<Step>, Failure> {
-    let mut steps: Vec<_> = old.iter().filter(|it| !unset.contains(&it.kind())).cloned().collect();
-    let is_replaced = |step: &Step| given.iter().any(|it| it.kind() == step.kind());
+    let mut steps: Vec<_> =
+        old.iter().filter(|step| !unset.contains(&step.kind())).cloned().collect();
+    let is_replaced = |step: &Step| given.iter().any(|new| new.kind() == step.kind());
     if steps.iter().all(is_replaced) {
         return Ok(given.to_vec());
     }
-    if !steps.iter().filter(|it| is_replaced(it)).map(Step::kind).eq(given.iter().map(Step::kind)) {
+
+    let replaced_kinds = steps.iter().filter(|step| is_replaced(step)).map(Step::kind);
+    if !replaced_kinds.eq(given.iter().map(Step::kind)) {
         let present: Vec<_> = steps.iter().map(Step::to_string).collect();
         return Err(Failure::new(
             format!(
@@ -53,11 +66,10 @@ pub(super) fn merge(old: &[Step], given: &[Step], unset: &[&str]) -> Result<Vec<
             "Give all steps in order. `cman service show` lists the existing ones.",
         ));
     }
-    steps
-        .iter_mut()
-        .filter(|it| is_replaced(it))
-        .zip(given)
-        .for_each(|(old, new)| old.clone_from(new));
+
+    for (step, new) in steps.iter_mut().filter(|step| is_replaced(step)).zip(given) {
+        step.clone_from(new);
+    }
     Ok(steps)
 }
 
@@ -67,13 +79,18 @@ mod tests {
 
     #[test]
     fn a_change_drops_no_step_of_another_kind() {
+        // A word with a colon is a mount, and any other is a unit.
         let steps = |list: &str| -> Vec<_> {
             let kind = |word: &str| if word.contains(':') { "mount" } else { "unit" };
             list.split_whitespace().map(|word| parse(kind(word), word).unwrap()).collect()
         };
         let merged = |given, unset| merge(&steps("/d:/m a"), &steps(given), unset).ok();
+
+        // The unit is replaced, and the mount stays.
         assert_eq!(merged("b", &[]), Some(steps("/d:/m b")));
+        // All kinds are given, so any order is accepted.
         assert_eq!(merged("b /e:/m c", &[]), Some(steps("b /e:/m c")));
+        // Two units have no obvious places around the mount, unless that is removed.
         assert_eq!(merged("b c", &[]), None);
         assert_eq!(merged("b c", &["mount"]), Some(steps("b c")));
         assert_eq!(merged("", &["unit"]), Some(steps("/d:/m")));

@@ -1,8 +1,17 @@
-//! Asks the keepers whether a service could run with new settings, before they come into force.
+//! Tries out the new settings of a service before they come into force (KP-36).
+//!
+//! A mistake in the settings would stop a service that is running. So the command first asks the
+//! *keepers*, the programs that run the services on each node, whether they could run it. What is
+//! tried depends on what changes: the checks, the *steps* (DRBD resources, mounts, systemd units
+//! and OCF agents), or anything that restarts the service. A keeper that sees a problem answers
+//! with an *obstacle*.
+//!
+//! Some mistakes show only when the steps really start. This module therefore also removes a new
+//! service again whose steps have failed on all nodes.
 
 use super::{
     Services, composition::Description, copies, find, free_address, inquiry, listing::Snapshot,
-    settings::starts_anew, waiting::has_no_candidate,
+    settings::change_restarts, waiting::has_no_candidate,
 };
 use cman_config::{Config, ServiceConfig};
 use cman_service::{
@@ -14,32 +23,35 @@ use cman_service::{
 use cman_tool_support::Failure;
 use cman_types::{FeatureLevel, NodeId};
 
-/// The nodes that could get a service now.
+/// The nodes that could get a service now: the members for which it is meant, unless they are
+/// drained.
 pub(super) fn present_nodes(
     service: &ServiceConfig,
     config: &Config,
-    now: &Snapshot,
+    snapshot: &Snapshot,
 ) -> Vec<NodeId> {
-    let meant = config.nodes.iter().filter(|it| service.is_meant_for(it) && !it.drained);
-    meant.map(|it| it.id).filter(|id| now.is_member(*id)).collect()
+    let meant = config.nodes.iter().filter(|node| service.is_meant_for(node) && !node.drained);
+    meant.map(|node| node.id).filter(|id| snapshot.is_member(*id)).collect()
 }
 
 impl Services<'_> {
-    /// Fails if a whole new configuration would break a service that is running. A file may well
-    /// describe the others before their programs are installed.
+    /// Fails if replacing the configuration file would break a service that is running. Other
+    /// services are not tried, because a file may well describe them before their programs are
+    /// installed.
     pub(crate) fn try_configuration(&self, present: &[u8], next: &[u8]) -> Result<(), Failure> {
         let [Ok(present), Ok(next)] = [present, next].map(|file| cman_config::parse("", file))
         else {
             return Ok(());
         };
+
         for new in next.config.services.iter().filter(|service| service.enabled) {
             let old = find(&present.config, &new.name).ok().filter(|old| *old != new);
             let Some(old) = old else { continue };
             let Some(mut daemon) = self.daemon()? else { break };
-            let now = Snapshot::read(&mut daemon)?;
-            if now.is_quorate && now.holder(&new.name).is_some() {
+            let snapshot = Snapshot::read(&mut daemon)?;
+            if snapshot.is_quorate && snapshot.holder(&new.name).is_some() {
                 free_address::check(&mut daemon, new)?;
-                self.try_change(old, new, &next.config, &now)?;
+                self.try_change(old, new, &next.config, &snapshot)?;
             }
         }
         Ok(())
@@ -51,17 +63,19 @@ impl Services<'_> {
         old: &ServiceConfig,
         new: &ServiceConfig,
         config: &Config,
-        now: &Snapshot,
+        snapshot: &Snapshot,
     ) -> Result<(), Failure> {
-        self.try_check(Some(old), new, config, now)?;
+        self.try_check(Some(old), new, config, snapshot)?;
+
         if (&old.steps, &old.nodes, old.admits_others)
             != (&new.steps, &new.nodes, new.admits_others)
         {
-            self.try_steps(Some(old), new, config, now)?;
+            self.try_steps(Some(old), new, config, snapshot)?;
         }
-        if now.holder(&new.name).is_some() && starts_anew(old, new, config, now) {
-            now.refuse_paused(&new.name)?;
-            self.try_out(new, config, now)?;
+
+        if snapshot.holder(&new.name).is_some() && change_restarts(old, new, config, snapshot) {
+            snapshot.refuse_paused(&new.name)?;
+            self.try_addresses_and_unit(new, config, snapshot)?;
         }
         Ok(())
     }
@@ -73,16 +87,23 @@ impl Services<'_> {
         old: Option<&ServiceConfig>,
         service: &ServiceConfig,
         config: &Config,
-        now: &Snapshot,
+        snapshot: &Snapshot,
     ) -> Result<(), Failure> {
         let Some(trial) = Trial::of(service, config) else { return Ok(()) };
+        // DRBD keeps a copy of the data on each of two nodes. If one is new, both nodes must
+        // answer.
         let has_new_copy = copies::has_new_copy(old, service);
-        let nodes =
-            if has_new_copy { service.nodes.clone() } else { present_nodes(service, config, now) };
+        let nodes = if has_new_copy {
+            service.nodes.clone()
+        } else {
+            present_nodes(service, config, snapshot)
+        };
         let question = Question::Steps(Trial { has_new_copy, ..trial });
         let mut answers = inquiry::ask(self.common, &nodes, &question)?;
+
         let is_refused = nodes.iter().any(|&node| inquiry::obstacle(&answers, node).is_some());
-        // The keepers of releases 0.3.0 and 0.4.0 read no questions at the first feature level.
+        // The keepers of releases 0.3.0 and 0.4.0 ignore questions while the configuration has
+        // feature level 1. If that may be why answers are missing, raise the level and ask again.
         if !is_refused
             && answers.len() < nodes.len()
             && self.configuration()?.feature_level < FeatureLevel::SERVICES
@@ -92,12 +113,13 @@ impl Services<'_> {
         }
         if let Some(silent) = nodes.iter().find(|node| has_new_copy && !answers.contains_key(node))
         {
-            let node = now.name(*silent);
+            let node = snapshot.name(*silent);
             return Err(Failure::new(
                 format!("The DRBD resource cannot be checked on {node}, which does not answer."),
                 format!("No service was changed. Start cman on {node}, or upgrade it there."),
             ));
         }
+
         let has_suitable_node =
             answers.keys().any(|&node| inquiry::obstacle(&answers, node).is_none());
         let advice = if has_suitable_node && service.drbd().is_none() {
@@ -105,7 +127,7 @@ impl Services<'_> {
         } else {
             "No service was changed. Correct that, and repeat the command."
         };
-        let names = nodes.iter().map(|&node| (node, now.name(node).to_string()));
+        let names = nodes.iter().map(|&node| (node, snapshot.name(node).to_string()));
         let obstacles = Description::new(names.collect(), answers).obstacles();
         if obstacles.is_empty() {
             return Ok(());
@@ -119,9 +141,10 @@ impl Services<'_> {
         ))
     }
 
-    /// KP-36: removes a new service whose steps have failed on all nodes. Some wrong parameters
-    /// show only when the earlier steps run.
-    pub(super) fn take_back(&self, name: &str, failure: Failure) -> Failure {
+    /// Handles the failure of a new service to start. If its steps have failed on all nodes, the
+    /// service is removed again, and the advice says so. A wrong parameter may show only at this
+    /// point, because a step cannot be tried fully until the steps before it are running (KP-36).
+    pub(super) fn remove_if_steps_failed(&self, name: &str, failure: Failure) -> Failure {
         if !self.have_steps_failed(name).unwrap_or(false) {
             return failure;
         }
@@ -139,12 +162,15 @@ impl Services<'_> {
         }
     }
 
+    /// Whether the steps of a service have failed on every node that could run it. This is never
+    /// true of a service that has no steps, or only a single unit.
     pub(super) fn have_steps_failed(&self, name: &str) -> Result<bool, Failure> {
-        let (config, now) =
-            (self.configuration()?, Snapshot::read(&mut self.common.connect_admin()?)?);
+        let config = self.configuration()?;
+        let snapshot = Snapshot::read(&mut self.common.connect_admin()?)?;
         let service = find(&config, name)?;
-        let nodes = present_nodes(service, &config, &now);
-        let reports = now.reports(name);
+        let nodes = present_nodes(service, &config, &snapshot);
+        let reports = snapshot.reports(name);
+
         let has_failed = |&node: &NodeId| {
             reports.iter().any(|report| {
                 let has_not_tried = matches!(
@@ -155,47 +181,53 @@ impl Services<'_> {
             })
         };
         Ok(StepList::new(name, &service.steps).is_some()
-            && now.is_quorate
-            && has_no_candidate(&now, name)
+            && snapshot.is_quorate
+            && has_no_candidate(&snapshot, name)
             && !nodes.is_empty()
             && nodes.iter().all(has_failed))
     }
 
-    /// Fails if each of its nodes that answers has an obstacle.
-    fn try_out(
+    /// Asks the nodes whether they could have the service's addresses and start its unit. Fails if
+    /// none of them is shown to be ready, and some obstacle is known.
+    fn try_addresses_and_unit(
         &self,
         service: &ServiceConfig,
         config: &Config,
-        now: &Snapshot,
+        snapshot: &Snapshot,
     ) -> Result<(), Failure> {
-        let mut ready = present_nodes(service, config, now);
+        let mut ready = present_nodes(service, config, snapshot);
         let mut obstacles = Vec::new();
         if ready.is_empty() {
             obstacles.push("all its nodes are absent or drained".to_owned());
         }
+
         let work = Work::of(service);
         let addresses = service
             .addresses
             .iter()
             .filter(|address| !work.may_create_interface_of(address))
             .map(|address| Question::Address(address.ip, address.interface.clone()));
-        // A list of steps has its own trial.
-        let unit =
-            service.unit().filter(|_| StepList::new(&service.name, &service.steps).is_none());
+        // Only a single unit is tried here. Any other list of steps is left to `try_steps`.
+        let has_step_list = StepList::new(&service.name, &service.steps).is_some();
+        let unit = if has_step_list { None } else { service.unit() };
+
+        // Each question goes only to the nodes that have passed the previous ones.
         for question in addresses.chain(unit.map(Question::Describe)) {
             let answers = inquiry::ask(self.common, &ready, &question)?;
             ready.clear();
             for &node in answers.keys() {
                 match inquiry::obstacle(&answers, node) {
-                    Some(text) => obstacles.push(format!("{}: {text}", now.name(node))),
+                    Some(text) => obstacles.push(format!("{}: {text}", snapshot.name(node))),
                     None => ready.push(node),
                 }
             }
         }
+
         if !ready.is_empty() || obstacles.is_empty() {
             return Ok(());
         }
-        let (name, obstacles) = (&service.name, obstacles.join("; "));
+        let name = &service.name;
+        let obstacles = obstacles.join("; ");
         Err(Failure::new(
             format!("No node could run {name} with these settings ({obstacles})."),
             format!(

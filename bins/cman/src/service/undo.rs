@@ -1,5 +1,8 @@
-//! The command that undoes `cman service set`. It is printed, and ends up in the logs of scripts,
-//! so it has `-` in place of each secret, and would read that from standard input.
+//! Builds the command line that undoes a `cman service set` after which the service has failed.
+//!
+//! It compares the service's settings before and after the change. The command is only printed, and
+//! may end up in the logs of scripts. So it has `-` in place of each secret (KP-39), which tells
+//! `cman` to read that value from standard input.
 
 use super::{
     agent_option::{self, FROM_INPUT},
@@ -14,9 +17,6 @@ use cman_config::{
 use cman_edit::{EditableFile, find};
 use cman_types::secret::{HIDDEN, is_secret, secrets_within};
 use std::collections::BTreeMap;
-
-/// A service, and the file that defines it.
-type Version<'a> = (&'a EditableFile, &'a ServiceConfig);
 
 /// A command line that brings the previous settings back.
 pub(super) struct Command {
@@ -37,27 +37,41 @@ impl Command {
     }
 }
 
-/// `None` if the service has the same settings in both files.
-pub(super) fn command(old: Version<'_>, new: Version<'_>) -> Option<Command> {
-    let (name, lists) = (&old.1.name, lists(old.1, new.1));
-    let agents_have_secrets =
-        old.1.steps != new.1.steps && old.1.steps.iter().filter_map(Step::agent).any(has_secrets);
-    let (old, new) = (attributes(old.0, name)?, attributes(new.0, name)?);
-    let changed = old.iter().filter(|(key, value)| new.get(*key) != Some(value));
-    let omits_secrets =
-        agents_have_secrets || changed.clone().any(|(key, value)| is_secret(key, value));
-    let set = changed.map(|(key, value)| {
-        if is_flag(key) {
-            format!(" {}", service_option(key))
-        } else {
-            option(key, if is_secret(key, value) { FROM_INPUT } else { value })
+/// Returns the command that leads from the `new` settings back to the `old` ones, or `None` if they
+/// are the same. Each service comes with the configuration file that defines it.
+pub(super) fn command(
+    (old_file, old): (&EditableFile, &ServiceConfig),
+    (new_file, new): (&EditableFile, &ServiceConfig),
+) -> Option<Command> {
+    let name = &old.name;
+    let mut options = address_and_step_options(old, new);
+    let mut omits_secrets =
+        old.steps != new.steps && old.steps.iter().filter_map(Step::agent).any(has_secrets);
+
+    // All other settings are attributes of the service's XML element.
+    let old_attributes = attributes(old_file, name)?;
+    let new_attributes = attributes(new_file, name)?;
+    for (key, value) in &old_attributes {
+        if new_attributes.get(key) == Some(value) {
+            continue;
         }
-    });
-    let added = new.keys().filter(|key| !old.contains_key(*key));
-    let unset = added.map(|key| option("unset", &key.replace('_', "-")));
-    let options: String = lists.into_iter().chain(set).chain(unset).collect();
-    (!options.is_empty())
-        .then(|| Command { line: format!("cman service set {name}{options}"), omits_secrets })
+        let is_hidden = is_secret(key, value);
+        omits_secrets |= is_hidden;
+        if is_flag(key) {
+            options.push(format!(" {}", service_option(key)));
+        } else {
+            options.push(option(key, if is_hidden { FROM_INPUT } else { value }));
+        }
+    }
+    for key in new_attributes.keys().filter(|key| !old_attributes.contains_key(*key)) {
+        options.push(option("unset", &key.replace('_', "-")));
+    }
+
+    let options = options.concat();
+    if options.is_empty() {
+        return None;
+    }
+    Some(Command { line: format!("cman service set {name}{options}"), omits_secrets })
 }
 
 fn has_secrets(agent: &Agent) -> bool {
@@ -65,15 +79,20 @@ fn has_secrets(agent: &Agent) -> bool {
 }
 
 /// The options that bring the addresses and the steps back.
-fn lists(old: &ServiceConfig, new: &ServiceConfig) -> Vec<String> {
+fn address_and_step_options(old: &ServiceConfig, new: &ServiceConfig) -> Vec<String> {
     let mut options = Vec::new();
     if old.addresses != new.addresses {
-        options.extend(old.addresses.iter().map(|it| option("address", &it.to_string())));
-        options.extend(old.addresses.is_empty().then(|| option("unset", "address")));
+        options.extend(old.addresses.iter().map(|address| option("address", &address.to_string())));
+        if old.addresses.is_empty() {
+            options.push(option("unset", "address"));
+        }
     }
+
     if old.steps != new.steps {
-        // Without its former name, an agent would keep the one that it has been given since.
-        let has_names = new.steps.iter().filter_map(Step::agent).any(|it| it.value(NAME).is_some());
+        // An OCF agent has an instance name, which `cman service set` normally preserves. If the
+        // change has stored such names, the old ones must be given explicitly to get them back.
+        let has_names =
+            new.steps.iter().filter_map(Step::agent).any(|agent| agent.value(NAME).is_some());
         for (index, mut step) in old.steps.iter().cloned().enumerate() {
             if let Step::Agent(agent) = &mut step
                 && has_names
@@ -82,7 +101,10 @@ fn lists(old: &ServiceConfig, new: &ServiceConfig) -> Vec<String> {
             }
             options.push(option(step.kind(), &without_secrets(&step)));
         }
-        let has = |service: &ServiceConfig, kind| service.steps.iter().any(|it| it.kind() == kind);
+
+        // A kind of step that only the new list has would stay unless it is unset.
+        let has =
+            |service: &ServiceConfig, kind| service.steps.iter().any(|step| step.kind() == kind);
         let added = Step::KINDS.into_iter().filter(|&kind| has(new, kind) && !has(old, kind));
         options.extend(added.map(|kind| option("unset", kind)));
     }
@@ -106,16 +128,18 @@ fn is_flag(attribute: &str) -> bool {
     })
 }
 
+/// Formats one option with its value, and with a leading space.
 fn option(attribute: &str, value: &str) -> String {
     format!(" {} {}", service_option(attribute), quoted(value))
 }
 
-/// Leaves out the short forms of the lists, and the attributes that mean the same as none.
+/// The attributes of a service's XML element. It leaves out those that mean the same as an absent
+/// one, and `address` and `unit`, which [`address_and_step_options`] covers.
 fn attributes(file: &EditableFile, name: &str) -> Option<BTreeMap<String, String>> {
     let document = file.document().ok()?;
     let services = find::listed(document.root_element(), "services", "service");
-    let service = services.iter().find(|it| it.attribute("name") == Some(name))?;
-    let all = service.attributes().map(|it| (it.name(), it.value().trim()));
+    let service = services.iter().find(|element| element.attribute("name") == Some(name))?;
+    let all = service.attributes().map(|attribute| (attribute.name(), attribute.value().trim()));
     let given = all.filter(|&attribute| match attribute {
         (_, "") | ("address" | "unit", _) => false,
         (name, "0") => !is_flag(name),
@@ -124,7 +148,7 @@ fn attributes(file: &EditableFile, name: &str) -> Option<BTreeMap<String, String
     Some(given.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
 }
 
-/// One word for the shell.
+/// Quotes a value, if necessary, so that the shell reads it as one word.
 pub(super) fn quoted(value: &str) -> String {
     if value.chars().all(|c| c.is_ascii_alphanumeric() || "-_.,:@/".contains(c)) {
         return value.to_owned();
@@ -136,7 +160,7 @@ pub(super) fn quoted(value: &str) -> String {
 mod tests {
     use super::*;
 
-    /// KP-39
+    /// The passwords in the check and in the agent's parameters have changed (KP-39).
     #[test]
     fn the_command_has_no_secret() {
         let version = |word: &str| {
@@ -153,8 +177,11 @@ mod tests {
             let mut config = cman_config::parse("", text.as_bytes()).unwrap().config;
             (EditableFile::read("", text.as_bytes()).unwrap(), config.services.remove(0))
         };
-        let (old, new) = (version("hush"), version("other"));
-        let undo = command((&old.0, &old.1), (&new.0, &new.1)).unwrap();
+        let (old_file, old) = version("hush");
+        let (new_file, new) = version("other");
+
+        let undo = command((&old_file, &old), (&new_file, &new)).unwrap();
+
         assert!(undo.advice().contains("Replace each `-`"));
         assert_eq!(
             undo.line,

@@ -1,4 +1,10 @@
-//! Waits until the keepers have followed a command.
+//! Waits until the services are in the state that a command has asked for.
+//!
+//! A command only changes the configuration or moves a lock. The *keepers*, one program on each
+//! node, then start and stop the services. Each keeper requests the lock of each service that is
+//! meant for its node, and reports its state in that request. The *holder* of the lock runs the
+//! service, and a *candidate* is a node that is willing to. This module polls the reports until the
+//! [`Goal`] is reached, until it clearly cannot be reached, or until the command times out.
 
 use super::{Services, listing::Snapshot};
 use crate::ui::deadline::{Deadline, timed_out};
@@ -12,20 +18,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The pause between two questions to the daemon doubles from the first to the second.
+/// The pause between two polls starts at `POLL_MIN`, and doubles up to `POLL_MAX`.
 const POLL_MIN: Duration = Duration::from_millis(5);
 pub(super) const POLL_MAX: Duration = Duration::from_millis(100);
 
 /// What a command waits for.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Goal<'a> {
+    /// The service is running, and is healthy.
     Runs,
-    /// It runs, after its holder was asked to start it. During a maintenance nothing would retry a
-    /// start that has failed.
+    /// The same, after its holder was asked to restart it. If the start fails during a maintenance,
+    /// nothing retries it, so the wait ends at once.
     RunsAfterRestart,
-    /// It runs under a later grant than it does here.
+    /// The service is running under a later grant of its lock than in this snapshot, so it has been
+    /// stopped and started since.
     RunsAnew(&'a Snapshot),
-    /// No node has a request for it.
+    /// The service has stopped: no node requests its lock any more.
     Gone,
 }
 
@@ -46,7 +54,8 @@ impl Services<'_> {
         Ok(())
     }
 
-    /// Waits until each service has reached the goal, or is not expected to.
+    /// Waits until each of these services has reached the goal, and returns the state at that time.
+    /// Fails early if the goal is out of reach.
     pub(super) fn wait(
         &self,
         daemon: &mut Connection,
@@ -54,35 +63,43 @@ impl Services<'_> {
         goal: Goal<'_>,
     ) -> Result<Snapshot, Failure> {
         let began = Instant::now();
-        let (mut pause, mut active_at, mut told) = (POLL_MIN, began, BTreeSet::new());
+        let mut pause = POLL_MIN;
+        let mut last_had_candidate = began;
+        let mut printed = BTreeSet::new();
         loop {
-            let now = Snapshot::read(daemon)?;
-            let missed: Vec<_> = names.iter().filter(|name| !goal.is_reached(&now, name)).collect();
-            // The next command may move the service, so the other nodes get a moment to be ready.
-            let is_over = began.elapsed() > STANDBY_WAIT_MAX || self.deadline.has_passed();
-            let is_complete = names.iter().all(|name| have_all_answered(&now, name));
-            if missed.is_empty() && (is_complete || is_over) {
-                return Ok(now);
-            }
-            if missed.is_empty() {
+            let snapshot = Snapshot::read(daemon)?;
+            let pending: Vec<_> =
+                names.iter().filter(|name| !goal.is_reached(&snapshot, name)).collect();
+
+            if pending.is_empty() {
+                // The next command may move a service, so its other nodes get a moment to report.
+                let have_reported = names.iter().all(|name| have_all_reported(&snapshot, name));
+                if have_reported || began.elapsed() > STANDBY_WAIT_MAX || self.deadline.has_passed()
+                {
+                    return Ok(snapshot);
+                }
                 self.deadline.sleep(pause);
                 continue;
             }
-            if !missed.iter().all(|name| has_no_candidate(&now, name)) {
-                active_at = Instant::now();
+
+            // A candidate may need a while to show up, so the lack of one is tolerated for a time.
+            if !pending.iter().all(|name| has_no_candidate(&snapshot, name)) {
+                last_had_candidate = Instant::now();
             }
-            let is_late = active_at.elapsed() > REQUEST_TIMEOUT;
-            let sentences = missed.iter().map(|name| now.row(name).sentence() + ".");
+            let lacks_candidates = last_had_candidate.elapsed() > REQUEST_TIMEOUT;
+            let sentences = pending.iter().map(|name| snapshot.row(name).sentence() + ".");
             let sentences = sentences.collect::<Vec<_>>().join(" ");
-            if is_late || missed.iter().all(|name| has_failed(&now, name, goal)) {
+            if lacks_candidates || pending.iter().all(|name| has_failed(&snapshot, name, goal)) {
                 return Err(Failure::new(sentences, goal.advice()));
             }
             if self.deadline.has_passed() {
                 return Err(timed_out(format!("Timed out. {sentences}"), goal.advice()));
             }
-            let delayed = missed.iter().filter(|name| is_delayed(&now, name));
-            let news = delayed.map(|name| format!("{}. Waiting.", now.row(name).sentence()));
-            self.tell(news.filter(|sentence| told.insert(sentence.clone())));
+
+            // Each reason for a delay is printed only once.
+            let delayed = pending.iter().filter(|name| is_delayed(&snapshot, name));
+            let news = delayed.map(|name| format!("{}. Waiting.", snapshot.row(name).sentence()));
+            self.tell(news.filter(|sentence| printed.insert(sentence.clone())));
             self.deadline.sleep(pause);
             pause = (pause * 2).min(POLL_MAX);
         }
@@ -104,29 +121,29 @@ impl Goal<'_> {
         }
     }
 
-    pub(super) fn is_reached(self, now: &Snapshot, name: &str) -> bool {
+    pub(super) fn is_reached(self, snapshot: &Snapshot, name: &str) -> bool {
         let token = |snapshot: &Snapshot| snapshot.holder(name).map(|holder| holder.token);
         match self {
             Self::Runs | Self::RunsAfterRestart => {
-                now.holder_state(name) == Some(HolderState::Running)
-                    && now.status(name).state == ServiceState::Running
+                snapshot.holder_state(name) == Some(HolderState::Running)
+                    && snapshot.status(name).state == ServiceState::Running
             }
             Self::RunsAnew(before) => {
-                token(now) > token(before) && Self::Runs.is_reached(now, name)
+                token(snapshot) > token(before) && Self::Runs.is_reached(snapshot, name)
             }
-            Self::Gone => now.is_quorate && now.reports(name).is_empty(),
+            Self::Gone => snapshot.is_quorate && snapshot.reports(name).is_empty(),
         }
     }
 }
 
-pub(super) fn has_no_candidate(now: &Snapshot, name: &str) -> bool {
-    let status = now.status(name);
+pub(super) fn has_no_candidate(snapshot: &Snapshot, name: &str) -> bool {
+    let status = snapshot.status(name);
     status.state == ServiceState::Down && status.node.is_none() && status.standby.is_empty()
 }
 
-fn is_delayed(now: &Snapshot, name: &str) -> bool {
+fn is_delayed(snapshot: &Snapshot, name: &str) -> bool {
     matches!(
-        now.holder_state(name),
+        snapshot.holder_state(name),
         Some(
             HolderState::NotUp(_)
                 | HolderState::Unhealthy(_)
@@ -136,24 +153,28 @@ fn is_delayed(now: &Snapshot, name: &str) -> bool {
     )
 }
 
-/// Whether its holder cannot stop it, or no node is left that could run it well.
-fn has_failed(now: &Snapshot, name: &str, goal: Goal<'_>) -> bool {
-    let is_last = now.status(name).standby.is_empty() && have_all_answered(now, name);
-    match now.holder_state(name) {
+/// Whether further waiting is pointless: the holder cannot stop the service, its restart has
+/// failed, or no node is left that might run it in good health.
+fn has_failed(snapshot: &Snapshot, name: &str, goal: Goal<'_>) -> bool {
+    let has_no_standby =
+        snapshot.status(name).standby.is_empty() && have_all_reported(snapshot, name);
+    match snapshot.holder_state(name) {
         Some(HolderState::Stuck(_)) => true,
         Some(HolderState::Paused(_)) => matches!(goal, Goal::RunsAfterRestart),
         Some(HolderState::Unhealthy(_)) => {
-            let has_untried_node = now.reports(name).untried().next().is_some();
-            !has_untried_node && have_all_answered(now, name) && !matches!(goal, Goal::Gone)
+            let has_untried_node = snapshot.reports(name).untried().next().is_some();
+            !has_untried_node && have_all_reported(snapshot, name) && !matches!(goal, Goal::Gone)
         }
-        _ => is_last && has_no_candidate(now, name),
+        _ => has_no_standby && has_no_candidate(snapshot, name),
     }
 }
 
-/// Whether each member for which a service is meant has a request for it.
-fn have_all_answered(now: &Snapshot, name: &str) -> bool {
-    let reports = now.reports(name);
+/// Whether each member for which a service is meant has reported on it. The status lists an
+/// obstacle for each such member that cannot run it, which includes those that have not reported
+/// yet. So each obstacle must be backed by a report in which that node declines.
+fn have_all_reported(snapshot: &Snapshot, name: &str) -> bool {
+    let reports = snapshot.reports(name);
     let declines =
         |node| reports.iter().any(|report| report.node() == node && !report.is_eligible());
-    now.status(name).obstacles.iter().all(|obstacle| declines(obstacle.node))
+    snapshot.status(name).obstacles.iter().all(|obstacle| declines(obstacle.node))
 }

@@ -1,11 +1,15 @@
-//! The value of `--mount`: `DEVICE:DIRECTORY[:TYPE[:OPTIONS]]`, or a line of `/etc/fstab`.
+//! Parses and prints the value of `--mount`, which adds a file system to a service.
+//!
+//! The value is `DEVICE:DIRECTORY[:TYPE[:OPTIONS]]`, or a line copied from `/etc/fstab`. The device
+//! can be a path, or a *tag* such as `LABEL=db`.
 
 use cman_config::{Mount, shown};
 use cman_tool_support::Failure;
 
 const FORM: &str = "DEVICE:DIRECTORY[:TYPE[:OPTIONS]]";
 
-/// Options without a value that people put in the place of the type, as Docker's `--volume` has it.
+/// Common mount options without a value. They serve to recognize a mistake: Docker's `--volume` has
+/// the options in the third field, where `--mount` has the type.
 const FLAGS: [&str; 16] = [
     "acl",
     "async",
@@ -54,6 +58,7 @@ pub(super) fn parse(text: &str) -> Result<Mount, Failure> {
 
 /// The value of the option that gives this mount.
 pub(super) fn text(mount: &Mount) -> String {
+    // As in fstab, `\134` is the octal escape for a backslash, and `\072` for a colon.
     let [device, directory] = [&mount.device, &mount.directory].map(|path| {
         let is_ambiguous = Mount::unescape(path) != *path;
         if is_ambiguous { path.replace('\\', "\\134") } else { path.clone() }
@@ -64,11 +69,13 @@ pub(super) fn text(mount: &Mount) -> String {
     format!("{device}:{directory}:{file_system}:{options}").trim_end_matches(':').to_owned()
 }
 
-/// The names of devices have colons, but not before a slash. Only an NFS source has that.
+/// Splits the form with colons. The name of a device may contain colons too, but not before a
+/// slash, so the directory begins at the first `:/`. The exception is an NFS source, `HOST:/PATH`.
 fn colon_fields(text: &str) -> Option<Fields<'_>> {
     let mut separators = text.match_indices(":/").map(|(position, _)| position);
     let first = separators.next()?;
-    let separator = separators.next().filter(|_| is_host(&text[..first])).unwrap_or(first);
+    let separator =
+        if is_host(&text[..first]) { separators.next().unwrap_or(first) } else { first };
     let mut rest = text[separator + 1..].splitn(3, ':');
     let mut next = || rest.next().filter(|field| !field.is_empty());
     Some(Fields {
@@ -79,7 +86,7 @@ fn colon_fields(text: &str) -> Option<Fields<'_>> {
     })
 }
 
-/// The two numbers at the end of the line are for `dump` and for a boot, so they are ignored.
+/// Splits a line of fstab. Its last two fields are for `dump` and `fsck`, and are ignored.
 fn fstab_fields(text: &str) -> Option<Fields<'_>> {
     let blank = [" /", "\t/"].iter().filter_map(|start| text.find(start)).min()?;
     let source = text[..blank].trim();
@@ -99,7 +106,8 @@ fn is_nfs_source(source: &str) -> bool {
     source.split_once(":/").is_some_and(|(host, _)| is_host(host))
 }
 
-/// A mount step proves its stop by the release of a block device, which a share does not have.
+/// Refuses NFS and CIFS. cman verifies an unmount by checking that the block device is no longer in
+/// use, and a network share has no such device.
 fn refuse_network_source(fields: &Fields<'_>) -> Result<(), Failure> {
     let Fields { source, directory, file_system, .. } = *fields;
     let usual_type = if is_nfs_source(source) {
