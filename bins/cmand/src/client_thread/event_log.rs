@@ -1,19 +1,19 @@
-//! Writes the events of the cluster to the log: views, evicted nodes, gained and lost quorum,
-//! warnings.
+//! Writes the events of the cluster to the log: new views (agreed lists of members), evicted nodes,
+//! gained and lost quorum, and warnings.
 
 use cman_config::Config;
 use cman_node::{Event, MemberChange, ViewEvent};
 use cman_types::Span;
 use cman_wire::frame::MembershipReason;
 
-/// Most nodes that one line lists by name.
+/// The largest number of nodes that one line lists by name.
 const LISTED_MAX: usize = 8;
 
 /// Logs an event. Some events concern only the engine thread and are not logged.
-/// `was_quorate`: whether this node had quorum before it.
+/// `was_quorate` says whether this node had quorum before the event.
 pub(super) fn log_event(event: &Event, was_quorate: bool, config: &Config) {
     match event {
-        // The log shows the new configuration.
+        // This view only switches to a new configuration, which is logged elsewhere.
         Event::View(view) if view.is_switch() => {}
         Event::View(view) => {
             if let Some(text) = evictions(view, config) {
@@ -21,7 +21,8 @@ pub(super) fn log_event(event: &Event, was_quorate: bool, config: &Config) {
             }
             tracing::info!("{}", view.text);
         }
-        // The votes suffice, and quorum usually follows at once.
+        // The node has enough votes but no quorum yet. Quorum usually follows at once, so this is
+        // not worth a warning.
         Event::Quorum { quorate: false, votes, needed, text, .. }
             if votes >= needed && !was_quorate =>
         {
@@ -31,7 +32,8 @@ pub(super) fn log_event(event: &Event, was_quorate: bool, config: &Config) {
         Event::Quorum { quorate, text, .. } => log(!quorate, text),
         Event::Notice { warning, text, .. } => log(*warning, text),
         Event::Device { alive, text } => log(!alive, text),
-        // A pause has a notice of its own.
+        // A near miss is an interruption that used up more than half of the time that the cluster
+        // tolerates. If a pause of this machine caused it, a notice has reported that already.
         Event::NearMiss(near_miss) if !near_miss.was_paused => tracing::warn!(
             "this node could not reach any other node for {}; the tolerance is {}",
             Span(near_miss.length),
@@ -58,6 +60,7 @@ fn evictions(view: &ViewEvent, config: &Config) -> Option<String> {
         !by_request && view.view.member_of_node(change.node).is_none()
     };
     let evicted: Vec<_> = view.reasons.iter().filter(is_eviction).collect();
+
     let describe = |change: &&MemberChange| {
         // After a partition, either side may be the one without quorum.
         let verb = if change.reason == MembershipReason::Parted { "lost" } else { "evicted" };
@@ -117,7 +120,7 @@ mod tests {
             (2, MembershipReason::Joined),
             (3, MembershipReason::Left),
             (4, MembershipReason::Removed),
-            // Its new incarnation is a member.
+            // Node 1 has restarted, and is a member of the view again.
             (1, MembershipReason::Restarted),
         ];
         assert_eq!(line(&clean), None);

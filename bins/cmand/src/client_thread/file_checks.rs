@@ -1,7 +1,9 @@
-//! Reports a key file that another program has changed, such as a playbook that puts an earlier key
-//! back, and a full disk. The daemon needs the file only at its next start, and the disk only at
-//! the next change, which is too late to notice that. It also reads the result of the last test of
-//! the watchdog.
+//! Checks files and the disk periodically, and records the problems for the daemon's alarms.
+//!
+//! - Another program may have changed the key file, such as a playbook that puts an earlier key
+//!   back. The daemon needs the file only at its next start, which is too late to notice that.
+//! - The disk may be full. The daemon would notice that only when it next has to store a change.
+//! - The last test of the watchdog device may have failed. Its result is in the state directory.
 
 use crate::{blocking::in_thread, context::Context};
 use cman_io::watchdog::reset_test;
@@ -16,13 +18,16 @@ pub(super) async fn run(context: Arc<Context>) {
         let state_dir = PathBuf::from(&context.startup.state_dir);
         let failure = in_thread(move || reset_test::last_failure(&state_dir).ok().flatten()).await;
         *context.health.failed_watchdog.lock() = failure;
+
         sleep(CHECK_INTERVAL).await;
+
         let keys = context.keys.clone();
         let problem = in_thread(move || keys.file_problem()).await;
         let before = std::mem::replace(&mut *context.health.key_file.lock(), problem.clone());
         if let Some(problem) = problem.filter(|problem| before.as_ref() != Some(problem)) {
             tracing::warn!("{problem}");
         }
+
         let state_dir = context.startup.state_dir.clone();
         let problem = in_thread(move || full_disk(&state_dir)).await;
         *context.health.full_disk.lock() = problem;

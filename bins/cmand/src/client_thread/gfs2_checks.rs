@@ -1,4 +1,8 @@
-//! Looks for GFS2 file systems that this node cannot use. [`Gfs2State`] has the rules.
+//! Checks periodically for GFS2 file systems that this node cannot use, and raises alarms.
+//!
+//! A file system may not be mounted although `/etc/fstab` lists it, or may have withdrawn after an
+//! error. The kernel may also have a DLM lockspace that no daemon manages any more. This module
+//! collects the facts, and [`Gfs2State`] decides which of them deserve an alarm.
 
 use crate::{blocking::in_thread, context::Context};
 use cman_diagnosis::alarms::gfs2::{Gfs2State, directories};
@@ -13,7 +17,7 @@ use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const FSTAB_BYTES_MAX: u64 = 1 << 20;
-/// The unit of the daemon hides some directories, so its own table may be incomplete.
+/// The daemon's systemd unit hides some directories, so its own mount table may be incomplete.
 const MOUNTS_OF_MACHINE: &str = "/proc/1/mounts";
 
 /// Runs until it is aborted.
@@ -21,20 +25,22 @@ pub(super) async fn run(context: Arc<Context>) {
     let mut earlier = Gfs2State::default();
     loop {
         sleep(CHECK_INTERVAL).await;
-        let mut state = in_thread(look).await;
+        let mut state = in_thread(read_state).await;
         if state != Gfs2State::default() {
             let Ok(snapshot) = context.engine.status().await else { continue };
             state.abandoned_lockspaces.retain(|name| !snapshot.lockspaces.contains(name));
             // Nothing can be mounted without quorum, which has an alarm of its own.
-            state.missing.retain(|_| snapshot.status.quorate);
+            if !snapshot.status.quorate {
+                state.missing.clear();
+            }
         }
         *context.health.gfs2.lock() = state.alarms(&earlier);
         earlier = state;
     }
 }
 
-/// The lockspaces are all those of the kernel.
-fn look() -> Gfs2State {
+/// Lists all lockspaces of the kernel as abandoned. The caller removes those that are in use.
+fn read_state() -> Gfs2State {
     let has_withdrawn =
         |path: &PathBuf| fs::read(path.join("withdraw")).is_ok_and(|flag| flag.starts_with(b"1"));
     let name = |path: PathBuf| Some(path.file_name()?.to_string_lossy().into_owned());
@@ -55,6 +61,7 @@ fn missing_mounts() -> Vec<String> {
     if expected.is_empty() {
         return expected;
     }
+
     let table = fs::read(MOUNTS_OF_MACHINE).or_else(|_| fs::read("/proc/self/mounts"));
     let mounted = directories(&String::from_utf8_lossy(&table.unwrap_or_default()));
     let is_mounted = |path: &Path| mounted.iter().any(|directory| Path::new(directory) == path);

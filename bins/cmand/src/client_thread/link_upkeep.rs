@@ -1,7 +1,12 @@
-//! Keeps further links open, and reports links and paths that fail (R-199).
+//! Keeps the further links open, and reports links and paths that fail (R-199).
+//!
+//! A cluster may use several networks, called *links*. The first link is opened at the start. The
+//! others, the *further links*, are optional. A *path* is the connection to one member over one
+//! link.
 //!
 //! Interfaces and addresses may come and go, and links may be added to the configuration while the
-//! daemon runs. So this task compares what is there with what is configured, again and again.
+//! daemon runs. So this task compares the machine's interfaces with the configuration every second,
+//! and asks the *engine*, the thread that owns the sockets, to open the links that are usable.
 
 use crate::{
     blocking::in_thread,
@@ -38,21 +43,25 @@ use tokio::time::sleep;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Names are resolved again after so many checks.
 const RESOLVE_EVERY: u32 = 60;
+/// The datagram size at which the probing of a path begins, in bytes.
+const FIRST_PROBE_SIZE: u16 = 1200;
+
+/// The addresses of each host name.
 type Addresses = BTreeMap<String, Vec<IpAddr>>;
-/// The addresses from which the datagrams of members came last. A name may still mean an earlier
-/// one.
+/// The address from which each member's datagrams last came. It is preferred to the member's name,
+/// which may still resolve to an earlier address.
 type KnownAddresses = BTreeMap<NodeId, IpAddr>;
 
 /// A link that is configured for this node.
 #[derive(Clone, Debug)]
 struct Observed {
     number: u8,
-    /// This node's name on it.
+    /// This node's host name on the link.
     name: String,
     port: u16,
     /// The first address of the name.
     address: Option<IpAddr>,
-    /// `None` without an interface that is up and has an address of the name.
+    /// `None` if no interface that is up has an address of that name.
     setup: Option<LinkSetup>,
 }
 
@@ -191,7 +200,9 @@ impl LinkOpener {
     }
 }
 
-/// Finds the interfaces of all further links, and the addresses of the other nodes there.
+/// Finds the interfaces of all further links, and the addresses of the other nodes there. `first`
+/// is this node's address on the first link. `addresses` is the cache of resolved names, which is
+/// returned with the new ones added.
 fn observe(
     config: &Config,
     own: NodeId,
@@ -199,47 +210,56 @@ fn observe(
     mut addresses: Addresses,
     members: &KnownAddresses,
 ) -> (Vec<Observed>, Addresses) {
+    resolve_missing_names(config, &mut addresses);
+    let reachable_address = |name: &str, from: IpAddr| peers::reachable(addresses.get(name)?, from);
+    let interfaces = interfaces().unwrap_or_default();
+
+    let mut links = Vec::new();
+    for (index, link) in config.further_links.iter().enumerate() {
+        let name_on_link = |id| config.node(id)?.further_names.get(index)?.as_deref();
+        let Some(name) = name_on_link(own) else { continue };
+        let own_addresses = addresses.get(name).map(Vec::as_slice).unwrap_or_default();
+        let interface = interfaces.iter().find(|interface| {
+            interface.up && interface.running && own_addresses.contains(&interface.address)
+        });
+
+        // The first link has the number 0.
+        let number = u8::try_from(index + 1).unwrap_or(u8::MAX);
+        let setup = interface.map(|interface| {
+            let others = config.nodes.iter().filter(|node| node.id != own);
+            let peer_addresses = |node: &cman_config::NodeConfig| {
+                let known = members.get(&node.id).copied();
+                let on_first_link = known.or_else(|| reachable_address(node.host(), first))?;
+                let here = reachable_address(name_on_link(node.id)?, interface.address)?;
+                Some(PeerAddresses { on_first_link, here })
+            };
+            let config = UdpConfig {
+                interface: interface.clone(),
+                port: link.port,
+                group: config.further_group(index, interface.address),
+                ttl: link.multicast_ttl,
+                dscp: config.dscp.unwrap_or(NETWORK_CONTROL),
+            };
+            LinkSetup { number, config, peers: others.filter_map(peer_addresses).collect() }
+        });
+
+        let address = own_addresses.first().copied();
+        links.push(Observed { number, name: name.to_owned(), port: link.port, address, setup });
+    }
+    (links, addresses)
+}
+
+/// Resolves the names of all nodes on all links, unless `addresses` has them already.
+fn resolve_missing_names(config: &Config, addresses: &mut Addresses) {
     let names = config.nodes.iter().flat_map(|node| {
         [Some(node.host())].into_iter().chain(node.further_names.iter().map(Option::as_deref))
     });
     let unknown: Vec<&str> =
         names.flatten().filter(|name| !addresses.contains_key(*name)).collect();
     addresses.extend(addresses_of_all(&unknown));
-    let of = |name: &str, own: IpAddr| peers::reachable(addresses.get(name)?, own);
-    let interfaces = interfaces().unwrap_or_default();
-    let usable = |interface: &&Interface| interface.up && interface.running;
-    let mut links = Vec::new();
-    for (at, link) in config.further_links.iter().enumerate() {
-        let name_of = |id| config.node(id)?.further_names.get(at)?.as_deref();
-        let Some(name) = name_of(own) else { continue };
-        let here = addresses.get(name).map(Vec::as_slice).unwrap_or_default();
-        let mut interfaces = interfaces.iter().filter(usable);
-        let interface = interfaces.find(|interface| here.contains(&interface.address));
-        let number = u8::try_from(at + 1).unwrap_or(u8::MAX);
-        let setup = interface.map(|interface| {
-            let others = config.nodes.iter().filter(|node| node.id != own);
-            let peer = |node: &cman_config::NodeConfig| {
-                let known = members.get(&node.id).copied();
-                let on_first_link = known.or_else(|| of(node.host(), first))?;
-                let here = of(name_of(node.id)?, interface.address)?;
-                Some(PeerAddresses { on_first_link, here })
-            };
-            let config = UdpConfig {
-                interface: interface.clone(),
-                port: link.port,
-                group: config.further_group(at, interface.address),
-                ttl: link.multicast_ttl,
-                dscp: config.dscp.unwrap_or(NETWORK_CONTROL),
-            };
-            LinkSetup { number, config, peers: others.filter_map(peer).collect() }
-        });
-        let address = here.first().copied();
-        links.push(Observed { number, name: name.to_owned(), port: link.port, address, setup });
-    }
-    (links, addresses)
 }
 
-/// The addresses of all nodes on these links, by their addresses on the first one.
+/// Maps each node's address on the first link to its addresses on `links`.
 fn addresses_on(links: &[LinkSetup], first: IpAddr) -> BTreeMap<IpAddr, Vec<IpAddr>> {
     let mut addresses: BTreeMap<IpAddr, Vec<IpAddr>> = BTreeMap::new();
     for LinkSetup { config, peers, .. } in links {
@@ -251,7 +271,8 @@ fn addresses_on(links: &[LinkSetup], first: IpAddr) -> BTreeMap<IpAddr, Vec<IpAd
     addresses
 }
 
-/// Reports links that came or went since the last check. `known`: the address on each link.
+/// Reports links that went up or down since the last check, and returns the status of all. `known`
+/// has the address that was last reported for each link.
 fn report_links(
     context: &Context,
     links: &[Observed],
@@ -274,23 +295,28 @@ fn report_links(
                 }
                 None => link_down(*number, format_args!("of {name}")),
             };
-            let (link, up) = (*number, address.is_some());
+            let up = address.is_some();
             publish_link_event(
                 context,
-                LinkEvent { link, node: None, up, multicast_heard: false, text },
+                LinkEvent { link: *number, node: None, up, multicast_heard: false, text },
             );
         }
-        let multicast = setup.as_ref().and_then(|setup| setup.config.group);
-        let address = address.or(*configured).unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-        let (id, port, up) = (*number, *port, interface.is_some());
-        // Its paths show that.
-        let multicast_heard = false;
-        statuses.push(LinkStatus { id, address, port, multicast, up, multicast_heard });
+
+        statuses.push(LinkStatus {
+            id: *number,
+            address: address.or(*configured).unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+            port: *port,
+            multicast: setup.as_ref().and_then(|setup| setup.config.group),
+            up: interface.is_some(),
+            // Only the paths of the link show whether multicast works.
+            multicast_heard: false,
+        });
     }
     statuses
 }
 
-/// Reports links that stopped to carry multicasts, or carry them again. `known`: which do.
+/// Reports links on which multicast has failed or works again. `known` has the last state of each
+/// link.
 fn report_multicast(context: &Context, status: &Status, known: &mut BTreeMap<u8, bool>) {
     let paths = status.nodes.iter().flat_map(|node| &node.paths);
     for (link, carries) in multicast_by_link(paths.filter(|path| path.works)) {
@@ -312,7 +338,8 @@ fn report_multicast(context: &Context, status: &Status, known: &mut BTreeMap<u8,
     }
 }
 
-/// Reports paths that stopped to carry datagrams, or carry them again.
+/// Reports paths that have failed or work again, and updates `failed`. Returns the problems of all
+/// paths that have failed or work badly.
 fn report_paths(
     context: &Context,
     status: &Status,
@@ -327,15 +354,17 @@ fn report_paths(
             if path.works {
                 works.insert(key);
             } else if path.is_down() && (any_works || before.contains(&key)) {
-                // A member that answers on no link is the concern of failure detection.
+                // A new failure counts only if another path works. Otherwise the member itself may
+                // be dead, which is reported elsewhere.
                 failed.insert(key);
             }
         }
     }
+
     for &(node, link) in before.symmetric_difference(failed) {
         let up = works.contains(&(node, link));
         if !up && before.contains(&(node, link)) {
-            continue; // The node is no member any more.
+            continue; // The path is gone rather than repaired, usually because the node has left.
         }
         let config = context.configuration.config();
         let name = config.node(node).map_or_else(|| node.to_string(), |node| node.name.clone());
@@ -350,6 +379,7 @@ fn report_paths(
             LinkEvent { link, node: Some(node), up, multicast_heard: false, text },
         );
     }
+
     let trouble = |&(node, link): &(NodeId, u8)| {
         let text = format!("it is unreachable on link {link}");
         PathTrouble { node, text }
@@ -371,7 +401,7 @@ fn poor_path(path: &PathStatus) -> Option<String> {
         return Some(format!("link {link} loses {loss_percent} % of the datagrams to it"));
     }
     is_narrow.then(|| {
-        let size = if *size_max == 0 { 1200 } else { *size_max };
+        let size = if *size_max == 0 { FIRST_PROBE_SIZE } else { *size_max };
         format!(
             "link {link} drops packets to it with more than {size} bytes; is the MTU of an \
              interface, switch or tunnel wrong?"

@@ -1,5 +1,9 @@
-//! The client thread: accepts clients, handles signals, informs systemd, and delivers events of
-//! the engine thread.
+//! The main loop of the *client thread*, which serves the local programs that use the daemon.
+//!
+//! The cluster protocol runs on another thread, the *engine thread*, which must never block. It
+//! puts its messages for clients and its events into a queue, the *outbox*. The client thread
+//! delivers them. It also accepts clients, handles signals, pings systemd's watchdog, and runs the
+//! periodic tasks in the submodules.
 
 mod event_log;
 mod file_checks;
@@ -67,16 +71,16 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep_until, timeout},
 };
 
-/// Clients that receive the reason for their rejection at the same time.
+/// How many rejected clients may have a task that sends them the reason, at the same time.
 const REJECTIONS_MAX: usize = 32;
-/// How many turns clients have to read their last messages when the daemon ends.
-const SHUTDOWN_TURNS: u32 = 50;
-/// The length of a turn. A machine that stops for a moment uses up one turn, not all.
-const SHUTDOWN_TURN: Duration = Duration::from_millis(10);
+/// When the daemon ends, clients have this many time slices to read their last messages. A single
+/// timeout would be used up by a pause of the machine, which costs only one slice.
+const SHUTDOWN_SLICES: u32 = 50;
+const SHUTDOWN_SLICE: Duration = Duration::from_millis(10);
 
-/// How long the disk may take for the last configuration when the daemon ends.
+/// How long the disk may take to store the last configuration when the daemon ends.
 const CONFIG_TASKS_MAX: Duration = Duration::from_secs(2);
-/// The pause after a client could not be accepted because there were no free descriptors.
+/// The pause after a client could not be accepted, usually because no descriptor was free.
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
@@ -84,11 +88,13 @@ pub(crate) struct ClientThread {
     context: Arc<Context>,
     systemd: Rc<Systemd>,
     listeners: ClientListeners,
+    /// The flag file that tells other programs that this node was removed from the cluster.
     removal_mark: RemovalMark,
-    /// Each returns its place.
+    /// The task of each connection. It returns the connection's place, so that it can be freed.
     clients: JoinSet<Place>,
+    /// Counts the connections against their limits. Each connection takes one *place*.
     places: Places,
-    /// Clients that receive the reason for their rejection.
+    /// The tasks that send rejected clients the reason.
     rejected: JoinSet<()>,
     /// No client is accepted before this time, because accepting failed.
     accept_after: Option<Instant>,
@@ -97,7 +103,7 @@ pub(crate) struct ClientThread {
     stopping: watch::Sender<bool>,
     /// Whether SIGTERM or SIGINT was received.
     stop_requested: bool,
-    /// Whether this node had quorum by the last event.
+    /// Whether this node had quorum according to the last quorum event.
     was_quorate: Cell<bool>,
 }
 
@@ -118,9 +124,6 @@ pub(crate) struct Signals {
 
 impl Signals {
     /// Must be called within a runtime.
-    ///
-    /// # Errors
-    /// The system refuses.
     pub(crate) fn catch() -> io::Result<Self> {
         while_blocked(|| {
             Ok(Self {
@@ -134,17 +137,15 @@ impl Signals {
 
 impl ClientListeners {
     /// Must be called within a runtime.
-    ///
-    /// # Errors
-    /// The system refuses descriptors.
     pub(crate) fn open(
         signals: Signals,
         sockets: Vec<(StdUnixListener, ClientSocket)>,
     ) -> io::Result<Self> {
-        let sockets = sockets.into_iter();
-        let sockets =
-            sockets.map(|(listener, socket)| Ok((UnixListener::from_std(listener)?, socket)));
-        Ok(Self { sockets: sockets.collect::<io::Result<_>>()?, signals })
+        let mut registered = Vec::new();
+        for (listener, socket) in sockets {
+            registered.push((UnixListener::from_std(listener)?, socket));
+        }
+        Ok(Self { sockets: registered, signals })
     }
 }
 
@@ -202,6 +203,7 @@ impl ClientThread {
         tasks.spawn(monitor::run(context.clone()));
         tasks.spawn(other_family::run(context.clone()));
         tasks.spawn(wall_clock::follow(context.clone()));
+        // This task and `history` are not in the set, because they have work to finish at the end.
         let configuration = tokio::spawn(config_changes::run(context.clone()));
         tasks.spawn(config_changes::maintenance_end::run(context.clone()));
         tasks.spawn(file_checks::run(context.clone()));
@@ -212,10 +214,11 @@ impl ClientThread {
         tasks.spawn(replacement::spread_overlaps(context.clone()));
         tasks.spawn(device_state::run(context.clone()));
         tasks.spawn(voting::request_startup_votes(context.clone()));
-        let storing = context.clone();
-        tasks.spawn(async move { storing.outages.run().await });
+        let outages_context = context.clone();
+        tasks.spawn(async move { outages_context.outages.run().await });
         let mut watchdog = pin!(run_watchdog(context.clone(), self.systemd.clone()));
         let history = tokio::spawn(async move { context.events.history.run().await });
+
         let outcome = loop {
             tokio::select! {
                 biased;
@@ -230,7 +233,8 @@ impl ClientThread {
                 never = &mut watchdog => match never {},
                 (client, socket) = next_client(&self.listeners.sockets, self.accept_after) => {
                     self.accept(client, socket);
-                    // Nor may such a flood starve the other sockets, or the branches below.
+                    // Such a flood must not starve the other sockets or the branches below either.
+                    // So change the order of the sockets, and do the work of those branches here.
                     self.listeners.sockets.rotate_left(1);
                     self.deliver(outbox.take());
                     match outcome.try_recv() {
@@ -239,19 +243,21 @@ impl ClientThread {
                         Err(TryRecvError::Empty) => {}
                     }
                 }
-                Some(gone) = self.clients.join_next() => self.on_gone(gone),
-                // During a flood this is always ready, and would starve the branches above.
+                Some(ended) = self.clients.join_next() => self.on_connection_ended(ended),
+                // During a flood of messages this is always ready, so it has a low priority.
                 outgoing = outbox.next() => {
                     self.deliver(outgoing);
-                    // Lets the writers run, even under high message load.
+                    // Lets the tasks run that write to the clients.
                     yield_now().await;
                 }
-                // The thread sends this before it ends.
+                // The engine thread sends its outcome before it ends.
                 ended = &mut outcome => break ended.unwrap_or(Outcome::Stopped),
             }
         };
+
         tasks.abort_all();
-        // An open vote must not succeed because the voters are disconnected.
+        // Clients may be voting on a request to shut down. Cancel that vote, which must not succeed
+        // just because the voters are disconnected below.
         self.context.events.shutdown.decide_to_leave();
         self.deliver(outbox.take());
         self.finish_config_tasks(configuration).await;
@@ -261,7 +267,8 @@ impl ClientThread {
         outcome
     }
 
-    /// A node that is not configured any more leaves at once, and must store why.
+    /// Waits for pending writes of the configuration. A node that a new configuration removes
+    /// leaves the cluster at once, and must still store that configuration.
     async fn finish_config_tasks(&self, mut tasks: JoinHandle<()>) {
         self.context.configuration.add_task(ConfigTask::End);
         if timeout(CONFIG_TASKS_MAX, &mut tasks).await.is_err() {
@@ -269,7 +276,8 @@ impl ClientThread {
         }
     }
 
-    /// Marks a node that has left by a configuration without it, before its clients are told.
+    /// Creates the flag file if this node has left because the configuration no longer lists it.
+    /// This must happen before the clients are told of the shutdown.
     fn mark_removal(&self, outcome: &Outcome) {
         let Context { configuration, startup, .. } = &*self.context;
         let has_left = matches!(outcome, Outcome::Left | Outcome::LeftWithVotes(_));
@@ -285,16 +293,21 @@ impl ClientThread {
             while let Some(event) = events.next_if(|event| event.messages_before <= index) {
                 self.publish(event);
             }
+
             match (&*recipients, message) {
+                // The daemons use a port of their own to talk to each other.
                 ([Session::DAEMON], Message::Notice(Notice::PortMessage { node, payload, .. })) => {
                     member_events::on_message(&self.context, node, &payload);
                 }
                 (recipients, message) => self.context.clients.sessions.send(recipients, message),
             }
         }
-        events.for_each(|event| self.publish(event));
+        for event in events {
+            self.publish(event);
+        }
     }
 
+    /// Passes an event of the engine thread on to the clients that have subscribed to events.
     fn publish(&self, QueuedEvent { wall_ns, at, event, .. }: QueuedEvent) {
         let Context { events, startup, .. } = &*self.context;
         let publish = |event| {
@@ -305,7 +318,10 @@ impl ClientThread {
                 self.on_node_event(&event);
                 let mut messages = events.membership_log().record(wall_ns, at, &event);
                 explain_withdrawals(&mut messages, &self.context.announcements.withdrawals());
-                messages.into_iter().for_each(|message| events.publish(message));
+                for message in messages {
+                    events.publish(message);
+                }
+
                 let quorate = self.context.lease_is_valid();
                 events.rings.on_event(&event, quorate);
                 notifications::on_event(&events.subscribers, &event, quorate);
@@ -340,6 +356,7 @@ impl ClientThread {
             self.was_quorate.set(quorate);
         }
         debug::log_event(event);
+
         match *event {
             Event::View(ref view) => {
                 if !view.is_switch() {
@@ -347,7 +364,8 @@ impl ClientThread {
                 }
                 key_map.on_view(&view.view, |first| health.further_links.addresses_of(first));
             }
-            // This node's own value may be newer.
+            // Members announce their state to each other. This node's own announcement is skipped,
+            // because a newer one may be stored already.
             Event::Announced { node, ref value } if node != startup.own_node.id => {
                 let announcement = Announcement::decode(value);
                 key_map.set_device(node, announcement.device.as_ref());
@@ -363,8 +381,8 @@ impl ClientThread {
                 key_map.on_quorum_gained();
                 configuration.add_task(ConfigTask::Agreed);
             }
-            Event::Fatal { rejection: Some(ref it), .. }
-                if proves_removal(it, configuration.version()) =>
+            Event::Fatal { rejection: Some(ref rejection), .. }
+                if proves_removal(rejection, configuration.version()) =>
             {
                 self.removal_mark.set()
             }
@@ -386,8 +404,8 @@ impl ClientThread {
     }
 
     fn on_stop_signal(&mut self, signal: &'static str) {
-        let again = std::mem::replace(&mut self.stop_requested, true);
-        tokio::spawn(shutdown::on_stop_signal(self.context.clone(), signal, again));
+        let is_repeated = std::mem::replace(&mut self.stop_requested, true);
+        tokio::spawn(shutdown::on_stop_signal(self.context.clone(), signal, is_repeated));
     }
 
     fn accept(&mut self, client: io::Result<UnixStream>, socket: ClientSocket) {
@@ -404,14 +422,14 @@ impl ClientThread {
     /// Serves a client, or rejects it.
     fn serve(&mut self, stream: UnixStream, socket: ClientSocket) {
         let ClientSocket { access, protocol, .. } = socket;
-        // Clients that have disconnected make room.
-        while let Some(gone) = self.clients.try_join_next() {
-            self.on_gone(gone);
+        // Free the places of clients that have disconnected, before the limits are checked.
+        while let Some(ended) = self.clients.try_join_next() {
+            self.on_connection_ended(ended);
         }
 
         let peer = Peer::of(&stream, access);
         if peer.needs_admission() && !self.context.key_map.permits(peer.user, peer.group) {
-            return self.refuse_stranger(stream, &peer);
+            return self.refuse_unauthorized(stream, &peer);
         }
         let place = Place { user: peer.user, party: peer.party(), size: protocol.slots() };
         if let Err(limit) = self.places.take(place, access == Access::Admin) {
@@ -430,7 +448,7 @@ impl ClientThread {
         });
     }
 
-    fn refuse_stranger(&mut self, stream: UnixStream, peer: &Peer) {
+    fn refuse_unauthorized(&mut self, stream: UnixStream, peer: &Peer) {
         let Peer { user, group, .. } = peer;
         let reason = format!("neither this user nor its group {group} is admitted to users.sock");
         self.context.clients.access_log.on_refused_connection(peer, &reason);
@@ -456,7 +474,7 @@ impl ClientThread {
         );
         self.context.health.client_limit.set(clock::now(), alarm);
 
-        // The old protocol has no message for this.
+        // The legacy protocol has no message for a rejection, so that client is just disconnected.
         if protocol == ClientProtocol::Current {
             let text = "too many clients are connected to this daemon";
             let advice = "close some of them, or try again";
@@ -464,13 +482,15 @@ impl ClientThread {
         }
     }
 
-    fn on_gone(&mut self, client: Result<Place, JoinError>) {
-        // A panic ends the daemon.
-        client.into_iter().for_each(|place| self.places.free(place));
+    fn on_connection_ended(&mut self, result: Result<Place, JoinError>) {
+        // The task cannot have failed, because a panic ends the whole daemon.
+        if let Ok(place) = result {
+            self.places.free(place);
+        }
     }
 
-    /// Sends the reason to a rejected client. If there are too many, their connections close at
-    /// once.
+    /// Sends the reason to a rejected client. If too many rejections are in progress, it is sent
+    /// without waiting, and the connection closes at once.
     fn reject(&mut self, stream: UnixStream, error: Reply) {
         while self.rejected.try_join_next().is_some() {}
         if self.rejected.len() < REJECTIONS_MAX {
@@ -490,30 +510,32 @@ impl ClientThread {
         };
         self.context.events.shutdown.set_last_reply(final_reply(outcome));
         self.context.events.publish_now(ClientEvent::Shutdown(ShutdownEvent { text }));
+
         self.stopping.send_replace(true);
         let all = async { while self.clients.join_next().await.is_some() {} };
         // Clients that do not read in time are disconnected.
         let _cut_off = tokio::join!(
-            wait_in_turns(all),
+            wait_in_slices(all),
             self.context.events.history.finish(),
             self.context.outages.finish()
         );
     }
 }
 
-/// Informs systemd that the engine is alive, twice within the time that systemd allows. The engine
-/// is alive if its loop has run since it was woken at the last tick.
+/// Pings systemd's watchdog twice within the time that systemd allows, but only if the engine
+/// thread is alive. Each tick wakes that thread, so its loop must have run by the next tick.
 async fn run_watchdog(context: Arc<Context>, systemd: Rc<Systemd>) -> Infallible {
     let Some(limit) = systemd.watchdog() else { return pending().await };
     let mut ticks = interval(limit / 2);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut before = 0;
+    let mut last_progress = 0;
     loop {
         ticks.tick().await;
         let progress = context.engine.progress();
-        if std::mem::replace(&mut before, progress) != progress {
+        if std::mem::replace(&mut last_progress, progress) != progress {
             systemd.ping_watchdog();
-            // That wait has its own limit, which is longer than the one of systemd.
+            // If quorum ends when this node leaves, it first waits for the services on the other
+            // nodes to stop. That may take longer than systemd allows for a stop.
             if context.events.shutdown.awaits_others() {
                 systemd.extend_timeout(limit * 2);
             }
@@ -522,10 +544,10 @@ async fn run_watchdog(context: Arc<Context>, systemd: Rc<Systemd>) -> Infallible
 }
 
 /// Waits until all clients have received their last messages. Returns false on timeout.
-async fn wait_in_turns(all: impl Future<Output = ()>) -> bool {
+async fn wait_in_slices(all: impl Future<Output = ()>) -> bool {
     let mut all = pin!(all);
-    for _ in 0..SHUTDOWN_TURNS {
-        if timeout(SHUTDOWN_TURN, all.as_mut()).await.is_ok() {
+    for _ in 0..SHUTDOWN_SLICES {
+        if timeout(SHUTDOWN_SLICE, all.as_mut()).await.is_ok() {
             return true;
         }
     }
@@ -556,14 +578,16 @@ mod tests {
     #[tokio::test(flavor = "current_thread")]
     async fn machine_pause_does_not_cut_off_last_messages() {
         let mut clients = JoinSet::new();
-        clients.spawn(async { std::thread::sleep(SHUTDOWN_TURN * (SHUTDOWN_TURNS + 10)) });
+        // Blocking the only thread simulates a pause that is longer than all slices together.
+        clients.spawn(async { std::thread::sleep(SHUTDOWN_SLICE * (SHUTDOWN_SLICES + 10)) });
         clients.spawn(async {
             for _ in 0..5 {
                 yield_now().await;
             }
         });
         let all = async { while clients.join_next().await.is_some() {} };
-        assert!(wait_in_turns(all).await);
-        assert!(!wait_in_turns(pending()).await, "it has an end");
+
+        assert!(wait_in_slices(all).await);
+        assert!(!wait_in_slices(pending()).await, "the wait is limited");
     }
 }

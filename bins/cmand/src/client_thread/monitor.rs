@@ -1,5 +1,16 @@
-//! Checks the status of the node regularly. Publishes changes of the first link, of paths and of
-//! disallowed nodes. Logs statistics of the stream, and why a node that just started has no quorum.
+//! Polls the status of the cluster protocol every second, and reports what has changed.
+//!
+//! Some conditions cause no event of their own, so this task finds them by comparing one status
+//! with the next:
+//!
+//! - The *first link*, which is the main network of this node, goes down or loses multicast.
+//! - The *path* to a member fails, so that a third member has to relay its datagrams.
+//! - A node becomes *disallowed*: it may not join, because it comes from another partition and has
+//!   state, such as locks, that must not be merged.
+//! - A node that has just started has no quorum yet.
+//!
+//! The task also raises alarms, and updates the *announcement* in which this daemon tells the other
+//! members about itself.
 
 use crate::{
     announcements::failed_paths,
@@ -36,59 +47,83 @@ pub(crate) async fn run(context: Arc<Context>) {
     let mut departure = DepartureWatch::default();
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut index = context.startup.interface.index;
+    let mut interface_index = context.startup.interface.index;
     loop {
         ticks.tick().await;
         context.key_map.refresh_statistics();
-        // The watchdog detects an engine that does not reply.
+        // An engine thread that does not reply is left to systemd's watchdog.
         let Ok(snapshot) = context.engine.status().await else { continue };
+
         departure.check(&context, &snapshot);
         monitor.check_stream(snapshot.stream);
         report_slow_receiver(&context, &snapshot);
         if monitor.check_authentication(&snapshot.status.rejected) {
             context.health.wrong_key.set(snapshot.at, WRONG_KEY.to_owned());
         }
-        // Events that are on their way to clients must arrive first.
+
+        // The status may show a change of membership whose events are still queued. Clients must
+        // get those first, or they would see an effect before its cause.
         if !context.events.membership_log().has_published(&snapshot.status) {
             continue;
         }
         if let Some(why) = monitor.check_quorum(&snapshot.status) {
             tracing::info!("{why}");
         }
-        let own = context.startup.interface.address;
-        let link = context.health.first_link(own, context.multicast_group(), &snapshot);
+
+        let own_address = context.startup.interface.address;
+        let link = context.health.first_link(own_address, context.multicast_group(), &snapshot);
         for event in monitor.check_network(snapshot.at, &link, &snapshot.status) {
             publish_link_event(&context, event);
         }
-        if let Some(interface) = link.interface.filter(|found| found.up && found.index != index) {
-            let new = interface.index;
+        // An interface that was deleted and created again has a new index.
+        if let Some(interface) = link.interface
+            && interface.up
+            && interface.index != interface_index
+        {
+            let new_index = interface.index;
             if context.engine.enqueue(EngineCommand::InterfaceRecreated(interface)).await.is_ok() {
-                index = new;
+                interface_index = new_index;
             }
         }
-        let (own, failed_paths) = (context.startup.own_node.id, failed_paths(&snapshot.status));
-        let problems = diagnosis::to_announce(&context, &snapshot);
-        let version = maintenance::prepared_for(&snapshot.status, &context.configuration.config());
-        let waits = LongWaits::of(&snapshot.status, &context.announcements.for_diagnosis()).own();
-        let change = |it: &mut Announcement| {
-            it.waits = waits;
-            (it.failed_paths, it.problems, it.prepared_for) = (failed_paths, problems, version);
-        };
-        context.announcements.announce(own, &context.engine, change).await;
+
+        update_announcement(&context, &snapshot).await;
         crate::handlers::replacement::announce_overlaps(&context).await;
         context.health.missing_requests.observe(&context.configuration.config(), &snapshot);
-        let changes = monitor.check_disallowed(&snapshot.status);
-        for &(node, disallowed) in &changes {
-            let state = context.events.membership_log().node_state(node);
-            context.events.publish_now(Event::Node(disallowed_event(node, disallowed, state)));
-        }
-        if !changes.is_empty() {
-            notify_state(&context.events.subscribers, context.lease_is_valid());
-        }
+        publish_disallowed(&context, &monitor.check_disallowed(&snapshot.status));
     }
 }
 
-/// Raises an alarm while a program or a member holds senders back, and logs its start.
+/// Tells the other members about this node's failed paths, problems and long waits, and whether it
+/// is prepared for an announced maintenance.
+async fn update_announcement(context: &Context, snapshot: &Snapshot) {
+    let status = &snapshot.status;
+    let failed_paths = failed_paths(status);
+    let problems = diagnosis::to_announce(context, snapshot);
+    let prepared_for = maintenance::prepared_for(status, &context.configuration.config());
+    let waits = LongWaits::of(status, &context.announcements.for_diagnosis()).own();
+
+    let change = |announcement: &mut Announcement| {
+        announcement.waits = waits;
+        announcement.failed_paths = failed_paths;
+        announcement.problems = problems;
+        announcement.prepared_for = prepared_for;
+    };
+    context.announcements.announce(context.startup.own_node.id, &context.engine, change).await;
+}
+
+/// Tells clients of the nodes that have become disallowed (`true`) or allowed again (`false`).
+fn publish_disallowed(context: &Context, changes: &[(NodeId, bool)]) {
+    for &(node, disallowed) in changes {
+        let state = context.events.membership_log().node_state(node);
+        context.events.publish_now(Event::Node(disallowed_event(node, disallowed, state)));
+    }
+    if !changes.is_empty() {
+        notify_state(&context.events.subscribers, context.lease_is_valid());
+    }
+}
+
+/// Raises an alarm while senders have to wait for a slow program or member. Only the start of that
+/// is logged.
 fn report_slow_receiver(context: &Context, snapshot: &Snapshot) {
     let text = if let Some(program) = &snapshot.slow_program {
         format!(
@@ -113,18 +148,20 @@ fn report_slow_receiver(context: &Context, snapshot: &Snapshot) {
 /// The state that was reported last.
 #[derive(Debug, Default)]
 struct StatusMonitor {
+    /// Set while the first link is down.
     down_since: Option<Instant>,
     /// Whether multicast reaches no member.
     multicast_blocked: bool,
     paths: BTreeMap<NodeId, Confirmed<PathState>>,
     /// Nodes whose state must not be merged with the state of this node.
     disallowed: BTreeSet<NodeId>,
-    /// The node itself reports changes of quorum only after it has gained it once.
+    /// Once the node has had quorum, the protocol reports each change of it, and this task need
+    /// not.
     had_quorum: bool,
     /// Why it has not had quorum yet.
     missing_quorum: Confirmed<String>,
     stream: Option<node::StreamStats>,
-    /// Datagrams that could not be authenticated.
+    /// How many datagrams could not be authenticated.
     unauthenticated: u64,
 }
 
@@ -135,7 +172,8 @@ struct PathState {
     multicast_blocked: bool,
 }
 
-/// A value whose changes are reported when they are observed twice, because many are over at once.
+/// Debounces a value. Many changes are brief, so a new value is reported only when it has been
+/// observed twice in a row.
 #[derive(Debug, Default)]
 struct Confirmed<T> {
     observed: T,
@@ -190,7 +228,8 @@ impl StatusMonitor {
     }
 
     fn check_link(&mut self, now: Instant, link: &FirstLink) -> Option<LinkEvent> {
-        let multicast_changed = link.multicast == Some(self.multicast_blocked);
+        // Multicast has changed if it works and was blocked, or the other way round.
+        let multicast_changed = link.multicast.is_some_and(|works| works == self.multicast_blocked);
         let text = match (&link.problem, self.down_since) {
             (Some(why), None) => {
                 self.down_since = Some(now);
@@ -206,13 +245,21 @@ impl StatusMonitor {
             // While the link is down, multicast does not matter.
             (Some(_), Some(_)) | (None, None) => return None,
         };
-        self.multicast_blocked ^= multicast_changed;
-        let (up, multicast_heard) = (link.problem.is_none(), link.is_multicast_heard());
-        Some(LinkEvent { link: FIRST_LINK, node: None, up, multicast_heard, text })
+
+        if multicast_changed {
+            self.multicast_blocked = !self.multicast_blocked;
+        }
+        Some(LinkEvent {
+            link: FIRST_LINK,
+            node: None,
+            up: link.problem.is_none(),
+            multicast_heard: link.is_multicast_heard(),
+            text,
+        })
     }
 
-    /// Returns nodes that became disallowed, or no longer are. Nodes that became members are
-    /// reported with their view.
+    /// Returns nodes that became disallowed, or no longer are. A node that is allowed again and has
+    /// become a member is left out, because the event of its join reports that.
     fn check_disallowed(&mut self, status: &node::Status) -> Vec<(NodeId, bool)> {
         let now = status.nodes.iter().filter(|node| node.disallowed).map(|node| node.id);
         let before = std::mem::replace(&mut self.disallowed, now.collect());
@@ -224,45 +271,51 @@ impl StatusMonitor {
             .collect()
     }
 
+    /// Returns an event for each member whose path has changed.
     fn check_paths(
         &mut self,
         now: Instant,
         link: &FirstLink,
         status: &node::Status,
     ) -> Vec<LinkEvent> {
+        // During a change of membership, the state of the paths is unreliable.
         if !status.working {
             return Vec::new();
         }
-        let (mut before, mut events) = (std::mem::take(&mut self.paths), Vec::new());
+
+        let mut before = std::mem::take(&mut self.paths);
+        let mut events = Vec::new();
         let others = status.nodes.iter().filter(|node| node.id != status.me.node);
         for node in others.filter(|node| node.member.is_some()) {
             let mut path = before.remove(&node.id).unwrap_or_default();
-            // With several links it is not known which one drops them.
+            // With several links, it is not known which of them blocks multicast.
             let multicast_blocked = node.paths.len() <= 1
                 && node.multicast.map_or(path.observed.multicast_blocked, |passes| !passes);
             let is_probed = !node.paths.is_empty();
             let state = match node.last_evidence {
-                // Another node monitors it. Probes show whether the path between two ordinary
-                // members is broken.
+                // The coordinator monitors all members, but the others monitor only the
+                // coordinator. So between two ordinary members, only probes show a broken path.
                 None => PathState {
                     relayed: is_probed && node.paths.iter().all(node::PathStatus::is_down),
                     multicast_blocked: false,
                 },
-                // A silent node does not show that its path has improved.
+                // Nothing has arrived from the node for a while, so keep the last known state.
                 Some(at) if now.since(at) >= status.timing.path_evidence_valid() => path.observed,
                 Some(_) => PathState { relayed: node.relayed, multicast_blocked },
             };
-            let watched = node.last_evidence.is_some() || is_probed;
-            events.extend(
-                path.observe(state).map(|state| path_event(link.group, node.id, state, watched)),
-            );
+
+            if let Some(state) = path.observe(state) {
+                let watched = node.last_evidence.is_some() || is_probed;
+                events.push(path_event(link.group, node.id, state, watched));
+            }
             self.paths.insert(node.id, path);
         }
         events
     }
 }
 
-/// Only changes of the whole link are logged. They explain later messages.
+/// Sends the event to clients. An event about a whole link, rather than one path, is also logged,
+/// because it explains the log messages that follow.
 pub(super) fn publish_link_event(context: &Context, event: LinkEvent) {
     match &event {
         LinkEvent { node: Some(_), .. } => {}
@@ -321,52 +374,59 @@ mod tests {
     use crate::events::test_support::{peer, status};
 
     const NOW: Instant = Instant::from_nanos(60_000_000_000);
+    const NO_EVENTS: [&str; 0] = [];
+    const DIRECT: PathState = PathState { relayed: false, multicast_blocked: false };
+    const VIA_RELAY: PathState = PathState { relayed: true, ..DIRECT };
+    const UNICAST_ONLY: PathState = PathState { multicast_blocked: true, ..DIRECT };
 
-    fn monitor() -> StatusMonitor {
-        StatusMonitor::default()
+    /// A first link that is up and carries multicast.
+    fn healthy_link() -> FirstLink {
+        let group = "239.192.12.97".parse().ok();
+        FirstLink { problem: None, group, multicast: Some(true), ..FirstLink::default() }
     }
 
-    fn network(down: Option<&str>, multicast_blocked: bool) -> FirstLink {
-        let (problem, group) = (down.map(str::to_owned), "239.192.12.97".parse().ok());
-        FirstLink { problem, group, multicast: Some(!multicast_blocked), ..FirstLink::default() }
-    }
-
-    /// Node, state, multicast and text of each event.
+    /// Formats each event as `NODE UP MULTICAST: TEXT`.
     fn reported(events: Vec<LinkEvent>) -> Vec<String> {
-        let one = |event: LinkEvent| {
+        let format = |event: LinkEvent| {
             let LinkEvent { node, up, multicast_heard, text, .. } = event;
             let node = node.map_or_else(|| "-".to_owned(), |node| node.to_string());
             format!("{node} {up} {multicast_heard}: {text}")
         };
-        events.into_iter().map(one).collect()
+        events.into_iter().map(format).collect()
     }
 
     #[test]
     fn missing_quorum_after_the_start_is_explained() {
-        let mut monitor = monitor();
-        let mut check_network = |votes, waiting_for_all, quorate| {
-            let mut status = status(5, votes);
-            (status.waiting_for_all, status.quorate) = (waiting_for_all, quorate);
-            (status.expected_votes, status.needed) = (3, 2);
-            monitor.check_quorum(&status).unwrap_or_default()
+        let mut monitor = StatusMonitor::default();
+        let mut check = |status: &node::Status| monitor.check_quorum(status).unwrap_or_default();
+        let with_votes = |votes| node::Status {
+            waiting_for_all: false,
+            quorate: false,
+            expected_votes: 3,
+            needed: 2,
+            ..status(5, votes)
         };
-        assert_eq!(check_network(1, false, false), "", "that may be over soon");
-        let text = check_network(1, false, false);
-        assert_eq!(text, "no quorum yet: 1 of 3; services on this node must not act");
-        assert_eq!(check_network(1, false, false), "");
-        assert_eq!(check_network(2, true, false), "");
-        let text = check_network(2, true, false);
+        let alone = with_votes(1);
+        let waiting_for_all = node::Status { waiting_for_all: true, ..with_votes(2) };
+        let quorate = node::Status { waiting_for_all: true, quorate: true, ..with_votes(2) };
+
+        // Each reason is logged once, when it is observed for the second time.
+        assert_eq!(check(&alone), "");
+        assert_eq!(check(&alone), "no quorum yet: 1 of 3; services on this node must not act");
+        assert_eq!(check(&alone), "");
+        assert_eq!(check(&waiting_for_all), "");
+        let text = check(&waiting_for_all);
         assert!(text.contains("; votes: 2 of 3 expected, 2 needed;"), "{text}");
-        assert_eq!(check_network(2, true, true), "");
-        assert_eq!(
-            (check_network(1, false, false), check_network(1, false, false)),
-            (String::new(), String::new())
-        );
+
+        // Once the node has had quorum, nothing more is logged.
+        assert_eq!(check(&quorate), "");
+        assert_eq!(check(&alone), "");
+        assert_eq!(check(&alone), "");
     }
 
     #[test]
     fn datagrams_with_another_key_are_noticed_while_they_arrive() {
-        let mut monitor = monitor();
+        let mut monitor = StatusMonitor::default();
         let mut arrived = |unauthenticated| {
             let rejected = node::Rejected { unauthenticated, ..node::Rejected::default() };
             monitor.check_authentication(&rejected)
@@ -376,130 +436,141 @@ mod tests {
 
     #[test]
     fn link_is_reported_when_it_goes_down_and_up() {
-        let (mut monitor, status) = (monitor(), status(5, 2));
-        let mut check_network = |seconds, down| {
+        let mut monitor = StatusMonitor::default();
+        let status = status(5, 2);
+        let mut check = |seconds, problem: Option<&str>| {
             let now = NOW + Duration::from_secs(seconds);
-            reported(monitor.check_network(now, &network(down, false), &status))
+            let link = FirstLink { problem: problem.map(str::to_owned), ..healthy_link() };
+            reported(monitor.check_network(now, &link, &status))
         };
-        assert_eq!(check_network(0, None), [""; 0], "all is well, which is no news");
-        assert_eq!(check_network(1, Some("no carrier")), ["- false true: no carrier"]);
-        assert_eq!(check_network(2, Some("silence for 3 s")), [""; 0]);
-        assert_eq!(
-            check_network(13, None),
-            ["- true true: the first link is up again, after 12 s"]
-        );
-        assert_eq!(check_network(14, None), [""; 0]);
+
+        assert_eq!(check(0, None), NO_EVENTS);
+        assert_eq!(check(1, Some("no carrier")), ["- false true: no carrier"]);
+        assert_eq!(check(2, Some("silence for 3 s")), NO_EVENTS);
+        assert_eq!(check(13, None), ["- true true: the first link is up again, after 12 s"]);
+        assert_eq!(check(14, None), NO_EVENTS);
     }
 
     #[test]
     fn multicast_failure_is_reported() {
-        let (mut monitor, status) = (monitor(), status(5, 2));
-        let mut check_network =
-            |dead| reported(monitor.check_network(NOW, &network(None, dead), &status));
-        let text = check_network(true);
+        let mut monitor = StatusMonitor::default();
+        let status = status(5, 2);
+        let mut check = |link: &FirstLink| reported(monitor.check_network(NOW, link, &status));
+        let blocked = FirstLink { multicast: Some(false), ..healthy_link() };
+
+        let text = check(&blocked);
         assert!(text[0].starts_with("- true false: multicast 239.192.12.97 does not"), "{text:?}");
-        assert_eq!(check_network(true), [""; 0]);
-        assert_eq!(check_network(false), ["- true true: multicast works again"]);
+        assert_eq!(check(&blocked), NO_EVENTS);
+        assert_eq!(check(&healthy_link()), ["- true true: multicast works again"]);
     }
 
     #[test]
     fn path_change_is_reported_when_observed_twice() {
-        let mut monitor = monitor();
-        let mut check_network = |relayed, multicast_blocked: bool| {
+        let mut monitor = StatusMonitor::default();
+        let mut check = |path: PathState| {
             let mut status = status(5, 2);
             let mut other = peer(&status, 2);
-            (other.relayed, other.multicast) = (relayed, Some(!multicast_blocked));
+            other.relayed = path.relayed;
+            other.multicast = Some(!path.multicast_blocked);
             other.last_evidence = Some(NOW);
             status.nodes.push(other);
-            reported(monitor.check_network(NOW, &network(None, false), &status))
+            reported(monitor.check_network(NOW, &healthy_link(), &status))
         };
-        assert_eq!(check_network(true, false), [""; 0]);
-        assert_eq!(check_network(false, false), [""; 0], "it was over before it was reported");
-        assert_eq!(check_network(true, false), [""; 0]);
-        assert_eq!(check_network(true, false), [format!("2 false true: {RELAYED}")]);
-        assert_eq!(check_network(true, false), [""; 0]);
-        assert_eq!((check_network(false, true), check_network(false, true).len()), (Vec::new(), 1));
-        assert_eq!(check_network(false, false), [""; 0]);
-        assert_eq!(
-            check_network(false, false),
-            ["2 true true: its datagrams arrive directly again"]
-        );
+
+        assert_eq!(check(VIA_RELAY), NO_EVENTS);
+        assert_eq!(check(DIRECT), NO_EVENTS, "the change was over before it was reported");
+
+        assert_eq!(check(VIA_RELAY), NO_EVENTS);
+        assert_eq!(check(VIA_RELAY), [format!("2 false true: {RELAYED}")]);
+        assert_eq!(check(VIA_RELAY), NO_EVENTS);
+
+        assert_eq!(check(UNICAST_ONLY), NO_EVENTS);
+        assert_eq!(check(UNICAST_ONLY).len(), 1);
+
+        assert_eq!(check(DIRECT), NO_EVENTS);
+        assert_eq!(check(DIRECT), ["2 true true: its datagrams arrive directly again"]);
     }
 
     #[test]
     fn disallowed_node_is_reported_once_and_when_it_is_allowed() {
-        let mut monitor = monitor();
+        let mut monitor = StatusMonitor::default();
         let two = NodeId::new(2).unwrap();
-        let mut check_network = |disallowed| {
+        let mut check_with_disallowed = |disallowed| {
             let mut status = status(5, 2);
             let other = node::NodeStatus { disallowed, member: None, ..peer(&status, 2) };
             status.nodes.push(other);
             monitor.check_disallowed(&status)
         };
-        assert_eq!(
-            (check_network(false), check_network(true), check_network(true)),
-            (vec![], vec![(two, true)], vec![])
-        );
-        assert_eq!((check_network(false), check_network(false)), (vec![(two, false)], vec![]));
+
+        assert_eq!(check_with_disallowed(false), []);
+        assert_eq!(check_with_disallowed(true), [(two, true)]);
+        assert_eq!(check_with_disallowed(true), []);
+        assert_eq!(check_with_disallowed(false), [(two, false)]);
+        assert_eq!(check_with_disallowed(false), []);
     }
 
     /// If the only monitored member is silent, the state of multicast is unknown.
     #[test]
     fn silent_node_does_not_improve_its_path() {
-        let mut monitor = monitor();
-        let mut check_network = |last_evidence, multicast: Option<bool>| {
+        let mut monitor = StatusMonitor::default();
+        // Returns the number of events in each of two checks.
+        let mut check_twice = |last_evidence, multicast: Option<bool>| {
             let mut status = status(5, 2);
             status.nodes.push(node::NodeStatus { last_evidence, multicast, ..peer(&status, 2) });
-            let network = FirstLink { multicast, ..network(None, false) };
-            reported(monitor.check_network(NOW, &network, &status)).len()
+            let link = FirstLink { multicast, ..healthy_link() };
+            [(); 2].map(|()| monitor.check_network(NOW, &link, &status).len())
         };
-        assert_eq!(
-            (check_network(Some(NOW), Some(false)), check_network(Some(NOW), Some(false))),
-            (1, 1)
-        );
-        let silent = Some(NOW.before(Duration::from_secs(2)));
-        assert_eq!((check_network(silent, None), check_network(silent, None)), (0, 0));
-        assert_eq!((check_network(Some(NOW), None), check_network(Some(NOW), None)), (0, 0));
-        assert_eq!(
-            (check_network(Some(NOW), Some(true)), check_network(Some(NOW), Some(true))),
-            (1, 1)
-        );
+
+        // Multicast fails, which is reported first for the link and then for the path.
+        assert_eq!(check_twice(Some(NOW), Some(false)), [1, 1]);
+
+        // Nothing is reported while its state is unknown, whether the member is silent or not.
+        let long_ago = NOW.before(Duration::from_secs(2));
+        assert_eq!(check_twice(Some(long_ago), None), [0, 0]);
+        assert_eq!(check_twice(Some(NOW), None), [0, 0]);
+
+        // Multicast works again.
+        assert_eq!(check_twice(Some(NOW), Some(true)), [1, 1]);
     }
 
     #[test]
     fn path_problem_ends_when_another_node_monitors_it() {
-        let mut monitor = monitor();
-        let mut check_network = |last_evidence, relayed| {
+        let mut monitor = StatusMonitor::default();
+        let mut check = |last_evidence, PathState { relayed, .. }| {
             let mut status = status(5, 2);
             status.nodes.push(node::NodeStatus { last_evidence, relayed, ..peer(&status, 2) });
-            reported(monitor.check_network(NOW, &network(None, false), &status))
+            reported(monitor.check_network(NOW, &healthy_link(), &status))
         };
-        assert_eq!(
-            (check_network(Some(NOW), true).len(), check_network(Some(NOW), true).len()),
-            (0, 1)
-        );
-        assert_eq!(check_network(None, false), [""; 0]);
-        assert_eq!(
-            check_network(None, false),
-            ["2 true true: this node does not monitor this path now"]
-        );
+        assert_eq!(check(Some(NOW), VIA_RELAY), NO_EVENTS);
+        assert_eq!(check(Some(NOW), VIA_RELAY).len(), 1);
+
+        // A member that this node does not monitor has no `last_evidence`.
+        assert_eq!(check(None, DIRECT), NO_EVENTS);
+        assert_eq!(check(None, DIRECT), ["2 true true: this node does not monitor this path now"]);
     }
 
     #[test]
     fn only_members_have_paths() {
-        let mut monitor = monitor();
-        let mut check_network = |relayed, is_member| {
+        const MEMBER: bool = true;
+        const ABSENT: bool = false;
+        let mut monitor = StatusMonitor::default();
+        let mut count_events = |is_member: bool, PathState { relayed, .. }| {
             let mut status = status(5, 2);
             let mut other = peer(&status, 2);
-            (other.relayed, other.last_evidence) = (relayed, Some(NOW));
-            other.member = other.member.filter(|_| is_member);
+            other.relayed = relayed;
+            other.last_evidence = Some(NOW);
+            if !is_member {
+                other.member = None;
+            }
             status.nodes.push(other);
-            monitor.check_network(NOW, &network(None, false), &status).len()
+            monitor.check_network(NOW, &healthy_link(), &status).len()
         };
-        assert_eq!((check_network(true, true), check_network(true, true)), (0, 1));
-        assert_eq!(
-            (check_network(false, false), check_network(false, true), check_network(false, true)),
-            (0, 0, 0)
-        );
+        assert_eq!(count_events(MEMBER, VIA_RELAY), 0);
+        assert_eq!(count_events(MEMBER, VIA_RELAY), 1);
+
+        // The path is forgotten when the node leaves, so no recovery is reported when it returns.
+        assert_eq!(count_events(ABSENT, DIRECT), 0);
+        assert_eq!(count_events(MEMBER, DIRECT), 0);
+        assert_eq!(count_events(MEMBER, DIRECT), 0);
     }
 }

@@ -1,6 +1,8 @@
-//! Makes the kernel ask for the hardware address of a late member more often.
+//! Makes the kernel ask for the hardware address of a late member more often. A member is
+//! *late* if its datagrams are overdue. The *tolerance* is the longest network outage that the
+//! cluster is configured to survive without any effect.
 //!
-//! The kernel forgets those addresses when an interface loses its carrier, and then repeats its
+//! The kernel forgets hardware addresses when an interface loses its carrier, and then repeats its
 //! ARP or neighbour request only once a second. So a cable that is back would stay useless for up
 //! to a second, which is more than the tolerance has to spare. Resetting the unanswered request
 //! makes the next datagram start a new one.
@@ -21,20 +23,21 @@ use tokio::time::sleep;
 
 /// The pause for each request that was reset.
 const PAUSE_PER_REQUEST: Duration = Duration::from_millis(250);
-/// How often the daemon looks for something to reset while a member is late. It resets nothing
-/// without a carrier, so that it need not pause when the carrier returns.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// How often the daemon checks for requests to reset while a member is late. Without a carrier it
+/// resets nothing, so that it is not in one of the longer pauses when the carrier returns.
+const LATE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest time between two checks whether a member is late.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// With more late members, the rate would not allow the requests to be faster than the kernel's.
-/// Only a coordinator misses that many, and it also learns their addresses from their own requests.
+/// With more late members than this, nothing is reset: at the fixed rate, each would be asked less
+/// often than the kernel asks anyway. Only the coordinator monitors that many members, and it also
+/// learns their addresses from their own requests.
 const ADDRESSES_MAX: usize = 4;
 
 /// Runs until it is aborted.
 pub(super) async fn run(context: Arc<Context>) {
     loop {
         let mut pause = CHECK_INTERVAL_MAX;
-        // Without a tolerance, a member is removed before the kernel's second would matter.
+        // Without a tolerance, a silent member is removed so soon that the resets would not help.
         let timing = cman_node_config::timing(&context.configuration.config());
         if timing.follows_tolerance()
             && let Ok(snapshot) = context.engine.status().await
@@ -48,7 +51,7 @@ pub(super) async fn run(context: Arc<Context>) {
                 let own = context.startup.interface.address;
                 // This needs a privilege, and without it the kernel merely keeps its own pace.
                 let restarted = in_thread(move || restart_requests(own, &late)).await;
-                pause = LOOK_INTERVAL.max(PAUSE_PER_REQUEST * restarted.unwrap_or(0));
+                pause = LATE_CHECK_INTERVAL.max(PAUSE_PER_REQUEST * restarted.unwrap_or(0));
             }
         }
         sleep(pause).await;

@@ -1,8 +1,8 @@
 //! Reports nodes that use the other version of the Internet Protocol.
 //!
 //! If names resolve to IPv4 addresses on one node and to IPv6 addresses on another, their daemons
-//! never meet. While configured nodes are missing, this task receives what other nodes send to
-//! this machine by the other family, and logs these nodes.
+//! never meet. So while configured nodes are missing, this task listens on the cluster's port in
+//! the other address family, and logs the nodes that send to it.
 
 use crate::context::Context;
 use cman_config::{Family, NodeConfig};
@@ -34,10 +34,12 @@ pub(super) async fn run(context: Arc<Context>) {
     let cluster = name_hash(&startup.config.cluster_name);
     let mut logged = BTreeMap::new();
     loop {
+        // If the cluster has an additional network (a *further link*) of the other family, such
+        // datagrams are expected.
         let further = context.health.further_links.get().links;
         let is_expected = uses_other_family(own, further.iter().map(|link| link.address));
         let listener = if !is_expected && is_node_missing(&context).await {
-            // It fails if another program has the port there, or if the system has one family only.
+            // This fails if another program uses the port, or if the system has only one family.
             listen_by_other_family(own, startup.config.port).and_then(UdpSocket::from_std).ok()
         } else {
             None
@@ -46,7 +48,8 @@ pub(super) async fn run(context: Arc<Context>) {
             sleep(LISTEN_TIME).await;
             continue;
         };
-        let receive = async {
+
+        let log_senders = async {
             loop {
                 let Some((sender, source)) = receive(&listener, cluster).await else { continue };
                 let sender = startup.config.node(sender);
@@ -60,12 +63,12 @@ pub(super) async fn run(context: Arc<Context>) {
                 sleep(PAUSE).await;
             }
         };
-        let _over: Result<(), _> = timeout(LISTEN_TIME, receive).await;
+        let _over: Result<(), _> = timeout(LISTEN_TIME, log_senders).await;
     }
 }
 
-/// Whether a further link has the other family. Its datagrams are no sign of a mistake then. A link
-/// whose name does not resolve has no family yet.
+/// Whether one of this node's addresses on further links is of the other family. A link whose name
+/// does not resolve has the unspecified address, and is ignored.
 fn uses_other_family(own: IpAddr, mut further: impl Iterator<Item = IpAddr>) -> bool {
     further.any(|address| !address.is_unspecified() && address.is_ipv4() != own.is_ipv4())
 }
@@ -76,8 +79,8 @@ async fn is_node_missing(context: &Context) -> bool {
     status.is_ok_and(|status| status.nodes.iter().any(|node| node.member.is_none()))
 }
 
-/// Receives a datagram. `None` if it does not belong to this cluster. Its header is not authentic,
-/// so it serves for a hint only.
+/// Receives a datagram, and returns its sender if it belongs to this cluster. The header is not
+/// authenticated, so the result is good only for a hint.
 async fn receive(listener: &UdpSocket, cluster: u64) -> Option<(NodeId, SocketAddr)> {
     let mut start = [0; HEADER_SIZE];
     let Ok((length, source)) = listener.recv_from(&mut start).await else {
@@ -126,9 +129,14 @@ mod tests {
     #[test]
     fn links_may_have_different_families() {
         let uses = |own: &str, further: &[&str]| {
-            uses_other_family(own.parse().unwrap(), further.iter().map(|it| it.parse().unwrap()))
+            uses_other_family(
+                own.parse().unwrap(),
+                further.iter().map(|text| text.parse().unwrap()),
+            )
         };
-        assert!(uses("10.0.0.1", &["10.0.1.1", "fd00::1"]) && uses("fd00::1", &["10.0.0.1"]));
-        assert!(!uses("10.0.0.1", &[]) && !uses("fd00::1", &["fd01::1", "0.0.0.0"]));
+        assert!(
+            uses("10.0.0.1", &["10.0.1.1", "2001:db8::1"]) && uses("2001:db8::1", &["10.0.0.1"])
+        );
+        assert!(!uses("10.0.0.1", &[]) && !uses("2001:db8::1", &["2001:db8:1::1", "0.0.0.0"]));
     }
 }

@@ -50,7 +50,10 @@ impl Drop for Systemd {
 impl Systemd {
     /// systemd expects notifications only from a process that stays in the foreground.
     pub(crate) fn new(foreground: bool) -> Self {
-        let Some(name) = env::var_os("NOTIFY_SOCKET").filter(|_| foreground) else {
+        if !foreground {
+            return Self { sender: None };
+        }
+        let Some(name) = env::var_os("NOTIFY_SOCKET") else {
             return Self { sender: None };
         };
         let sender = open_socket(&name).and_then(|(socket, address)| {
@@ -76,7 +79,7 @@ impl Systemd {
         self.status("Looking for the other nodes");
     }
 
-    /// The line that `systemctl status` shows.
+    /// Sets the line that `systemctl status` shows.
     pub(crate) fn status(&self, text: &str) {
         self.notify(&format!("STATUS={text}"));
     }
@@ -145,11 +148,14 @@ mod tests {
 
     #[test]
     fn a_service_manager_that_does_not_read_does_not_block() {
+        // Fill the manager's socket, so that the next send blocks.
         let (own, manager) = UnixDatagram::pair().unwrap();
         own.set_nonblocking(true).unwrap();
         let full = std::iter::repeat_with(|| own.send(b"X")).find_map(Result::err).unwrap();
         assert_eq!(full.kind(), ErrorKind::WouldBlock);
         own.set_nonblocking(false).unwrap();
+
+        // Neither an overflowing queue nor the drop may block for good.
         let sender = start_thread(move |text| own.send(text.as_bytes()).map(drop)).unwrap();
         let systemd = Systemd { sender: Some(sender) };
         systemd.ready();
@@ -157,6 +163,8 @@ mod tests {
             systemd.ping_watchdog();
         }
         drop(systemd);
+
+        // The queued notifications arrive once the manager reads.
         let mut buffer = [0; 64];
         let mut received = std::iter::repeat_with(|| {
             let length = manager.recv(&mut buffer).unwrap();
@@ -185,8 +193,10 @@ mod tests {
             own.send(text.as_bytes()).map(drop)
         });
         let systemd = Systemd { sender: Some(sender.unwrap()) };
+
         systemd.stopping();
         drop(systemd);
+
         manager.set_nonblocking(true).unwrap();
         let mut buffer = [0; 64];
         let length = manager.recv(&mut buffer).unwrap();

@@ -1,4 +1,8 @@
-//! Tells the node when the wall clock is set, as by NTP after a boot (LK-14).
+//! Tells the protocol state machine (the *node*) when the wall clock is set, as by NTP after a
+//! boot.
+//!
+//! The node reads no clock itself. It needs the wall clock to keep the fencing tokens of locks
+//! growing when quorum passes to machines that were absent (LK-14).
 
 use crate::context::Context;
 use cman_io::clock;
@@ -7,16 +11,19 @@ use cman_types::Instant;
 use std::{sync::Arc, time::Duration};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The node counts whole seconds.
+/// Smaller steps of the clock are ignored, because the node counts whole seconds.
 const STEP_MIN: Duration = Duration::from_secs(1);
 
 /// Runs until it is aborted.
 pub(crate) async fn follow(context: Arc<Context>) {
+    // The monotonic time and the wall-clock time of the last report.
     let mut reported: Option<(Instant, Duration)> = None;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let (now, wall) = (clock::now(), clock::wall());
-        if reported.is_none_or(|(at, then)| wall.abs_diff(then + now.since(at)) >= STEP_MIN) {
+        let now = clock::now();
+        let wall = clock::wall();
+        let expected = reported.map(|(then, wall_then)| wall_then + now.since(then));
+        if expected.is_none_or(|expected| wall.abs_diff(expected) >= STEP_MIN) {
             let command = Command::SetWallClock { seconds: wall.as_secs() };
             reported = context.engine.run_command(command).await.ok().map(|_| (now, wall));
         }
