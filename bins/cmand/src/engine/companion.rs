@@ -1,10 +1,15 @@
-//! A second, small process that reports the end of the daemon.
+//! A second, small process that tells the cluster when the daemon has died.
 //!
-//! The daemon may be killed or crash while its machine runs on. The other nodes would notice that
-//! only after a token. So the daemon starts this program once more. The companion does nothing but
-//! wait for the end of a socket that only the daemon holds: the kernel closes it when the last
-//! thread has ended. Then the companion ends the published lease, and sends the last will of the
-//! node. If the companion is missing, the other nodes notice the end as that of a machine.
+//! The daemon may be killed or crash while its machine keeps running. The other nodes would notice
+//! that only after a timeout. So the daemon starts its own program a second time, as the
+//! *companion*. That process just waits for a socket to be closed that only the daemon holds, which
+//! happens when the daemon's last thread has ended. The companion then does two things:
+//!
+//! 1. It ends the *lease* in shared memory, which is the time until which local programs may act.
+//! 2. It sends the *last will*: a datagram that the daemon has prepared, and that tells the other
+//!    nodes that it has ended.
+//!
+//! Without a companion, the other nodes wait for the timeout, as if the machine had failed.
 
 use cman_io::{inherited_fds, lease_page::LeaseEnder, signals};
 use rustix::{
@@ -26,12 +31,14 @@ use std::{
 const ARGUMENT: &str = "--companion";
 /// What `ps` shows.
 const NAME: &str = "cmand: companion";
+/// The name in the kernel, by which `killall` finds a process.
 const SHORT_NAME: &CStr = c"cman-companion";
 /// This program, also after its file was replaced.
 const SELF: &str = "/proc/self/exe";
 /// More than a will with all its receivers.
 const MESSAGE_BYTES_MAX: usize = 4096;
-/// Between the addresses and the datagram of a will.
+/// A message to the companion has the addresses of the receivers, separated by spaces, then this
+/// separator, and then the datagram.
 const SEPARATOR: &[u8] = b"\n";
 /// The will is sent after each of these pauses, because datagrams may be lost.
 const PAUSES: [Duration; 3] =
@@ -42,16 +49,14 @@ const PAUSES: [Duration; 3] =
 pub(crate) struct Companion(OwnedFd);
 
 impl Companion {
-    /// Starts the companion of this daemon, which has published its lease page.
-    ///
-    /// # Errors
-    /// The system refuses, for example because `/proc` is missing.
+    /// Starts the companion of this daemon, which must have created the shared memory for its lease
+    /// in `run_dir`. This fails without `/proc`.
     pub(crate) fn start(run_dir: &Path) -> io::Result<Self> {
-        // What this process inherited must not stay open after its end.
+        // The companion must not keep descriptors open that the daemon has inherited.
         inherited_fds::keep_from_children()?;
         let (own, other) =
             socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
-        // It is not waited for: it lives longer.
+        // The companion outlives the daemon, so nobody waits for it.
         let _child = Command::new(SELF)
             .arg0(NAME)
             .arg(ARGUMENT)
@@ -66,20 +71,21 @@ impl Companion {
         Ok(Self(own))
     }
 
-    /// Replaces the last will. Each address has its scope.
+    /// Replaces the last will. Link-local IPv6 addresses must include their scope.
     pub(crate) fn set_will(&self, datagram: &[u8], to: impl Iterator<Item = SocketAddr>) {
         let to: Vec<String> = to.map(|address| address.to_string()).collect();
         self.send(&[to.join(" ").as_bytes(), SEPARATOR, datagram].concat());
     }
 
-    /// The node has left or was removed, so nobody needs to learn of its end.
+    /// Withdraws the will, because the other nodes already know that this node is out of the
+    /// cluster.
     pub(crate) fn forget_will(&self) {
         self.send(SEPARATOR);
     }
 
     fn send(&self, message: &[u8]) {
-        // The engine never waits for another process. Without the companion the end of the daemon
-        // is noticed later.
+        // The caller must never block on another process. If the message is lost, the death of the
+        // daemon is merely noticed later.
         if let Err(error) = send(&self.0, message, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) {
             tracing::debug!(
                 "cannot reach the process that reports crashes of this daemon: {error}"
@@ -88,7 +94,7 @@ impl Companion {
     }
 }
 
-/// The companion itself, if this process is one.
+/// Runs as the companion if the arguments of this process say so. Returns `None` otherwise.
 pub(crate) fn run_if_requested() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     let run_dir = arguments.next().filter(|first| first == ARGUMENT).and(arguments.next())?;
@@ -100,10 +106,11 @@ fn run(run_dir: &OsStr) -> io::Result<()> {
     // Otherwise `killall cmand` would find this process, too.
     rustix::thread::set_name(SHORT_NAME)?;
     let lease = LeaseEnder::open(Path::new(run_dir))?;
+
     let message = last_message()?;
-    // Other nodes rely on the end of the lease.
+    // Nodes that receive the will rely on the lease having ended, so that comes first.
     lease.end()?;
-    report(&message)
+    send_will(&message)
 }
 
 /// Waits for the end of the daemon. Returns its last message.
@@ -118,22 +125,24 @@ fn last_message() -> io::Result<Vec<u8>> {
     }
 }
 
-/// Sends the last will.
-fn report(message: &[u8]) -> io::Result<()> {
+fn send_will(message: &[u8]) -> io::Result<()> {
     let Some(end) = message.iter().position(|byte| SEPARATOR == [*byte]) else { return Ok(()) };
     let (to, datagram) = message.split_at(end);
     let to = String::from_utf8_lossy(to);
     let to: Vec<SocketAddr> = to.split(' ').filter_map(|address| address.parse().ok()).collect();
     let Some(first) = to.first() else { return Ok(()) };
-    // Another port than that of the daemon, which may start again at once.
+
+    // The daemon may be started again at once, so its port must stay free.
     let any: IpAddr =
         if first.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0))?;
+
     for pause in PAUSES {
         sleep(pause);
         for address in &to {
-            // Another member may be reachable.
-            let _lost = socket.send_to(datagram.get(1..).unwrap_or_default(), address);
+            // If this fails, another member may still be reachable.
+            let _lost =
+                socket.send_to(datagram.get(SEPARATOR.len()..).unwrap_or_default(), address);
         }
     }
     Ok(())

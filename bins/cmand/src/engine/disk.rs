@@ -1,11 +1,32 @@
-//! Writes what the node stores, on the disk thread, and tells the node.
+//! Writes the persistent state of the cluster protocol on a thread of its own, so that a slow disk
+//! cannot delay the protocol. The engine thread is told when a write is complete.
+//!
+//! There are two files. The *state* has the votes and the counters that must survive a restart. The
+//! *memory* has what this node knows about fencing, such as which machines may still be writing to
+//! shared storage.
 
 use crate::{
-    engine::{EngineCommand, EngineHandle, stored::Stored},
+    engine::{EngineCommand, EngineHandle},
     state_dir::{StateDir, StateDirError, StateWriter},
 };
-use cman_io::disk_thread::DiskThread;
+use bytes::Bytes;
+use cman_io::{disk_thread::DiskThread, state_file::StoredState};
 use std::io;
+
+/// The newest contents of both files, each with the number of the request to write it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Stored {
+    pub(crate) memory: Option<(u64, Bytes)>,
+    pub(crate) state: Option<(u64, StoredState)>,
+}
+
+impl Stored {
+    /// Gives the state a new number, so that it is written and confirmed even if it is unchanged.
+    pub(crate) fn set_state(&mut self, state: StoredState) {
+        let number = self.state.as_ref().map_or(0, |(last, _)| last + 1);
+        self.state = Some((number, state));
+    }
+}
 
 struct Disk {
     writer: StateWriter,
@@ -15,9 +36,12 @@ struct Disk {
 }
 
 impl Disk {
-    /// The memory comes first: a majority by new votes must know what the old one knew (FR-19).
+    /// Writes the files that have changed.
+    ///
+    /// The memory is written first. New votes in the state may create a new majority, and that
+    /// majority must know everything about fencing that the old one knew (FR-19).
     fn write(&mut self, wanted: &Stored) -> Result<(), StateDirError> {
-        let memory = self.write_memory(wanted)?;
+        let memory_error = self.write_memory(wanted)?;
         if let Some((_, state)) = &wanted.state
             && wanted.state != self.written.state
         {
@@ -25,20 +49,27 @@ impl Disk {
             self.written.state.clone_from(&wanted.state);
             self.engine.send_blocking(EngineCommand::StateStored(state.vote_state.version));
         }
-        memory.map_or(Ok(()), Err)
+        memory_error.map_or(Ok(()), Err)
     }
 
-    /// An outdated memory is worse than none (FR-18). Returns the error that made it delete one.
+    /// Writes the memory if it has changed. If that fails, the old file is deleted, because an
+    /// outdated memory is worse than none (FR-18).
+    ///
+    /// Returns `Ok(Some(error))` if the write failed but the deletion worked. The protocol can go
+    /// on then. Returns `Err` if both failed.
     fn write_memory(&mut self, wanted: &Stored) -> Result<Option<StateDirError>, StateDirError> {
-        let new = wanted.memory.as_ref().filter(|_| wanted.memory != self.written.memory);
-        let Some((number, memory)) = new else { return Ok(None) };
-        let problem = self.writer.remember(self.cluster, memory).err();
-        match problem {
+        let Some((number, memory)) = &wanted.memory else { return Ok(None) };
+        if wanted.memory == self.written.memory {
+            return Ok(None);
+        }
+
+        let write_error = self.writer.remember(self.cluster, memory).err();
+        match write_error {
             None => self.written.memory.clone_from(&wanted.memory),
             Some(_) => self.writer.forget()?,
         }
         self.engine.send_blocking(EngineCommand::Remembered(*number));
-        Ok(problem)
+        Ok(write_error)
     }
 }
 
@@ -52,11 +83,13 @@ pub(crate) fn start(
     let status = state_dir.status();
     let report = move |result: Result<Stored, StateDirError>| {
         let problem = result.err().map(|error| error.to_string());
-        match (status.set(problem.clone()), problem) {
-            (false, _) => {}
-            (true, None) => tracing::info!("the state directory can be written again"),
-            (true, Some(it)) => {
-                tracing::warn!("{it}; continuing without stored state, and trying again");
+        let has_begun_or_ended = status.set(problem.clone());
+        if has_begun_or_ended {
+            match problem {
+                None => tracing::info!("the state directory can be written again"),
+                Some(problem) => {
+                    tracing::warn!("{problem}; continuing without stored state, and trying again");
+                }
             }
         }
     };

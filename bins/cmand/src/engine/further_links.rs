@@ -1,7 +1,8 @@
-//! Networks beside the first one.
+//! Sockets for the networks (*links*) that a cluster uses besides its first one.
 //!
-//! The node decides which datagram travels on which links. It stores one address of each other
-//! node: that on the first link. This module translates.
+//! The protocol decides which datagram travels on which links. But it knows only one address of
+//! each other node, which is that on the first link. This module translates between that address
+//! and the node's address on a further link.
 
 use cman_io::udp::{Destination, UdpConfig, UdpError, UdpSockets};
 use std::net::{IpAddr, SocketAddr};
@@ -19,6 +20,7 @@ pub(crate) struct LinkSetup {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct PeerAddresses {
     pub(crate) on_first_link: IpAddr,
+    /// The address on the further link.
     pub(crate) here: IpAddr,
 }
 
@@ -30,28 +32,30 @@ pub(super) struct FurtherLink {
 }
 
 impl LinkSetup {
-    /// The source of a datagram, as the node knows it; `None` if nobody has this address here.
+    /// Translates the source of a datagram to the sender's address on the first link, whose control
+    /// port is `first_port`. Returns `None` if the address or the port is unknown.
     pub(super) fn source_on_first_link(
         &self,
         source: SocketAddr,
         first_port: u16,
     ) -> Option<SocketAddr> {
         let peer = self.peers.iter().find(|peer| peer.here == source.ip())?;
-        let port = same_lane(source.port(), self.config.port, first_port)?;
+        let port = translate_port(source.port(), self.config.port, first_port)?;
         Some(SocketAddr::new(peer.on_first_link, port))
     }
 
+    /// Translates a destination on the first link to this link.
     pub(super) fn destination_here(&self, to: Destination, first_port: u16) -> Option<Destination> {
         let Destination::Node(address) = to else { return Some(to) };
         let peer = self.peers.iter().find(|peer| peer.on_first_link == address.ip())?;
-        let port = same_lane(address.port(), first_port, self.config.port)?;
+        let port = translate_port(address.port(), first_port, self.config.port)?;
         Some(Destination::Node(SocketAddr::new(peer.here, port)))
     }
 }
 
-/// Translates the port of a lane from one link to another. Data uses the port below that of
-/// control.
-const fn same_lane(port: u16, control: u16, other_control: u16) -> Option<u16> {
+/// Each link has a control port, and a data port that is one lower. Translates either of them from
+/// one link to another, given the control ports of both.
+const fn translate_port(port: u16, control: u16, other_control: u16) -> Option<u16> {
     if port == control {
         Some(other_control)
     } else if port == control.saturating_sub(1) {
@@ -62,8 +66,8 @@ const fn same_lane(port: u16, control: u16, other_control: u16) -> Option<u16> {
 }
 
 impl FurtherLink {
-    /// Whether it has this number, and a node has an address on it. `address`: that on the first
-    /// link.
+    /// Whether this is the link `number`, and the node whose address on the first link is `address`
+    /// can be reached on it.
     pub(super) fn reaches(&self, number: u8, address: IpAddr) -> bool {
         let LinkSetup { peers, .. } = &self.setup;
         self.setup.number == number && peers.iter().any(|peer| peer.on_first_link == address)
@@ -77,8 +81,9 @@ pub(super) fn open_exactly(
     links: Vec<LinkSetup>,
 ) -> Vec<(u8, UdpError)> {
     let mut before = std::mem::take(open);
-    // First, because a link with other settings may need the same port again.
+    // Close sockets first, because a link with new settings may need the same port again.
     before.retain(|open| links.iter().any(|setup| setup.config == open.setup.config));
+
     let mut problems = Vec::new();
     for setup in links {
         let opened = match before.iter().position(|open| open.setup.config == setup.config) {
@@ -135,12 +140,13 @@ mod tests {
             assert!(problems.is_empty(), "{problems:?}");
             assert_eq!(links.len(), 1);
         }
+
         let [here, elsewhere] = ["10.0.0.2", "10.0.0.3"].map(|text| text.parse().unwrap());
         assert!(links[0].reaches(1, here));
         assert!(!links[0].reaches(1, elsewhere) && !links[0].reaches(2, here));
     }
 
-    ///
+    /// Both the control port and the data port are translated.
     #[test]
     fn addresses_are_translated_in_both_directions() {
         let link = link();
@@ -153,8 +159,9 @@ mod tests {
             assert_eq!(to, Some(Destination::Node(here)));
         }
         assert_eq!(link.destination_here(Destination::Group, 5405), Some(Destination::Group));
-        for strange in ["10.1.0.3:5415", "10.1.0.2:5405"] {
-            assert_eq!(link.source_on_first_link(strange.parse().unwrap(), 5405), None);
+
+        for unknown in ["10.1.0.3:5415", "10.1.0.2:5405"] {
+            assert_eq!(link.source_on_first_link(unknown.parse().unwrap(), 5405), None);
         }
     }
 }

@@ -1,4 +1,9 @@
-//! The engine thread, which runs the node, and [`EngineHandle`], by which other threads reach it.
+//! The *engine thread*, and the [`EngineHandle`] by which other threads reach it.
+//!
+//! The engine thread runs the *node*: the state machine of the cluster protocol, which does no I/O
+//! itself. The thread must never block, or the other members would miss its heartbeats. So other
+//! threads put an [`EngineCommand`] into a bounded queue, and wait for the answer on a channel that
+//! they send along. In the other direction, the engine thread publishes [`EngineEvent`]s.
 
 pub(crate) mod command_queue;
 pub(crate) mod companion;
@@ -9,7 +14,6 @@ pub(crate) mod network;
 pub(crate) mod peers;
 pub(crate) mod record_file;
 pub(crate) mod requests;
-pub(crate) mod stored;
 pub(crate) mod thread;
 pub(crate) mod transmit;
 
@@ -58,35 +62,38 @@ pub(crate) enum EngineCommand {
         command: Command,
         answer: oneshot::Sender<Result<(), CommandError>>,
     },
+    /// Replies with the contents of the flight recorder, which keeps the node's latest inputs.
     ReadRecorder(oneshot::Sender<Vec<Chunk>>),
     /// The name of another node was resolved.
     PeerResolved {
         node: NodeId,
         address: SocketAddr,
     },
-    /// Replies when the sockets are open that a configuration needs, with warnings, or why that is
-    /// impossible.
+    /// Opens the sockets that a new configuration needs, before it takes effect. Replies with
+    /// warnings, or with the error that makes this impossible.
     PrepareNetwork {
         id: ConfigId,
         config: UdpConfig,
         answer: oneshot::Sender<Result<Vec<UdpError>, UdpError>>,
     },
-    /// Replies with the problems when exactly these links are open beside the first one.
+    /// Opens and closes sockets so that exactly these links (networks) are open besides the first.
     SetLinks {
         links: Vec<LinkSetup>,
-        /// Whether messages travel on one path instead of all.
+        /// Whether messages travel on one link at a time instead of all.
         passive: bool,
-        /// The open links, and problems.
+        /// Receives the numbers of the open links, and the problems.
         answer: oneshot::Sender<(Vec<u8>, Vec<String>)>,
     },
     /// The interface with this node's address was recreated, so multicast must be set up again.
     InterfaceRecreated(Interface),
     Status(oneshot::Sender<Snapshot>),
-    /// Clients ask this for each node, so it must not cost a whole status.
+    /// Replies with what is known about the fencing of a node. Clients ask this for each node, so
+    /// it must be cheaper than a whole status.
     FenceRecord(NodeId, oneshot::Sender<Option<FenceRecord>>),
-    /// The disk thread wrote the state file, or failed to.
+    /// The disk thread has written the state file, with this version of the votes.
     StateStored(VoteVersion),
-    /// The disk thread wrote the memory with this number.
+    /// The disk thread has handled the request with this number to store the node's *memory*, which
+    /// is what it must know about fencing after a restart.
     Remembered(u64),
 }
 
@@ -95,7 +102,7 @@ pub(crate) enum EngineCommand {
 pub(crate) struct Snapshot {
     pub(crate) at: Instant,
     pub(crate) status: Status,
-    /// `None` before the first view.
+    /// Statistics of the messages. `None` before the first view (agreed list of members).
     pub(crate) stream: Option<StreamStats>,
     /// The member that has been slowing this node's messages down for a while.
     pub(crate) slow_member: Option<NodeId>,
@@ -109,9 +116,11 @@ pub(crate) struct Snapshot {
     pub(crate) held_locks: Vec<LockName>,
     /// The requests of all members for the locks of services.
     pub(crate) service_holders: ServiceHolders,
-    /// Whether a connected keeper is responsible for a unit that may run on this node.
+    /// Whether a systemd unit of a service may be running on this node, and a connected client is
+    /// responsible for stopping it.
     pub(crate) has_attended_unit: bool,
-    /// The last renewal of the lease in a synced view.
+    /// When this node's lease was last renewed in a view whose members had finished exchanging
+    /// their state.
     pub(crate) last_contact: cman_replicated::locks::Contact,
 }
 
@@ -119,7 +128,8 @@ pub(crate) struct Snapshot {
 #[derive(Debug)]
 pub(crate) enum EngineEvent {
     Node(Box<Event>),
-    /// All changes of groups that come with this view were reported.
+    /// The members of this view have finished exchanging their state, and all resulting changes of
+    /// process groups have been reported.
     Synced(ViewId),
     /// A client bound a port of this node, or released it.
     Port {
@@ -138,7 +148,7 @@ pub(crate) enum EngineEvent {
 /// What happened to the fencing of a node.
 #[derive(Debug)]
 pub(crate) enum FencingStep {
-    /// It has to be fenced, in this state.
+    /// The node still has to be fenced. The value says how far that has got.
     Open(FenceProgress),
     /// It was fenced.
     Done(FenceRecord),
@@ -169,7 +179,7 @@ pub(crate) enum EngineError {
     Ended,
 }
 
-/// Flags that work even while the command queue is full.
+/// Signals between the threads that work even while the command queue is full.
 #[derive(Debug, Default)]
 pub(crate) struct EngineControl {
     /// Incremented with each run of the thread's loop.
@@ -256,8 +266,8 @@ impl EngineHandle {
         }
     }
 
-    /// Waits while the queue is full: many clients may send requests at the same moment, and the
-    /// thread takes them all when it wakes up.
+    /// Sends a command. Waits while the queue is full, because many clients may send requests at
+    /// the same moment, and the thread takes them all when it wakes up.
     pub(crate) async fn enqueue(&self, mut command: EngineCommand) -> Result<(), EngineError> {
         let since = std::time::Instant::now();
         loop {
@@ -301,17 +311,21 @@ mod tests {
 
     #[tokio::test(flavor = "current_thread")]
     async fn full_queue_blocks_the_caller() {
-        let (commands, questions) = command_queue::bounded(1);
+        let (commands, received) = command_queue::bounded(1);
         let engine =
             EngineHandle { commands, waker: Waker::new().unwrap(), control: Arc::default() };
+
+        // The first command fills the queue, so the second one has to wait.
         engine.send_blocking(EngineCommand::Status(oneshot::channel().0));
         let request =
             tokio::spawn(async move { engine.request(EngineCommand::ReadRecorder).await });
         tokio::task::yield_now().await;
-        assert!(matches!(questions.take(), Some(EngineCommand::Status(_))));
+
+        // Once there is room, the second command arrives, and its caller gets the answer.
+        assert!(matches!(received.take(), Some(EngineCommand::Status(_))));
         let answer = async {
             loop {
-                match questions.take() {
+                match received.take() {
                     Some(EngineCommand::ReadRecorder(answer)) => {
                         break drop(answer.send(Vec::new()));
                     }
@@ -320,7 +334,7 @@ mod tests {
                 }
             }
         };
-        timeout(REPLY_TIMEOUT, answer).await.expect("it does not ask again");
+        timeout(REPLY_TIMEOUT, answer).await.expect("the caller tries again");
         assert!(request.await.unwrap().is_ok());
     }
 }

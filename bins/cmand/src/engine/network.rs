@@ -1,5 +1,11 @@
-//! The sockets of the node, also while its port or multicast group changes (CF-09), and on all
-//! links.
+//! Owns all UDP sockets of the cluster protocol.
+//!
+//! A cluster may use several networks, called *links*. Link 0, the *first link*, always exists, and
+//! the others are *further links*. Each link has sockets for two *lanes*: control traffic and data.
+//!
+//! A new configuration may change the port or the multicast group of the first link. Members switch
+//! to it at slightly different moments, and absent nodes even later. So the first link may have
+//! several sets of sockets open at once, all of which receive (CF-09).
 
 use super::further_links::{self, FurtherLink, LinkSetup};
 use cman_io::{
@@ -20,21 +26,26 @@ use std::{
     time::Duration,
 };
 
-/// Other sockets stay open at least for this time: members switch at slightly different moments.
+const FIRST_LINK: u8 = 0;
+
+/// After a switch, the previous sockets stay open for at least this time.
 const OTHERS_MIN: Duration = Duration::from_secs(60);
 
-/// A node that was absent for more changes of the network needs the new file to find the others.
+/// How many sets of sockets are kept for other configurations. A node that has missed more changes
+/// of the network needs the new configuration file to find the cluster.
 const NETWORK_CHANGES_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct Network {
-    /// These send all datagrams.
+    /// The sockets of the configuration in force.
     current: UdpSockets,
-    /// For this configuration. Members that switch to it first are received.
+    /// The sockets of the configuration that is about to take effect. They receive from members
+    /// that have switched before this node.
     next: Option<(ConfigId, UdpSockets)>,
-    /// For nodes that have another configuration: those before the last changes, the newest first,
-    /// and at the start those of a newer file.
+    /// Sockets for nodes that have another configuration: those of earlier configurations, the
+    /// newest first, and after a start those of a newer file that is not in force.
     others: VecDeque<UdpSockets>,
+    /// When `current` was opened or last replaced.
     changed_at: Instant,
     /// Whether other nodes on this machine receive the multicasts.
     multicast_loop: bool,
@@ -53,10 +64,8 @@ impl Network {
         }
     }
 
-    /// Opens the sockets of nodes with another configuration, unless they or too many are open.
-    ///
-    /// # Errors
-    /// A port is in use, for example.
+    /// Opens sockets for nodes with another configuration, unless they are open already, or the
+    /// limit is reached.
     pub(crate) fn open_other(&mut self, config: &UdpConfig) -> Result<(), UdpError> {
         let open: Vec<_> = self.first_link().collect();
         let is_open = open.iter().any(|sockets| sockets.config().is_same_network(config));
@@ -72,25 +81,27 @@ impl Network {
         further_links::open_exactly(&mut self.further_links, links)
     }
 
-    /// Leaves out the paths to nodes without an address on their link.
+    /// The status has a *path* to each member over each link. Removes those for which the member
+    /// has no address on the link.
     pub(crate) fn retain_paths(&self, status: &mut Status) {
         for node in &mut status.nodes {
             let Some(address) = node.address else { continue };
             let reaches =
                 |number| self.further_links.iter().any(|link| link.reaches(number, address.ip()));
-            node.paths.retain(|path| path.link == 0 || reaches(path.link));
+            node.paths.retain(|path| path.link == FIRST_LINK || reaches(path.link));
         }
     }
 
     /// The numbers of all open links, ascending.
     pub(crate) fn links(&self) -> Vec<u8> {
-        [0].into_iter().chain(self.further_links.iter().map(|link| link.setup.number)).collect()
+        [FIRST_LINK]
+            .into_iter()
+            .chain(self.further_links.iter().map(|link| link.setup.number))
+            .collect()
     }
 
-    /// Opens the sockets that a configuration needs, if they are others.
-    ///
-    /// # Errors
-    /// A port is in use, for example.
+    /// Opens the sockets of a coming configuration, if they differ from the current ones. Returns
+    /// warnings.
     pub(crate) fn prepare(
         &mut self,
         id: ConfigId,
@@ -110,15 +121,17 @@ impl Network {
         Ok(warnings)
     }
 
-    /// Uses the sockets that belong to the configuration in force. Closes others when all
-    /// nodes have followed.
-    pub(crate) fn follow(&mut self, id: ConfigId, is_complete: impl Fn() -> bool) {
+    /// Switches to the prepared sockets once their configuration `id` is in force. Closes the other
+    /// sockets when all configured nodes are members, so that nobody needs them any more.
+    pub(crate) fn follow(&mut self, id: ConfigId, has_all_members: impl Fn() -> bool) {
         if let Some((_, sockets)) = self.next.take_if(|(next, _)| *next == id) {
             self.others.push_front(std::mem::replace(&mut self.current, sockets));
             self.others.truncate(NETWORK_CHANGES_MAX);
             self.changed_at = clock::now();
         }
-        if !self.others.is_empty() && clock::now() - self.changed_at >= OTHERS_MIN && is_complete()
+        if !self.others.is_empty()
+            && clock::now() - self.changed_at >= OTHERS_MIN
+            && has_all_members()
         {
             self.others.clear();
         }
@@ -141,11 +154,13 @@ impl Network {
     ) -> io::Result<Pending> {
         let mut result = Ok(Pending::Nothing);
         for sockets in self.first_link_mut() {
-            let received = sockets.receive(lane, budget, empty, |datagram| each(0, datagram));
+            let received =
+                sockets.receive(lane, budget, empty, |datagram| each(FIRST_LINK, datagram));
             if matches!(result, Ok(Pending::Nothing)) {
                 result = received;
             }
         }
+
         let first_port = self.current.config().port;
         for FurtherLink { setup, sockets } in &mut self.further_links {
             let received = sockets.receive(lane, budget, empty, |datagram| {
@@ -177,7 +192,8 @@ impl Network {
     }
 
     /// The route that [`Self::send`] would take, unless it uses a further link. A route keeps its
-    /// socket open, and a further link may need the port of a closed socket at once.
+    /// socket open while it exists. That is not acceptable for a further link, which may be closed
+    /// and opened again on the same port at any time.
     pub(crate) fn only_route(&self, links: LinkSet, lane: Lane, to: Destination) -> Option<Route> {
         let is_alone = self.on_further_links(links, to).next().is_none();
         self.on_first_link(links, to).filter(|_| is_alone)?.route(lane, to).ok()
@@ -193,8 +209,9 @@ impl Network {
         used.filter_map(move |link| Some((&link.sockets, link.setup.destination_here(to, port)?)))
     }
 
-    /// All nodes use one port, so a datagram leaves through the sockets of the port to which it
-    /// goes: the answer comes back there.
+    /// Chooses the sockets of the first link for a datagram, or `None` if `links` excludes that
+    /// link. All nodes with the same configuration use the same port. So the datagram is sent from
+    /// the port to which it goes, because the answer will come back to that port.
     fn on_first_link(&self, links: LinkSet, to: Destination) -> Option<&UdpSockets> {
         let has_port = |sockets: &&UdpSockets| match to {
             Destination::Node(address) => {
@@ -203,10 +220,13 @@ impl Network {
             }
             Destination::Group => true,
         };
-        links.contains(0).then(|| self.first_link().find(has_port).unwrap_or(&self.current))
+        links
+            .contains(FIRST_LINK)
+            .then(|| self.first_link().find(has_port).unwrap_or(&self.current))
     }
 
-    /// The address of another node on the first link, as any socket of this machine needs it.
+    /// Adds the scope of the first link's interface to a link-local address, so that any socket of
+    /// this machine can send to it.
     pub(crate) const fn scope(&self, address: SocketAddr) -> SocketAddr {
         self.current.config().interface.scope(address)
     }

@@ -1,6 +1,7 @@
 //! Resolves the names of the other nodes in the background.
 //!
-//! The start does not wait for it: the node also learns the address of a peer from its datagrams.
+//! The daemon does not wait for this when it starts, because it also learns the address of a peer
+//! from its datagrams.
 
 use crate::engine::{EngineCommand, EngineHandle};
 use cman_config::{Config, Family};
@@ -21,10 +22,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// The resolver of the C library needs a large stack.
 const STACK_BYTES: usize = 512 << 10;
 
-/// Starts the thread. It ends when all names are resolved.
-///
-/// # Errors
-/// The thread cannot be started.
+/// Starts the thread. It ends when all names are resolved. `own` is this node's address.
 pub(crate) fn resolve(
     config: &Config,
     own_node: NodeId,
@@ -38,9 +36,10 @@ pub(crate) fn resolve(
         .filter(|node| node.id != own_node)
         .map(|node| (node.id, node.host().to_owned()))
         .collect();
+
     thread::Builder::new().name("cman-peers".into()).stack_size(STACK_BYTES).spawn(move || {
         let mut pause = PAUSE_MIN;
-        let mut warn = true;
+        let mut is_first_round = true;
         loop {
             unresolved.retain(|(node, name)| match address_of(name, own) {
                 Ok(ip) => {
@@ -49,7 +48,7 @@ pub(crate) fn resolve(
                     false
                 }
                 Err(why) => {
-                    if warn {
+                    if is_first_round {
                         tracing::warn!("{why}; its address will be taken from its datagrams");
                     }
                     true
@@ -58,7 +57,8 @@ pub(crate) fn resolve(
             if unresolved.is_empty() {
                 return;
             }
-            warn = false;
+
+            is_first_round = false;
             thread::sleep(pause);
             pause = (pause * 2).min(PAUSE_MAX);
         }
@@ -94,7 +94,7 @@ mod tests {
     fn address_must_be_of_the_own_family() {
         let own = "10.0.0.1".parse().unwrap();
         assert_eq!(address_of("10.0.0.2", own), Ok("10.0.0.2".parse().unwrap()));
-        assert!(address_of("fd00::2", own).unwrap_err().contains("fd00::2"));
+        assert!(address_of("2001:db8::2", own).unwrap_err().contains("2001:db8::2"));
         assert!(address_of("127.0.0.1", own).is_err());
     }
 }

@@ -1,4 +1,8 @@
-//! Writes recordings to disk: the file of `--record`, and the flight recorder after a panic.
+//! Writes *recordings* to disk. A recording has the inputs of the cluster protocol, so that a fault
+//! can be replayed later.
+//!
+//! With `--record`, all inputs are written to a file as they happen. In any case the *flight
+//! recorder* keeps the latest inputs in memory, and they are written after a panic.
 
 use crate::log::{panics, print_error};
 use cman_io::trusted_path::Pinned;
@@ -19,17 +23,14 @@ use std::{
 /// Chunks that may wait for the disk (30 MB), so that a disk that hangs for a second causes no gap.
 const QUEUE_MAX: usize = 512;
 const STACK_BYTES: usize = 128 << 10;
-/// Crash recordings that a start keeps.
+/// How many crash recordings are kept when the daemon starts.
 const CRASH_RECORDINGS_MAX: usize = 4;
 /// The name of a crash recording is the prefix, the process id and the suffix.
 const CRASH_PREFIX: &str = "panic-";
 const CRASH_SUFFIX: &str = ".rec";
 
 /// Starts a thread that writes all received chunks to a new file of mode 0600. It ends when the
-/// sender is dropped.
-///
-/// # Errors
-/// The file exists or cannot be created.
+/// sender is dropped. Fails if the file exists.
 pub(crate) fn start(path: &Path) -> io::Result<(SyncSender<Chunk>, JoinHandle<()>)> {
     let file = create(path)?;
     let (queue, chunks) = sync_channel(QUEUE_MAX);
@@ -103,8 +104,8 @@ fn crash_recording(entry: &DirEntry) -> Option<(SystemTime, PathBuf)> {
     let name = entry.file_name();
     let pid = name.to_str()?.strip_prefix(CRASH_PREFIX)?.strip_suffix(CRASH_SUFFIX)?;
     pid.parse::<u32>().ok()?;
-    let about = entry.metadata().ok().filter(fs::Metadata::is_file)?;
-    Some((about.modified().ok()?, entry.path()))
+    let metadata = entry.metadata().ok().filter(fs::Metadata::is_file)?;
+    Some((metadata.modified().ok()?, entry.path()))
 }
 
 fn write_recording(recorder: &Mutex<Recorder>, path: &Path) -> io::Result<()> {
@@ -129,7 +130,7 @@ mod tests {
     use cman_types::{Instant, NodeId};
     use std::time::Duration;
 
-    fn described() -> RecordingHeader {
+    fn header() -> RecordingHeader {
         let cluster = ClusterConfig::plain(1, Duration::from_secs(2));
         let setup = Setup::plain(NodeId::MIN, NodeConfig::plain(cluster));
         RecordingHeader { release: "1".into(), outputs: false, setup }
@@ -140,12 +141,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("inputs.rec");
         let (queue, thread) = start(&path).unwrap();
-        let mut recorder = Recorder::new(Instant::ZERO, &described(), Some(queue));
+        let mut recorder = Recorder::new(Instant::ZERO, &header(), Some(queue));
+
         recorder.record(Instant::ZERO, &Record::Drained);
         recorder.finish(Instant::ZERO);
         let expected = recorder.chunks(Instant::ZERO).concat();
         // The recorder still exists, as it does in the panic hook.
         thread.join().unwrap();
+
         let written = fs::read(&path).unwrap();
         assert!(written.starts_with(MAGIC));
         assert_eq!(written, expected);
@@ -156,16 +159,19 @@ mod tests {
     fn recording_is_written_after_a_panic_unless_the_recorder_is_locked() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("panic-1.rec");
-        let recorder = Mutex::new(Recorder::new(Instant::ZERO, &described(), None));
+        let recorder = Mutex::new(Recorder::new(Instant::ZERO, &header(), None));
+
         let held = recorder.lock().unwrap();
         assert_eq!(
             write_recording(&recorder, &path).unwrap_err().kind(),
             io::ErrorKind::WouldBlock
         );
+
         drop(held);
         write_recording(&recorder, &path).unwrap();
         assert!(fs::read(&path).unwrap().starts_with(MAGIC));
     }
+
     #[test]
     fn newest_crash_recordings_are_kept() {
         let dir = tempfile::tempdir().unwrap();
@@ -174,12 +180,19 @@ mod tests {
             file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)).unwrap();
         };
         // Process ids are reused, so only the time counts.
-        let ages = [(7, 60), (900, 10), (901, 20), (3, 50), (4, 40), (902, 30)];
-        ages.iter().for_each(|(pid, age)| write(&format!("panic-{pid}.rec"), *age));
+        let modified_at = [(7, 60), (900, 10), (901, 20), (3, 50), (4, 40), (902, 30)];
+        for (pid, seconds) in modified_at {
+            write(&format!("panic-{pid}.rec"), seconds);
+        }
+        // These files and the directory are not crash recordings.
         let others = ["panic-.rec", "panic-mine.rec", "panic-1.rec.gz", "state"];
-        others.iter().for_each(|name| write(name, 1));
+        for name in others {
+            write(name, 1);
+        }
         fs::create_dir(dir.path().join("panic-5.rec")).unwrap();
+
         remove_old_crash_recordings(dir.path());
+
         let names = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name());
         let mut names: Vec<_> = names.map(|name| name.into_string().unwrap()).collect();
         names.sort_unstable();

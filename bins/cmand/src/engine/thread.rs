@@ -1,11 +1,13 @@
-//! The real-time thread that waits for datagrams, commands and the deadline of the node, and then
-//! runs the [`NodeDriver`].
+//! The *engine thread*, which runs the cluster protocol at real-time priority. It waits for
+//! datagrams, commands and the protocol's next deadline, and then runs the [`NodeDriver`].
 //!
-//! Disk, name resolution and clients have their own threads. The queues between the threads are
-//! bounded, and this thread never waits for them. While it waits, the client thread may run the
-//! driver for a few requests of clients, which saves a wake-up.
+//! The disk, name resolution and clients have their own threads. The queues between the threads are
+//! bounded, and this thread never blocks on them.
+//!
+//! The driver is behind a lock, which this thread releases while it sleeps. The thread that serves
+//! the clients may then run the driver itself for a few requests, which saves a wake-up.
 
-use crate::engine::{Outcome, driver::NodeDriver, transmit::Deferred};
+use crate::engine::{Outcome, driver::NodeDriver};
 use cman_io::{
     clock,
     lock::Lock,
@@ -26,8 +28,10 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// For call frames of debug builds. The node keeps its state on the heap.
+/// Enough for the large call frames of debug builds. The protocol keeps its state on the heap.
 const STACK_BYTES: usize = 512 << 10;
+/// The pause after `poll` has failed, so that the thread does not spin.
+const POLL_RETRY_AFTER: Duration = Duration::from_millis(10);
 
 /// The running thread.
 #[derive(Debug)]
@@ -39,36 +43,37 @@ pub(crate) struct EngineThread {
     pub(crate) thread: JoinHandle<()>,
 }
 
-/// The driver, until the thread ends.
+/// The driver, or `None` once the thread has ended.
 #[derive(Debug)]
 pub(crate) struct SharedDriver(Lock<Option<NodeDriver>>);
 
 impl EngineThread {
-    /// Starts the thread. `note` receives the result of the request for real-time priority.
-    ///
-    /// # Errors
-    /// The thread cannot be started.
+    /// Starts the thread. `check_priority` receives the result of the request for real-time
+    /// priority, and returns whether the thread has it.
     pub(crate) fn spawn(
         driver: NodeDriver,
         use_realtime: bool,
-        note: impl FnOnce(Result<(), SchedError>) -> bool,
+        check_priority: impl FnOnce(Result<(), SchedError>) -> bool,
     ) -> io::Result<Self> {
-        let (priority, got) = oneshot::channel();
-        let (end, outcome) = oneshot::channel();
+        let (priority_sender, priority) = oneshot::channel();
+        let (outcome_sender, outcome) = oneshot::channel();
         let waker = driver.waker.clone();
         let driver = Arc::new(SharedDriver(Some(driver).into()));
         let shared = driver.clone();
+
         let thread = thread::Builder::new()
             .name("cman-engine".into())
             .stack_size(STACK_BYTES)
             .spawn(move || {
                 let wanted = if use_realtime { Ok(()) } else { Err(SchedError::NotWanted) };
                 // The receiver is gone if the start failed elsewhere.
-                let _gone = priority.send(wanted.and_then(|()| sched::make_thread_realtime()));
-                let _gone = end.send(shared.run(&waker));
+                let _gone =
+                    priority_sender.send(wanted.and_then(|()| sched::make_thread_realtime()));
+                let _gone = outcome_sender.send(shared.run(&waker));
             })?;
+
         // The thread sends this first.
-        let realtime = got.blocking_recv().is_ok_and(note);
+        let realtime = priority.blocking_recv().is_ok_and(check_priority);
         Ok(Self { realtime, driver, outcome, thread })
     }
 }
@@ -80,36 +85,45 @@ impl SharedDriver {
         loop {
             let mut held = self.0.lock();
             let Some(driver) = held.as_mut() else { return Outcome::Stopped };
-            // A socket may have received something since. That matters only if time has passed, and
-            // then a deadline is due. One more poll costs less than reading each socket.
+
+            // A datagram may have arrived since the poll that found its socket empty. If a deadline
+            // is due, it must be read first, or its sender might be judged silent. Polling
+            // again without a timeout costs less than reading each socket.
             if driver.is_due(clock::now()) {
                 empty = wait(&descriptors, waker, Some(&Timespec::default()));
             }
-            // The run may close sockets, and open others with their ports.
+
+            // Our references keep the sockets open. Drop them, because the run may have to close a
+            // socket and bind another one to the same port.
             descriptors.clear();
             if let Some(outcome) = driver.run_once(empty) {
                 let driver = held.take();
                 drop(held);
-                driver.into_iter().for_each(|driver| driver.finish(&outcome));
+                if let Some(driver) = driver {
+                    driver.finish(&outcome);
+                }
                 return outcome;
             }
+
             driver.prepare_wait(&mut descriptors);
             drop(held);
             empty = wait(&descriptors, waker, None);
         }
     }
 
-    /// Passes the requests of the inbox to the node, without waiting. Returns false if the engine
-    /// thread must do it.
+    /// Handles the queued requests of clients on the calling thread, if that is possible without
+    /// waiting. Returns false if the engine thread must do it.
     pub(super) fn try_dispatch(&self) -> bool {
         let Some(mut held) = self.0.try_lock() else { return false };
         let now = clock::now();
-        let Some(driver) = held.as_mut().filter(|it| it.may_run_requests(now)) else {
+        let Some(driver) = held.as_mut().filter(|driver| driver.may_run_requests(now)) else {
             return false;
         };
         let deferred = driver.run_requests(now);
         drop(held);
-        deferred.into_iter().for_each(Deferred::send);
+        if let Some(deferred) = deferred {
+            deferred.send();
+        }
         true
     }
 }
@@ -121,9 +135,9 @@ fn wait(descriptors: &[Arc<OwnedFd>], waker: &Waker, timeout: Option<&Timespec>)
     match poll(&mut polled, timeout) {
         Ok(_) => EmptySockets::of(&polled),
         Err(error) => {
-            // The only other error is missing memory. Continue, but do not spin.
+            // Apart from an interruption, the only possible error is a lack of memory.
             if error != Errno::INTR {
-                thread::sleep(Duration::from_millis(10));
+                thread::sleep(POLL_RETRY_AFTER);
             }
             EmptySockets::default()
         }

@@ -1,4 +1,7 @@
-//! Sends the datagrams of the node.
+//! Sends the datagrams of the cluster protocol, in batches that save system calls.
+//!
+//! Each node has two UDP ports, called *lanes*: one for control traffic and one for data. The
+//! protocol identifies a peer by its control address, from which the data address is derived.
 
 use crate::{engine::network::Network, log::rate_limit::RateLimitedLog};
 use cman_io::{clock, udp};
@@ -14,8 +17,11 @@ pub(crate) struct Transmitter {
     failures: RateLimitedLog,
 }
 
-/// A single datagram that is sent after the driver was unlocked. Its answer may arrive before the
-/// sending thread runs again, and the engine thread must not wait for that one.
+/// A single datagram that is sent after the lock on the protocol's state has been released.
+///
+/// The thread that serves the clients sometimes runs the protocol itself. The answer to its
+/// datagram may arrive before that thread is scheduled again. If it still held the lock, the
+/// real-time thread that handles the answer would have to wait for it.
 #[derive(Debug)]
 #[must_use]
 pub(crate) struct Deferred {
@@ -25,7 +31,7 @@ pub(crate) struct Deferred {
 
 impl Deferred {
     pub(crate) fn send(self) {
-        // This counts as loss. The repetition reports a lasting failure.
+        // A failure counts as a lost datagram. If it lasts, the retransmission will log it.
         let _lost = self.route.send(&self.transmit.bytes);
     }
 }
@@ -43,7 +49,8 @@ impl Transmitter {
         self.pending.push(transmit);
     }
 
-    /// Takes the queued datagram, if there is exactly one, and it carries messages.
+    /// Takes the queued datagram for sending later, if there is exactly one, and it is on the data
+    /// lane and needs only one socket.
     pub(crate) fn defer(&mut self, network: &Network) -> Option<Deferred> {
         let [Transmit { lane: Lane::Data, to, links, .. }] = self.pending[..] else { return None };
         let (socket, destination) = socket_and_destination(Lane::Data, to);
@@ -59,6 +66,7 @@ impl Transmitter {
             self.pending.iter().map(|transmit| IoSlice::new(&transmit.bytes)).collect();
         let result = network.send(links, socket, destination, &datagrams);
         self.pending.clear();
+
         match result {
             Ok(()) => {}
             // The buffer of the kernel is full. This counts as loss.
@@ -81,6 +89,7 @@ impl Transmitter {
     }
 }
 
+/// Returns the lane whose socket sends the datagram, and where it goes.
 fn socket_and_destination(lane: Lane, to: Destination) -> (udp::Lane, udp::Destination) {
     let (socket, destination) = match to {
         Destination::Multicast => (lane, udp::Destination::Group),

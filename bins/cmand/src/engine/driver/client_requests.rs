@@ -1,4 +1,5 @@
-//! Executes the requests of clients.
+//! Executes the requests of clients on the *node*, which is the state machine of the cluster
+//! protocol.
 
 use super::NodeDriver;
 use crate::engine::requests::{group_list, locks, refusals, request::NodeRequestKind};
@@ -13,7 +14,8 @@ impl NodeDriver {
         let Self { node, recorder, record_outputs, dispatcher, .. } = self;
         let record = |record: &Record<'_>| super::lock(recorder).record(now, record);
         let mut ports_changed = false;
-        let more = dispatcher.dispatch(now, |session, kind| match kind {
+
+        let has_more = dispatcher.dispatch(now, |session, kind| match kind {
             NodeRequestKind::Service(request) => {
                 record(&Record::request(session, request));
                 ports_changed |= matches!(request, ClientRequest::Port(PortRequest::Bind { .. }));
@@ -36,14 +38,15 @@ impl NodeDriver {
             NodeRequestKind::GroupMembers(group) => {
                 Ok(Reply::GroupMembers(node.group_members(group).to_vec()))
             }
-            &NodeRequestKind::IsPortBound(at, port) => {
-                Ok(node.is_bound(at, port).map_or_else(refusals::port_unknown, Reply::Is))
+            &NodeRequestKind::IsPortBound(member, port) => {
+                Ok(node.is_bound(member, port).map_or_else(refusals::port_unknown, Reply::Is))
             }
         });
+
         if ports_changed {
             self.report_port_changes();
         }
-        if more {
+        if has_more {
             // Requests are left, so do not wait before the next run.
             self.waker.wake();
         }

@@ -1,4 +1,5 @@
-//! Executes the commands of other threads.
+//! Executes the commands that other threads send to the *node*, which is the state machine of the
+//! cluster protocol. Each input of the node is also recorded, so that it can be replayed.
 
 use super::NodeDriver;
 use crate::engine::{EngineCommand, Snapshot, requests::group_list};
@@ -22,11 +23,12 @@ impl NodeDriver {
         self.waker.wake();
     }
 
-    /// Tells the node for which clients the senders have to wait.
+    /// Tells the node which clients read their messages too slowly, so that it makes their senders
+    /// wait.
     pub(super) fn report_slow_readers(&mut self) {
         let now = clock::now();
         if let Some(sessions) = self.dispatcher.check_readers(now) {
-            // It is possible in every state.
+            // The node accepts this command in every state.
             let _never = self.run_command(now, Command::SetSlowReaders(sessions));
         }
     }
@@ -52,26 +54,7 @@ impl NodeDriver {
                 }
             }
             EngineCommand::Status(answer) => {
-                let (mut status, ports) =
-                    (self.node.status(now), self.node.ports_bound().collect());
-                self.network.retain_paths(&mut status);
-                let stream = self.node.stream_stats();
-                let lockspaces = group_list::lockspaces(self.node.groups(), status.me.node);
-                let held_locks = self.node.held_locks().map(|terms| terms.name.clone()).collect();
-                let snapshot = Snapshot {
-                    at: now,
-                    status,
-                    stream,
-                    slow_member: self.node.bottleneck(now),
-                    slow_program: self.dispatcher.slow_program().map(str::to_owned),
-                    ports,
-                    lockspaces,
-                    held_locks,
-                    service_holders: self.node.service_holders(now),
-                    has_attended_unit: self.node.has_attended_unit(),
-                    last_contact: self.node.last_contact(),
-                };
-                let _gave_up = answer.send(snapshot);
+                let _gave_up = answer.send(self.snapshot(now));
             }
             EngineCommand::FenceRecord(node, answer) => {
                 let _gave_up = answer.send(self.node.fence_record(node).cloned());
@@ -84,12 +67,12 @@ impl NodeDriver {
                 let problems = problems.map(|(link, problem)| format!("link {link}: {problem}"));
                 let links = Links { numbers: self.network.links(), passive };
                 let _gave_up = answer.send((links.numbers.clone(), problems.collect()));
-                // It is possible in every state.
+                // The node accepts this command in every state.
                 let _never = self.run_command(now, Command::SetLinks(links));
             }
             EngineCommand::InterfaceRecreated(interface) => self.rejoin_multicast(&interface),
             EngineCommand::Remembered(number) => {
-                // It is possible in every state.
+                // The node accepts this command in every state.
                 let _never = self.run_command(now, Command::Remembered { number });
             }
             EngineCommand::StateStored(stored) => {
@@ -99,7 +82,27 @@ impl NodeDriver {
         }
     }
 
-    /// The reply is sent when the node returns [`cman_node::Event::VoteChangeDone`].
+    fn snapshot(&self, now: Instant) -> Snapshot {
+        let mut status = self.node.status(now);
+        self.network.retain_paths(&mut status);
+        let own = status.me.node;
+        Snapshot {
+            at: now,
+            status,
+            ports: self.node.ports_bound().collect(),
+            stream: self.node.stream_stats(),
+            lockspaces: group_list::lockspaces(self.node.groups(), own),
+            held_locks: self.node.held_locks().map(|terms| terms.name.clone()).collect(),
+            slow_member: self.node.bottleneck(now),
+            slow_program: self.dispatcher.slow_program().map(str::to_owned),
+            service_holders: self.node.service_holders(now),
+            has_attended_unit: self.node.has_attended_unit(),
+            last_contact: self.node.last_contact(),
+        }
+    }
+
+    /// Starts a change of votes. The reply is sent when the node returns
+    /// [`cman_node::Event::VoteChangeDone`].
     fn change_votes(
         &mut self,
         now: Instant,

@@ -1,4 +1,14 @@
-//! Runs the node: passes datagrams, time, commands and requests to it, and sends what it returns.
+//! Connects the *node*, which is the state machine of the cluster protocol, to the outside world.
+//!
+//! The node does no I/O. In each *run*, the driver passes it the received datagrams, the time, the
+//! commands of other threads and the requests of clients. It then sends the node's datagrams and
+//! passes on its events. Each input is also recorded, so that it can be replayed.
+//!
+//! The node's *lease* is the time until which it may act on behalf of the cluster. The driver
+//! publishes it in shared memory, where clients can check it even if the daemon hangs.
+//!
+//! Datagrams arrive on two *lanes*, which are separate ports. The control lane carries the
+//! membership protocol and has priority. The data lane carries the messages of clients.
 
 mod client_requests;
 mod commands;
@@ -8,9 +18,9 @@ use crate::engine::{
     EngineCommand, EngineControl, Outcome,
     command_queue::CommandReceiver,
     companion::Companion,
+    disk::Stored,
     network::Network,
     requests::dispatcher::{ReadBudget, RequestDispatcher},
-    stored::Stored,
     transmit::{Deferred, Transmitter, io_lane},
 };
 use cman_io::{
@@ -47,7 +57,7 @@ pub(crate) struct NodeDriver {
     pub(crate) network: Network,
     pub(crate) transmitter: Transmitter,
     pub(crate) lease: Arc<LeaseWriter>,
-    /// `None` if the system refused it.
+    /// The process that reports a crash of the daemon. `None` if it could not be started.
     pub(crate) companion: Option<Companion>,
     pub(crate) disk: DiskThread<Stored>,
     /// What the disk thread was given last.
@@ -55,8 +65,9 @@ pub(crate) struct NodeDriver {
     pub(crate) recorder: Arc<Mutex<Recorder>>,
     /// Whether outputs of the node are recorded, too.
     pub(crate) record_outputs: bool,
+    /// Identifies this run of the daemon.
     pub(crate) incarnation: Incarnation,
-    /// This boot of the machine.
+    /// Identifies this boot of the machine.
     pub(crate) boot_id: String,
     /// The hash of the cluster's name, for the state file.
     pub(crate) cluster: u64,
@@ -67,12 +78,12 @@ pub(crate) struct NodeDriver {
     pub(crate) commands: CommandReceiver<EngineCommand>,
     pub(crate) dispatcher: RequestDispatcher,
     pub(crate) control: Arc<EngineControl>,
-    pub(crate) progress: Progress,
+    pub(crate) progress: DriverState,
 }
 
 /// What the driver keeps from one run to the next.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub(crate) struct DriverState {
     /// The ports of clients that were last reported as bound.
     ports: BTreeSet<u8>,
     /// The nodes that were last reported as having to be fenced.
@@ -83,14 +94,16 @@ pub(crate) struct Progress {
     vote_changes: BTreeMap<u64, oneshot::Sender<Result<(), VoteChangeError>>>,
     /// The end of the pause in reading data.
     data_paused_until: Option<Instant>,
-    /// Set by the last event of the node.
+    /// Set when the node has produced its final event.
     outcome: Option<Outcome>,
 }
 
 impl NodeDriver {
-    /// Handles everything that one wake-up is about; `empty` is what it was not about. The node
-    /// requires this order: queued datagrams are read before timers are evaluated, and the lease is
-    /// published before anything is sent. Returns the outcome if the thread has to end.
+    /// Does one run after a wake-up. `empty` has the descriptors that were not readable. Returns
+    /// the outcome if the thread has to end.
+    ///
+    /// The node requires this order: queued datagrams are read before timers are evaluated, and the
+    /// lease is published before anything is sent.
     pub(super) fn run_once(&mut self, empty: EmptySockets) -> Option<Outcome> {
         if self.progress.outcome.is_some() {
             return self.progress.outcome.take();
@@ -98,28 +111,35 @@ impl NodeDriver {
         if !empty.contains(&self.waker) {
             self.waker.clear();
         }
+
         self.publish_lease();
-        let read = self.read_datagrams(empty);
+        let data_datagrams = self.read_datagrams(empty);
         self.handle_commands();
         self.report_slow_readers();
         self.run_timers(clock::now());
         self.network.follow(self.node.config_id(), || self.node.has_all_members());
+
         self.publish_lease();
         self.queue_datagrams();
-        self.end_run(read);
+        self.end_run(data_datagrams);
+
         self.control.progress.fetch_add(1, Ordering::Relaxed);
         let is_stopped = self.control.stopping.load(Ordering::Relaxed);
         self.progress.outcome.take().or(is_stopped.then_some(Outcome::Stopped))
     }
 
-    /// Whether a thread that reads no datagrams may run the node. It must not if a deadline is due:
-    /// the node must not judge the silence of others before the sockets were read.
+    /// Whether another thread may call [`Self::run_requests`]. That thread reads no sockets. So it
+    /// must not run the node while a deadline is due, or the node would take members for silent
+    /// whose datagrams are waiting to be read.
     pub(super) fn may_run_requests(&self, now: Instant) -> bool {
         !self.is_due(now) && self.progress.outcome.is_none()
     }
 
-    /// Handles the requests of clients in such a thread. With one time for everything, the only new
-    /// deadline is that of the requests.
+    /// Does a short run on another thread, for the requests of clients only. Returns a datagram
+    /// that the caller sends after it has unlocked the driver.
+    ///
+    /// The whole run uses the same `now`. So the only timer that can become due is the one that the
+    /// requests have set themselves, to have their messages sent in one batch.
     pub(super) fn run_requests(&mut self, now: Instant) -> Option<Deferred> {
         self.dispatch_requests(now);
         self.run_timers(now);
@@ -137,11 +157,15 @@ impl NodeDriver {
     /// Sets the timer, and adds it to `descriptors` together with the sockets to wait for.
     pub(super) fn prepare_wait(&mut self, descriptors: &mut Vec<Arc<OwnedFd>>) {
         let now = clock::now();
-        let lanes: &[_];
-        (lanes, self.progress.data_paused_until) = match self.dispatcher.read_budget(now) {
-            ReadBudget::Datagrams(_) => (&udp::Lane::ALL[..], None),
-            ReadBudget::PausedUntil(end) => (&[udp::Lane::Control][..], Some(end)),
+        self.progress.data_paused_until = match self.dispatcher.read_budget(now) {
+            ReadBudget::Datagrams(_) => None,
+            ReadBudget::PausedUntil(end) => Some(end),
         };
+        let lanes: &[udp::Lane] = match self.progress.data_paused_until {
+            None => &udp::Lane::ALL,
+            Some(_) => &[udp::Lane::Control],
+        };
+
         self.set_timer(now);
         descriptors.extend(lanes.iter().flat_map(|lane| self.network.descriptors(*lane)).cloned());
         descriptors.push(self.timer.descriptor().clone());
@@ -152,7 +176,10 @@ impl NodeDriver {
         self.lease.publish(None);
         self.queue_datagrams();
         self.transmitter.flush(&self.network);
-        if let Some(companion) = self.companion.filter(|_| *outcome != Outcome::Stopped) {
+        // After a forced stop, the other nodes do not know of the end, so the companion tells them.
+        if let Some(companion) = self.companion
+            && *outcome != Outcome::Stopped
+        {
             companion.forget_will();
         }
         lock(&self.recorder).finish(clock::now());
@@ -177,7 +204,8 @@ impl NodeDriver {
         }
     }
 
-    /// Passes on the outputs of a run that has read so many data datagrams.
+    /// Passes on the outputs of a run. `datagrams` is the number of data datagrams that it has
+    /// read.
     fn end_run(&mut self, datagrams: usize) {
         self.transmitter.flush(&self.network);
         self.progress.outcome = self.drain_events();
@@ -185,8 +213,8 @@ impl NodeDriver {
         self.report_services();
         self.dispatcher.after_read(datagrams);
         self.dispatcher.flush();
+        // Record the end of the run, unless the node's final event has ended the recording.
         if self.progress.outcome.is_none() {
-            // Nothing is recorded after the last event.
             self.record_output(|| Record::Turn {
                 due: self.node.poll_timeout(),
                 lease: self.node.lease_deadline(),
@@ -194,6 +222,9 @@ impl NodeDriver {
         }
     }
 
+    /// Updates the shared memory. Besides the lease, it has the *tenure*, which identifies this
+    /// stretch of quorum, and the time until which this node has helped to renew the leases of
+    /// others. A restarted daemon is still bound by that time.
     fn publish_lease(&self) {
         let deadline = Some(self.node.lease_deadline()).filter(|end| *end != Instant::ZERO);
         self.lease.publish_tenure(self.node.tenure());
@@ -206,8 +237,8 @@ impl NodeDriver {
     /// Reads control datagrams, and some data datagrams between them. Returns the number of data
     /// datagrams.
     ///
-    /// Data stays in its socket, which slows down its senders, while the client thread is behind:
-    /// this thread has real-time priority, and would starve it of CPU time.
+    /// While the thread that serves the clients is behind, data stays in its socket, which slows
+    /// down its senders. Otherwise this real-time thread would starve that thread of CPU time.
     fn read_datagrams(&mut self, mut empty: EmptySockets) -> usize {
         let mut left = match self.dispatcher.read_budget(clock::now()) {
             ReadBudget::Datagrams(budget) => budget,
@@ -229,7 +260,8 @@ impl NodeDriver {
             // Control datagrams may have arrived meanwhile.
             empty = EmptySockets::default();
         }
-        // Requests of clients leave in the same datagrams as replies of the node.
+
+        // Handle the requests of clients now, so that they share datagrams with the node's replies.
         let now = clock::now();
         self.dispatch_requests(now);
         self.record(now, &Record::Drained);
@@ -264,6 +296,7 @@ impl NodeDriver {
             // records what it decrypts.
             lock(recorder).record(now, &datagram_record);
             node.handle_datagram(now, link, source, multicast, bytes);
+            // If the datagram has ended the lease, clients must see that at once.
             if node.lease_deadline() == Instant::ZERO && lease.deadline().is_some() {
                 lease.publish(None);
             }
@@ -294,7 +327,7 @@ impl NodeDriver {
     }
 }
 
-/// The guard must be released before the node handles an input, so that a panic in the node can
+/// The lock must be released before the node handles an input, so that a panic in the node can
 /// save the recording.
 fn lock(recorder: &Mutex<Recorder>) -> MutexGuard<'_, Recorder> {
     recorder.lock().unwrap_or_else(PoisonError::into_inner)
@@ -321,15 +354,16 @@ mod tests {
         let (commands, queue) = command_queue::bounded(1);
         let engine =
             EngineHandle { commands, waker: Waker::new().unwrap(), control: Arc::default() };
-        let question = || EngineCommand::Status(oneshot::channel().0);
-        engine.send_blocking(question());
+        let command = || EngineCommand::Status(oneshot::channel().0);
+        engine.send_blocking(command());
+
+        // The queue is full now. As in the daemon, the disk thread blocks on it after each write.
         let (wrote, written) = channel();
         let store = move |stored: &Stored| {
             wrote.send(stored.state.as_ref().unwrap().1.epoch_ceiling).unwrap();
             Ok::<_, Infallible>(())
         };
-        // The daemon does the same.
-        let disk = DiskThread::spawn(store, move |_| engine.send_blocking(question())).unwrap();
+        let disk = DiskThread::spawn(store, move |_| engine.send_blocking(command())).unwrap();
         let state = |epoch| StoredState {
             epoch_ceiling: Epoch(epoch),
             incarnation: Incarnation(1),
@@ -338,6 +372,8 @@ mod tests {
         disk.submit(Stored { state: Some((1, state(1))), memory: None });
         assert_eq!(written.recv().unwrap(), Epoch(1));
         disk.submit(Stored { state: Some((2, state(2))), memory: None });
+
+        // The second state is written although nobody empties the queue.
         let (end, ended) = channel();
         thread::spawn(move || end.send(finish_disk_writes(queue, disk)));
         assert_eq!(ended.recv_timeout(DISK_TIMEOUT * 2), Ok(true));

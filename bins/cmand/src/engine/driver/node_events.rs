@@ -1,4 +1,9 @@
-//! Passes the events of the node to the disk, to the companion and to clients.
+//! Distributes the events of the *node*, which is the state machine of the cluster protocol.
+//!
+//! State that must survive a restart goes to the disk thread. The *last will*, a datagram to be
+//! sent if the daemon crashes, goes to the *companion* process that sends it. The rest goes to
+//! clients. For ports, services and fencing the node has no events, so this module compares its
+//! state with what was reported last.
 
 use super::NodeDriver;
 use crate::engine::{EngineEvent, FencingStep, Outcome};
@@ -9,7 +14,7 @@ use cman_record::Record;
 use cman_types::NodeId;
 
 impl NodeDriver {
-    /// Handles all events of the node. The last one may end the thread.
+    /// Handles all events of the node. Returns the outcome if the node has ended.
     pub(super) fn drain_events(&mut self) -> Option<Outcome> {
         loop {
             if let Some(view) = self.node.poll_synced() {
@@ -75,8 +80,8 @@ impl NodeDriver {
 
     pub(super) fn report_port_changes(&mut self) {
         // Port 0 belongs to the node itself.
-        let now = self.node.ports_bound().filter(|port| *port != 0).collect();
-        let before = std::mem::replace(&mut self.progress.ports, now);
+        let current = self.node.ports_bound().filter(|port| *port != 0).collect();
+        let before = std::mem::replace(&mut self.progress.ports, current);
         for &port in before.symmetric_difference(&self.progress.ports) {
             let bound = self.progress.ports.contains(&port);
             self.dispatcher.publish(EngineEvent::Port { port, bound });
@@ -92,24 +97,30 @@ impl NodeDriver {
 
     /// Reports what has changed about the nodes that have to be fenced. Usually there are none.
     pub(super) fn report_fencings(&mut self) {
-        let reported = self.progress.fencings.iter().map(|(node, work)| (*node, work));
+        let reported = self.progress.fencings.iter().map(|(node, progress)| (*node, progress));
         if self.node.open_fencings().eq(reported) {
             return;
         }
-        let now = self.node.open_fencings().map(|(node, work)| (node, work.clone())).collect();
-        let before = std::mem::replace(&mut self.progress.fencings, now);
-        // Attempts are repeated for hours. They must not displace all other events.
-        let is_new = |(node, work): &(&NodeId, &FenceProgress)| match before.get(node) {
-            Some(FenceProgress::Failed { .. }) => !matches!(work, FenceProgress::Failed { .. }),
-            before => before != Some(work),
+        let current =
+            self.node.open_fencings().map(|(node, progress)| (node, progress.clone())).collect();
+        let before = std::mem::replace(&mut self.progress.fencings, current);
+
+        // A failing attempt may be repeated for hours. Only the first of a series of failures is
+        // reported, so that they do not displace all other events.
+        let is_new = |(node, progress): &(&NodeId, &FenceProgress)| match before.get(node) {
+            Some(FenceProgress::Failed { .. }) => !matches!(progress, FenceProgress::Failed { .. }),
+            before => before != Some(progress),
         };
         let changed = self.progress.fencings.iter().filter(is_new);
-        let changed = changed.map(|(node, work)| (*node, FencingStep::Open(work.clone())));
+        let changed = changed.map(|(node, progress)| (*node, FencingStep::Open(progress.clone())));
+
+        // A node that no longer needs fencing has either been fenced, or is a member again. In the
+        // latter case it has no record of a fencing, and nothing is reported.
         let closed = before.keys().filter(|node| !self.progress.fencings.contains_key(node));
-        // Without a record the node is a member again.
         let done = closed.filter_map(|node| {
             Some((*node, FencingStep::Done(self.node.last_fencing(*node)?.clone())))
         });
+
         for (node, step) in done.chain(changed) {
             self.dispatcher.publish(EngineEvent::Fencing { node, step });
         }

@@ -1,5 +1,18 @@
-//! Passes requests of clients to the node, fairly between clients, and collects the events for
-//! clients during one run of the engine thread.
+//! Passes the requests of clients to the node, fairly between clients, and collects the node's
+//! events for them.
+//!
+//! The *node* is the state machine of the cluster protocol, and knows each client as a *session*.
+//! The *engine thread* runs the node and this dispatcher once after each wake-up, which is called a
+//! *run*. Requests come from the *client thread* through the inbox, and events go back through the
+//! outbox.
+//!
+//! The dispatcher also does flow control in both directions:
+//!
+//! - When the node's send queue is full, the requests of a session are held back until there is
+//!   room.
+//! - When the client thread is behind with the outbox, the engine thread reads less data from the
+//!   network.
+//! - When a single client reads slowly, it is reported to the node, which makes its senders wait.
 
 use super::{
     inbox::{Batch, Inbox},
@@ -61,15 +74,17 @@ pub(crate) struct RequestDispatcher {
     sessions: BTreeMap<Session, SessionQueue>,
     /// Sessions with requests, in the order in which they are handled.
     ready_sessions: VecDeque<Session>,
-    /// Since when any session is held back.
+    /// Since when sessions have been held back because the node is full.
     full_since: Option<Instant>,
+    /// Limits the clients that do not run as root.
     user_share: UserShare,
+    /// Detects clients that read slowly, or have stopped reading.
     readers: Readers,
     readers_checked_at: Instant,
     /// What the node has produced in this run.
     outgoing: Outgoing,
-    /// How many data datagrams cause about as many bytes of events as the clients can take at once:
-    /// few if each message has thousands of recipients.
+    /// How many data datagrams the next run may read without causing more events than the client
+    /// thread can take at once. It is small if each message has thousands of recipients.
     datagram_limit: usize,
     /// Whether events for the whole daemon were dropped since the last one was sent.
     events_dropped: bool,
@@ -81,6 +96,7 @@ struct SessionQueue {
     /// The node has refused the first request, and has not reported free capacity since. Other
     /// sessions may still find room.
     is_held_back: bool,
+    /// Whether requests wait while the node is full. Otherwise most of them fail at once.
     waits_for_capacity: bool,
     requests: VecDeque<NodeRequest>,
     /// Receives the reply that the node gives later. A client waits for at most one such reply.
@@ -136,6 +152,7 @@ impl RequestDispatcher {
         if self.full_since.is_some_and(|since| now.since(since) >= FULL_RETRY_INTERVAL) {
             self.capacity_available();
         }
+
         let mut node_full = VecDeque::new();
         let mut left = REQUESTS_PER_RUN;
         while left > 0 {
@@ -146,11 +163,12 @@ impl RequestDispatcher {
                 BatchEnd::MoreQueued => self.ready_sessions.push_back(session),
             }
         }
-        let more = !self.ready_sessions.is_empty();
-        // These sessions waited longest, so they stay first.
+
+        let has_more = !self.ready_sessions.is_empty();
+        // The sessions that were held back have waited longest, so they stay first.
         node_full.append(&mut self.ready_sessions);
         self.ready_sessions = node_full;
-        more
+        has_more
     }
 
     /// The node has capacity again.
@@ -178,6 +196,7 @@ impl RequestDispatcher {
         queue.requests.extend(requests);
     }
 
+    /// Handles some requests of one session. `left` is how many more this run may handle in all.
     fn dispatch_session(
         &mut self,
         now: Instant,
@@ -189,8 +208,11 @@ impl RequestDispatcher {
         if queue.is_held_back {
             return BatchEnd::NodeFull;
         }
+
         let is_user = queue.client_queue.quota().party() == Party::Users;
-        let (mut requests, mut bytes, mut closed) = (0, 0, false);
+        let mut requests = 0;
+        let mut bytes = 0;
+        let mut closed = false;
         while requests < REQUESTS_PER_SESSION.min(*left) && bytes < BYTES_PER_SESSION {
             let Some(request) = queue.requests.pop_front() else { break };
             if is_user
@@ -228,6 +250,7 @@ impl RequestDispatcher {
                 self.outgoing.add_message(Arc::new([session]), message);
             }
         }
+
         *left -= requests;
         queue.client_queue.quota().release_requests(bytes);
         let end = if queue.requests.is_empty() {
@@ -235,7 +258,7 @@ impl RequestDispatcher {
         } else if requests == 0 {
             BatchEnd::NodeFull
         } else {
-            // The session has had its turn, even if the node has then refused a request.
+            // The session has made progress, so it goes to the back even if it is now held back.
             BatchEnd::MoreQueued
         };
         if closed {
@@ -257,6 +280,8 @@ impl RequestDispatcher {
                 return self.send(Arc::new([session]), Message::Notice(port_notice(event)));
             }
         };
+
+        // An event about a barrier or about fencing is the deferred reply to a request.
         let queue = self.sessions.get_mut(&session);
         if let Some(reply_to) = queue.and_then(|queue| queue.deferred_reply.take()) {
             let reply = result.map_err(Refused::Client).map_or_else(refusal, |()| Reply::Done);
@@ -299,29 +324,37 @@ impl RequestDispatcher {
         if self.events_dropped && !self.is_event_queue_full() {
             self.report_dropped_events();
         }
-        let is_little = self.outgoing.events.is_empty() && self.outgoing.bytes <= INLINE_BYTES_MAX;
-        if is_little && self.try_send_inline().is_some() {
+        let is_small = self.outgoing.events.is_empty() && self.outgoing.bytes <= INLINE_BYTES_MAX;
+        if is_small && self.try_send_inline() {
             self.outgoing.messages.clear();
             self.outgoing.bytes = 0;
         }
         self.outbox.push(&mut self.outgoing);
     }
 
-    /// Writes all messages of this run directly to their clients, or none. They must not overtake
-    /// others that wait in the outbox.
-    fn try_send_inline(&self) -> Option<()> {
+    /// Writes all messages of this run directly to their clients, or none. Returns whether it has.
+    fn try_send_inline(&self) -> bool {
         let mut writes = Vec::new();
         for (recipients, message) in &self.outgoing.messages {
             for session in recipients.iter() {
-                let queue = &self.sessions.get(session)?.client_queue;
-                if writes.len() == INLINE_EVENTS_MAX || !queue.is_idle() {
-                    return None;
+                let Some(SessionQueue { client_queue, .. }) = self.sessions.get(session) else {
+                    return false;
+                };
+                if writes.len() == INLINE_EVENTS_MAX || !client_queue.is_idle() {
+                    return false;
                 }
-                writes.push((queue, message));
+                writes.push((client_queue, message));
             }
         }
-        let send = || writes.iter().for_each(|(queue, message)| queue.send_now(message));
-        self.outbox.is_drained().then(send)
+
+        // The messages must not overtake others that the client thread has not delivered yet.
+        if !self.outbox.is_drained() {
+            return false;
+        }
+        for (client_queue, message) in writes {
+            client_queue.send_now(message);
+        }
+        true
     }
 
     /// Returns how much data may be read in this run. While the client thread is behind, it needs
@@ -335,15 +368,14 @@ impl RequestDispatcher {
         ReadBudget::Datagrams(self.datagram_limit)
     }
 
-    /// Updates the limit after a run that read this many data datagrams. The events that they
-    /// caused were sent already.
+    /// Updates the limit after a run that has read this many data datagrams. The events that they
+    /// have caused must be collected, but not flushed yet.
     pub(crate) fn after_read(&mut self, datagrams: usize) {
-        // Several recipients of the same event are served in parallel.
         let event_bytes = self.outgoing.bytes / RECIPIENTS_AT_COST_OF_ONE;
         if let Some(bytes_per_datagram) = event_bytes.checked_div(datagrams) {
             let messages_per_datagram = self.outgoing.messages.len() / datagrams;
-            // Data that could not be delivered yet predicts little about the next run, so the limit
-            // at most doubles.
+            // The datagrams may have caused few events only because their messages cannot be
+            // delivered yet. So the limit at most doubles.
             let datagram_limit = (BACKLOG_BYTES_MAX / bytes_per_datagram.max(1))
                 .min(BACKLOG_MESSAGES_MAX / messages_per_datagram.max(1))
                 .min(self.datagram_limit.saturating_mul(2));
@@ -358,6 +390,7 @@ impl RequestDispatcher {
             return None;
         }
         self.readers_checked_at = now;
+
         let mut backlogs = Vec::new();
         for (&session, SessionQueue { client_queue, .. }) in &self.sessions {
             let unread_bytes = client_queue.quota().queued_bytes();
@@ -366,6 +399,7 @@ impl RequestDispatcher {
                 backlogs.push(Backlog { session, unread_bytes, read_bytes });
             }
         }
+
         let changed = self.readers.observe(now, &backlogs);
         for (&session, queue) in &self.sessions {
             queue.client_queue.quota().set_stalled(self.readers.has_stopped(session));
@@ -399,7 +433,8 @@ fn port_notice(event: PortEvent) -> Notice {
     }
 }
 
-/// Sends the reply to a request. Returns the error if the client expects no reply.
+/// Sends the reply to a request. A group message may be sent without expecting a reply. If such a
+/// message was refused, returns the event that tells the client so.
 fn reply(request: NodeRequest, reply: Reply) -> Option<GroupRefused> {
     match (request.reply_to, reply, request.kind) {
         (Some(reply_to), reply, _) => {

@@ -1,5 +1,5 @@
-//! The list of all groups, split into chunks so that it does not delay other messages. Also finds
-//! the lockspaces in use on a node.
+//! Builds the list of all process groups for a client, split into chunks so that it does not delay
+//! other messages. Also derives from the groups which DLM lockspaces are in use on a node.
 
 use crate::clients::queue::chunks;
 use cman_ipc::{
@@ -9,8 +9,9 @@ use cman_ipc::{
 };
 use cman_types::{GroupName, NodeId, Process};
 
-/// The lock manager of the kernel joins a group with this beginning for each lockspace in use.
-const LOCKSPACE: &[u8] = b"dlm:ls:";
+/// For each lockspace in use, the daemon of the kernel's lock manager joins a group with this
+/// prefix.
+const LOCKSPACE_PREFIX: &[u8] = b"dlm:ls:";
 
 /// Approximate encoded size of a process, and of a group without its name.
 const PROCESS_BYTES: usize = 8;
@@ -32,8 +33,8 @@ pub(crate) fn lockspaces<'a>(
     node: NodeId,
 ) -> Vec<String> {
     let name = |(group, members): (&GroupName, &[Process])| {
-        let name = group.as_bytes().strip_prefix(LOCKSPACE)?;
-        // The zero at its end counts.
+        let name = group.as_bytes().strip_prefix(LOCKSPACE_PREFIX)?;
+        // The name of the group includes the terminating zero of a C string.
         let name = String::from_utf8_lossy(name).trim_end_matches('\0').to_owned();
         members.iter().any(|member| member.node == node).then_some(name)
     };
@@ -42,8 +43,8 @@ pub(crate) fn lockspaces<'a>(
 
 /// Splits a long list of groups into several replies. Other replies are returned unchanged.
 pub(crate) fn split_reply(reply: Reply) -> Vec<Reply> {
-    let Reply::GroupList(whole) = reply else { return vec![reply] };
-    let chunks = chunks::split(whole.groups, encoded_bytes, CHUNK_MAX).into_iter();
+    let Reply::GroupList(list) = reply else { return vec![reply] };
+    let chunks = chunks::split(list.groups, encoded_bytes, CHUNK_MAX).into_iter();
     chunks.map(|(groups, last)| Reply::GroupList(GroupListChunk { groups, last })).collect()
 }
 
@@ -57,12 +58,12 @@ mod tests {
     use cman_types::NodeId;
 
     fn chunks(groups: Vec<ListedGroup>) -> Vec<GroupListChunk> {
-        let whole = Reply::GroupList(GroupListChunk { groups, last: true });
+        let list = Reply::GroupList(GroupListChunk { groups, last: true });
         let chunk = |part| match part {
             Reply::GroupList(chunk) => chunk,
             other => panic!("{other:?}"),
         };
-        split_reply(whole).into_iter().map(chunk).collect()
+        split_reply(list).into_iter().map(chunk).collect()
     }
 
     fn group(number: u32, members: u32) -> ListedGroup {
@@ -77,6 +78,7 @@ mod tests {
     fn long_list_is_split_into_bounded_chunks() {
         let groups: Vec<_> = (0..10_000).map(|number| group(number, 3)).collect();
         let parts = chunks(groups.clone());
+
         let bytes = |chunk: &GroupListChunk| chunk.groups.iter().map(encoded_bytes).sum::<usize>();
         assert!(parts.iter().all(|chunk| bytes(chunk) <= CHUNK_MAX));
         assert!(parts.iter().rev().skip(1).all(|chunk| bytes(chunk) > CHUNK_MAX / 2));
@@ -105,11 +107,14 @@ mod tests {
         ];
         let groups =
             groups.map(|(name, members)| (GroupName::new(name.as_bytes()).unwrap(), members));
-        let on = |node| {
+        let in_use_on = |node| {
             let groups = groups.iter().map(|(name, members)| (name, members.as_slice()));
             lockspaces(groups, NodeId::new(node).unwrap())
         };
-        assert_eq!((on(1), on(2), on(4)), (vec!["data".into()], vec!["other".into()], vec![]));
+
+        assert_eq!(in_use_on(1), ["data"]);
+        assert_eq!(in_use_on(2), ["other"]);
+        assert!(in_use_on(4).is_empty());
     }
 
     #[test]

@@ -1,4 +1,8 @@
-//! The queue of client requests to the engine thread.
+//! The queue that carries the requests of clients from the client thread to the *engine thread*,
+//! which runs the cluster protocol (the *node*).
+//!
+//! Waking that thread costs more than a small request itself. So while it is idle, the client
+//! thread takes a shortcut, and passes small batches to the node directly.
 
 use super::request::NodeRequest;
 use crate::{clients::queue::ClientQueue, engine::thread::SharedDriver};
@@ -26,12 +30,12 @@ impl Batch {
 /// Larger batches are left to the engine thread, while the client thread reads the next one.
 const SHORTCUT_BYTES_MAX: usize = 4 << 10;
 
-/// Clones lead to the same engine thread.
+/// Clones share the queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Inbox {
     batches: Arc<Lock<Vec<Batch>>>,
     waker: Waker,
-    /// A way to the node that needs no other thread.
+    /// Gives the calling thread access to the node.
     shortcut: Option<Arc<SharedDriver>>,
 }
 
@@ -50,13 +54,19 @@ impl Inbox {
     pub(crate) fn push(&self, batch: Batch) {
         let bytes = batch.requests.iter().map(NodeRequest::bytes).sum();
         batch.client_queue.quota().reserve_requests(bytes);
+
         let mut batches = self.batches.lock();
         let was_empty = batches.is_empty();
         batches.push(batch);
         drop(batches);
-        let shortcut = self.shortcut.as_ref().filter(|_| bytes <= SHORTCUT_BYTES_MAX);
-        // If it was not empty, the engine thread was woken already.
-        if was_empty && !shortcut.is_some_and(|shortcut| shortcut.try_dispatch()) {
+        if !was_empty {
+            // The engine thread was woken already.
+            return;
+        }
+
+        let is_dispatched = bytes <= SHORTCUT_BYTES_MAX
+            && self.shortcut.as_ref().is_some_and(|driver| driver.try_dispatch());
+        if !is_dispatched {
             self.waker.wake();
         }
     }

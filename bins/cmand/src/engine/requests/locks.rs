@@ -1,4 +1,5 @@
-//! Requests, events and the list of locks, as clients see them.
+//! Converts the requests, events and lists of cluster-wide locks between the types of the client
+//! protocol and those of the cluster protocol. A client that uses locks is called a *keeper*.
 
 use crate::clients::queue::chunks;
 use cman_ipc::{
@@ -11,7 +12,7 @@ use cman_replicated::{LockError, LockEvent, LockOutcome, LockRequest};
 /// Approximate encoded size of a request without its texts.
 const REQUEST_BYTES: usize = 32;
 
-/// The error is a request of a later release.
+/// Returns the request as the error if this release does not know it.
 pub(super) fn node_request(request: KeeperRequest) -> Result<LockRequest, KeeperRequest> {
     Ok(match request {
         KeeperRequest::Acquire { id, terms } => LockRequest::Acquire { id, terms },
@@ -31,8 +32,11 @@ pub(super) fn event(LockEvent { id, outcome }: LockEvent) -> Message {
         LockOutcome::Released => LockChange::Released,
         LockOutcome::Refused(error) => {
             let (code, advice) = code_and_advice(error);
-            let (text, advice) = (error.to_string(), advice.to_owned());
-            LockChange::Refused(ErrorReply { code, text, advice })
+            LockChange::Refused(ErrorReply {
+                code,
+                text: error.to_string(),
+                advice: advice.to_owned(),
+            })
         }
     };
     Message::Keeper(KeeperEvent::Changed { id, change })
@@ -55,16 +59,19 @@ pub(crate) const fn list_reply(requests: Vec<ListedLock>) -> Reply {
     Reply::LockList(LockListChunk { requests, last: true })
 }
 
-/// KP-36: a question to the keepers may carry the parameters of agents.
-pub(crate) fn without_questions(mut whole: LockListChunk) -> LockListChunk {
-    whole.requests.retain(|it| !it.terms.name.as_str().starts_with(cman_service::inquiry::PREFIX));
-    whole
+/// Removes the lock requests that carry questions to the keepers of services. They may contain the
+/// parameters of resource agents, which not every client may see (KP-36).
+pub(crate) fn without_questions(mut list: LockListChunk) -> LockListChunk {
+    list.requests
+        .retain(|request| !request.terms.name.as_str().starts_with(cman_service::inquiry::PREFIX));
+    list
 }
 
 /// Splits a long list into several replies.
-pub(crate) fn split_list(whole: LockListChunk) -> Vec<Reply> {
-    let bytes =
-        |it: &ListedLock| REQUEST_BYTES + it.terms.name.as_bytes().len() + it.terms.note.len();
-    let chunks = chunks::split(whole.requests, bytes, CHUNK_MAX).into_iter();
+pub(crate) fn split_list(list: LockListChunk) -> Vec<Reply> {
+    let bytes = |request: &ListedLock| {
+        REQUEST_BYTES + request.terms.name.as_bytes().len() + request.terms.note.len()
+    };
+    let chunks = chunks::split(list.requests, bytes, CHUNK_MAX).into_iter();
     chunks.map(|(requests, last)| Reply::LockList(LockListChunk { requests, last })).collect()
 }

@@ -1,8 +1,11 @@
-//! Requests of clients to the node, and the events that clients receive.
+//! Carries the requests of clients to the node, and the node's events back to the clients.
+//!
+//! The *node* is the state machine of the cluster protocol, and runs on the *engine thread*.
+//! Clients are served by the *client thread*. The node knows each client as a *session*.
 //!
 //! There are many messages, so both directions work in batches: a thread takes everything that has
-//! accumulated with one lock and at most one wake-up. A thread that has only a little does
-//! the work of the other one, if that is idle.
+//! accumulated with one lock and at most one wake-up. If there is only a little to do and the other
+//! thread is idle, a thread does that thread's part itself, which saves the wake-up.
 //!
 //! ```text
 //!  client ─▶ ClientConnection ─▶ Inbox ─▶ RequestDispatcher ─▶ node

@@ -1,4 +1,8 @@
-//! The queue from the engine thread to the client thread, in the order of the node.
+//! The queue from the *engine thread*, which runs the cluster protocol (the *node*), to the *client
+//! thread*, which serves the clients.
+//!
+//! It carries messages for particular clients, and events that concern the whole daemon. They are
+//! kept in separate lists, but are delivered in the order in which the node has produced them.
 
 use crate::engine::EngineEvent;
 use cman_io::{clock, lock::Lock};
@@ -11,7 +15,7 @@ use tokio::sync::Notify;
 /// Memory for one process in a change of group members.
 const PROCESS_BYTES: usize = 16;
 
-/// What the node has produced in one run, or in several.
+/// What the node has produced after one wake-up, or after several.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     /// Each message with its recipients. The client thread copies it for them, because there may
@@ -52,7 +56,9 @@ impl Outgoing {
 
     /// Moves everything of `later` to the end.
     fn append(&mut self, later: &mut Self) {
-        later.events.iter_mut().for_each(|event| event.messages_before += self.messages.len());
+        for event in &mut later.events {
+            event.messages_before += self.messages.len();
+        }
         self.events.append(&mut later.events);
         self.messages.append(&mut later.messages);
         self.bytes = self.bytes.saturating_add(std::mem::take(&mut later.bytes));
@@ -73,7 +79,7 @@ fn memory_bytes(message: &Message) -> usize {
         }
 }
 
-/// Clones lead to the same client thread.
+/// Clones share the queue.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox(Arc<Shared>);
 
@@ -86,7 +92,8 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Pending {
     outgoing: Outgoing,
-    /// Everything was taken and delivered.
+    /// Whether the client thread has delivered everything. That is known when it comes back for
+    /// more and finds the queue empty.
     drained: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The errors of the node, as replies to clients.
+//! Converts the errors of the cluster protocol into replies to clients, each with an error code and
+//! advice for the user.
 
 use crate::clients::queue::error_replies::error_reply;
 use cman_ipc::{ErrorCode, Reply};

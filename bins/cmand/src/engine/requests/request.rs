@@ -1,4 +1,6 @@
-//! A request of a client to the node.
+//! The requests of clients that the *node*, which is the state machine of the cluster protocol, has
+//! to handle, and their conversion from the client protocol. All other requests are answered by the
+//! thread that serves the clients.
 
 use super::locks;
 use cman_ipc::{
@@ -40,7 +42,7 @@ pub(crate) enum NodeRequestKind {
 }
 
 impl NodeRequestKind {
-    /// Converts a request that the node handles. The error is a request for the client thread.
+    /// Converts a request that the node handles. Any other request is returned as the error.
     pub(crate) fn of(request: Request) -> Result<Self, Request> {
         let request = match request {
             Request::GroupSend { group, payload, safe } => {
@@ -67,19 +69,23 @@ impl NodeRequestKind {
         Ok(Self::Service(request.into()))
     }
 
-    /// Does the same for the classic interface.
+    /// Does the same for the *classic* interface: the barriers, fencing and ports of `libcman`.
     pub(crate) fn of_classic(request: ClassicRequest) -> Result<Self, ClassicRequest> {
         let fence = |node, step| FenceRequest { node, step }.into();
+        // A guard is a program that promises to stop the work of a node within a time after it has
+        // lost quorum. A time of 0 means that there is no guard.
         let guarded = |within_ms, settings| FenceStep::Guarded {
             guard: (within_ms > 0).then_some(GuardPromise { within_ms, settings }),
         };
+
         Ok(Self::Service(match request {
             ClassicRequest::BarrierRegister { name, flags, nodes }
                 if flags & barrier::MULTISTEP == 0 =>
             {
-                let (autodelete, enabled) =
-                    (flags & barrier::AUTODELETE != 0, flags & barrier::ENABLED != 0);
-                let options = BarrierOptions { autodelete, enabled };
+                let options = BarrierOptions {
+                    autodelete: flags & barrier::AUTODELETE != 0,
+                    enabled: flags & barrier::ENABLED != 0,
+                };
                 BarrierRequest::Register { name, nodes, options }.into()
             }
             ClassicRequest::BarrierChange { name, change } => {
@@ -133,8 +139,9 @@ const fn barrier_change(change: Change) -> BarrierChange {
 }
 
 impl NodeRequest {
-    /// Whether the request waits for capacity even if the others of its session do not: the classic
-    /// interface has no error for it (PT-13), and neither have keepers.
+    /// Whether the request waits while the node is full, even if the other requests of its client
+    /// fail then. The interfaces for barriers, fencing, ports and locks have no error for that case
+    /// (PT-13).
     pub(crate) const fn waits_for_capacity(&self) -> bool {
         self.has_deferred_reply()
             || matches!(
@@ -143,8 +150,9 @@ impl NodeRequest {
             )
     }
 
-    /// Whether the node sends the reply later, as an event: the request must first return in the
-    /// ordered stream, or waits for other nodes (BR-05, FR-02).
+    /// Whether the node sends the reply later, as an event. Such a request takes effect only when
+    /// it has been multicast and delivered in the cluster's total order, and may then wait for
+    /// other nodes (BR-05, FR-02).
     pub(crate) const fn has_deferred_reply(&self) -> bool {
         matches!(
             self.kind,

@@ -1,4 +1,5 @@
-//! The requests of one client to the node.
+//! Collects the requests of one client, and sends them in batches to the *engine thread*, which
+//! runs the cluster protocol (the *node*). The node knows each client as a *session*.
 
 use super::{
     inbox::Batch,
@@ -39,9 +40,12 @@ impl NodeSession {
         Self { batch, sessions: sessions.clone(), is_closed: false }
     }
 
-    /// For messages to the daemons of other nodes. There is only one such session.
+    /// Opens the session through which the daemon itself talks to the daemons of other nodes. There
+    /// is only one such session.
     pub(crate) fn of_daemon(sessions: &Arc<SessionTable>) -> Self {
-        let batch = Batch::new(Session::DAEMON, sessions.new_queue(Party::Root), true);
+        let waits_for_capacity = true;
+        let batch =
+            Batch::new(Session::DAEMON, sessions.new_queue(Party::Root), waits_for_capacity);
         Self { batch, sessions: sessions.clone(), is_closed: false }
     }
 

@@ -1,4 +1,8 @@
-//! All sessions of clients, for the client thread.
+//! Maps each *session*, which is a client as the cluster protocol knows it, to the queue of events
+//! that are written to that client.
+//!
+//! The memory of all queues is limited. It is counted separately for two *parties*, root and all
+//! other users, so that those users cannot crowd out root's programs.
 
 use super::inbox::Inbox;
 use crate::{
@@ -23,7 +27,7 @@ use std::{
 #[derive(Debug)]
 pub(crate) struct SessionTable {
     pub(super) inbox: Inbox,
-    /// The memory of all client queues, as root and as the other users use it.
+    /// The memory that the client queues of each party use.
     root_memory: Arc<QueueMemory>,
     users_memory: Arc<QueueMemory>,
     inner: Lock<Inner>,
@@ -34,7 +38,8 @@ pub(crate) struct SessionTable {
 struct Inner {
     last_id: u64,
     queues: BTreeMap<Session, Arc<ClientQueue>>,
-    /// Queues for events that wait for a second connection of the same client.
+    /// A client may receive its events on a second connection, which identifies itself with a
+    /// ticket. These queues are waiting for that connection.
     tickets: BTreeMap<Ticket, Weak<ClientQueue>>,
     slow_log: RateLimitedLog,
 }
@@ -53,7 +58,7 @@ impl SessionTable {
         })
     }
 
-    /// A queue whose memory counts for all clients together.
+    /// Creates a queue whose memory counts against the limit that the party's clients share.
     pub(crate) fn new_queue(&self, party: Party) -> Arc<ClientQueue> {
         ClientQueue::new(self.memory(party))
     }
@@ -107,6 +112,7 @@ impl SessionTable {
     /// Sends a message of the node to the clients that are still connected.
     pub(crate) fn send(&self, recipients: &[Session], message: Message) {
         match message {
+            // A small payload is copied into each queue, and a large one is shared between them.
             Message::Group(GroupEvent::Message(message))
                 if message.payload.len() < SHARED_PAYLOAD_BYTES_MIN =>
             {
@@ -144,11 +150,13 @@ impl SessionTable {
     /// `push` returns false if it has disconnected the client.
     fn push_to(&self, recipients: &[Session], mut push: impl FnMut(&ClientQueue) -> bool) {
         let Inner { queues, slow_log, .. } = &mut *self.inner.lock();
-        let queues = recipients.iter().filter_map(|id| queues.get(id));
-        for program in queues.filter(|queue| !push(queue)).map(|queue| queue.program()) {
-            let what =
-                || format!("disconnected the client {program}: it read its events too slowly");
-            slow_log.warn(clock::now(), what);
+        for queue in recipients.iter().filter_map(|id| queues.get(id)) {
+            if !push(queue) {
+                let program = queue.program();
+                let what =
+                    || format!("disconnected the client {program}: it read its events too slowly");
+                slow_log.warn(clock::now(), what);
+            }
         }
     }
 }

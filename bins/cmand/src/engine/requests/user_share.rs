@@ -1,7 +1,8 @@
 //! Keeps the users other than root within their half of the node's limits for group memberships,
 //! lock requests and barriers.
 //!
-//! The node does not know users, so this module counts the requests of their sessions on the way to
+//! The *node*, which is the state machine of the cluster protocol, knows each client only as a
+//! *session*, and not its user. So this module counts the requests of their sessions on the way to
 //! the node, and refuses those that exceed their share.
 
 use super::{locks, request::NodeRequestKind};
@@ -66,19 +67,20 @@ struct Held {
 #[derive(Debug, Default)]
 struct Usage {
     count: usize,
-    /// When each of those that are ending stops counting, the earliest first.
+    /// The items that were given up are still included in `count`. This has the time at which each
+    /// of them stops counting, the earliest first.
     ending: VecDeque<Instant>,
 }
 
 impl Usage {
-    fn at(&mut self, now: Instant) -> usize {
+    fn count_at(&mut self, now: Instant) -> usize {
         let ended = self.ending.partition_point(|end| *end <= now);
         self.ending.drain(..ended);
         self.count -= ended;
         self.count
     }
 
-    fn begin_to_end(&mut self, now: Instant, count: usize) {
+    fn release_later(&mut self, now: Instant, count: usize) {
         self.ending.extend(std::iter::repeat_n(now + ENDING_TIME, count));
     }
 }
@@ -96,7 +98,7 @@ impl UserShare {
         let NodeRequestKind::Service(request) = kind else { return None };
         match request {
             ClientRequest::Group(GroupRequest::Join { .. })
-                if self.memberships.at(now) >= MEMBERSHIPS_MAX =>
+                if self.memberships.count_at(now) >= MEMBERSHIPS_MAX =>
             {
                 Some(refusal(MEMBERSHIPS_MAX, "group memberships"))
             }
@@ -114,8 +116,11 @@ impl UserShare {
         }
     }
 
-    /// The node would answer a repeated or an unknown id with an event that looks like the end of a
-    /// counted request. So those are answered here, in the same way.
+    /// Refuses a lock request that exceeds the limit.
+    ///
+    /// A repeated or an unknown id is answered here too, as the node would answer it. If that event
+    /// came from the node, [`Self::on_lock_event`] would mistake it for the end of a counted
+    /// request.
     fn intercept_lock(
         &mut self,
         now: Instant,
@@ -130,7 +135,9 @@ impl UserShare {
             LockRequest::Acquire { id, .. } if is_known(id) => {
                 event(id, LockOutcome::Refused(LockError::NumberInUse))
             }
-            LockRequest::Acquire { id, .. } if self.lock_requests.at(now) >= LOCK_REQUESTS_MAX => {
+            LockRequest::Acquire { id, .. }
+                if self.lock_requests.count_at(now) >= LOCK_REQUESTS_MAX =>
+            {
                 let change = LockChange::Refused(ErrorReply {
                     code: ErrorCode::Refused,
                     text: refusal_text(LOCK_REQUESTS_MAX, "requests for locks"),
@@ -175,7 +182,7 @@ impl UserShare {
             }
             ClientRequest::Group(GroupRequest::Leave { group }) => {
                 let was_member = self.held_by(session).groups.remove(group);
-                self.memberships.begin_to_end(now, usize::from(was_member));
+                self.memberships.release_later(now, usize::from(was_member));
             }
             ClientRequest::Lock(LockRequest::Acquire { id, .. }) => {
                 let is_new = self.held_by(session).lock_ids.insert(*id);
@@ -206,8 +213,8 @@ impl UserShare {
 
     fn on_close(&mut self, now: Instant, session: Session) {
         let held = self.sessions.remove(&session).unwrap_or_default();
-        self.memberships.begin_to_end(now, held.groups.len());
-        self.lock_requests.begin_to_end(now, held.lock_ids.len());
+        self.memberships.release_later(now, held.groups.len());
+        self.lock_requests.release_later(now, held.lock_ids.len());
     }
 
     fn held_by(&mut self, session: Session) -> &mut Held {
