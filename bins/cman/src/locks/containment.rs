@@ -54,13 +54,13 @@ impl ContainmentOptions {
         let fallback = create_namespace();
         match &fallback {
             Ok(_) if is_verbose => output::remark(&format!(
-                "No control group: {group_error}. The command runs in a PID namespace, and sees only \
-                 its own processes. If it needs to see other processes, add --no-namespace."
+                "No control group: {group_error}. The command runs in a PID namespace, and sees \
+                 only its own processes. If it needs to see other processes, add --no-namespace."
             )),
             Ok(_) => {}
             Err(error) => output::remark(&format!(
-                "Warning: no PID namespace: {error}. No control group: {group_error}. Children of the \
-                 command can outlive the lock. Run this as root, or accept that with \
+                "Warning: no PID namespace: {error}. No control group: {group_error}. Children of \
+                 the command can outlive the lock. Run this as root, or accept that with \
                  --no-namespace."
             )),
         }
