@@ -1,4 +1,9 @@
-//! The table of all requests, and of the permission that each one needs.
+//! Decides which permission a client needs for each request to the daemon.
+//!
+//! A client's permissions depend on the socket to which it has connected. `admin.sock` grants all
+//! of them. `status.sock` is for monitoring, and `cman.sock`, the *public* socket, for programs
+//! that use the cluster. `users.sock` serves corosync's libraries, for the users that the daemon
+//! admits.
 //!
 //! The matches in this file have no wildcard, so a new request does not compile until somebody has
 //! decided who may send it. SECURITY.md has the same table for administrators, and a test compares
@@ -31,7 +36,8 @@ pub enum Permission {
     PacemakerGroups,
     /// Read something that may contain passwords. Only for administrators.
     Secrets,
-    /// Speak for one of cman's own services, which root believes. Only for administrators.
+    /// Report on behalf of one of cman's own services. Programs that run as root trust such
+    /// reports, so this is only for administrators.
     Internal,
     /// Change the cluster in any other way. Only for administrators.
     Administration,
@@ -205,7 +211,8 @@ impl ClassicRequest {
             | Self::PortIsBound { .. }
             | Self::PortSend { .. } => Permission::Coordination,
             Self::DevicePoll { .. } => Permission::CorosyncData,
-            // Version 0 is corosync's reload, which reads only root's files.
+            // `SetConfigVersion` with version 0 is corosync's reload, which reads only root's
+            // files.
             Self::DeviceRegister { .. }
             | Self::DeviceUnregister
             | Self::DeviceUpdate { .. }
@@ -276,8 +283,9 @@ impl CorosyncRequest {
 impl KeeperRequest {
     fn permission(&self) -> Permission {
         match self {
-            // Requests for reserved names carry the questions that make keepers run commands. The
-            // other kinds of work belong to services, and can block a lock for ever.
+            // Requests for reserved lock names serve as internal messages, which make the programs
+            // that run services execute commands. Locks of any kind other than `Process` belong to
+            // services, and can stay blocked indefinitely.
             Self::Acquire { terms, .. }
                 if terms.name.is_reserved() || terms.kind != LockKind::Process =>
             {

@@ -1,5 +1,10 @@
-//! The codec of bodies: the fields of a message, each as `postcard` writes it. Enums and structs
-//! declare their layout once, with [`messages!`] and [`fields!`].
+//! Encodes and decodes the body of a message, which is its fields in order, each in `postcard`
+//! format.
+//!
+//! The variant of a message is not part of the body. It is identified by the *kind*, a fixed number
+//! in the header of the frame. That is why the message enums do not derive their encoding from
+//! `serde`. They are declared with [`messages!`] instead, and structs whose fields lack `serde`
+//! support with [`fields!`].
 
 use crate::{
     classic::{BarrierChange, DeviceStatus, FenceStatus, OpenFencing},
@@ -31,6 +36,7 @@ pub(crate) const INVALID: Error = Error::SerdeDeCustom;
 
 /// A value in a body.
 pub(crate) trait Field: Sized {
+    /// Appends the value to `to`, and returns that buffer.
     fn write(&self, to: Vec<u8>) -> Result<Vec<u8>>;
 
     /// Takes the value from the front.
@@ -50,10 +56,24 @@ pub(crate) trait Messages: Sized {
     fn read(kind: u16, body: &mut &[u8]) -> Result<Option<Self>>;
 }
 
-/// Declares an enum of messages. Each variant has its fields in the order of the body, then the
-/// number of its kind, and the name of the constant for that in [`crate::kind`]. `within` lists the
-/// variants that contain another such enum, `elsewhere` the one with a layout of its own in
-/// [`crate::group`].
+/// Declares an enum of messages, implements [`Messages`] for it, and defines constants for the
+/// kinds.
+///
+/// ```text
+/// pub enum Request {
+///     Kill { node: NodeId, } = 0x0021 => KILL,
+/// } within {
+///     Classic(ClassicRequest),
+/// } elsewhere {
+///     GroupSend { .. } = 0x0032 => GROUP_SEND,
+/// } kinds in kinds
+/// ```
+///
+/// - Each variant lists its fields in the order of the body, then the number of its kind, and
+///   optionally the name of a constant for that number.
+/// - `within` lists variants that wrap another such enum, which has its own kinds.
+/// - `elsewhere` declares a variant whose body is encoded by hand, in [`crate::group`].
+/// - `kinds in` names the module for the constants, which [`crate::kind`] re-exports.
 macro_rules! messages {
     (
         $(#[$attribute:meta])*
@@ -126,7 +146,7 @@ macro_rules! messages {
 }
 pub(crate) use messages;
 
-/// Declares the fields of a struct in the order of the body.
+/// Implements [`Field`] for a struct, by encoding the listed fields in that order.
 macro_rules! fields {
     ($type:ident { $($field:ident),+ }) => {
         impl $crate::body::Field for $type {
@@ -149,7 +169,7 @@ fn take<'a, T: Deserialize<'a>>(body: &mut &'a [u8]) -> Result<T> {
     Ok(value)
 }
 
-/// Types that `serde` can write.
+/// Implements [`Field`] for types that have `serde` support.
 macro_rules! serialized {
     ($($type:ident)+) => {$(
         impl Field for $type {
@@ -176,7 +196,8 @@ serialized! {
     Diagnosis NodeRelease StatusReply VersionReply
 }
 
-/// Values that may be missing. Node ids have a shorter form.
+/// Implements [`Field`] for options of such types. It cannot be generic, because `Option<NodeId>`
+/// has its own, shorter encoding.
 macro_rules! optional {
     ($($type:ident)+) => {$(
         impl Field for Option<$type> {

@@ -1,8 +1,16 @@
-//! Requests of the classic interface: ports, barriers, the quorum device, votes, fencing records
-//! and shutdown. [`crate::notice`] has its events.
+//! The requests of the *classic* interface, which is that of the original `libcman`, together with
+//! the later requests about fencing. [`crate::notice`] has the events of this interface.
 //!
-//! Each request has its own kind. The serializer writes the bodies; a node id of zero stands for
-//! "none", which each request explains.
+//! - A *barrier* lets programs on several nodes wait for each other.
+//! - A *port* is a number under which a program receives messages from other nodes.
+//! - A *quorum device* is a voter that is not a node. A program has to *poll* it, which means to
+//!   report regularly that it is alive.
+//! - A *guard* is the program that lets the watchdog reset its machine if protected programs still
+//!   run after the node has lost quorum.
+//!
+//! A *view* is a list of members that the nodes have agreed on. In the description of a request,
+//! `->` precedes the reply on success, and the error codes that are specific to the request follow
+//! after a semicolon.
 
 use crate::{body::messages, fencing::GuardState, ids};
 use bytes::Bytes;
@@ -95,10 +103,11 @@ messages! {
             /// The fence agent, at most [`AGENT_NAME_MAX`] bytes.
             agent: Bytes,
         } = 0x0049 => FENCE_SET,
-        /// Declare that this client is about to fence a node -> `Done` if no other client does.
-        /// This ends with [`FenceSet`](Self::FenceSet), [`FenceFailed`](Self::FenceFailed) or the
-        /// connection, or if it is not repeated within 15 s; `Already` while another client fences
-        /// the node, `Exists` when it is fenced or need not be, `NotFound`.
+        /// Claim the exclusive right to fence a node -> `Done`; `Already` while another client has
+        /// the claim, `Exists` when the node is fenced or need not be, `NotFound`.
+        ///
+        /// The claim ends with [`FenceSet`](Self::FenceSet) or [`FenceFailed`](Self::FenceFailed),
+        /// when the connection closes, or if this request is not repeated within 15 s.
         FenceStart {
             /// The node.
             node: NodeId,
@@ -133,13 +142,15 @@ messages! {
         FenceOpen = 0x005a => FENCE_OPEN,
         /// The state of fencing -> [`Reply::FenceState`](crate::Reply::FenceState).
         FenceState = 0x0080 => FENCE_STATE,
-        /// [`FenceSet`](Self::FenceSet) for one loss of the node.
+        /// Like [`FenceSet`](Self::FenceSet), but says which loss of the node was fenced, because
+        /// it may have rejoined and failed again meanwhile.
         FenceDone {
             /// The node.
             node: NodeId,
             /// The time, in seconds since 1970.
             at: u64,
-            /// The membership period of the node when the fencing began.
+            /// Identifies the loss: the node's [`period`](crate::fencing::NodeFencing::period) when
+            /// the fencing began.
             period: u64,
             /// The fence agent, at most [`AGENT_NAME_MAX`] bytes.
             agent: Bytes,
@@ -149,15 +160,16 @@ messages! {
             /// The node.
             node: NodeId,
         } = 0x0082 => FENCE_LIFTED,
-        /// Report whether this client could fence the other nodes -> `Done`. This ends like
-        /// [`FenceStart`](Self::FenceStart).
+        /// Report whether this client could fence the other nodes -> `Done`. The report expires
+        /// like the claim of [`FenceStart`](Self::FenceStart).
         FenceChecked {
             /// The node of the client.
             node: NodeId,
             /// Why not, at most [`AGENT_NAME_MAX`] bytes; empty if it could.
             problem: Bytes,
         } = 0x0083 => FENCE_CHECKED,
-        /// [`FenceGuard`](Self::FenceGuard) that counts only while certain settings are in force.
+        /// Like [`FenceGuard`](Self::FenceGuard), but the report counts only while the settings
+        /// that the guard uses are in force.
         GuardFollows {
             /// The node of the client.
             node: NodeId,
@@ -166,9 +178,9 @@ messages! {
             /// The digest of the settings.
             settings: u64,
         } = 0x0084 => GUARD_FOLLOWS,
-        /// Report to this daemon what the guard sees -> `Done`.
+        /// Report the state of this machine's guard to the daemon -> `Done`.
         GuardSees {
-            /// What it sees.
+            /// The state.
             state: GuardState,
         } = 0x0085 => GUARD_SEES,
         /// Subscribe to [`Notice`](crate::Notice)s, except for those of ports and views, or
@@ -211,8 +223,9 @@ messages! {
             /// [`debug`] bits.
             mask: u32,
         } = 0x004f => SET_DEBUG,
-        /// Declare that clients of this node have state that must not be merged, until the daemon
-        /// ends -> `Done`; `NotMember` before the first view.
+        /// Declare that clients of this node have state, such as locks, that must not be merged
+        /// with that of another partition. This lasts until the daemon ends -> `Done`; `NotMember`
+        /// before the first view.
         SetDirty = 0x0050 => SET_DIRTY,
         /// Change the expected votes of the cluster -> `Done`; `Invalid`.
         SetExpectedVotes {
@@ -330,7 +343,7 @@ pub struct OpenFencing {
     pub guard_ms: Option<u32>,
 }
 
-/// The states of a fencing that is not done.
+/// How far the fencing of a node has got, while it is not complete.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum FencingState {
     /// Nobody fences the node yet.
@@ -358,7 +371,7 @@ impl ClassicRequest {
             | Self::FenceFailed { problem: text, .. }
             | Self::FenceDone { agent: text, .. }
             | Self::FenceChecked { problem: text, .. } => text.len() <= AGENT_NAME_MAX,
-            // PT-07: port 0 belongs to the daemon.
+            // Port 0 is reserved for the daemon (PT-07).
             Self::PortSend { port, payload, .. } => *port != 0 && payload.len() <= PORT_MESSAGE_MAX,
             _ => true,
         }

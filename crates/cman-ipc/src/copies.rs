@@ -1,4 +1,7 @@
-//! The two copies of the data of a service that uses DRBD.
+//! The state of a service's data, if DRBD mirrors it between two nodes.
+//!
+//! Each of the two nodes has a *copy* of the data. A node may take the service over only if its
+//! copy has missed no write, so the daemon reports the state of both copies to its clients.
 
 use crate::ids;
 use cman_types::NodeId;
@@ -25,8 +28,13 @@ impl DataCopy {
     /// The copy on a node that does not report on it.
     #[must_use]
     pub const fn unknown(node: NodeId) -> Self {
-        let (state, link) = (CopyState::Unknown, CopyLink::Connecting);
-        Self { node, state, link, synced_percent: None, interrupted_at: None }
+        Self {
+            node,
+            state: CopyState::Unknown,
+            link: CopyLink::Connecting,
+            synced_percent: None,
+            interrupted_at: None,
+        }
     }
 
     /// [`interrupted_at`](Self::interrupted_at) in nanoseconds, like the times of events.
@@ -46,9 +54,9 @@ impl DataCopy {
 /// Whether a copy has all the writes that were acknowledged to clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum CopyState {
-    /// It has, and its node can run the service without the other one.
+    /// It has them all, and its node can run the service without the other one.
     Current,
-    /// It has, but its node could not prove that if the other one failed now.
+    /// It has them all, but its node could not prove that if the other one failed now.
     Unconfirmed,
     /// It is catching up with the other copy.
     Resynchronizing,

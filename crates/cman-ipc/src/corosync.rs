@@ -1,8 +1,16 @@
-//! Requests and events of the corosync interface: rings, quorum, and the key map of a node. They
-//! serve the libraries through which programs use corosync.
+//! The requests and events behind cman's replacements for corosync's C libraries. They cover
+//! quorum, quorum devices, and the *key map*, which is corosync's key-value store on each node.
 //!
-//! A *ring* is a view whose members have exchanged the state of their groups. Its id is the
-//! coordinator's node id and the epoch of the view.
+//! A *view* is a list of members that the nodes have agreed on. It becomes a *ring*, corosync's
+//! term, once its members have exchanged the state of their process groups. A ring is identified by
+//! the node that proposed the view, its *coordinator*, and by the number of the view, its *epoch*.
+//!
+//! A *quorum device* is a voter that is not a node. Its program reports each vote with a *poll*.
+//! The *witness* is cman's own quorum device, a log on shared storage. Its program fetches a
+//! *question* that describes the current ring, consults the log, and reports the vote.
+//!
+//! In the description of a request, `->` precedes the reply on success, and the error codes that
+//! are specific to the request follow after a semicolon.
 
 use crate::{body::messages, ids, witness::WitnessRing};
 use cman_types::{Epoch, NodeId};
@@ -26,8 +34,8 @@ messages! {
         RingGet = 0x0065 => RING_GET,
         /// Receive [`CorosyncEvent::Ring`] for each later ring -> `Ring`, the current one.
         WatchRings = 0x0062 => WATCH_RINGS,
-        /// Receive events of quorum, and with `nodes` those of members -> `Done`. Replaces the
-        /// previous request.
+        /// Subscribe to [`CorosyncEvent::Quorum`] -> `Done`. Replaces any earlier such
+        /// subscription.
         TrackQuorum {
             /// Whether to receive [`CorosyncEvent::Nodes`], too.
             nodes: bool,
@@ -46,8 +54,8 @@ messages! {
             /// Whether it votes for this ring.
             votes: bool,
         } = 0x0067 => POLL_DEVICE,
-        /// The quorum device of this node voted for this ring at an earlier time, from which the
-        /// vote lasts -> as [`PollDevice`](Self::PollDevice); `TimedOut` if that vote has ended
+        /// Like [`PollDevice`](Self::PollDevice), but the vote was confirmed at an earlier time,
+        /// and its lifetime counts from then. Also fails with `TimedOut` if that vote has expired,
         /// or is older than the last poll.
         PollDeviceDated {
             /// The ring of the last [`CorosyncEvent::Nodes`].
@@ -56,7 +64,7 @@ messages! {
             /// now.
             confirmed_at_ns: u64,
         } = 0x0068 => POLL_DEVICE_DATED,
-        /// What this node asks its witness -> `WitnessQuestion`; `Busy` without a view.
+        /// Fetch the current question for the witness -> `WitnessQuestion`; `Busy` without a view.
         WitnessAsk = 0x0069 => WITNESS_ASK,
         /// Register the witness as the quorum device until this connection ends -> `Done`; `Exists`
         /// if the node has a device.
@@ -71,7 +79,8 @@ messages! {
         } = 0x006b => WITNESS_VOTE,
         /// Vote on a shutdown of this node that another client requests -> `Done`. The client
         /// receives [`Notice::TryShutdown`](crate::Notice::TryShutdown) and answers with
-        /// [`ShutdownReply`](crate::ClassicRequest::ShutdownReply). A client that ends this agrees.
+        /// [`ShutdownReply`](crate::ClassicRequest::ShutdownReply). A client that stops voting
+        /// counts as agreeing.
         VoteOnShutdown {
             /// Whether to vote.
             on: bool,
@@ -119,7 +128,7 @@ messages! {
             changes: u8,
         } = 0x0075 => KEY_TRACK,
         /// Remove a member from the cluster, and let all members log the reason -> `Done`;
-        /// `Refused` if it is no member.
+        /// `Refused` if it is not a member.
         KillBecause {
             /// The node.
             node: NodeId,
@@ -131,7 +140,8 @@ messages! {
             /// Its number.
             track: u64,
         } = 0x0076 => KEY_UNTRACK,
-        /// [`WitnessVote`](Self::WitnessVote) with what feature level 3 adds.
+        /// Like [`WitnessVote`](Self::WitnessVote), with two more fields that clusters use from
+        /// feature level 3 on.
         WitnessVoteWithTerms {
             /// The ring.
             ring: WitnessRing,
@@ -139,13 +149,14 @@ messages! {
             confirmed_at_ns: u64,
             /// A new vote does not count before this time.
             clear_at_ns: u64,
-            /// No other node can get the vote. The node keeps it without further requests, also
-            /// after the end of this connection.
+            /// Whether this is a *sole* vote, which no other node can get. The node keeps such a
+            /// vote without further requests, even after this connection has closed.
             is_sole: bool,
         } = 0x006c => WITNESS_VOTE_WITH_TERMS,
         /// A sole vote becomes an ordinary one that was confirmed now -> `Done`.
         WitnessShare = 0x006d => WITNESS_SHARE,
-        /// The present streak of the witness's log (W-20) -> `Done`.
+        /// Report the current *streak* of the log -> `Done`. A streak is a series of records in
+        /// which no record names a node that the previous one left out (W-20).
         WitnessStreak {
             /// Identifies the streak; `None` if no record is known.
             streak: Option<u64>,
@@ -192,25 +203,25 @@ pub mod device_key {
     /// The beginning of all names of [`extra_info`].
     pub const EXTRA_INFO: &str = "runtime.votequorum.qdevice_extra_info.";
 
-    /// The name of the device of a node.
+    /// The key with the name of a node's device.
     #[must_use]
     pub fn name(node: NodeId) -> String {
         format!("runtime.votequorum.qdevice.{node}.name")
     }
 
-    /// Its votes.
+    /// The key with the votes of a node's device.
     #[must_use]
     pub fn votes(node: NodeId) -> String {
         format!("runtime.votequorum.qdevice.{node}.votes")
     }
 
-    /// Its flags, see [`device_flag`](super::device_flag).
+    /// The key with the [flags](super::device_flag) of a node's device.
     #[must_use]
     pub fn flags(node: NodeId) -> String {
         format!("runtime.votequorum.qdevice.{node}.flags")
     }
 
-    /// What its program makes known to all nodes.
+    /// The key with the information that the program of a node's device publishes to all nodes.
     #[must_use]
     pub fn extra_info(node: NodeId) -> String {
         format!("{EXTRA_INFO}{node}")
@@ -229,7 +240,7 @@ pub struct KeyValue {
     pub bytes: Vec<u8>,
 }
 
-/// A key, and what its value needs.
+/// A key, with the type and size of its value.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KeyEntry {
     /// The key.
@@ -250,7 +261,8 @@ messages! {
     pub enum CorosyncEvent {
         /// There is a new ring, and all groups have reported their changes.
         Ring(ring: Ring) = 0x4040 => RING,
-        /// The same for clients that track quorum.
+        /// There is a new ring. Sent to clients that have asked for it with
+        /// [`CorosyncRequest::TrackQuorum`].
         Nodes {
             /// The ring.
             ring: Ring,

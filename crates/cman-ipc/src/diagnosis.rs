@@ -1,19 +1,22 @@
-//! What is wrong with the cluster now, and what it depends on if a node fails.
+//! The daemon's report of what is wrong with the cluster, and of how much redundancy is left.
+//!
+//! Tools combine it with the status, the nodes and the services into a *verdict*, which says
+//! whether the cluster is doing its job, and what the loss of a node would stop.
 
 use crate::{ids, problems::Problem};
 use cman_types::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// What a verdict needs beside the status, the nodes and the services.
+/// The problems and the redundancy of the cluster, as one node sees them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Diagnosis {
     /// The alarms of this node, and those that other members have announced.
     pub problems: Vec<Problem>,
-    /// What the members could do for each other.
+    /// The facts that determine what the loss of a member would stop.
     pub redundancy: Redundancy,
-    /// What decides between two halves, if the cluster has such a thing.
+    /// The quorum device that breaks a tie between two halves, if the cluster has one.
     pub arbiter: Option<Arbiter>,
-    /// The nodes that an operator has drained.
+    /// The nodes from which an operator has moved all services and jobs away.
     #[serde(with = "ids::nodes")]
     pub drained: Vec<NodeId>,
     /// The absent nodes that were fenced after their loss.
@@ -21,24 +24,29 @@ pub struct Diagnosis {
     pub fenced: Vec<NodeId>,
     /// The maintenance in force.
     pub maintenance: Option<MaintenanceStatus>,
-    /// For how long leases of a longer token still delay the removal of a dead node; or 0.
+    /// After the timeouts have been shortened, as at the end of a maintenance, quorum leases that
+    /// were granted before still delay the removal of a dead node. This is for how much longer, or
+    /// 0.
     pub normal_in_ms: u64,
-    /// The last time in which this daemon received no other member, although they ran.
+    /// The last period in which this daemon heard from no other member, although they were running.
     pub last_outage: Option<Outage>,
 }
 
-/// A time for which an operator has announced work.
+/// Work that an operator has announced. During it the cluster tolerates a longer outage of the
+/// network, or does not manage some services.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct MaintenanceStatus {
     /// When it ends: wall clock, nanoseconds since 1970.
     pub until: u64,
-    /// The outage of the network that the cluster bears; `None` if it concerns only services.
+    /// The longest outage of the network that is tolerated. `None` if the maintenance concerns only
+    /// services.
     pub outage_ms: Option<u64>,
     /// The services that the cluster leaves alone.
     pub services: Vec<String>,
     /// What the operator has written. May be empty.
     pub reason: String,
-    /// The members that have not reported a lease which outlasts that outage.
+    /// The members that have not yet reported a quorum lease that is long enough for such an
+    /// outage.
     #[serde(with = "ids::nodes")]
     pub unprepared: Vec<NodeId>,
     /// Whether the members have quorum only while they reach the witness.
@@ -54,26 +62,28 @@ pub struct Outage {
     pub length_ms: u64,
 }
 
-/// A witness, or another quorum device.
+/// A voter that is not a node: cman's *witness*, which is a log on shared storage, or another
+/// quorum device.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Arbiter {
     /// The location of the store of a witness; `None` for another device.
     pub witness: Option<String>,
     /// How many of its votes count for this node now.
     pub votes: u32,
-    /// Whether each member could continue by its vote.
+    /// Whether each member could get its vote in order to keep quorum.
     pub is_ready: bool,
 }
 
-/// The facts from which the consequences of any loss of members follow.
+/// The facts from which a tool can work out what would stop if any set of members were lost.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Redundancy {
     /// The members.
     #[serde(with = "ids::nodes")]
     pub members: Vec<NodeId>,
-    /// The counts that the remaining members must all reach.
+    /// The majorities that the surviving members need. They have quorum only if they reach all of
+    /// them.
     pub counts: Vec<VoteCount>,
-    /// Whether they have quorum only when they have fenced the others.
+    /// Whether the survivors get quorum only after they have fenced the lost members.
     pub quorum_needs_fencing: bool,
     /// The members that would have to be fenced after their loss.
     #[serde(with = "ids::nodes")]
@@ -88,12 +98,13 @@ pub struct Redundancy {
     pub services: Vec<ServicePlaces>,
 }
 
-/// One way to count votes.
+/// One majority that quorum requires.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VoteCount {
     /// The votes of each member, in the order of [`Redundancy::members`].
     pub votes: Vec<u32>,
-    /// The votes that the members need beside those of an arbiter that is ready.
+    /// How many of these votes are needed. The votes of an arbiter that is ready are already
+    /// deducted.
     pub needed: u32,
 }
 

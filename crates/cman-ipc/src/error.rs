@@ -1,4 +1,5 @@
-//! Errors of the daemon.
+//! The error with which the daemon answers a request that fails: a code for programs, and text for
+//! people.
 
 use serde::{Deserialize, Serialize};
 
@@ -88,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_survive_their_numbers() {
+    fn every_number_converts_to_a_code_and_back() {
         for code in 0..=u16::MAX {
             assert_eq!(u16::from(ErrorCode::from(code)), code);
         }

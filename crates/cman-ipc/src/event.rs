@@ -1,4 +1,9 @@
-//! Events for subscribers.
+//! The events that the daemon sends to clients that have subscribed, and keeps for later queries.
+//!
+//! A *view* is a list of members that the nodes have agreed on. Each view has a number, its
+//! *epoch*, and was proposed by one node, its *coordinator*. A *link* is a network that connects
+//! all nodes, and a *path* is the route to one node over one link. The *tolerance* is the longest
+//! outage of the network, or pause of a machine, that has no effect on the cluster.
 
 use crate::{
     body::{Field, Messages, messages},
@@ -99,7 +104,7 @@ pub struct NearMissEvent {
     pub length_ms: u64,
     /// The tolerance in force.
     pub tolerance_ms: u64,
-    /// Whether the node did not run. Otherwise it received no other node.
+    /// Whether the node was paused. Otherwise it was running, but heard from no other node.
     pub paused: bool,
 }
 
@@ -223,7 +228,8 @@ pub enum NodeChange {
     Refused,
     /// The other node refuses to admit this node.
     Refuses,
-    /// The node has state that must not be merged with ours: the two stay separate.
+    /// The node comes from another partition, and its programs have state, such as locks, that must
+    /// not be merged with ours. So it may not join.
     Disallowed,
     /// The node is no longer disallowed: it has ended or has no such state any more.
     Allowed,
@@ -268,13 +274,13 @@ impl ShutdownEvent {
     /// The reason after a clean stop. Programs compare it, so it must not change.
     pub const LEFT: &str = "this node has left the cluster";
 
-    /// The reason that the next daemon records for one that could not record its end. Stored events
-    /// have this text, so it must not change.
+    /// The reason for a daemon that ended without recording its shutdown. The next daemon records
+    /// it instead. Stored events have this text, so it must not change.
     pub const UNRECORDED: &str =
         "it was killed, or its machine stopped, then or within the next minute";
 }
 
-/// The times precede the event.
+/// The body has the two timestamps, and then the fields of the event.
 impl Messages for EventMessage {
     const KINDS: &'static [u16] = Event::KINDS;
 

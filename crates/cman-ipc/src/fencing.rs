@@ -1,4 +1,12 @@
-//! What programs that fence decide by, and what a guard reports. See `docs/spec/fencing.md`.
+//! The state of fencing, as the daemon exchanges it with the programs that fence.
+//!
+//! A lost node has to be *fenced*, which means cut off from shared storage or reset, before others
+//! take over its work. The *fence service* of a member does that, after it has got the *claim*, the
+//! exclusive right to fence that node. *Unfencing* gives a node access to its storage again.
+//!
+//! A *guard* is the program that stops the protected programs of its own node when that loses
+//! quorum, or else lets the watchdog reset the machine. A *view* is a list of members that the
+//! nodes have agreed on. See `docs/spec/fencing.md`.
 
 use crate::ids;
 use cman_types::NodeId;
@@ -10,17 +18,17 @@ pub const NOT_UNFENCED: &str = "it is not unfenced yet";
 const CUT_OFF: &str = "its storage has locked it out; reboot it, or run `cman fence unfence`";
 const STILL_FENCES: &str = "it can fence each member, but ";
 
-/// What the fence service reports about its node (FR-12). It travels as the text that `Display`
-/// writes, which earlier releases read too.
+/// The result of the fence service's check of its own node (FR-12). It is sent as the text that
+/// `Display` writes, so that earlier releases can read it too.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CheckResult {
     /// Nothing is wrong.
     Ready,
     /// The node is not unfenced yet, with the reason if an attempt has failed.
     NotUnfenced(Option<String>),
-    /// Why it could not fence another node.
+    /// The node could not fence some other node, for this reason.
     Problem(String),
-    /// What fails, although each member has a method that works.
+    /// The node can fence every member, but something fails, as the text describes.
     Impaired(String),
 }
 
@@ -31,7 +39,7 @@ impl CheckResult {
         Self::NotUnfenced(Some(CUT_OFF.to_owned()))
     }
 
-    /// The result that a report encodes.
+    /// Parses the text that `Display` has written.
     #[must_use]
     pub fn from_report(report: &[u8]) -> Self {
         let text = String::from_utf8_lossy(report);
@@ -70,11 +78,11 @@ impl fmt::Display for CheckResult {
     }
 }
 
-/// As the period of a report: the machine that had this node id before it was replaced, or removed
-/// from the configuration (FR-16).
+/// A special value for [`NodeFencing::period`] in a report of a fencing. It means the machine that
+/// had this node id before it was replaced, or removed from the configuration (FR-16).
 pub const FORMER_MACHINE: u64 = u64::MAX;
 
-/// The agent that waits for a guard.
+/// The fence agent that fences a node by waiting until the node's guard must have acted.
 pub const GUARD_AGENT: &str = "fence_cman";
 
 /// The state of fencing at one instant, as one node knows it.
@@ -91,7 +99,8 @@ pub struct FencingStatus {
     pub expected_votes: u32,
     /// Whether this node has a view, and has received what its other members know.
     pub is_synced: bool,
-    /// Whether the unknown nodes were named since the cluster started (FR-08).
+    /// Whether a fence service has reported, since the cluster started, which nodes nobody has
+    /// seen, so that they have to be fenced (FR-08).
     pub is_settled: bool,
     /// All configured nodes, in ascending order.
     pub nodes: Vec<NodeFencing>,
@@ -109,14 +118,17 @@ impl FencingStatus {
         self.nodes.iter().filter(move |node| node.standing == standing)
     }
 
-    /// Whether this node may unfence itself. It must not undo a fencing of the others.
+    /// Whether this node may unfence itself. It must not while another member is fencing it or has
+    /// fenced it, because that would undo the fencing.
     #[must_use]
     pub fn may_unfence(&self) -> bool {
-        let is_wanted = self.of(self.node).is_some_and(|it| !it.is_claimed && !it.is_fenced_member);
-        self.quorate && self.is_synced && is_wanted
+        let is_left_alone =
+            self.of(self.node).is_some_and(|own| !own.is_claimed && !own.is_fenced_member);
+        self.quorate && self.is_synced && is_left_alone
     }
 
-    /// Whether this node has quorum, and no fencing is open. Then no absent node writes.
+    /// Whether this node has quorum, and no node is waiting to be fenced. In that case no absent
+    /// node can be writing to shared storage.
     #[must_use]
     pub fn is_safe(&self) -> bool {
         self.quorate && self.is_synced && !self.nodes.iter().any(|node| node.is_awaited)
@@ -131,14 +143,15 @@ pub struct NodeFencing {
     pub node: NodeId,
     /// Whether it is a member, or why not.
     pub standing: Standing,
-    /// Its present or last membership period (FR-01); 0 if none is known.
+    /// Its current or last *membership period*, which is the time from one join of any node to the
+    /// next. This tells one loss of the node from another (FR-01). 0 if none is known.
     pub period: u64,
-    /// Its incarnation in that period; 0 if none is known.
+    /// Which run of its daemon was a member in that period; 0 if that is not known.
     pub incarnation: u64,
     /// Whether a client has the claim to fence it.
     pub is_claimed: bool,
-    /// Whether it is a member, although this incarnation was fenced. For this node also: whether
-    /// it must stay without its storage, because a unit is left over (FR-15).
+    /// Whether it is a member, although this run of its daemon was fenced. For the replying node it
+    /// is also set while a leftover systemd unit requires it to stay without its storage (FR-15).
     pub is_fenced_member: bool,
     /// Whether only its daemon has ended, as its machine reported.
     pub is_restarting: bool,
@@ -159,7 +172,7 @@ pub enum Standing {
     Lost,
     /// It was fenced after it went down.
     Fenced,
-    /// It left in order, or was unfenced.
+    /// It left cleanly, or was unfenced.
     Left,
 }
 
@@ -192,10 +205,10 @@ pub enum FenceWait {
     Retry,
 }
 
-/// What the guard of this machine sees.
+/// The state of this machine's guard.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GuardState {
-    /// When it looked, in nanoseconds of boot time.
+    /// When the guard recorded this state, in nanoseconds of boot time.
     pub at_ns: u64,
     /// The name of the driver of its watchdog.
     pub driver: String,

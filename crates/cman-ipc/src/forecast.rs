@@ -1,4 +1,6 @@
-//! Which problems will end by themselves, and when.
+//! The daemon's prediction of which problems will end by themselves, and when.
+//!
+//! With it, tools can tell an operator whether to wait or to act, for example during a failover.
 
 use crate::{
     copies::DataCopy, diagnosis::Diagnosis, ids, problems::ProblemCode, services::ServiceStatus,
@@ -107,13 +109,13 @@ pub struct ServiceFailure {
     /// The member.
     #[serde(with = "ids::node")]
     pub node: NodeId,
-    /// Present while only that failure keeps the member from running the service.
+    /// Set while that failure is the only thing that keeps the member from running the service.
     pub pause: Option<RetryPause>,
     /// The last lines that the failed unit has logged, oldest first.
     pub log: Vec<String>,
 }
 
-/// The time for which a node leaves a failed service to the others.
+/// The back-off during which a node does not try to run a service again that has failed on it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct RetryPause {
     /// The longest time that is left.

@@ -1,4 +1,8 @@
-//! Encodes and decodes frames.
+//! Converts messages to frames, and a stream of bytes back into messages.
+//!
+//! A frame is a header followed by a body. The header has the length of the body, the protocol
+//! version, and the *kind*, a number that says which message this is. Messages to process groups
+//! are frequent and may be large, so they have a hand-written encoding and a limit of their own.
 
 use crate::{
     group::{self, GROUP_BODY_MAX, GroupEvent, NameCache},
@@ -94,7 +98,7 @@ pub fn encode(message: &Message) -> Result<Vec<u8>, EncodeError> {
             group::put_send_head(group, payload.len(), *safe, &mut frame);
             with_payload(kind::GROUP_SEND, frame, payload)
         }
-        message => encode_cold(message),
+        message => encode_with_postcard(message),
     }
 }
 
@@ -104,17 +108,20 @@ fn with_payload(kind: u16, mut frame: Vec<u8>, payload: &[u8]) -> Result<Vec<u8>
     if len > GROUP_BODY_MAX { Err(EncodeError::TooLong { kind, len }) } else { Ok(frame) }
 }
 
-fn encode_cold(message: &Message) -> Result<Vec<u8>, EncodeError> {
+fn encode_with_postcard(message: &Message) -> Result<Vec<u8>, EncodeError> {
     let kind = message.kind();
     let mut frame = message
         .write_body(vec![0; HEADER_LEN])
         .map_err(|source| EncodeError::Body { kind, source })?;
+
+    // The header can be filled in only now that the length of the body is known.
     let len = frame.len().saturating_sub(HEADER_LEN);
-    let Some(wire_len) = u32::try_from(len).ok().filter(|_| len <= BODY_MAX) else {
-        return Err(EncodeError::TooLong { kind, len });
+    let wire_len = match u32::try_from(len) {
+        Ok(wire_len) if len <= BODY_MAX => wire_len,
+        _ => return Err(EncodeError::TooLong { kind, len }),
     };
-    if let Some(place) = frame.first_chunk_mut() {
-        *place = Header::new(wire_len, kind).to_bytes();
+    if let Some(header) = frame.first_chunk_mut() {
+        *header = Header::new(wire_len, kind).to_bytes();
     }
     Ok(frame)
 }
@@ -165,6 +172,7 @@ impl Decoder {
         if len > body_max(kind) {
             return Err(DecodeError::TooLong { kind, len });
         }
+
         let end = HEADER_LEN.saturating_add(len);
         if self.bytes.len() < end {
             return Ok(None);
@@ -204,7 +212,7 @@ fn decode_body(
     names: &mut NameCache,
 ) -> Result<Message, DecodeError> {
     // The greetings have the same layout in all versions, because they negotiate the version.
-    let is_greeting = kind & !kind::REPLY == kind::HELLO;
+    let is_greeting = (kind & !kind::REPLY) == kind::HELLO;
     if !is_greeting && !VERSIONS.contains(&version) {
         return Err(DecodeError::Version { kind, version });
     }

@@ -1,15 +1,18 @@
-//! Events of groups, and the encoding of group messages.
+//! The events of process groups, and the encoding of messages to groups.
+//!
+//! The members of a group are processes on any nodes. They all receive its messages and its changes
+//! of membership in the same order.
 //!
 //! Group messages are frequent, so they have a fixed layout instead of a serialized body: fixed
 //! fields, the name of the group, and the payload, which is never copied.
 //!
-//! | body of a message to the daemon | bytes |
+//! | bytes | body of a message to the daemon |
 //! |---|---|
-//! | 0 | bit 0: deliver when all hold it |
+//! | 0 | bit 0: *safe*, which means to deliver it only when all nodes have it |
 //! | 1 | length of the name |
 //! | 2.. | the name, then the payload |
 //!
-//! | body of a message to a client | bytes |
+//! | bytes | body of a message to a client |
 //! |---|---|
 //! | 0..4 | node of the sender |
 //! | 4..8 | process of the sender |
@@ -84,7 +87,7 @@ pub struct GroupMessage {
     pub group: GroupName,
     /// The sender.
     pub sender: Process,
-    /// The incarnation of the sender's node.
+    /// The incarnation of the sender's node, which identifies one run of its daemon.
     pub incarnation: Incarnation,
     /// The number of the message, which is the same for all receivers.
     pub number: u64,
@@ -133,21 +136,27 @@ fn put_name(name: &[u8], to: &mut impl BufMut) {
     to.put_slice(name);
 }
 
-/// The name of the previous message: consecutive messages usually have the same group.
+/// The group name of the previous message. Consecutive messages usually have the same group, so the
+/// name can be reused.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NameCache(Option<GroupName>);
 
 /// Reads a message to the daemon: group, payload, and whether it is safe.
-pub(crate) fn read_send(body: Bytes, names: &mut NameCache) -> Option<(GroupName, Bytes, bool)> {
-    let mut body = body;
+pub(crate) fn read_send(
+    mut body: Bytes,
+    names: &mut NameCache,
+) -> Option<(GroupName, Bytes, bool)> {
     let flags = body.try_get_u8().ok()?;
     let group = read_name(&mut body, names)?;
-    (flags & !SAFE == 0).then_some((group, body, flags & SAFE != 0))
+    let has_unknown_flags = flags & !SAFE != 0;
+    if has_unknown_flags {
+        return None;
+    }
+    Some((group, body, flags & SAFE != 0))
 }
 
 /// Reads a message to a client.
-pub(crate) fn read_message(body: Bytes, names: &mut NameCache) -> Option<GroupMessage> {
-    let mut body = body;
+pub(crate) fn read_message(mut body: Bytes, names: &mut NameCache) -> Option<GroupMessage> {
     let node = NodeId::new(body.try_get_u32_le().ok()?)?;
     let sender = Process { node, pid: body.try_get_u32_le().ok()? };
     let incarnation = Incarnation(body.try_get_u64_le().ok()?);

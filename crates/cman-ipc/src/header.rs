@@ -1,15 +1,16 @@
-//! The header of each frame.
+//! The fixed-size header that precedes the body of each message on the daemon's sockets.
 
 use crate::hello::VERSIONS;
 
 /// The length of the header in bytes.
 pub const HEADER_LEN: usize = 8;
 
-/// The header of a frame.
 pub(crate) struct Header {
     /// The length of the body in bytes.
     pub(crate) len: u32,
+    /// The number that says which message the body contains.
     pub(crate) kind: u16,
+    /// The protocol version of the body.
     pub(crate) version: u16,
 }
 

@@ -1,6 +1,8 @@
-//! The greetings. Their layout never changes; fields may be added at the end.
+//! The handshake: a client sends [`Hello`], and the daemon answers with [`Welcome`].
 //!
-//! So a greeting may be shorter than known here, if it is older, or longer, if it is newer.
+//! These two *greetings* negotiate the protocol version, so every release must be able to read
+//! them. Their layout never changes, and new fields are only appended. A greeting from an older
+//! release may therefore lack the last fields, and one from a newer release may have more.
 
 use cman_types::NodeId;
 use core::{fmt, ops::RangeInclusive};
@@ -29,9 +31,9 @@ pub enum Channel {
     /// cannot take more of them it stops reading.
     #[default]
     Stream,
-    /// Requests and replies. Messages to groups have replies too, with
-    /// [`ErrorCode::Busy`](crate::ErrorCode::Busy) while the daemon cannot take them. Events go to
-    /// the connection that presents the ticket of this one.
+    /// Requests and their replies only. Messages to groups have replies too, with
+    /// [`ErrorCode::Busy`](crate::ErrorCode::Busy) while the daemon cannot take them. The daemon
+    /// hands out a [`Ticket`], with which the client opens a second connection for events.
     Calls,
     /// As [`Calls`](Self::Calls), but with events on the same connection. The daemon continues to
     /// read requests of a client that does not read events, until it disconnects the client.
@@ -90,8 +92,8 @@ impl Hello {
     }
 
     pub(crate) fn read_body(body: &[u8]) -> postcard::Result<Self> {
-        let ((lowest, highest, program), later) = postcard::take_from_bytes(body)?;
-        let channel = match later.split_first() {
+        let ((lowest, highest, program), appended) = postcard::take_from_bytes(body)?;
+        let channel = match appended.split_first() {
             None | Some((&STREAM, _)) => Channel::Stream,
             Some((&CALLS, _)) => Channel::Calls,
             Some((&CALLS_AND_EVENTS, _)) => Channel::CallsAndEvents,
@@ -128,8 +130,8 @@ pub struct Welcome {
 pub struct Session {
     /// The node of the daemon. It identifies the client's processes in groups.
     pub node: NodeId,
-    /// For the connection that shall have the events; of a connection for
-    /// [calls](Channel::Calls).
+    /// The ticket with which the client opens its connection for events. Only connections for
+    /// [calls](Channel::Calls) get one.
     pub ticket: Option<Ticket>,
 }
 
@@ -146,11 +148,11 @@ impl Welcome {
     }
 
     pub(crate) fn read_body(body: &[u8]) -> postcard::Result<Self> {
-        let ((version, pid, release), later) = postcard::take_from_bytes(body)?;
-        let session = match later {
+        let ((version, pid, release), appended) = postcard::take_from_bytes(body)?;
+        let session = match appended {
             [] => None,
-            later => {
-                let (node, ticket): (_, Option<u128>) = postcard::from_bytes(later)?;
+            appended => {
+                let (node, ticket): (_, Option<u128>) = postcard::from_bytes(appended)?;
                 let node = NodeId::new(node).ok_or(postcard::Error::SerdeDeCustom)?;
                 Some(Session { node, ticket: ticket.map(Ticket) })
             }
@@ -190,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_that_do_not_meet_have_none() {
+    fn disjoint_ranges_have_no_common_version() {
         assert_eq!(hello(2, 9).common_version(), None);
         assert_eq!(hello(0, 0).common_version(), None);
         assert_eq!(hello(5, 1).common_version(), None);

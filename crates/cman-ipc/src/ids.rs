@@ -1,8 +1,13 @@
-//! How identifiers stand in a body: as plain numbers. A node id of zero is refused.
+//! Modules for `#[serde(with = "...")]` that encode identifiers as plain numbers.
+//!
+//! Zero is not a valid node id, so decoding it fails.
 
-/// Makes a serde `with` module for a type that travels as another one.
-macro_rules! travels_as {
-    ($module:ident, $type:ty, $plain:ty, $to:expr, $from:expr) => {
+use cman_types::{Epoch, Incarnation, NodeId};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+
+/// Defines a module that encodes `$type` as `$plain`. `$from` returns `None` for an invalid value.
+macro_rules! encode_as {
+    ($module:ident: $type:ty => $plain:ty, to: $to:expr, from: $from:expr,) => {
         pub(crate) mod $module {
             use super::*;
             pub(crate) fn serialize<S: Serializer>(id: &$type, s: S) -> Result<S::Ok, S::Error> {
@@ -17,20 +22,41 @@ macro_rules! travels_as {
     };
 }
 
-use cman_types::{Epoch, Incarnation, NodeId};
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+encode_as! {
+    node: NodeId => u32,
+    to: |id| id.get(),
+    from: NodeId::new,
+}
 
-travels_as!(node, NodeId, u32, |id| id.get(), NodeId::new);
-travels_as!(nodes, Vec<NodeId>, Vec<u32>, |ids| ids.iter().map(|id| id.get()).collect(), |ids| ids
-    .into_iter()
-    .map(NodeId::new)
-    .collect());
-travels_as!(epoch, Epoch, u64, |epoch| epoch.0, |epoch| Some(Epoch(epoch)));
-travels_as!(incarnation, Incarnation, u64, |i| i.0, |i| Some(Incarnation(i)));
-travels_as!(maybe_node, Option<NodeId>, Option<u32>, |id| id.map(NodeId::get), |id| match id {
-    Some(id) => NodeId::new(id).map(Some),
-    None => Some(None),
-});
-travels_as!(maybe_incarnation, Option<Incarnation>, Option<u64>, |i| i.map(|i| i.0), |i| Some(
-    i.map(Incarnation)
-));
+encode_as! {
+    nodes: Vec<NodeId> => Vec<u32>,
+    to: |ids| ids.iter().map(|id| id.get()).collect(),
+    from: |numbers| numbers.into_iter().map(NodeId::new).collect(),
+}
+
+encode_as! {
+    maybe_node: Option<NodeId> => Option<u32>,
+    to: |id| id.map(NodeId::get),
+    from: |number| match number {
+        Some(number) => NodeId::new(number).map(Some),
+        None => Some(None),
+    },
+}
+
+encode_as! {
+    epoch: Epoch => u64,
+    to: |epoch| epoch.0,
+    from: |number| Some(Epoch(number)),
+}
+
+encode_as! {
+    incarnation: Incarnation => u64,
+    to: |incarnation| incarnation.0,
+    from: |number| Some(Incarnation(number)),
+}
+
+encode_as! {
+    maybe_incarnation: Option<Incarnation> => Option<u64>,
+    to: |incarnation| incarnation.map(|Incarnation(number)| number),
+    from: |number| Some(number.map(Incarnation)),
+}

@@ -1,7 +1,8 @@
-//! The numbers of the message kinds. A number is never reused. Each number is declared with its
-//! message.
+//! The *kinds* of messages: the numbers in the header of a frame that say which message it
+//! contains.
 //!
-//! A reply to a request has the request's number with the top bit set.
+//! Most kinds are declared next to their message, and only re-exported here. A number is never
+//! reused. A reply that carries data has the number of its request, with the top bit set.
 
 pub use crate::{
     classic::kinds::*,
@@ -15,7 +16,7 @@ pub use crate::{
 
 /// The first message of a client.
 pub const HELLO: u16 = 0x0001;
-/// The first number of the events.
+/// The first of the 4096 numbers that are reserved for events.
 pub const EVENTS: u16 = 0x4000;
 /// Set in the number of every reply.
 pub const REPLY: u16 = 0x8000;

@@ -11,11 +11,12 @@
 //! 3. The client sends [`Request`]s. Each has exactly one [`Reply`], in order. Only
 //!    [`Request::Configuration`], [`Request::Recorder`], [`Request::Logs`] and
 //!    [`Request::GroupList`] have several chunks, of which the last is marked.
-//! 4. A client that joins a group receives the [`GroupEvent`]s of the group. Its own messages to
-//!    groups have no reply, unless its [`hello::Channel`] is one for calls.
-//! 5. Messages to ports of the classic interface have no reply either. The daemon processes them
-//!    even while an earlier request of the client is pending.
-//! 6. The [`locks::KeeperRequest`]s have no reply, but [`locks::KeeperEvent`]s.
+//! 4. A client that joins a process group receives the [`GroupEvent`]s of the group. Whether its
+//!    own messages to groups have replies depends on the [`hello::Channel`] that it has chosen.
+//! 5. Messages to ports, a feature of the [`classic`] interface, have no reply. The daemon
+//!    processes them even while an earlier request of the client is pending.
+//! 6. Requests for locks ([`locks::KeeperRequest`]) have no reply either. The daemon reports their
+//!    outcome with [`locks::KeeperEvent`]s.
 //! 7. After [`Request::Subscribe`] the client receives [`EventMessage`]s. The current view, the
 //!    quorum state and links that are down come first, so that nothing is missed.
 //!    [`Request::PastEvents`] and [`Request::MemberEvents`] return recent events before their last
@@ -32,10 +33,10 @@
 //! | 8.. | the body in postcard format; messages to groups have their own, see [`group`] |
 //!
 //! # Compatibility
-//! An unknown kind is no error: the decoder returns [`Message::Unknown`], the daemon replies with
-//! [`ErrorCode::Unsupported`], and a client ignores the message. Any other change of a body needs a
-//! new protocol version. `Hello` and `Welcome` never change their layout; fields may only be added
-//! at the end.
+//! An unknown kind is not an error: the decoder returns [`Message::Unknown`], the daemon replies
+//! with [`ErrorCode::Unsupported`], and a client ignores the message. Any other change of a body
+//! needs a new protocol version. `Hello` and `Welcome` never change their layout; fields may only
+//! be added at the end.
 //!
 //! | module | content |
 //! |---|---|
@@ -44,18 +45,18 @@
 //! | [`message`] | all messages |
 //! | [`hello`], [`request`], [`reply`], [`event`] | the parts of messages |
 //! | [`group`] | events of groups |
-//! | [`locks`] | requests and events of the keepers of locks |
+//! | [`locks`] | requests for locks, and their events |
 //! | [`services`] | where the services of the configuration run |
 //! | [`outages`] | the times in which a service did not work |
 //! | [`copies`] | the state of the data that a service mirrors with DRBD |
-//! | [`classic`], [`notice`] | requests and events of the classic interface |
+//! | [`classic`], [`notice`] | requests and events of the interface of the original `libcman` |
 //! | [`corosync`] | requests and events of the corosync interface |
-//! | [`status`], [`nodes`] | the two large replies |
+//! | [`status`], [`nodes`] | the replies about this node, and about all nodes |
 //! | [`diagnosis`], [`problems`] | what is wrong, and what the loss of a node would cost |
 //! | [`forecast`] | which problems will end by themselves, and when |
-//! | [`sentences`] | the texts that programs read |
+//! | [`sentences`] | the texts that programs parse |
 //! | [`network_paths`] | the paths to other nodes |
-//! | [`paths`] | the paths of the sockets |
+//! | [`paths`] | the names of sockets and files |
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 #![deny(clippy::indexing_slicing)]

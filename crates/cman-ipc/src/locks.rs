@@ -1,4 +1,8 @@
-//! Requests, events and the list of locks. See `docs/spec/locks.md`.
+//! The messages with which programs request cluster-wide locks, and with which tools list them.
+//!
+//! A *keeper* is a program that requests a lock, and runs some *work* under it, such as a service.
+//! It holds the lock only while its node has quorum, and must stop the work when it loses the lock.
+//! See `docs/spec/locks.md`.
 
 use crate::{
     body::{Field, INVALID, fields, messages},
@@ -25,21 +29,24 @@ messages! {
             /// What is requested.
             terms: LockTerms,
         } = 0x00a0 => LOCK_ACQUIRE,
-        /// End a request. The work of a holder has ended. [`LockChange::Released`] follows.
+        /// End a request. If it holds the lock, the work must have stopped.
+        /// [`LockChange::Released`] follows.
         Release {
             /// The number of the request.
             id: u64,
         } = 0x00a1 => LOCK_RELEASE,
-        /// Replace the note of a request.
+        /// Replace the note of a request, which is the free text that the list of locks shows with
+        /// it.
         Describe {
             /// The number of the request.
             id: u64,
             /// The note. A longer one than permitted is cut.
             note: String,
         } = 0x00a2 => LOCK_DESCRIBE,
-        /// The work that former keepers of services left on this node has ended. Admin socket only.
+        /// Report that the services which dead keepers left running on this node have stopped, so
+        /// that the daemon can release their locks. Admin socket only.
         Sweep {
-            /// The locks for which it has not.
+            /// The locks whose services have not stopped yet.
             remaining: Vec<LockName>,
         } = 0x00a3 => LOCK_SWEEP,
     } kinds in request_kinds
@@ -65,14 +72,14 @@ messages! {
 pub enum LockChange {
     /// It holds the lock.
     Granted(Grant),
-    /// It was only a try, and has ended for this reason.
+    /// The request did not want to wait, and has ended because it cannot get the lock now.
     Busy(Hindrance),
-    /// The holder shall end its work and release, because the lock moves or the node leaves. It
-    /// still holds the lock.
+    /// The holder is asked to end its work and release, because the lock moves or the node leaves.
+    /// It still holds the lock.
     Revoked,
     /// The lock is lost for good. The holder must end its work at once, and then release.
     Lost,
-    /// It has ended, and all members handle later requests after that end.
+    /// The request has ended. All members handle any later request after this release.
     Released,
     /// It was refused, and has ended.
     Refused(ErrorReply),
@@ -81,10 +88,13 @@ pub enum LockChange {
 /// The proof that a request holds its lock.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Grant {
-    /// Greater than the token of each earlier holder of this lock, and less than 2^53 (LK-02).
-    /// After quorum has passed to nodes that were absent, that needs wall clocks that agree.
+    /// The fencing token: greater than that of each earlier holder of this lock, and less than 2^53
+    /// (LK-02). If quorum has passed to nodes that were absent until then, the token is only
+    /// certain to grow if the wall clocks of the nodes agree.
     pub token: u64,
-    /// The lock is held while the lease page shows this tenure and a running lease (LK-03).
+    /// Identifies the uninterrupted stretch of quorum in which the lock was granted. The lock is
+    /// held as long as the daemon's shared memory shows this tenure, and a quorum lease that has
+    /// not expired (LK-03).
     pub tenure: u64,
     /// The version of the configuration in force. A keeper that follows an earlier one must not
     /// begin, because its definition of the work may be outdated.
@@ -109,7 +119,7 @@ pub enum Hindrance {
 }
 
 impl Hindrance {
-    /// A clause in which `name` words each node.
+    /// Describes the reason in a clause for people. `name` returns the name of a node.
     pub fn describe(&self, name: impl Fn(NodeId) -> String) -> String {
         match self {
             Self::Held(node) => format!("{} holds the lock", name(*node)),
@@ -124,7 +134,8 @@ impl Hindrance {
         }
     }
 
-    /// The same, followed by the command that ends the wait, if there is one.
+    /// Like [`describe`](Self::describe), followed by the command that ends the wait, if there is
+    /// one.
     pub fn with_advice(&self, name: impl Fn(NodeId) -> String) -> String {
         let clause = self.describe(&name);
         let Self::Fencing(nodes) = self else { return clause };
@@ -144,8 +155,8 @@ impl core::fmt::Display for Hindrance {
     }
 }
 
-/// A request of any member. The requests for one lock follow each other: holders, then waiting
-/// requests in the order in which they win, then those that are no candidates.
+/// One request in the list of locks. For each lock the list has the holders first, then the waiting
+/// requests in the order in which they would get it, and last those that are not candidates for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListedLock {
     /// The node of the program.

@@ -1,4 +1,7 @@
-//! All messages, and the encoding of their bodies.
+//! The enum of all messages between a client and the daemon, and the dispatch to their encoders and
+//! decoders.
+//!
+//! Each message has a *kind*, a number in the header of its frame, which selects the decoder.
 
 use crate::{
     body::{INVALID, Messages},
@@ -26,9 +29,9 @@ pub enum Message {
     Group(GroupEvent),
     /// Client to daemon: the first message.
     Hello(Hello),
-    /// Daemon to the keeper of a lock: an event.
+    /// Daemon to a client that has requested a lock: an event.
     Keeper(KeeperEvent),
-    /// Daemon to a client of the classic interface: an event.
+    /// Daemon to a client of the original `libcman` interface: an event.
     Notice(Notice),
     /// Daemon to client: a reply.
     Reply(Reply),
@@ -61,7 +64,8 @@ impl Message {
         }
     }
 
-    /// Appends the body to `to`, except for messages to groups.
+    /// Appends the body to `to`. For messages to groups it appends nothing, because [`group`]
+    /// encodes them.
     pub(crate) fn write_body(&self, to: Vec<u8>) -> postcard::Result<Vec<u8>> {
         match self {
             Self::Corosync(event) => event.write(to),
@@ -99,26 +103,28 @@ impl Message {
         }
     }
 
-    /// Reads a body that must have no bytes after its end.
+    /// Reads a message that was declared with `messages!`. Each enum is tried in turn, and returns
+    /// `None` unless the kind is one of its own. Bytes after the end of the message are an error.
     fn read_declared(kind: u16, mut body: &[u8]) -> postcard::Result<Self> {
         let rest = &mut body;
-        let message = if let Some(request) = Messages::read(kind, rest)? {
+        let message = if let Some(request) = Request::read(kind, rest)? {
             Self::Request(request)
-        } else if let Some(reply) = Messages::read(kind, rest)? {
+        } else if let Some(reply) = Reply::read(kind, rest)? {
             Self::Reply(reply)
-        } else if let Some(message) = Messages::read(kind, rest)? {
+        } else if let Some(message) = EventMessage::read(kind, rest)? {
             Self::Event(message)
-        } else if let Some(event) = Messages::read(kind, rest)? {
+        } else if let Some(event) = GroupEvent::read(kind, rest)? {
             Self::Group(event)
-        } else if let Some(notice) = Messages::read(kind, rest)? {
+        } else if let Some(notice) = Notice::read(kind, rest)? {
             Self::Notice(notice)
-        } else if let Some(event) = Messages::read(kind, rest)? {
+        } else if let Some(event) = CorosyncEvent::read(kind, rest)? {
             Self::Corosync(event)
-        } else if let Some(event) = Messages::read(kind, rest)? {
+        } else if let Some(event) = KeeperEvent::read(kind, rest)? {
             Self::Keeper(event)
         } else {
             return Ok(Self::Unknown { kind });
         };
+
         match &message {
             _ if !rest.is_empty() => Err(INVALID),
             Self::Request(Request::Classic(request)) if !request.is_valid() => Err(INVALID),

@@ -1,4 +1,7 @@
-//! The paths from this node to the other members, over each link.
+//! The daemon's measurements of the network between this node and the other members.
+//!
+//! A *link* is a network that connects all nodes, and a *path* is the route to one member over one
+//! link. The daemon measures each path with probes.
 
 use crate::ids;
 use cman_types::NodeId;
@@ -29,8 +32,8 @@ pub struct NetworkPath {
     pub jitter_us: u64,
     /// How many percent of the last probes had no answer.
     pub loss: u8,
-    /// The largest IP packet that passes, as far as this daemon sends such large ones; `None`
-    /// before it is known.
+    /// The size of the largest IP packet that is known to pass. Sizes above those that this daemon
+    /// sends are not tested. `None` until it is known.
     pub mtu: Option<u16>,
     /// Whether messages travel on it.
     pub carries_messages: bool,

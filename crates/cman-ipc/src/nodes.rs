@@ -1,4 +1,7 @@
-//! All configured nodes, as seen by this node.
+//! The reply that lists all configured nodes, as this node sees them.
+//!
+//! A *view* is a list of members that the nodes have agreed on. Its number is its *epoch*. An
+//! *incarnation* is one run of a node's daemon.
 
 use crate::ids;
 use cman_types::{Incarnation, NodeId};
@@ -39,10 +42,10 @@ pub struct NodeStatus {
     pub incarnation: Option<Incarnation>,
     /// The epoch of the view in which it last became a member; 0 if it never was one.
     pub joined_epoch: u64,
-    /// The time when it became a member: wall clock, nanoseconds since 1970. `None` for other
-    /// nodes.
+    /// The time when it became a member: wall clock, nanoseconds since 1970. `None` unless it
+    /// is a member now.
     pub joined_at: Option<u64>,
-    /// The reason for its last loss, as in that event. `None` for members and for nodes that never
+    /// Why it last left, as in the event about that. `None` for members and for nodes that never
     /// were one.
     pub left_reason: Option<String>,
     /// Its known addresses, best first.
@@ -60,11 +63,12 @@ pub struct NodeStatus {
 pub enum NodeState {
     /// A member of the view.
     Member,
-    /// Was a member, and is none now.
+    /// Was a member, but is not any more.
     Dead,
     /// Leaving the cluster.
     Leaving,
-    /// Running, but with state that must not be merged with ours.
+    /// Running, but may not join, because its programs have state from another partition, such as
+    /// locks.
     Disallowed,
     /// Never a member since this daemon started.
     NeverSeen,
@@ -83,7 +87,7 @@ impl NodeState {
         }
     }
 
-    /// The letter in the classic text.
+    /// The letter that `cman_tool nodes` prints.
     #[must_use]
     pub const fn letter(self) -> char {
         match self {

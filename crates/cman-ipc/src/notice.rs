@@ -1,13 +1,17 @@
-//! Events for clients of the classic interface, in the order in which they happened.
+//! The events for clients of the *classic* interface, which is that of the original `libcman`.
+//! Clients receive them in the order in which they happened.
+//!
+//! A *port* is a number that a program binds in order to receive messages from other nodes. A
+//! *view* is a list of members that the nodes have agreed on.
 
 use crate::body::{fields, messages};
 use bytes::Bytes;
 use cman_types::NodeId;
 
 messages! {
-    /// An event. Clients that have bound a port receive those of the port, clients with
-    /// [`Notify`](crate::ClassicRequest::Notify) the first three, and clients with
-    /// [`NotifyViews`](crate::ClassicRequest::NotifyViews) the views.
+    /// An event. Clients that have bound a port receive the events of that port.
+    /// [`Notify`](crate::ClassicRequest::Notify) subscribes to `State`, `TryShutdown` and `Config`,
+    /// and [`NotifyViews`](crate::ClassicRequest::NotifyViews) to `View`.
     #[derive(Clone, PartialEq, Eq, Debug)]
     #[non_exhaustive]
     pub enum Notice {

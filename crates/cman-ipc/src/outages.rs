@@ -1,11 +1,13 @@
-//! The times in which a service did not work. All nodes agree on these records.
+//! The history of the periods in which a service did not work.
+//!
+//! Each node records the outages that it observes, and the nodes then agree on one record for each.
 
 use crate::ids;
 use cman_types::NodeId;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// One time in which a service did not work. Times are in nanoseconds since 1970.
+/// One period in which a service did not work. Times are in nanoseconds since 1970.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ServiceOutage {
     /// The name of the service.
@@ -14,9 +16,10 @@ pub struct ServiceOutage {
     pub number: u64,
     /// Whether an operator has caused it.
     pub kind: OutageKind,
-    /// The last sign of health before it.
+    /// When the service was last known to work before it.
     pub since: u64,
-    /// The next sign of health, or the beginning of the next record. `None` while it lasts.
+    /// When the service was next known to work, or when the next recorded outage began. `None`
+    /// while the outage lasts.
     pub until: Option<u64>,
     /// The node on which the service was running, or had failed to start.
     #[serde(with = "ids::maybe_node")]
@@ -28,13 +31,13 @@ pub struct ServiceOutage {
     pub next_node: Option<NodeId>,
     /// The first cause, as a clause with the names of the nodes.
     pub cause: String,
-    /// How well the author of the record could see its beginning and its end.
+    /// How directly the recording node observed its beginning and its end.
     pub sight: Sight,
-    /// Whether an alert has reported its end, or none was configured at that time.
+    /// Whether an alert has reported its end. Also true if no alert was configured at that time.
     pub is_reported: bool,
 }
 
-/// Why a service did not work. If nodes disagree, the greatest counts.
+/// Why a service did not work. If nodes disagree, the later variant wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum OutageKind {
     /// It was being moved or restarted on purpose, or the cluster was shut down.
@@ -45,7 +48,7 @@ pub enum OutageKind {
     Failure,
 }
 
-/// How a node has learnt of a change. Better evidence is greater.
+/// How a node has learnt of a change. The variants are ordered from the worst evidence to the best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Sight {
     /// It has compared what it found after its start with what it had stored.

@@ -1,4 +1,12 @@
-//! The paths that the daemon and its clients share.
+//! The names of the sockets and files through which the daemon and other programs of cman
+//! communicate.
+//!
+//! Most are in the daemon's *run directory*. The other programs are:
+//!
+//! - the *keeper*, which runs services under their locks;
+//! - the *guard*, which stops protected programs when the node loses quorum, or else lets the
+//!   watchdog reset the machine;
+//! - the program of the *witness*, a quorum device on shared storage.
 
 /// The default run directory.
 pub const RUN_DIR: &str = "/run/cman";
@@ -11,7 +19,7 @@ pub const PUBLIC_SOCKET: &str = "cman.sock";
 /// The socket for all requests, in the run directory; mode 0600.
 pub const ADMIN_SOCKET: &str = "admin.sock";
 /// The socket that every user can connect to, in the run directory; mode 0666. The daemon checks
-/// who the user is, and then accepts all requests.
+/// who the user is, and grants permissions accordingly.
 pub const USERS_SOCKET: &str = "users.sock";
 /// The socket for queries about the state of the cluster, in the run directory; mode 0660. The
 /// package gives it to a group for monitoring.
@@ -35,16 +43,17 @@ pub const PID_FILE: &str = "cmand.pid";
 /// The file in the run directory that the daemon locks while it runs, with its process id. It
 /// remains when the daemon ends.
 pub const LOCK_FILE: &str = "cmand.lock";
-/// This file in the run directory marks a node whose clients have state. It remains when the daemon
-/// crashes.
+/// This file in the run directory marks a node whose clients have state, such as locks, that must
+/// not be merged with that of another partition. It remains when the daemon crashes.
 pub const DIRTY_FILE: &str = "dirty";
 /// This directory in the run directory has a file for each service whose unit may run on this
-/// machine, with the name of the service. A new daemon holds their locks until a keeper sweeps.
+/// machine, with the name of the service. A new daemon holds their locks until a keeper reports
+/// that the units have stopped.
 pub const SERVICES_DIR: &str = cman_types::service_record::DIRECTORY;
 /// The socket on which the keeper of services answers the fence-peer handler of DRBD, in the run
 /// directory; mode 0600.
 pub const DRBD_SOCKET: &str = "drbd";
-/// The files that keepers of services create for the guard have this beginning.
+/// The prefix of the files with which the keeper registers a service with the guard.
 pub const GUARDED_SERVICE_PREFIX: &str = "service-";
 /// In the guard's list of programs, this marks one that was still running when its node turned out
 /// to have been fenced (FR-22).
@@ -54,12 +63,13 @@ pub const REPLACED_PROGRAM_PREFIX: &str = "replaced ";
 pub const REMOVED_FILE: &str = "removed";
 /// The file with the process id of a daemon that waits for other nodes before it leaves.
 pub const WAITING_FILE: &str = "waiting";
-/// The default directory of the guard, for what holds until the machine starts again.
+/// The default directory of the guard, for state that lasts until the next reboot.
 pub const GUARD_DIR: &str = "/run/cman-guard";
 /// Each file in this directory of the guard stands for a program that must not run without quorum.
 pub const GUARD_MARKS_DIR: &str = "programs";
 /// The guard holds this lock file in its directory while its watchdog is running (KP-42).
 pub const GUARD_ARMED_FILE: &str = "armed";
-/// This directory has a file for each unit that the keeper runs (KP-15), with the name of the unit.
-/// `packaging/block-generator` names it too. systemd empties it when the keeper ends.
+/// The directory of *permits*. systemd refuses to start a unit of a service unless the keeper has
+/// created a file with the unit's name here (KP-15). `packaging/block-generator` names this path
+/// too. systemd empties the directory when the keeper ends.
 pub const PERMITS_DIR: &str = "/run/cman-permits";

@@ -24,6 +24,7 @@ impl Severity {
     }
 }
 
+/// Declares [`ProblemCode`], with the name and the severity of each code.
 macro_rules! codes {
     ($($code:ident = $name:literal, $severity:ident;)*) => {
         /// The kind of a problem. It travels as its name, so a later release may add kinds.
@@ -129,7 +130,8 @@ impl ProblemCode {
         matches!(self, Self::Maintenance | Self::SlowTimes)
     }
 
-    /// Whether such a problem may keep the vote of the witness or the quorum device from a node.
+    /// Whether such a problem may keep a node from getting the vote of its quorum device. That
+    /// includes the *witness*, cman's own quorum device on shared storage.
     #[must_use]
     pub const fn concerns_arbiter(self) -> bool {
         matches!(
@@ -164,7 +166,7 @@ impl From<ProblemCode> for &'static str {
 pub struct Problem {
     /// Its kind.
     pub code: ProblemCode,
-    /// That of its code. It travels too, for clients that do not know the code.
+    /// The severity of its code. It is sent too, because an older client may not know the code.
     pub severity: Severity,
     /// The node that it concerns.
     #[serde(with = "ids::maybe_node")]
@@ -181,8 +183,14 @@ impl Problem {
     /// A problem of the whole cluster.
     #[must_use]
     pub fn new(code: ProblemCode, text: impl Into<String>) -> Self {
-        let (severity, text) = (code.severity(), text.into());
-        Self { code, severity, node: None, service: None, text, command: None }
+        Self {
+            code,
+            severity: code.severity(),
+            node: None,
+            service: None,
+            text: text.into(),
+            command: None,
+        }
     }
 
     /// Sets the node.

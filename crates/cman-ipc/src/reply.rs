@@ -1,4 +1,8 @@
-//! The replies of the daemon.
+//! The daemon's replies to the requests of clients.
+//!
+//! The number after each variant is its *kind*, which identifies it on the socket. For a reply with
+//! data, that is the kind of the request plus the bit `REPLY`. Long replies are split into
+//! *chunks*, of which the last one is marked.
 
 use crate::{
     body::{fields, messages},
@@ -58,7 +62,7 @@ messages! {
         Logs(chunk: LogsChunk) = kind::REPLY | kind::LOGS,
         /// The events of this member follow.
         MemberEvents(member: MemberEvents) = kind::REPLY | kind::MEMBER_EVENTS,
-        /// The messages of the present view.
+        /// The daemon's counters of messages.
         DaemonMetrics(counters: DaemonMetrics) = kind::REPLY | kind::DAEMON_METRICS,
         /// The paths to the other members.
         NetworkPaths(paths: NetworkPathsReply) = kind::REPLY | kind::NETWORK_PATHS,
@@ -68,7 +72,7 @@ messages! {
         Recorder(chunk: FileChunk) = kind::REPLY | kind::RECORDER,
         /// The releases of the members that have announced theirs, ascending by node.
         Releases(releases: Vec<NodeRelease>) = kind::REPLY | kind::RELEASES,
-        /// The current ring.
+        /// The current list of members, in the form that corosync's libraries use.
         Ring(ring: Ring) = kind::REPLY | kind::WATCH_RINGS,
         /// The services, in the order of the configuration.
         Services(services: Vec<ServiceStatus>) = kind::REPLY | kind::SERVICES,
@@ -76,7 +80,8 @@ messages! {
         Status(status: Box<StatusReply>) = kind::REPLY | kind::STATUS,
         /// Versions.
         Version(version: VersionReply) = kind::REPLY | kind::VERSION,
-        /// What this node asks its witness.
+        /// The members for which this node needs the vote of the witness, a quorum device on shared
+        /// storage.
         WitnessQuestion(question: Box<WitnessQuestion>) = kind::REPLY | kind::WITNESS_ASK,
         /// The diagnosis and the services, with their forecast.
         Assessment(assessment: Box<Assessment>) = kind::REPLY | kind::ASSESSMENT,
@@ -127,8 +132,8 @@ pub struct MemberEvents {
     pub answered: bool,
 }
 
-/// The messages of this node since its view began, the memory that they take now, and the age of
-/// its key.
+/// Counters of this node's messages since the members last changed, the memory that messages occupy
+/// now, and the age of the cluster's key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct DaemonMetrics {
     /// Messages of all members that were delivered to this node.

@@ -1,4 +1,11 @@
-//! The requests of clients.
+//! The requests that clients send to the daemon.
+//!
+//! In the description of a request, `->` precedes its reply. Long replies come in several *chunks*.
+//! The number after each variant is its *kind*, which identifies it on the socket.
+//!
+//! A *view* is a list of members that the nodes have agreed on. A *group* is a set of processes, on
+//! any nodes, that receive the same messages in the same order. The *admin socket* is the socket
+//! that by default only root may use.
 
 use crate::{
     body::messages, classic::ClassicRequest, corosync::CorosyncRequest, fencing::FenceForecast,
@@ -44,7 +51,7 @@ messages! {
         } = 0x0031 => GROUP_LEAVE,
         /// All groups with members, at one moment -> `GroupList`, in chunks.
         GroupList = 0x0035 => GROUP_LIST,
-        /// The members of a group, also for other clients -> `GroupMembers`.
+        /// The members of a group, which the client need not have joined -> `GroupMembers`.
         GroupMembers {
             /// The group.
             group: GroupName,
@@ -81,7 +88,7 @@ messages! {
         /// `MemberEvents`, then its events, oldest first; at the end `Done`. Not on a subscribed
         /// connection.
         MemberEvents = 0x001a => MEMBER_EVENTS,
-        /// The messages of the present view -> `DaemonMetrics`.
+        /// The counters of messages in the current view -> `DaemonMetrics`.
         DaemonMetrics = 0x0019 => DAEMON_METRICS,
         /// The paths to the other members -> `NetworkPaths`.
         NetworkPaths = 0x0018 => NETWORK_PATHS,
@@ -90,15 +97,16 @@ messages! {
         /// The events that the daemon remembers -> those events, oldest first, then `Done`. Not on
         /// a subscribed connection, because new events would be mixed with them.
         PastEvents = 0x0016 => PAST_EVENTS,
-        /// The flight recorder -> `Recorder`, in chunks. Admin socket only.
+        /// A dump of the flight recorder, which keeps the daemon's latest inputs -> `Recorder`, in
+        /// chunks. Admin socket only.
         Recorder = 0x0015 => RECORDER,
         /// The configuration in force without its secrets and comments -> `Configuration`, in
         /// chunks.
         RedactedConfiguration = 0x001f => REDACTED_CONFIGURATION,
         /// The releases of the members -> `Releases`.
         Releases = 0x001b => RELEASES,
-        /// Remove the silent members that a node without quorum still waits for -> `Done`, after
-        /// the view without them. Admin socket only.
+        /// Remove the unresponsive members that a node without quorum still waits for -> `Done`,
+        /// after the view without them. Admin socket only.
         RemoveSilent = 0x0022 => REMOVE_SILENT,
         /// The services of the configuration -> `Services`.
         Services = 0x00a6 => SERVICES,
@@ -131,11 +139,11 @@ messages! {
             name: String,
         } = 0x00c4 => CLEAR_OVERLAP,
     } within {
-        /// A request of the classic interface.
+        /// A request of the interface of the original `libcman`.
         Classic(ClassicRequest),
         /// A request of the corosync interface.
         Corosync(CorosyncRequest),
-        /// A request of the keeper of a lock.
+        /// A request of a program that holds or wants a lock.
         Keeper(KeeperRequest),
     } elsewhere {
         /// Send a message to all members of a group, including this one. On a

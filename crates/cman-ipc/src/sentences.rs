@@ -13,14 +13,15 @@ const CONSEQUENCE: &str = "; services here must not act";
 /// The text of an event in which a node ceases to have quorum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuorumLoss<'a> {
-    /// Whether the node has given it up because it leaves. No other node is the cause of that.
+    /// Whether the node gave up quorum voluntarily, because it is leaving the cluster.
     pub is_given_up: bool,
     /// The cause, as a clause.
     pub why: &'a str,
 }
 
 impl<'a> QuorumLoss<'a> {
-    /// Any other text is taken as the cause of a loss.
+    /// Parses the text of such an event. A text without a known prefix is taken as the cause of a
+    /// loss.
     #[must_use]
     pub fn parse(text: &'a str) -> Self {
         let text = text.trim_end_matches(CONSEQUENCE);
@@ -37,12 +38,13 @@ impl fmt::Display for QuorumLoss<'_> {
     }
 }
 
-/// The member that has refused a configuration. Its reason follows.
+/// The name of the member that has refused a new configuration, as it appears in the error message,
+/// in front of the member's reason.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RefusedBy<'a>(pub &'a str);
 
 impl RefusedBy<'_> {
-    /// Whether this is the member that the error of a change names.
+    /// Whether this error message says that this member has refused.
     #[must_use]
     pub fn is_named_in(self, error: &str) -> bool {
         error.contains(&format!(": {self} "))
@@ -55,7 +57,8 @@ impl fmt::Display for RefusedBy<'_> {
     }
 }
 
-/// The beginning of a text about a further link, which need not be repeated when it is printed.
+/// The words with which a text about a network link begins, such as `link 1 is down`. A tool that
+/// prints the state itself checks for them, so as not to repeat them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LinkState {
     /// The number of the link.

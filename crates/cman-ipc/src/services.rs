@@ -1,10 +1,13 @@
-//! Where the services of the configuration run, or why nowhere.
+//! The daemon's report of where each configured service runs, or why it does not run.
+//!
+//! A *service* is a set of addresses and *steps*, such as mounts and systemd units, that runs on
+//! one node at a time: the node that holds the service's lock.
 
 use crate::ids;
 use cman_types::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// One service, as the replying node knows it. The texts have the names of nodes.
+/// One service, as the replying node knows it. The texts refer to nodes by name.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ServiceStatus {
     /// Its name.
@@ -42,9 +45,9 @@ pub struct ServiceObstacle {
 pub enum ServiceState {
     /// It runs on its node.
     Running,
-    /// Its node starts it.
+    /// Its node is starting it.
     Starting,
-    /// Its node stops it.
+    /// Its node is stopping it.
     Stopping,
     /// It runs nowhere, and a node will start it within seconds.
     Waiting,

@@ -1,27 +1,37 @@
-//! The state of a node and its cluster.
+//! The reply that describes the state of this node and its cluster, and some fixed texts that occur
+//! in it.
+//!
+//! A *view* is a list of members that the nodes have agreed on. It has a number, its *epoch*, and
+//! was proposed by its *coordinator*. Quorum is a *lease*, which expires unless a majority renews
+//! it. The *classic text* is the output of `cman_tool status`.
+//!
+//! The reply has two lists of sentences for people: *alarms* about problems, and less urgent
+//! *notes*.
 
 use crate::ids;
 use cman_types::{Epoch, Incarnation, NodeId};
 use core::{fmt, net::IpAddr};
 use serde::{Deserialize, Serialize};
 
-/// This is among the notes of the daemon if the cluster could fence lost nodes by itself, and does
-/// not. It is no alarm, because DLM or Pacemaker may do it.
+/// The note for a cluster that could fence lost nodes automatically, but does not. This is not an
+/// alarm, because DLM or Pacemaker may request the fencing.
 pub const FENCES_ON_REQUEST: &str =
     "lost nodes are fenced on request only; see fence_daemon in cluster.conf(5)";
 
-/// A note of the daemon if it has fenced services, and its feature level keeps no memory (FR-16).
+/// The note for a cluster whose services need fencing, but whose feature level is too low for the
+/// state of fencing to be stored on disk (FR-16).
 pub const LEVEL_NOTE: &str =
     "run `cman config level 3` when all nodes are upgraded, so that restarts forget no fencing";
 
-/// A note of the daemon from a rotation of the key until all nodes have the new one.
+/// The note while the cluster's key is being rotated, until all nodes have the new key.
 pub const EARLIER_KEY_NOTE: &str =
     "an earlier cluster key is still accepted, until all nodes are members at the same time";
 
-/// A note of the daemon begins with this if a guard protects its machine.
+/// The beginning of the note for a machine that has a *guard*: the program that lets the watchdog
+/// reset the machine if protected programs still run after quorum is lost.
 pub const GUARD_NOTE: &str = "this machine is reset by";
 
-/// This is among the alarms once the guard has decided to reset the machine.
+/// The alarm when the guard has decided to reset the machine.
 pub const RESET_ALARM: &str =
     "the watchdog is about to reset this machine, because programs could not be stopped";
 
@@ -44,7 +54,7 @@ pub struct StatusReply {
     pub node_name: String,
     /// Its current votes.
     pub node_votes: u32,
-    /// Its incarnation.
+    /// Identifies this run of its daemon.
     #[serde(with = "ids::incarnation")]
     pub incarnation: Incarnation,
     /// Its state.
@@ -71,7 +81,8 @@ pub struct StatusReply {
     /// pass, a failing disk, missing real-time priority or locked memory. Programs read
     /// the codes in [`Diagnosis`](crate::diagnosis::Diagnosis) instead.
     pub alarms: Vec<String>,
-    /// The names of nodes whose state must not be merged with ours.
+    /// The names of nodes that may not join, because their programs have state from another
+    /// partition, such as locks.
     pub disallowed: Vec<String>,
     /// The timing values that the quorum lease is based on.
     pub promise: LeasePromise,
@@ -181,8 +192,8 @@ pub enum Flag {
     Dirty,
     /// The node has no quorum until all nodes have been members once.
     WaitForAll,
-    /// The node left with `remove` before. It has no quorum until a node with quorum that did not
-    /// leave has admitted it.
+    /// The node has earlier left with `remove`, which gave up its votes. It has no quorum until it
+    /// is readmitted by a node that has quorum and did not leave.
     Removed,
     /// Exactly half of the votes suffice with the tie-breaker.
     AutoTieBreaker,
@@ -268,7 +279,7 @@ pub struct DaemonStatus {
     pub memory_locked: bool,
     /// Whether its engine thread has real-time priority.
     pub realtime: bool,
-    /// Missing permissions, each as one sentence with advice.
+    /// Notes for the operator, for example about missing permissions, each as one sentence.
     pub notes: Vec<String>,
     /// The path of its configuration file.
     pub config_file: String,

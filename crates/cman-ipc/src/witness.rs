@@ -1,4 +1,9 @@
-//! What the daemon and `cman-witness` exchange.
+//! The serializable forms of the types that the daemon and `cman-witness` exchange.
+//!
+//! The *witness* is a quorum device on shared storage. The daemon gives its program a [`Question`],
+//! which says for which members the node needs the vote. The program reports a vote together with
+//! the [`ViewName`] that identifies that list of members. The structs here mirror those two types
+//! field by field, and add `serde` support.
 
 use crate::ids;
 use cman_types::{
@@ -49,16 +54,14 @@ impl From<Question> for WitnessQuestion {
     fn from(question: Question) -> Self {
         let Question { ring, newest, members, suffices, is_declared, config, poll, hold, wait } =
             question;
-        let (ring, newest, members) = (ring.into(), newest.into(), members.iter().collect());
-        let ConfigId { version: config_version, hash: config_hash } = config;
         Self {
-            ring,
-            newest,
-            members,
+            ring: ring.into(),
+            newest: newest.into(),
+            members: members.iter().collect(),
             suffices,
             is_declared,
-            config_version,
-            config_hash,
+            config_version: config.version,
+            config_hash: config.hash,
             poll,
             hold,
             wait,
@@ -68,11 +71,16 @@ impl From<Question> for WitnessQuestion {
 
 impl From<WitnessQuestion> for Question {
     fn from(message: WitnessQuestion) -> Self {
-        let WitnessQuestion {
-            ring, newest, members, suffices, is_declared, poll, hold, wait, ..
-        } = message;
-        let (ring, newest, members) = (ring.into(), newest.into(), members.into_iter().collect());
-        let config = ConfigId { version: message.config_version, hash: message.config_hash };
-        Self { ring, newest, members, suffices, is_declared, config, poll, hold, wait }
+        Self {
+            ring: message.ring.into(),
+            newest: message.newest.into(),
+            members: message.members.into_iter().collect(),
+            suffices: message.suffices,
+            is_declared: message.is_declared,
+            config: ConfigId { version: message.config_version, hash: message.config_hash },
+            poll: message.poll,
+            hold: message.hold,
+            wait: message.wait,
+        }
     }
 }

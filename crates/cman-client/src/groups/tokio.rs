@@ -1,7 +1,7 @@
 //! Process groups for programs that run on tokio.
 //!
 //! The members of a group, on all nodes, receive its messages and membership changes in the same
-//! order. [`GroupProtocol`] does the encoding and buffering, and this file adds the waiting.
+//! order. `GroupProtocol` does the encoding and buffering, and this file adds the waiting.
 
 use super::{
     GroupName, Incoming, ListedGroup, Process,
