@@ -1,4 +1,5 @@
-//! One message of each kind that concerns locks and services.
+//! One sample of each message about locks, services and diagnosis, for the tests of the encoding.
+//! The values are arbitrary, and need not make sense together.
 
 use super::samples::id;
 use crate::{
@@ -7,6 +8,7 @@ use crate::{
     event::NearMissEvent,
     fencing::{FenceForecast, FenceWait},
     locks::{Hindrance, KeeperEvent, KeeperRequest, ListedLock, LockChange, LockListChunk},
+    outages::{OutageKind, ServiceOutage, Sight},
     problems::{Problem, ProblemCode},
     services::{InterruptionEvent, ServiceEvent, ServiceObstacle, ServiceState, ServiceStatus},
 };
@@ -14,12 +16,23 @@ use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget};
 
 pub(super) fn all() -> Vec<Message> {
     let name = LockName::of_service("web").expect("a name");
-    let (kind, note) = (LockKind::FencedUnit, "starting".to_owned());
-    let terms = LockTerms { kind, rank: 300, is_try: true, note, ..LockTerms::new(name.clone()) };
+    let node = id(3);
+    let terms = LockTerms {
+        kind: LockKind::FencedUnit,
+        rank: 300,
+        is_try: true,
+        note: "starting".to_owned(),
+        ..LockTerms::new(name.clone())
+    };
     let hindrance = Hindrance::Fencing(vec![id(2), id(300)]);
     let change = LockChange::Busy(hindrance.clone());
-    let (node, token, hindrance) = (id(3), Some(1 << 52), Some(hindrance));
-    let requests = vec![ListedLock { node, terms: terms.clone(), token, hindrance }];
+    let requests = vec![ListedLock {
+        node,
+        terms: terms.clone(),
+        token: Some(1 << 52),
+        hindrance: Some(hindrance),
+    }];
+
     let keeper = |request| Message::Request(Request::Keeper(request));
     vec![
         keeper(KeeperRequest::Acquire { id: 1, terms }),
@@ -45,17 +58,17 @@ pub(super) fn all() -> Vec<Message> {
         Message::Request(Request::Outages),
         Message::Request(Request::OutageReported { service: "web".into(), number: 3 }),
         Message::Request(Request::ClearOverlap { name: "web".into() }),
-        Message::Reply(Reply::Outages(vec![crate::outages::ServiceOutage {
+        Message::Reply(Reply::Outages(vec![ServiceOutage {
             service: "web".into(),
             number: 3,
-            kind: crate::outages::OutageKind::Failure,
+            kind: OutageKind::Failure,
             since: 4,
             until: Some(5),
             node: Some(node),
             node_name: "n1".into(),
             next_node: None,
             cause: "crash".into(),
-            sight: crate::outages::Sight::Direct,
+            sight: Sight::Direct,
             is_reported: true,
         }])),
     ]
@@ -80,9 +93,13 @@ fn service() -> ServiceStatus {
 }
 
 fn service_event() -> Event {
-    let (node, previous, text) = (Some(id(1)), Some(id(2)), "it moved".into());
-    let state = ServiceState::Down;
-    Event::Service(ServiceEvent { service: "web".into(), state, node, previous, text })
+    Event::Service(ServiceEvent {
+        service: "web".into(),
+        state: ServiceState::Down,
+        node: Some(id(1)),
+        previous: Some(id(2)),
+        text: "it moved".into(),
+    })
 }
 
 fn near_miss() -> Event {

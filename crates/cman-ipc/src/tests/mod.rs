@@ -1,4 +1,8 @@
-//! Encoded messages can be decoded, and arbitrary input does no harm.
+//! Tests that every message decodes to what was encoded, and that invalid input is rejected safely.
+//!
+//! A frame has a header with the length of the body, the *kind* of the message and the protocol
+//! version. The body is in `postcard` format, where numbers are varints, and strings and lists
+//! begin with their length.
 
 mod lock_samples;
 mod samples;
@@ -34,7 +38,8 @@ fn decode_one(bytes: &[u8]) -> Result<Option<Message>, DecodeError> {
     decoder.next_message()
 }
 
-/// Decodes all messages in `bytes`, which may have invalid bodies.
+/// Decodes until more bytes are needed. Returns the number of frames, including those with an
+/// invalid body or version, and the error if decoding cannot continue.
 fn drain(decoder: &mut Decoder) -> (usize, Option<DecodeError>) {
     let mut messages = 0;
     loop {
@@ -49,7 +54,7 @@ fn drain(decoder: &mut Decoder) -> (usize, Option<DecodeError>) {
 }
 
 #[test]
-fn every_message_survives() {
+fn every_message_decodes_to_what_was_encoded() {
     for message in samples::all() {
         assert_eq!(decode_one(&encoded(&message)), Ok(Some(message)));
     }
@@ -59,7 +64,7 @@ fn every_message_survives() {
 fn every_kind_has_its_own_number() {
     let samples = samples::all();
     let kinds: BTreeSet<u16> = samples.iter().map(Message::kind).collect();
-    // Leave is there twice.
+    // `Request::Leave` has two samples.
     assert_eq!(kinds.len(), samples.len() - 1);
 }
 
@@ -69,14 +74,14 @@ fn a_stream_may_be_cut_anywhere() {
     let stream: Vec<u8> = messages.iter().flat_map(encoded).collect();
     for piece_len in [1, 3, 8, 100, stream.len()] {
         let mut decoder = Decoder::new();
-        let mut got = Vec::new();
+        let mut decoded = Vec::new();
         for piece in stream.chunks(piece_len) {
             decoder.feed(piece);
             while let Some(message) = decoder.next_message().expect("valid") {
-                got.push(message);
+                decoded.push(message);
             }
         }
-        assert_eq!(got, messages, "cut into pieces of {piece_len}");
+        assert_eq!(decoded, messages, "cut into pieces of {piece_len}");
         assert!(!decoder.is_inside_message());
     }
 }
@@ -84,11 +89,14 @@ fn a_stream_may_be_cut_anywhere() {
 #[test]
 fn the_greeting_never_changes() {
     let hello = Message::Hello(Hello { lowest: 1, highest: 1, ..Hello::from_program("x") });
+    // The header has the length 4, the kind 1 and the version 1. The body has the lowest and
+    // highest version, and the name with its length.
     assert_eq!(encoded(&hello), [4, 0, 0, 0, 1, 0, 1, 0, 1, 1, 1, b'x']);
 }
 
 #[test]
-fn a_greeting_of_any_version_is_read_and_may_have_grown() {
+fn greeting_of_a_later_version_with_extra_fields_is_read() {
+    // After the name come the unknown channel 42, and one more byte.
     let grown = frame(kind::HELLO, 77, &[1, 9, 1, b'x', 42, 42]);
     let hello = Hello { lowest: 1, highest: 9, program: "x".into(), channel: Channel::Other(42) };
     assert_eq!(decode_one(&grown), Ok(Some(Message::Hello(hello))));
@@ -106,7 +114,7 @@ fn an_unknown_kind_is_named_and_skipped() {
 }
 
 #[test]
-fn a_body_that_makes_no_sense_is_refused_and_the_next_message_read() {
+fn invalid_body_is_refused_and_the_next_message_is_read() {
     let mut decoder = Decoder::new();
     let zero_node_killed = frame(kind::KILL, 1, &[0]);
     let too_short = frame(kind::LEAVE, 1, &[1]);
@@ -127,12 +135,13 @@ fn another_version_is_refused() {
 }
 
 #[test]
-fn more_than_anybody_sends_is_refused_from_the_header_on_and_for_ever() {
+fn header_with_an_excessive_length_is_a_permanent_error() {
     let mut header = frame(kind::STATUS, 1, &[]);
     let len = BODY_MAX + 1;
     header[..4].copy_from_slice(&u32::try_from(len).expect("fits").to_le_bytes());
     let mut decoder = Decoder::new();
     decoder.feed(&header);
+
     let too_long = Err(DecodeError::TooLong { kind: kind::STATUS, len });
     assert_eq!(decoder.next_message(), too_long);
     decoder.feed(&encoded(&Message::Request(Request::Nodes)));
@@ -141,30 +150,33 @@ fn more_than_anybody_sends_is_refused_from_the_header_on_and_for_ever() {
 
 #[test]
 fn the_longest_body_passes_and_one_more_byte_does_not() {
-    // Three bytes for the length, one for `last`.
-    let fits = |len| {
+    let round_trip = |len| {
         let chunk = FileChunk { bytes: vec![7; len], last: true };
         let message = Message::Reply(Reply::Recorder(chunk));
         encode(&message).map(|frame| assert_eq!(decode_one(&frame), Ok(Some(message))))
     };
-    assert_eq!(fits(BODY_MAX - 4), Ok(()));
+
+    // Besides the data, the body has three bytes for its length, and one for `last`.
+    assert_eq!(round_trip(BODY_MAX - 4), Ok(()));
     let kind = kind::REPLY | kind::RECORDER;
-    assert_eq!(fits(BODY_MAX - 3), Err(EncodeError::TooLong { kind, len: BODY_MAX + 1 }));
+    assert_eq!(round_trip(BODY_MAX - 3), Err(EncodeError::TooLong { kind, len: BODY_MAX + 1 }));
 }
 
 #[test]
 fn the_longest_message_to_a_group_passes_and_one_more_byte_does_not() {
-    let send = |len| {
+    let round_trip = |len| {
         let group = samples::group(&"n".repeat(GroupName::SIZE_MAX));
         let payload = Bytes::from(vec![7; len]);
         let message = Message::Request(Request::GroupSend { group, payload, safe: false });
         encode(&message).map(|frame| assert_eq!(decode_one(&frame), Ok(Some(message))))
     };
-    assert_eq!(send(0), Ok(()));
-    assert_eq!(send(GROUP_MESSAGE_MAX), Ok(()));
-    let most = GROUP_BODY_MAX - 2 - GroupName::SIZE_MAX;
+    assert_eq!(round_trip(0), Ok(()));
+    assert_eq!(round_trip(GROUP_MESSAGE_MAX), Ok(()));
+
+    // Besides the payload, the body has the name, and one byte each for its length and the flags.
+    let payload_max = GROUP_BODY_MAX - 2 - GroupName::SIZE_MAX;
     let too_long = EncodeError::TooLong { kind: kind::GROUP_SEND, len: GROUP_BODY_MAX + 1 };
-    assert_eq!(send(most + 1), Err(too_long));
+    assert_eq!(round_trip(payload_max + 1), Err(too_long));
 }
 
 #[test]
@@ -175,19 +187,31 @@ fn a_message_may_be_written_in_two_parts() {
         _ => None,
     });
     let message = message.expect("there is one");
+
     let mut bytes = Vec::new();
     group::put_message_head(message, &mut bytes);
     bytes.extend_from_slice(&message.payload);
-    let whole = Message::Group(GroupEvent::Message(message.clone()));
-    assert_eq!(decode_one(&bytes), Ok(Some(whole)));
+    let expected = Message::Group(GroupEvent::Message(message.clone()));
+    assert_eq!(decode_one(&bytes), Ok(Some(expected)));
 }
 
 #[test]
 fn a_message_with_a_name_cut_off_or_an_unknown_flag_is_refused() {
-    for body in [&[0, 200, b'x'][..], &[0], &[], &[2, 1, b'x'], &[[0, 129], [7; 2]].concat()] {
+    // The body has the flags, the length of the group's name, and the name.
+    let truncated_name: &[u8] = &[0, 200, b'x'];
+    let no_name_length = &[0];
+    let empty = &[];
+    let unknown_flag = &[2, 1, b'x'];
+    let overlong_truncated_name = &[0, 129, 7, 7];
+    for body in [truncated_name, no_name_length, empty, unknown_flag, overlong_truncated_name] {
         let frame = frame(kind::GROUP_SEND, 1, body);
         assert!(matches!(decode_one(&frame), Err(DecodeError::Body { .. })), "{body:?}");
     }
+}
+
+#[test]
+fn a_group_message_from_node_zero_is_refused() {
+    // All 25 bytes of fixed fields are zero, including the sender's node id.
     let mut zero_node = vec![0; 25];
     zero_node.push(b'x');
     let frame = frame(kind::EVENT_GROUP_MESSAGE, 1, &zero_node);
@@ -196,16 +220,20 @@ fn a_message_with_a_name_cut_off_or_an_unknown_flag_is_refused() {
 
 #[test]
 fn an_unknown_reason_or_node_zero_is_refused() {
-    let reason = [1, b'g', 0, 0, 1, 1, 9, 6];
-    let node = [1, b'g', 1, 0, 9, 0, 0];
-    for body in [&reason[..], &node] {
+    // The body has the group "g", and the lists of members, of those who left, and of those who
+    // joined. Here process 9 of node 1 has joined for the undefined reason 6.
+    let unknown_reason = [1, b'g', 0, 0, 1, 1, 9, 6];
+    // Here the only member is process 9 of node 0.
+    let node_zero = [1, b'g', 1, 0, 9, 0, 0];
+
+    for body in [&unknown_reason[..], &node_zero] {
         let frame = frame(kind::EVENT_GROUP_CONFIG, 1, body);
         assert!(matches!(decode_one(&frame), Err(DecodeError::Body { .. })), "{body:?}");
     }
 }
 
 #[test]
-fn a_list_that_claims_to_be_endless_is_refused_without_its_memory() {
+fn huge_list_length_is_refused_without_allocating() {
     // Number of lines: 2^63.
     let body = [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x01];
     let frame = frame(kind::REPLY | kind::LOGS, 1, &body);
@@ -266,10 +294,11 @@ proptest! {
 }
 
 #[test]
-fn requested_bytes_end_with_the_message() {
+fn missing_never_asks_for_bytes_of_the_next_message() {
     for message in samples::all() {
         let bytes = [encoded(&message), encoded(&message)].concat();
-        let (mut decoder, mut rest) = (Decoder::new(), bytes.as_slice());
+        let mut decoder = Decoder::new();
+        let mut rest = bytes.as_slice();
         for _ in 0..2 {
             while decoder.missing() > 0 {
                 assert_eq!(decoder.next_message(), Ok(None));
@@ -280,6 +309,10 @@ fn requested_bytes_end_with_the_message() {
             assert!(!decoder.is_inside_message());
         }
     }
+}
+
+#[test]
+fn nothing_is_missing_after_a_header_with_an_excessive_length() {
     let mut decoder = Decoder::new();
     decoder.feed(&u32::MAX.to_le_bytes());
     assert_eq!(decoder.missing(), 4);

@@ -1,4 +1,7 @@
-//! A sample of each message.
+//! One sample of each message between clients and the daemon, for the tests of the encoding.
+//!
+//! The values are arbitrary. Numbers such as 300 are used because they need more than one byte as a
+//! varint.
 
 use crate::{
     Channel, ClassicRequest, CorosyncEvent, CorosyncRequest, ErrorCode, ErrorReply, Event,
@@ -26,7 +29,8 @@ use crate::{
 use cman_types::{BarrierName, Epoch, GroupName, Incarnation, NodeId, Process, group::Reason};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// All kinds of messages. No field has its default value, so that mistakes become visible.
+/// The samples of all messages. Most fields avoid their default value, so that a field that is lost
+/// in the encoding is noticed.
 pub(super) fn all() -> Vec<Message> {
     let mut all = vec![
         Message::Hello(Hello {
@@ -89,7 +93,8 @@ fn requests() -> Vec<Request> {
 
 fn classic() -> Vec<ClassicRequest> {
     let name = BarrierName::new(&[b'x'; BarrierName::SIZE_MAX]).expect("short");
-    let (votes, on) = (u32::MAX, true);
+    let votes = u32::MAX;
+    let on = true;
     vec![
         ClassicRequest::BarrierRegister {
             name: name.clone(),
@@ -122,7 +127,7 @@ fn classic() -> Vec<ClassicRequest> {
                 at_ns: 1,
                 driver: "d".into(),
                 programs: vec!["p".into()],
-                resets: on,
+                resets: true,
             },
         },
         ClassicRequest::Notify { on },
@@ -147,7 +152,8 @@ fn question() -> cman_types::witness::Question {
     };
     let [poll, hold, wait] = [1, 2, 3].map(core::time::Duration::from_secs);
     let [ring, newest] = [5, 6].map(|epoch| ViewName { epoch: Epoch(epoch), coordinator: id(2) });
-    let (members, config) = ([id(2)].into_iter().collect(), ConfigId { version: 7, hash: 8 });
+    let members = [id(2)].into_iter().collect();
+    let config = ConfigId { version: 7, hash: 8 };
     Question { ring, newest, members, suffices: true, is_declared: false, config, poll, hold, wait }
 }
 
@@ -200,7 +206,6 @@ fn network_path() -> NetworkPath {
 }
 
 fn corosync_events() -> Vec<CorosyncEvent> {
-    let (old, new) = (KeyValue::default(), value(9));
     vec![
         CorosyncEvent::Ring(ring()),
         CorosyncEvent::Nodes { ring: ring(), joined: vec![id(300)], left: vec![id(4)] },
@@ -210,8 +215,8 @@ fn corosync_events() -> Vec<CorosyncEvent> {
             track: u64::MAX,
             change: change::ADD,
             key: "a.b".to_owned(),
-            new,
-            old,
+            new: value(9),
+            old: KeyValue::default(),
         }),
     ]
 }
