@@ -1,5 +1,8 @@
-//! Keeps panics from the program, and keeps its threads from ending in Rust code, for both C
-//! libraries.
+//! Protects the boundary between a C program and the Rust code of both C libraries.
+//!
+//! Two things must not cross it. A panic must not reach the program, so it becomes an error. And
+//! pthread_cancel(3) must not end a thread while Rust functions that own something are on its
+//! stack, so cancellation is disabled during a call, except at chosen points.
 
 use crate::error::{PANIC, Result};
 use std::{
@@ -18,17 +21,16 @@ unsafe extern "C-unwind" {
     fn pthread_setcancelstate(state: c_int, before: *mut c_int) -> c_int;
 }
 
-/// Runs a function without cancellation: a thread that ends while Rust functions are on its stack
-/// would not drop what they own.
+/// Runs a function with cancellation disabled, and turns a panic into an error.
 pub(crate) fn guarded<T>(what: impl FnOnce() -> Result<T>) -> Result<T> {
-    let program = forbid_cancellation();
+    let program_setting = forbid_cancellation();
     let result = catch_panic(what);
-    allow_cancellation(program);
+    allow_cancellation(program_setting);
     result
 }
 
-/// Runs a function. A panic becomes an error. This function is never inlined, because a thread may
-/// end in the frame of its caller.
+/// Runs a function. A panic becomes an error. This function is never inlined, because the
+/// thread may be cancelled in its caller, whose frame must therefore contain no cleanup code.
 #[inline(never)]
 pub(crate) fn catch_panic<T>(what: impl FnOnce() -> Result<T>) -> Result<T> {
     // Panics print nothing, because standard error belongs to the program. The library contains its
@@ -40,7 +42,8 @@ pub(crate) fn catch_panic<T>(what: impl FnOnce() -> Result<T>) -> Result<T> {
     catch_unwind(AssertUnwindSafe(what)).unwrap_or(Err(PANIC))
 }
 
-/// The data of a poisoned lock is valid, because the libraries change it in one step.
+/// Locks a mutex even if it is poisoned. Its data is valid, because the libraries change it in one
+/// step.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -48,15 +51,15 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// Disables cancellation of this thread. Returns the program's setting.
 pub(crate) fn forbid_cancellation() -> c_int {
     let mut before = 0;
-    // SAFETY: there is room for the number.
+    // SAFETY: the pointer is to a live integer.
     unsafe { pthread_setcancelstate(CANCEL_DISABLE, &raw mut before) };
     before
 }
 
 /// Restores the program's setting.
 pub(crate) fn allow_cancellation(program: c_int) {
-    // SAFETY: nothing has to be dropped if the thread ends here, which it does if it is one that
-    // ends at any time. NULL is allowed.
+    // SAFETY: NULL is allowed. A thread with asynchronous cancellation may end in this call, and
+    // then nothing has to be dropped.
     unsafe { pthread_setcancelstate(program, ptr::null_mut()) };
 }
 
@@ -64,7 +67,7 @@ pub(crate) fn allow_cancellation(program: c_int) {
 /// stack must own nothing.
 pub(crate) fn wait_cancellably(fd: c_int, events: libc::c_short, limit_ms: c_int) -> c_int {
     let mut waits = libc::pollfd { fd, events, revents: 0 };
-    // SAFETY: there is one structure.
+    // SAFETY: the pointer is to one live `pollfd`.
     unsafe { poll(&raw mut waits, 1, limit_ms) }
 }
 

@@ -1,4 +1,4 @@
-//! The handles of a process, for both C libraries.
+//! The table of the handles that a C program has opened. Both C libraries use this file.
 //!
 //! A handle is not an address but a number. Each call looks it up, so a handle that was closed is
 //! an error and not undefined behaviour. The upper half of a number is random and not 0, because a
@@ -60,8 +60,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_table_that_gave_a_number_knows_it() {
-        let (one, other) = (Table::new(), Table::new());
+    fn a_handle_is_known_only_to_its_own_table_and_until_it_is_removed() {
+        let one = Table::new();
+        let other = Table::new();
         let id = one.add('a');
         assert!(id >> 32 != 0 && id % 2 == 1, "{id:x}");
         assert_eq!((one.find(id), other.find(id)), (Ok(Arc::new('a')), Err(UNKNOWN_HANDLE)));

@@ -1,4 +1,5 @@
-//! The pointers that programs pass, for both C libraries.
+//! Types for the pointers that a C program passes to an exported function. Both C libraries use
+//! this file.
 //!
 //! Exported functions declare their parameters with these types. Rust code cannot create them, so
 //! each value comes from C. The libraries trust the program in one respect: a pointer that is not
@@ -134,7 +135,8 @@ impl Text {
     }
 }
 
-/// A text that is padded with zeros, at least one. It is cut if it is too long.
+/// Converts a text to a C array of `ROOM` characters. The text is cut if necessary, so that at
+/// least one zero follows it.
 pub(crate) fn padded<const ROOM: usize>(text: &[u8]) -> [u8; ROOM] {
     let mut room = [0; ROOM];
     for (place, byte) in room.iter_mut().take(ROOM.saturating_sub(1)).zip(text) {
@@ -143,7 +145,7 @@ pub(crate) fn padded<const ROOM: usize>(text: &[u8]) -> [u8; ROOM] {
     room
 }
 
-/// A copy with the alignment of any C structure: programs read messages as their structures.
+/// Copies a message into aligned memory, because programs cast messages to their own structures.
 pub(crate) fn aligned(payload: &[u8]) -> Vec<u64> {
     let (words, rest) = payload.as_chunks();
     let mut copy = Vec::with_capacity(words.len() + 1);
@@ -181,7 +183,8 @@ mod tests {
 
     #[test]
     fn null_is_an_error_unless_nothing_is_copied() {
-        let (from, to) = (In(ptr::null::<u8>()), Out(ptr::null_mut::<u8>()));
+        let from = In(ptr::null::<u8>());
+        let to = Out(ptr::null_mut::<u8>());
         assert_eq!((from.read(), to.put(1)), (Err(NULL_POINTER), Err(NULL_POINTER)));
         // SAFETY: NULL is allowed.
         let read = |len| unsafe { from.bytes(len) }.map(<[u8]>::len);

@@ -1,4 +1,5 @@
-//! The callbacks of a handle.
+//! The C functions that a program has registered on a handle, for events, messages and changes of
+//! the membership ("confchg"). `include/libcman.h` names their parameters.
 
 use std::ffi::{c_char, c_int, c_uint, c_void};
 

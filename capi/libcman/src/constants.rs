@@ -1,4 +1,4 @@
-//! Flags that only this library uses. `include/libcman.h` has the same, and a test compares them,
+//! The flags that only this library uses. A test compares them with those in `include/libcman.h`,
 //! as it does for [`cman_classic::constants`].
 
 /// Flags of `cman_dispatch`.

@@ -1,4 +1,8 @@
-//! Passes messages to callbacks.
+//! Implements `cman_dispatch`, which takes the daemon's waiting messages and passes each to the
+//! callback that the program has registered for it.
+//!
+//! The functions are `async` only so that the calling thread can run a callback with nothing of
+//! Rust on its stack: see [`crate::ffi_call`].
 
 use crate::{
     callbacks::{ConfchgCallback, DataCallback},
@@ -36,14 +40,15 @@ pub(crate) async fn dispatch(
                 if !all {
                     return Ok(size);
                 }
-                // A callback may have finished the handle.
+                // The callback may have called `cman_finish`.
                 if handle.is_finished() {
                     return Ok(0);
                 }
             }
             None if flags & dispatch::BLOCKING == 0 => return Ok(0),
             None => {
-                if !handle.wait().await {
+                let was_interrupted = !handle.wait().await;
+                if was_interrupted {
                     return Ok(0);
                 }
             }
@@ -51,20 +56,20 @@ pub(crate) async fn dispatch(
     }
 }
 
-/// Calls the callback of a message. Returns the size of the message in the original library, which
-/// is never 0.
+/// Calls the callback of a message. Returns the size that the message had in the original
+/// library, because `cman_dispatch` returned that. It is never 0.
 async fn deliver(handle: &Handle, known_as: *mut c_void, taken: Taken) -> c_int {
     // A copy, because the lock must not be held during the callback.
     let callbacks = *handle.callbacks();
     let to = CallbackContext { known_as, private: handle.private() };
     let size = match taken {
         Taken::Notice(Notice::PortMessage { node, port, payload }) => {
-            data(to, callbacks.data, node, port, &payload).await;
+            deliver_data(to, callbacks.data, node, port, &payload).await;
             DATA_HEAD.saturating_add(payload.len())
         }
         Taken::Notice(Notice::View(view)) => {
             let ids = view.members.len() + view.left.len() + view.joined.len();
-            confchg(to, callbacks.confchg, &view).await;
+            deliver_confchg(to, callbacks.confchg, &view).await;
             CONFCHG_HEAD.saturating_add(ids.saturating_mul(size_of::<c_uint>()))
         }
         Taken::Notice(notice) => {
@@ -78,7 +83,7 @@ async fn deliver(handle: &Handle, known_as: *mut c_void, taken: Taken) -> c_int 
     c_int::try_from(size).unwrap_or(c_int::MAX)
 }
 
-async fn data(
+async fn deliver_data(
     to: CallbackContext,
     callback: Option<DataCallback>,
     node: NodeId,
@@ -92,7 +97,11 @@ async fn data(
     ThreadStep::Data { to, callback, buffer, len, port, node: number(node) }.run_on_caller().await;
 }
 
-async fn confchg(to: CallbackContext, callback: Option<ConfchgCallback>, view: &ViewNotice) {
+async fn deliver_confchg(
+    to: CallbackContext,
+    callback: Option<ConfchgCallback>,
+    view: &ViewNotice,
+) {
     let Some(callback) = callback else { return };
     let lists = [&view.members, &view.left, &view.joined];
     let mut lists = lists.map(|ids| ids.iter().map(|id| id.get()).collect::<Vec<c_uint>>());

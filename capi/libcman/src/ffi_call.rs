@@ -39,10 +39,10 @@ thread_local! {
     static CALLS: ManuallyDrop<RefCell<Vec<Call>>> = const {
         ManuallyDrop::new(RefCell::new(Vec::new()))
     };
-    /// Drops the calls when the thread ends.
     static END: End = const { End };
 }
 
+/// Drops the calls of its thread when that ends.
 struct End;
 
 impl Drop for End {
@@ -51,7 +51,8 @@ impl Drop for End {
     }
 }
 
-/// The next action of a call. It owns nothing.
+/// What the thread has to do next for a call. This is `Copy`, so nothing is lost if the thread
+/// ends.
 #[derive(Clone, Copy)]
 enum CallState {
     /// The call is complete and returns this value.
@@ -76,26 +77,27 @@ where
 {
     const { assert!(!needs_drop::<F>(), "the thread may end before this is dropped") };
     thread_step::cancellation_point();
-    let mut program = forbid_cancellation();
+    let mut program_setting = forbid_cancellation();
     let mut next = begin(what);
     loop {
         match next {
             CallState::Return(value) => {
-                allow_cancellation(program);
+                allow_cancellation(program_setting);
                 return value;
             }
             CallState::Do(depth, step) => {
-                allow_cancellation(program);
+                allow_cancellation(program_setting);
                 let outcome = step.run();
                 // A callback may have changed the program's setting.
-                program = forbid_cancellation();
+                program_setting = forbid_cancellation();
                 next = resume(depth, outcome);
             }
         }
     }
 }
 
-// These two functions are never inlined, because a thread may end in the frame of their caller.
+// The next two functions own the future for a moment. They are never inlined, because the thread
+// may end in `run`, whose frame must own nothing.
 
 #[inline(never)]
 fn begin<F>(what: F) -> CallState
@@ -104,7 +106,8 @@ where
 {
     let state = catch_panic(|| {
         let call: Call = Box::pin(what());
-        // Fails only while the thread is ending, and then it cannot be cancelled any more.
+        // The first access registers the destructor of `END`. It fails only while the thread is
+        // ending, and then the thread cannot be cancelled any more.
         let _ending = END.try_with(|_| ());
         let depth = CALLS.with(|calls| calls.borrow().len());
         advance(depth, call)
@@ -127,6 +130,7 @@ fn resume(depth: usize, outcome: c_int) -> CallState {
     or_failed(state, CallState::Return(FAILED))
 }
 
+/// Polls a call once. If it asks for a step, it is stored until [`resume`] continues it.
 fn advance(depth: usize, mut call: Call) -> Result<CallState, Errno> {
     match call.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => value.map(CallState::Return),
@@ -143,7 +147,7 @@ pub(crate) fn open(open: impl FnOnce() -> Result<Handle, Errno>) -> *mut c_void 
     pointer_of(or_failed(guarded(|| Ok(HANDLES.add(open()?))), 0))
 }
 
-/// The value by which a program knows an entry of a table.
+/// Disguises the number of a handle or a lock as the pointer that the C interface declares.
 pub(crate) fn pointer_of(number: u64) -> *mut c_void {
     ptr::without_provenance_mut(usize::try_from(number).unwrap_or_default())
 }
@@ -153,8 +157,9 @@ pub(crate) fn finish(handle: *mut c_void) -> c_int {
     let finished = guarded(|| {
         let handle = HANDLES.remove(number_of(handle))?;
         handle.finish();
-        // Close the connection only if another thread or a calling callback still uses the handle.
-        // A forked process that finishes its copy must not disturb the connection of its parent.
+        // If another thread or an outer call still uses the handle, shut the sockets down to wake
+        // it. Otherwise dropping them is enough. That also keeps a forked process, which finishes
+        // its copy, from shutting down the connection of its parent.
         if Arc::strong_count(&handle) > 1 {
             handle.disconnect();
         }

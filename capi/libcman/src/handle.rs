@@ -1,4 +1,9 @@
-//! A handle: the connections and callbacks of a program.
+//! What stands behind a `cman_handle_t`: two connections to the daemon, and the program's
+//! callbacks.
+//!
+//! One connection carries requests and their replies, and the other carries events. The functions
+//! that wait are `async`, so that the calling thread can be cancelled safely: see
+//! [`crate::ffi_call`].
 
 use crate::{
     callbacks::Callbacks,
@@ -36,7 +41,7 @@ pub(crate) struct Handle {
     run_dir: PathBuf,
     calls: RequestConnection,
     inbox: Inbox,
-    /// Opened at the first use.
+    /// The shared memory that shows until when this node has quorum. It is opened at its first use.
     lease: Mutex<Option<Lease>>,
     private: AtomicPtr<c_void>,
     callbacks: Mutex<Callbacks>,
@@ -60,7 +65,9 @@ impl Handle {
         let start = Instant::now();
         let connected =
             RequestConnection::open_within(&run_dir, socket, &program, limit).and_then(|calls| {
-                let (ticket, left) = (calls.ticket()?, limit.saturating_sub(start.elapsed()));
+                // The ticket tells the daemon that both connections belong together.
+                let ticket = calls.ticket()?;
+                let left = limit.saturating_sub(start.elapsed());
                 let events =
                     EventConnection::open_within(&run_dir, socket, &program, ticket, left)?;
                 Ok((calls, events))
@@ -140,7 +147,8 @@ impl Handle {
         if self.socket == Socket::Admin { self.execute(call).await } else { Err(Errno::PERM) }
     }
 
-    /// The reply does not fit the request, so later replies cannot be trusted either.
+    /// Handles a reply that does not fit its request. Later replies cannot be trusted either, so
+    /// this disconnects, and returns the error for the program.
     pub(crate) fn protocol_error(&self) -> Errno {
         self.disconnect();
         Errno::HOSTDOWN

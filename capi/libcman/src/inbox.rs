@@ -1,4 +1,9 @@
-//! Waiting messages, and the descriptor for the program.
+//! The events and messages that wait for a program, and the descriptor that it polls for them.
+//!
+//! A call of `cman_dispatch` can ask to ignore either messages or events. Those are then
+//! *deferred*: they are kept here for a later call. The descriptor must stay readable while any are
+//! deferred, so the connection *holds* a part of the last one unread in the socket, until it is
+//! *released*.
 
 use crate::guard::lock;
 use cman_client::{
@@ -28,7 +33,7 @@ impl Ignore {
         if is_data(notice) { self.data } else { self.events }
     }
 
-    const fn nothing(self) -> bool {
+    const fn is_nothing(self) -> bool {
         !self.data && !self.events
     }
 }
@@ -54,8 +59,9 @@ pub(crate) struct Inbox {
     events: EventConnection,
     /// Messages that a dispatch ignored, oldest first.
     deferred: Mutex<VecDeque<Notice>>,
-    /// Readable when new data has arrived, while deferred messages keep the socket readable. It is
-    /// created when a dispatch first ignores messages, because most programs never do that.
+    /// While deferred messages keep the socket readable, a blocking dispatch cannot wait on the
+    /// socket. It waits on this edge-triggered epoll descriptor, which reports only new data. This
+    /// is created when a dispatch first ignores messages, because most programs never do that.
     arrivals: OnceLock<OwnedFd>,
 }
 
@@ -73,7 +79,7 @@ impl Inbox {
     /// there is none. Never blocks.
     pub(crate) fn take(&self, ignore: Ignore) -> Result<Progress<Option<Taken>>, Errno> {
         let mut deferred = lock(&self.deferred);
-        if !ignore.nothing() {
+        if !ignore.is_nothing() {
             // Created before reading, because messages could not be deferred without it.
             self.watch_arrivals()?;
         }
@@ -95,7 +101,7 @@ impl Inbox {
         ignore: Ignore,
     ) -> Result<Progress<Option<Taken>>, Errno> {
         loop {
-            let read = if ignore.nothing() {
+            let read = if ignore.is_nothing() {
                 self.events.try_take()
             } else {
                 self.events.try_take_and_hold()
@@ -115,7 +121,7 @@ impl Inbox {
         }
     }
 
-    /// Starts to watch for new data, or drops the data that arrived before.
+    /// Creates `arrivals`, or resets it so that it reports only data that arrives from now on.
     fn watch_arrivals(&self) -> Result<(), Errno> {
         if let Some(arrivals) = self.arrivals.get() {
             let mut event = [epoll::Event { flags: epoll::EventFlags::empty(), data: NO_DATA }];
@@ -141,6 +147,9 @@ const NO_DATA: epoll::EventData = epoll::EventData::new_u64(0);
 impl AsFd for Inbox {
     fn as_fd(&self) -> BorrowedFd<'_> {
         let is_held = !lock(&self.deferred).is_empty();
-        self.arrivals.get().filter(|_| is_held).map_or_else(|| self.events.as_fd(), AsFd::as_fd)
+        match self.arrivals.get() {
+            Some(arrivals) if is_held => arrivals.as_fd(),
+            _ => self.events.as_fd(),
+        }
     }
 }

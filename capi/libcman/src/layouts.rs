@@ -1,5 +1,5 @@
-//! The C structures, with the layout that programs were compiled with. It is the same on x86-64 and
-//! aarch64. `tests/layouts.c` checks it with a C compiler.
+//! The C structures of `libcman.h`, with the layout that programs were compiled with. It is the
+//! same on x86-64 and aarch64. `tests/layouts.c` checks it with a C compiler.
 
 use cman_classic::{
     address::ADDRESS_ROOM,

@@ -1,4 +1,8 @@
-//! A lock, from the request to the release.
+//! One cluster-wide lock of a C program, from its request to its release.
+//!
+//! Each lock has its own connection to the daemon. The holder has to end its work when the lock is
+//! *revoked*, which is a request to give it up, or *lost*, which means that it is no longer
+//! protected.
 
 use crate::{
     error::{self, Result},
@@ -25,7 +29,7 @@ use std::{
     time::Duration,
 };
 
-/// The results of a wait. A later one replaces an earlier one.
+// The states of a lock, which are also the results of `cman_lock_wait`. The state only ever grows.
 const HELD: c_int = 0;
 pub(crate) const REVOKED: c_int = 1;
 pub(crate) const LOST: c_int = 2;
@@ -50,7 +54,7 @@ struct Request {
     descriptor: RawFd,
 }
 
-/// The end of a wait; a negative time is no limit.
+/// The deadline for a timeout. A negative timeout means no limit.
 fn deadline_in(timeout_ms: c_int) -> Instant {
     u64::try_from(timeout_ms).map_or(Instant::FAR, |ms| boot_time() + Duration::from_millis(ms))
 }
@@ -63,14 +67,15 @@ fn errno_of(error: &Error) -> Errno {
     }
 }
 
-/// Each lock has a connection, so the limit of connections is that of locks.
+/// A daemon that accepts no more connections accepts no more locks, because each lock needs one.
 fn errno_of_connecting(error: &Error) -> Errno {
     if error.is_busy() { Errno::NOLCK } else { error::of_connecting(error) }
 }
 
 impl Request {
     fn send(name: LockName, is_try: bool) -> Result<Self> {
-        let (run_dir, program) = (environment::run_dir(), environment::program_name());
+        let run_dir = environment::run_dir();
+        let program = environment::program_name();
         let mut session =
             LockSession::open_within(&run_dir, Socket::Public, &program, GREETING_LIMIT)
                 .map_err(|error| errno_of_connecting(&error))?;
@@ -95,7 +100,8 @@ impl Request {
         }
     }
 
-    /// Without this, a grant that is on its way would delay the next holder.
+    /// Releases the lock, or cancels the request. Otherwise a grant that is still in transit would
+    /// delay the next holder.
     fn withdraw(&self) {
         let _daemon_has_ended = lock(&self.session).release(self.id);
     }
@@ -136,7 +142,7 @@ impl Lock {
         self.state.load(Ordering::Relaxed) != LOST
     }
 
-    /// Returns why the work has to end, or 0 after the time.
+    /// Waits until the lock is revoked or lost, or until the timeout. Returns the state.
     pub(crate) async fn wait(&self, timeout_ms: c_int) -> c_int {
         let deadline = deadline_in(timeout_ms);
         // The first round only takes the events that have arrived.
@@ -151,7 +157,8 @@ impl Lock {
             if state != HELD || boot_time() >= deadline {
                 return state;
             }
-            // A daemon that hangs sends nothing when the lease ends.
+            // Wake up when the node's quorum expires, because a daemon that hangs would not report
+            // that.
             until = deadline.min(lock(&self.request.session).lease_end().unwrap_or(Instant::ZERO));
         }
     }

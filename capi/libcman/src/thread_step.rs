@@ -1,7 +1,8 @@
-//! The steps of a call that the calling thread executes itself: waiting and callbacks.
+//! The steps of a call that the calling thread executes itself: waiting, and running callbacks.
 //!
-//! The thread may end during a step, see [`ffi_call`](crate::ffi_call), so nothing here owns
-//! anything.
+//! The program may cancel its thread during such a step, or end it in a callback. So a call is a
+//! future that suspends itself and leaves a [`ThreadStep`] here, which
+//! [`ffi_call`](crate::ffi_call) then runs. Nothing in a step needs to be dropped.
 
 use crate::{
     callbacks::{ConfchgCallback, DataCallback, EventCallback},
@@ -86,7 +87,7 @@ impl ThreadStep {
         match self {
             Self::Wait { fd, events, limit_ms } => return wait_cancellably(fd, events, limit_ms),
             Self::Event { to, callback, reason, argument } => {
-                // SAFETY: a callback can only be called so. The program gave it with this
+                // SAFETY: the program registered the callback with this
                 // signature, and it takes nothing but values that are the program's own.
                 unsafe { callback(to.known_as, to.private, reason, argument) }
             }
@@ -96,7 +97,7 @@ impl ThreadStep {
                 unsafe { callback(to.known_as, to.private, buffer, len, port, node) }
             }
             Self::Confchg { to, callback, members, left, joined } => {
-                // SAFETY: as above. Each list has so many ids.
+                // SAFETY: as above. Each list has as many ids as its count says.
                 unsafe {
                     callback(
                         to.known_as,

@@ -1,4 +1,5 @@
-//! `libcorosync_common`: texts of errors, and errors of other libraries.
+//! `libcorosync_common`: the texts of corosync's error numbers, and the conversion of other errors
+//! to them.
 
 use crate::error::{Error, OK};
 use rustix::io::Errno;

@@ -1,4 +1,9 @@
-//! The two connections of a handle.
+//! The two connections between a handle and the daemon: one for requests and their replies, and one
+//! for events.
+//!
+//! The program polls the descriptor of the second. Some programs also close that descriptor
+//! themselves, after which its number may belong to another file. So this module checks the
+//! identity of the file before it closes anything.
 
 use crate::error::{Error, Result, is_closed_by_program};
 use cman_client::{
@@ -26,11 +31,12 @@ pub(crate) struct Connection {
     /// Not dropped if the program has closed the descriptor.
     events: ManuallyDrop<EventConnection>,
     event_socket: FileId,
-    /// The process that opened the connections. A forked one may close its copies only.
+    /// The process that opened the connections. A forked child may close its copies of the
+    /// descriptors, but must not shut the connections down.
     opened_by: u32,
 }
 
-/// Identifies an open file of this machine.
+/// Identifies an open file by its device and its inode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct FileId(u64, u64);
 
@@ -52,18 +58,32 @@ pub(crate) enum Received {
 }
 
 impl Connection {
-    /// Connects to the daemon of this machine. With `streamed`, messages to groups have no replies.
-    pub(crate) fn open(library: &str, streamed: bool) -> Result<Self> {
+    /// Connects to the daemon of this machine.
+    pub(crate) fn open(library: &str) -> Result<Self> {
+        Self::connect(library, false)
+    }
+
+    /// Like [`Self::open`], for a program that sends many messages. They travel through shared
+    /// memory, and have no replies.
+    pub(crate) fn open_streamed(library: &str) -> Result<Self> {
+        Self::connect(library, true)
+    }
+
+    fn connect(library: &str, streamed: bool) -> Result<Self> {
         let program = format!("{} by {library}", environment::program_name());
-        let (run_dir, limit) = (environment::run_dir(), GREETING_TIMEOUT);
+        let run_dir = environment::run_dir();
+        let limit = GREETING_TIMEOUT;
         let open = if streamed {
             RequestConnection::open_streamed_within
         } else {
             RequestConnection::open_within
         };
+
         let start = Instant::now();
         let connected = open(&run_dir, Socket::Users, &program, limit).and_then(|requests| {
-            let (ticket, left) = (requests.ticket()?, limit.saturating_sub(start.elapsed()));
+            // The ticket tells the daemon that both connections belong together.
+            let ticket = requests.ticket()?;
+            let left = limit.saturating_sub(start.elapsed());
             let events =
                 EventConnection::open_within(&run_dir, Socket::Users, &program, ticket, left)?;
             Ok((requests, events))
@@ -98,7 +118,8 @@ impl Connection {
         self.requests.request(request).map_err(|error| Error::of_request(&error))
     }
 
-    /// The same for something that may not exist.
+    /// Like [`Self::request`], but returns `None` if the daemon answers that the thing does not
+    /// exist.
     pub(crate) fn find(&self, request: Request) -> Result<Option<Reply>> {
         match self.request(request) {
             Err(Error::NOT_EXIST) => Ok(None),
@@ -122,7 +143,8 @@ impl Connection {
         }
     }
 
-    /// Sends a request whose reply is the current ring.
+    /// Sends a request whose reply is the current *ring*, which is corosync's term for the
+    /// membership.
     pub(crate) fn ring(&self, request: CorosyncRequest) -> Result<Ring> {
         match self.request(Request::Corosync(request))? {
             Reply::Ring(ring) => Ok(ring),
@@ -146,8 +168,9 @@ impl Connection {
         }
     }
 
-    /// The same for a request whose refusal has reasons that a number cannot tell. The program of
-    /// the administrator prints only that, so they go to standard error.
+    /// Like [`Self::execute`], but also prints the reason for a refusal to standard error.
+    /// corosync's tools print only the error number, which is too little for an invalid
+    /// configuration.
     pub(crate) fn execute_or_explain(&self, request: Request) -> Result<()> {
         match self.requests.request(request) {
             Ok(Reply::Done) => Ok(()),
@@ -174,7 +197,8 @@ impl Connection {
         }
     }
 
-    /// The reply does not fit the request, so later replies cannot be trusted either.
+    /// Handles a reply that does not fit its request. Later replies cannot be trusted either, so
+    /// this disconnects, and returns the error for the program.
     pub(crate) fn protocol_error(&self) -> Error {
         self.close();
         Error::LIBRARY
@@ -207,7 +231,8 @@ impl Connection {
     ) -> Result<Received> {
         loop {
             match take(&self.events) {
-                // The daemon ends. No program expects an event for this: the connection closes.
+                // The daemon announces its end. corosync has no such event, so it is skipped, and
+                // the program learns of the end when the connection closes.
                 Ok(Some(Message::Event(_))) => {}
                 Ok(Some(message)) => return Ok(Received::Message(message)),
                 Ok(None) => return Ok(Received::Nothing),

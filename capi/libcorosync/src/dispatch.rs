@@ -1,4 +1,8 @@
-//! Passes events to callbacks, in the same way for all libraries.
+//! Implements `cpg_dispatch`, `quorum_dispatch` and the like, which pass the daemon's events to the
+//! program's callbacks.
+//!
+//! A program may cancel a thread that waits here. That is safe only if no Rust function on its
+//! stack owns anything. So the work is done in [`step`], which returns before each wait.
 
 use crate::{
     connection::Received,
@@ -12,7 +16,7 @@ use std::{ffi::c_int, os::fd::RawFd};
 /// finalize it at any time.
 const CHECK_INTERVAL_MS: c_int = 1000;
 
-/// `cs_dispatch_flags_t`
+/// `cs_dispatch_flags_t`, whose values are 1 to 4 in this order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Mode {
     /// Waits for one event.
@@ -32,8 +36,7 @@ enum Step {
     Wait(RawFd),
 }
 
-/// Dispatches events. Waiting happens in this function, which owns nothing, so that the thread may
-/// be cancelled there.
+/// Dispatches events as `flags` demand, and returns a `cs_error_t`.
 pub(crate) fn dispatch<L: Library>(id: u64, flags: c_int) -> c_int {
     loop {
         match step::<L>(id, flags) {

@@ -47,8 +47,8 @@ impl Error {
     pub(crate) const TOO_BIG: Self = Self(26);
     pub(crate) const NO_SECTIONS: Self = Self(27);
 
-    /// The error for a program that cannot connect. Programs try again only after `TRY_AGAIN`, so a
-    /// daemon that is starting or ending is one that will serve them later.
+    /// The error for a program that cannot connect. Programs retry only after `TRY_AGAIN`, so that
+    /// is the result for a daemon that is starting or ending.
     pub(crate) fn of_connecting(error: &ClientError) -> Self {
         match error {
             ClientError::NotListening { .. }
@@ -73,7 +73,8 @@ impl Error {
         }
     }
 
-    /// Replaces one error, for a function of which corosync documents another number.
+    /// Returns `by` in place of `error`. Some of corosync's functions use their own number for a
+    /// case.
     pub(crate) fn replace(self, error: Self, by: Self) -> Self {
         if self == error { by } else { self }
     }

@@ -1,4 +1,8 @@
-//! What all handles have in common, and their exported functions.
+//! What the handles of all corosync libraries have in common.
+//!
+//! `libcpg`, `libquorum` and the others each have the same functions to finalize a handle, get its
+//! descriptor, dispatch its events, and keep a pointer of the program. They are implemented here
+//! once.
 
 use crate::{
     connection::{Connection, Received},
@@ -31,7 +35,7 @@ pub(crate) trait Library: Sized + 'static {
     }
 }
 
-/// A handle.
+/// An open handle: its connection, and the part `L` that is specific to its library.
 #[derive(Debug)]
 pub(crate) struct Handle<L> {
     pub(crate) connection: Connection,
@@ -42,8 +46,12 @@ pub(crate) struct Handle<L> {
 
 impl<L> Handle<L> {
     pub(crate) const fn new(connection: Connection, library: L, context: *mut c_void) -> Self {
-        let (context, is_finalized) = (AtomicPtr::new(context), AtomicBool::new(false));
-        Self { connection, library, context, is_finalized }
+        Self {
+            connection,
+            library,
+            context: AtomicPtr::new(context),
+            is_finalized: AtomicBool::new(false),
+        }
     }
 
     /// The private data of the program.

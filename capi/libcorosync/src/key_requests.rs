@@ -1,4 +1,5 @@
-//! Reads and changes the key map of the daemon.
+//! Reads and changes the daemon's *key map*, its equivalent of the keys and values in corosync's
+//! `cmap`.
 
 use crate::{connection::Connection, error::Result};
 use cman_client::ipc::{
@@ -6,9 +7,17 @@ use cman_client::ipc::{
     corosync::{KeyEntry, KeyValue},
 };
 
-/// Types of values: `CMAP_VALUETYPE_UINT8` and so on.
+// The types of values: `CMAP_VALUETYPE_INT8` and so on.
+pub(crate) const INT8: u8 = 1;
 pub(crate) const UINT8: u8 = 2;
+pub(crate) const INT16: u8 = 3;
+pub(crate) const UINT16: u8 = 4;
+pub(crate) const INT32: u8 = 5;
+pub(crate) const UINT32: u8 = 6;
+pub(crate) const INT64: u8 = 7;
 pub(crate) const UINT64: u8 = 8;
+pub(crate) const FLOAT: u8 = 9;
+pub(crate) const DOUBLE: u8 = 10;
 pub(crate) const TEXT: u8 = 11;
 pub(crate) const BINARY: u8 = 12;
 

@@ -1,4 +1,6 @@
-//! The id of a ring for C. Three headers declare this structure, each under its own name.
+//! The id of a *ring*, which is corosync's term for one membership of the cluster. cman fills it
+//! with the coordinator and the number (epoch) of its own membership. Three headers declare this
+//! structure, each under its own name.
 
 use cman_client::ipc::corosync::Ring;
 use cman_types::{Epoch, NodeId};

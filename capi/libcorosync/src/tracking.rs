@@ -1,4 +1,5 @@
-//! Tracking of quorum, in the same way for `libquorum` and `libvotequorum`.
+//! *Tracking* is corosync's term for a subscription to the changes of quorum. It works in the same
+//! way for `libquorum` and `libvotequorum`.
 
 use crate::{
     connection::Connection,
@@ -27,19 +28,27 @@ pub(crate) const fn wants_changes(flags: c_uint) -> bool {
     flags & (CHANGES | CHANGES_ONLY) != 0
 }
 
-/// The events that a handle receives, if the program tracks quorum.
+/// The kinds of events that a library has callbacks for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Events {
+    Quorum,
+    /// Also the changes of the membership.
+    QuorumAndNodes,
+    /// Also the changes of the expected votes.
+    All,
+}
+
+/// The subscription of one handle.
 #[derive(Debug)]
 pub(crate) struct Tracking {
-    nodes: bool,
-    votes: bool,
+    events: Events,
     /// Whether the program has requested changes.
     is_on: AtomicBool,
 }
 
 impl Tracking {
-    /// With `nodes` there are events of members, with `votes` those of expected votes.
-    pub(crate) const fn new(nodes: bool, votes: bool) -> Self {
-        Self { nodes, votes, is_on: AtomicBool::new(false) }
+    pub(crate) const fn new(events: Events) -> Self {
+        Self { events, is_on: AtomicBool::new(false) }
     }
 
     /// Whether the program has requested changes.
@@ -64,7 +73,8 @@ impl Tracking {
     }
 
     fn request(&self, connection: &Connection, current: bool, changes: bool) -> Result<()> {
-        let Self { nodes, votes, .. } = *self;
+        let nodes = self.events != Events::Quorum;
+        let votes = self.events == Events::All;
         let request = CorosyncRequest::TrackQuorum { nodes, votes, current, changes };
         connection.execute(Request::Corosync(request))
     }

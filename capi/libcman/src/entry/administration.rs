@@ -1,4 +1,7 @@
-//! Changing the cluster.
+//! The exported functions that change the cluster. They need a handle from `cman_admin_init`.
+//!
+//! `include/libcman.h` documents each function. [`ffi_call`] looks up the handle, and turns an
+//! error into -1 and `errno`.
 
 use crate::{
     ffi_call,

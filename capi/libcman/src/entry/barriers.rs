@@ -1,4 +1,7 @@
-//! Barriers.
+//! The exported functions for barriers, at which programs on several nodes wait for each other.
+//!
+//! `include/libcman.h` documents each function. [`ffi_call`] looks up the handle, and turns an
+//! error into -1 and `errno`.
 
 use crate::{ffi_call, pointer::Text};
 use cman_classic::calls;

@@ -1,4 +1,7 @@
-//! Queries about the cluster and the daemon.
+//! The exported functions that query the cluster and the daemon.
+//!
+//! `include/libcman.h` documents each function. [`ffi_call`] looks up the handle, and turns an
+//! error into -1 and `errno`.
 
 use crate::{
     error::Result,

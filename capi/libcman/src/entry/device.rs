@@ -1,4 +1,7 @@
-//! The quorum device.
+//! The exported functions for the quorum device: a voter that is not a node, such as a shared disk.
+//!
+//! `include/libcman.h` documents each function. [`ffi_call`] looks up the handle, and turns an
+//! error into -1 and `errno`.
 
 use crate::{
     error::{Result, of_classic},

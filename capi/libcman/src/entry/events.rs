@@ -1,4 +1,8 @@
-//! Events.
+//! The exported functions with which a program subscribes to events, and dispatches them to its
+//! callbacks.
+//!
+//! `include/libcman.h` documents each function. [`ffi_call`] looks up the handle, and turns an
+//! error into -1 and `errno`.
 
 use crate::{
     callbacks::{Callbacks, ConfchgCallback, EventCallback},
@@ -45,7 +49,7 @@ pub(crate) extern "C-unwind" fn cman_stop_confchg(handle: *mut c_void) -> c_int 
     })
 }
 
-/// The place of one callback among those of a handle.
+/// Selects one of the callbacks of a handle.
 type Place<C> = fn(&mut Callbacks) -> &mut Option<C>;
 
 async fn subscribe<C>(
@@ -67,9 +71,8 @@ async fn subscribe<C>(
 
 async fn unsubscribe<C>(handle: &Handle, place: Place<C>, call: ClassicCall) -> Result<c_int> {
     handle.require_public()?;
-    let had = place(&mut handle.callbacks()).take().is_some();
-    // Without a callback there is no subscription to remove.
-    if had { handle.execute(Ok(call)).await } else { Ok(0) }
+    let was_subscribed = place(&mut handle.callbacks()).take().is_some();
+    if was_subscribed { handle.execute(Ok(call)).await } else { Ok(0) }
 }
 
 #[unsafe(no_mangle)]

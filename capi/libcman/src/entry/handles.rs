@@ -1,4 +1,8 @@
-//! Handles and their private data.
+//! The exported functions that open and close a handle, and keep the program's private pointer in
+//! it.
+//!
+//! `include/libcman.h` documents each function. [`ffi_call`] looks up the handle, and turns an
+//! error into -1 and `errno`.
 
 use crate::{ffi_call, handle::Handle, pointer::Out};
 use cman_client::Socket;

@@ -1,4 +1,7 @@
-//! Locks.
+//! The exported functions for cluster-wide locks. A lock needs no handle: it has a connection of
+//! its own.
+//!
+//! `include/libcman.h` documents each function. [`ffi_call`] turns an error into -1 and `errno`.
 
 use crate::{
     error::Result,
@@ -14,7 +17,7 @@ use std::ffi::{c_int, c_void};
 
 static LOCKS: Table<Lock> = Table::new();
 
-/// Runs a function that does not wait.
+/// Looks up a lock, and runs a function with it that does not block.
 fn with(lock: *mut c_void, what: impl FnOnce(&Lock) -> Result<c_int> + Copy) -> c_int {
     ffi_call::or_failed(guarded(|| what(&*LOCKS.find(number_of(lock))?)), -1)
 }
@@ -27,9 +30,11 @@ pub(crate) extern "C-unwind" fn cman_lock_acquire(
 ) -> c_int {
     ffi_call::run(async move || {
         lock.require()?;
-        let name =
-            LockName::new(name.read(LockName::SIZE_MAX)?).ok().filter(|it| !it.is_reserved());
-        let held = Lock::acquire(name.ok_or(Errno::INVAL)?, timeout_ms).await?;
+        let name = LockName::new(name.read(LockName::SIZE_MAX)?).map_err(|_| Errno::INVAL)?;
+        if name.is_reserved() {
+            return Err(Errno::INVAL);
+        }
+        let held = Lock::acquire(name, timeout_ms).await?;
         lock.put(pointer_of(LOCKS.add(held))).map(|()| 0)
     })
 }

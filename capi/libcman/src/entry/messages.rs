@@ -1,4 +1,8 @@
-//! Messages to ports.
+//! The exported functions that send and receive messages. A message is addressed to a numbered
+//! *port* on one node or on all nodes.
+//!
+//! `include/libcman.h` documents each function. [`ffi_call`] looks up the handle, and turns an
+//! error into -1 and `errno`.
 
 use crate::{callbacks::DataCallback, error::of_classic, ffi_call, pointer::In};
 use cman_classic::{calls, cluster::shortened, frame::DATA_HEAD};
@@ -22,8 +26,8 @@ pub(crate) extern "C-unwind" fn cman_send_data(
         // SAFETY: the header requires that the message has `len` bytes.
         let payload = unsafe { message.bytes(len) }?;
         handle.require_public()?;
-        let own = handle.callbacks().port;
-        handle.send(calls::send_data(payload, port, id, own).map_err(of_classic)?).await?;
+        let bound_port = handle.callbacks().port;
+        handle.send(calls::send_data(payload, port, id, bound_port).map_err(of_classic)?).await?;
         Ok(shortened(DATA_HEAD.saturating_add(len)))
     })
 }
@@ -38,8 +42,12 @@ pub(crate) extern "C-unwind" fn cman_start_recv_data(
 ) -> c_int {
     ffi_call::call(handle, async move |handle| {
         handle.require_public()?;
-        let callback = callback.filter(|_| port != 0).ok_or(Errno::INVAL)?;
-        let (bound, before) = {
+        let callback = callback.ok_or(Errno::INVAL)?;
+        if port == 0 {
+            return Err(Errno::INVAL);
+        }
+
+        let (port_before, callback_before) = {
             let mut callbacks = handle.callbacks();
             if callbacks.port.is_some_and(|bound| bound != port) {
                 return Err(Errno::INVAL);
@@ -47,13 +55,15 @@ pub(crate) extern "C-unwind" fn cman_start_recv_data(
             // Set before the request, so that another thread that dispatches misses no message.
             (callbacks.port.replace(port), callbacks.data.replace(callback))
         };
-        if bound.is_some() {
+        if port_before.is_some() {
             return Ok(0);
         }
+
         let done = handle.execute(calls::bind(port)).await;
         if done.is_err() {
             let mut callbacks = handle.callbacks();
-            (callbacks.port, callbacks.data) = (bound, before);
+            callbacks.port = port_before;
+            callbacks.data = callback_before;
         }
         done
     })

@@ -1,4 +1,7 @@
-//! Queries about nodes.
+//! The exported functions that query the nodes of the cluster.
+//!
+//! `include/libcman.h` documents each function. [`ffi_call`] looks up the handle, and turns an
+//! error into -1 and `errno`.
 
 use super::{
     cluster::{put_structure, status},
@@ -27,7 +30,7 @@ use std::{
 
 #[unsafe(no_mangle)]
 pub(crate) extern "C-unwind" fn cman_get_node_count(handle: *mut c_void) -> c_int {
-    ffi_call::call(handle, async move |handle| Ok(known(handle, true).await?.count()))
+    ffi_call::call(handle, async move |handle| Ok(nodes_and_device(handle).await?.count()))
 }
 
 #[unsafe(no_mangle)]
@@ -38,7 +41,7 @@ pub(crate) extern "C-unwind" fn cman_get_nodes(
     room: Out<Node>,
 ) -> c_int {
     ffi_call::call(handle, async move |handle| {
-        let list = async { Ok(known(handle, true).await?.all().map(node).collect()) };
+        let list = async { Ok(nodes_and_device(handle).await?.all().map(to_c_node).collect()) };
         put_nodes(max, count, room, list).await
     })
 }
@@ -52,14 +55,15 @@ pub(crate) extern "C-unwind" fn cman_get_disallowed_nodes(
 ) -> c_int {
     ffi_call::call(handle, async move |handle| {
         let list = async {
-            let nodes = known(handle, false).await?;
-            Ok(nodes.all().filter(|node| node.state == state::DISALLOWED).map(node).collect())
+            let nodes = nodes_only(handle).await?;
+            Ok(nodes.all().filter(|node| node.state == state::DISALLOWED).map(to_c_node).collect())
         };
         put_nodes(max, count, room, list).await
     })
 }
 
-/// Checks the arguments before it requests the list.
+/// Writes at most `max` nodes of a list, and their number. The list is requested only if the
+/// arguments are valid.
 async fn put_nodes(
     max: c_int,
     count: Out<c_int>,
@@ -85,8 +89,8 @@ pub(crate) extern "C-unwind" fn cman_get_node(
     ffi_call::call(handle, async move |handle| {
         let wanted = to.read()?;
         let name = CStr::from_bytes_until_nul(&wanted.name).map_err(|_| Errno::INVAL)?;
-        let found = known(handle, is_device(id)).await?.one(id, name.to_bytes());
-        to.put(node(found.map_err(of_classic)?)).map(|()| 0)
+        let found = query_nodes(handle, is_device(id)).await?.one(id, name.to_bytes());
+        to.put(to_c_node(found.map_err(of_classic)?)).map(|()| 0)
     })
 }
 
@@ -98,7 +102,7 @@ pub(crate) extern "C-unwind" fn cman_get_node_extra(
 ) -> c_int {
     ffi_call::call(handle, async move |handle| {
         to.require()?;
-        let nodes = known(handle, false).await?;
+        let nodes = nodes_only(handle).await?;
         let expected_votes = status(handle).await?.quorum.expected_votes;
         put_structure(to, &nodes.extra(id, expected_votes).map_err(of_classic)?)
     })
@@ -117,7 +121,7 @@ pub(crate) extern "C-unwind" fn cman_get_node_addrs(
         if count.is_null() || (room.is_null() && max > 0) {
             return Err(Errno::INVAL);
         }
-        let found = known(handle, false).await?.addresses(id).map_err(of_classic)?;
+        let found = nodes_only(handle).await?.addresses(id).map_err(of_classic)?;
         let found: Vec<_> = found.into_iter().map(|ip| node_address(Some(ip))).collect();
         // SAFETY: the header requires room for `max` addresses.
         unsafe { room.put_all(max, &found) }?;
@@ -146,8 +150,16 @@ pub(crate) extern "C-unwind" fn cman_get_fenceinfo(
     })
 }
 
-/// Requests all nodes, and the quorum device if `with_device` is set.
-async fn known(handle: &Handle, with_device: bool) -> Result<Nodes> {
+async fn nodes_only(handle: &Handle) -> Result<Nodes> {
+    query_nodes(handle, false).await
+}
+
+/// The classic interface lists the quorum device like a node.
+async fn nodes_and_device(handle: &Handle) -> Result<Nodes> {
+    query_nodes(handle, true).await
+}
+
+async fn query_nodes(handle: &Handle, with_device: bool) -> Result<Nodes> {
     let Reply::Nodes(reply) = handle.query(&ClassicCall::query(Request::Nodes)).await? else {
         return Err(handle.protocol_error());
     };
@@ -155,7 +167,7 @@ async fn known(handle: &Handle, with_device: bool) -> Result<Nodes> {
     Nodes::new(handle.node()?, reply, device).map_err(of_classic)
 }
 
-fn node(node: nodes::Node) -> Node {
+fn to_c_node(node: nodes::Node) -> Node {
     let (tv_sec, tv_usec) = node.joined_at;
     Node {
         nodeid: node.id,
@@ -170,6 +182,8 @@ fn node(node: nodes::Node) -> Node {
 fn node_address(ip: Option<IpAddr>) -> NodeAddress {
     let bytes = ip.map(address::sockaddr_bytes).unwrap_or_default();
     let mut address = [0; address::ADDRESS_ROOM];
-    address.iter_mut().zip(&bytes).for_each(|(place, byte)| *place = *byte);
+    for (place, byte) in address.iter_mut().zip(&bytes) {
+        *place = *byte;
+    }
     NodeAddress { addrlen: shortened(bytes.len()), address }
 }

@@ -1,4 +1,5 @@
-//! Invalid handles, and handles of the other socket.
+//! Tests of handles: invalid ones, those whose daemon has ended, and what public and admin handles
+//! may do.
 
 use super::*;
 use cman_client::ipc::ClassicRequest;
@@ -8,8 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Every function with a handle, and its result.
-pub(super) fn all(handle: *mut c_void) -> Vec<c_int> {
+/// Calls every function that takes a handle, with `cman_finish` last, and returns the results.
+pub(super) fn call_all(handle: *mut c_void) -> Vec<c_int> {
     let mut number = 0;
     let mut private = ptr::null_mut();
     let mut node = MaybeUninit::<Node>::zeroed();
@@ -19,12 +20,14 @@ pub(super) fn all(handle: *mut c_void) -> Vec<c_int> {
     let mut cluster = MaybeUninit::zeroed();
     let mut info = MaybeUninit::<ExtraInfo>::zeroed();
     let mut device = MaybeUninit::<DeviceInfo>::zeroed();
-    let (mut time, name) = (0, c"name".as_ptr());
+    let mut time = 0;
+    let name = c"name".as_ptr();
+
     let mut returned = vec![
         cman_setprivdata(handle, ptr::null_mut()),
-        cman_start_notification(handle, Some(note_event)),
+        cman_start_notification(handle, Some(record_event)),
         cman_stop_notification(handle),
-        cman_start_confchg(handle, Some(note_confchg)),
+        cman_start_confchg(handle, Some(record_confchg)),
         cman_stop_confchg(handle),
         cman_replyto_shutdown(handle, 1),
         cman_get_fd(handle),
@@ -39,14 +42,14 @@ pub(super) fn all(handle: *mut c_void) -> Vec<c_int> {
         cman_set_expected_votes(handle, 1),
         cman_kill_node(handle, 1),
         cman_shutdown(handle, 0),
-        cman_start_recv_data(handle, Some(note_data), 1),
+        cman_start_recv_data(handle, Some(record_data), 1),
         cman_end_recv_data(handle),
         cman_unregister_quorum_device(handle),
         cman_poll_quorum_device(handle, 1),
         cman_set_dirty(handle),
         cman_set_debuglog(handle, 0),
     ];
-    // SAFETY: all of them lead to what they should.
+    // SAFETY: each pointer is to a live value of the declared type.
     returned.extend(unsafe {
         [
             cman_getprivdata(handle, &raw mut private),
@@ -80,9 +83,9 @@ fn all_functions_refuse_an_invalid_handle() {
     let mut something = 7_u64;
     let mine = ptr::from_mut(&mut something).cast::<c_void>();
     let wild = ptr::without_provenance_mut::<c_void>(usize::MAX);
-    let finished = Stage::new().handle;
+    let finished = Client::new().handle;
     for handle in [ptr::null_mut(), mine, wild, finished] {
-        let returned = all(handle);
+        let returned = call_all(handle);
         assert_eq!((returned.len(), errno()), (45, libc::EINVAL));
         assert!(returned.iter().all(|returned| *returned == -1), "{returned:?}");
     }
@@ -91,23 +94,24 @@ fn all_functions_refuse_an_invalid_handle() {
 
 #[test]
 fn all_queries_report_an_ended_daemon() {
-    let stage = Stage::answering(Socket::Admin, |_| Vec::new());
-    stage.daemon.disconnect_all();
-    assert_fails(cman_is_quorate(stage.handle), libc::EHOSTDOWN);
-    assert_fails(cman_is_active(stage.handle), libc::EHOSTDOWN);
-    assert_fails(cman_get_node_count(stage.handle), libc::EHOSTDOWN);
-    assert_fails(cman_set_votes(stage.handle, 1, 1), libc::EHOSTDOWN);
-    assert_fails(cman_shutdown(stage.handle, 0), libc::EHOSTDOWN);
-    assert_fails(cman_replyto_shutdown(stage.handle, 1), libc::EHOSTDOWN);
-    assert!(cman_get_fd(stage.handle) >= 0);
-    assert_eq!(cman_finish(stage.handle), 0);
+    let client = Client::answering(Socket::Admin, |_| Vec::new());
+    client.daemon.disconnect_all();
+    assert_fails(cman_is_quorate(client.handle), libc::EHOSTDOWN);
+    assert_fails(cman_is_active(client.handle), libc::EHOSTDOWN);
+    assert_fails(cman_get_node_count(client.handle), libc::EHOSTDOWN);
+    assert_fails(cman_set_votes(client.handle, 1, 1), libc::EHOSTDOWN);
+    assert_fails(cman_shutdown(client.handle, 0), libc::EHOSTDOWN);
+    assert_fails(cman_replyto_shutdown(client.handle, 1), libc::EHOSTDOWN);
+    assert!(cman_get_fd(client.handle) >= 0);
+    assert_eq!(cman_finish(client.handle), 0);
 }
 
 #[test]
-fn each_kind_of_handle_does_its_own() {
+fn only_admin_handles_change_the_cluster_and_only_public_ones_receive() {
     let done = |_| vec![Message::Reply(Reply::Done)];
-    let public = Stage::answering(Socket::Public, done).handle;
-    let admin = Stage::answering(Socket::Admin, done);
+    // This client is dropped at once, which closes its handle.
+    let finished = Client::answering(Socket::Public, done).handle;
+    let admin = Client::answering(Socket::Admin, done);
     let privileged: &[fn(*mut c_void) -> c_int] = &[
         |handle| cman_set_votes(handle, 1, 1),
         |handle| cman_set_expected_votes(handle, 1),
@@ -118,22 +122,23 @@ fn each_kind_of_handle_does_its_own() {
         |handle| cman_set_debuglog(handle, 0),
         |handle| cman_poll_quorum_device(handle, 1),
         |handle| cman_unregister_quorum_device(handle),
-        // SAFETY: the texts have ends.
+        // SAFETY: the name is a C string.
         |handle| unsafe { cman_register_quorum_device(handle, c"d".as_ptr(), 1) },
         // SAFETY: as above.
         |handle| unsafe { cman_update_quorum_device(handle, c"d".as_ptr(), 1) },
         // SAFETY: as above.
         |handle| unsafe { cman_node_fenced(handle, 1, 0, c"a".as_ptr()) },
     ];
-    let own = Stage::answering(Socket::Public, done);
+    let public = Client::answering(Socket::Public, done);
     for call in privileged {
-        assert_fails(call(own.handle), libc::EPERM);
+        assert_fails(call(public.handle), libc::EPERM);
         assert_eq!(call(admin.handle), 0);
-        assert_fails(call(public), libc::EINVAL);
+        assert_fails(call(finished), libc::EINVAL);
     }
-    assert_fails(cman_start_notification(admin.handle, Some(note_event)), libc::EINVAL);
-    assert_fails(cman_start_confchg(admin.handle, Some(note_confchg)), libc::EINVAL);
-    assert_fails(cman_start_recv_data(admin.handle, Some(note_data), 1), libc::EINVAL);
+
+    assert_fails(cman_start_notification(admin.handle, Some(record_event)), libc::EINVAL);
+    assert_fails(cman_start_confchg(admin.handle, Some(record_confchg)), libc::EINVAL);
+    assert_fails(cman_start_recv_data(admin.handle, Some(record_data), 1), libc::EINVAL);
     // SAFETY: as many bytes are there.
     let sent = unsafe { cman_send_data(admin.handle, c"abc".as_ptr().cast(), 3, 0, 1, 0) };
     assert_fails(sent, libc::EINVAL);
@@ -151,11 +156,12 @@ fn without_a_daemon_there_is_no_handle() {
     assert_eq!(open(dir.path().join("x".repeat(200))), libc::ENAMETOOLONG);
     drop(std::os::unix::net::UnixListener::bind(dir.path().join("cman.sock")).unwrap());
     assert_eq!(open(dir.path().into()), libc::ECONNREFUSED);
-    let other = Stage::new();
+    let other = Client::new();
     assert_eq!(open(other.dir.path().join("cman.sock")), libc::ENOTDIR);
 }
 
-/// A stopped daemon: the kernel still accepts connections for it. Programs try each second.
+/// The kernel still accepts connections for a daemon that is stopped. Programs that wait for a
+/// daemon try every second, so the call must not hang.
 #[test]
 fn silent_daemon_is_a_timeout() {
     let dir = tempfile::tempdir().unwrap();
@@ -169,37 +175,43 @@ fn silent_daemon_is_a_timeout() {
 
 #[test]
 fn private_data_come_back() {
-    let stage = Stage::new();
+    let client = Client::new();
     let mut found = ptr::null_mut();
     let mut other = 1_u8;
-    assert_eq!(cman_setprivdata(stage.handle, ptr::from_mut(&mut other).cast()), 0);
+    assert_eq!(cman_setprivdata(client.handle, ptr::from_mut(&mut other).cast()), 0);
     // SAFETY: there is room for it.
-    assert_eq!(unsafe { cman_getprivdata(stage.handle, &raw mut found) }, 0);
+    assert_eq!(unsafe { cman_getprivdata(client.handle, &raw mut found) }, 0);
     assert_eq!(found, ptr::from_mut(&mut other).cast());
     // SAFETY: NULL is refused.
-    assert_fails(unsafe { cman_getprivdata(stage.handle, ptr::null_mut()) }, libc::EINVAL);
+    assert_fails(unsafe { cman_getprivdata(client.handle, ptr::null_mut()) }, libc::EINVAL);
 }
 
 #[test]
 fn ports_are_bound_once_and_sent_to() {
     let (sender, requests) = channel();
-    let stage = Stage::answering(Socket::Public, move |request| {
+    let client = Client::answering(Socket::Public, move |request| {
         sender.send(request).unwrap();
         vec![Message::Reply(Reply::Done)]
     });
-    let handle = stage.handle;
+    let handle = client.handle;
     let send = |payload: &[u8], port, node| {
         let len = c_int::try_from(payload.len()).unwrap();
         // SAFETY: as many bytes are there.
         unsafe { cman_send_data(handle, payload.as_ptr().cast(), len, 0, port, node) }
     };
+
+    // Port 0 means the bound port, and none is bound yet.
     assert_fails(send(b"x", 0, 0), libc::EINVAL);
-    assert_fails(cman_start_recv_data(handle, Some(note_data), 0), libc::EINVAL);
+
+    // A handle can bind one port other than 0, and keeps it.
+    assert_fails(cman_start_recv_data(handle, Some(record_data), 0), libc::EINVAL);
     assert_fails(cman_start_recv_data(handle, None, 11), libc::EINVAL);
-    assert_eq!(cman_start_recv_data(handle, Some(note_data), 11), 0);
+    assert_eq!(cman_start_recv_data(handle, Some(record_data), 11), 0);
     assert_eq!(cman_end_recv_data(handle), 0);
-    assert_eq!(cman_start_recv_data(handle, Some(note_data), 11), 0);
-    assert_fails(cman_start_recv_data(handle, Some(note_data), 12), libc::EINVAL);
+    assert_eq!(cman_start_recv_data(handle, Some(record_data), 11), 0);
+    assert_fails(cman_start_recv_data(handle, Some(record_data), 12), libc::EINVAL);
+
+    // The result is the length plus a header of 28 bytes. The longest message has 1492 bytes.
     assert_eq!(send(b"x", 0, 0), 29);
     assert_eq!(send(&[7; 1492], 5, 3), 1520);
     assert_eq!(send(b"", 5, 0), 28);
@@ -210,15 +222,17 @@ fn ports_are_bound_once_and_sent_to() {
     // SAFETY: as above.
     let sent = unsafe { cman_send_data(handle, ptr::from_ref(&handle).cast(), -1, 0, 5, 0) };
     assert_fails(sent, libc::EINVAL);
+
+    // The daemon has received the three valid messages.
     let node = cman_types::NodeId::new(3);
     for (to, port, payload) in [(None, 11, vec![b'x']), (node, 5, vec![7; 1492]), (None, 5, vec![])]
     {
         let expected = ClassicRequest::PortSend { to, port, payload: payload.into() };
-        let count =
+        let received =
             std::iter::repeat_with(|| requests.recv_timeout(Duration::from_secs(20)).unwrap())
                 .find(|request| {
                     !matches!(request, Request::Classic(ClassicRequest::PortBind { .. }))
                 });
-        assert_eq!(count, Some(Request::Classic(expected)));
+        assert_eq!(received, Some(Request::Classic(expected)));
     }
 }

@@ -1,4 +1,5 @@
-//! The header and this library define the same numbers.
+//! Tests that `libcman.h` has the same constants as the Rust code, and that every exported function
+//! is declared, documented and tested.
 
 use crate::{constants::dispatch, lock};
 use cman_classic::{

@@ -1,6 +1,6 @@
-//! A daemon that does not follow the protocol.
+//! Tests that a daemon which breaks the protocol causes errors, but no crash of the program.
 
-use super::{handles::all, *};
+use super::{handles::call_all, *};
 use crate::constants::dispatch::ALL;
 use cman_client::ipc::{
     NodesReply,
@@ -9,7 +9,7 @@ use cman_client::ipc::{
 };
 use cman_types::Prng;
 
-/// Replies of all kinds to any request, and messages that are no replies.
+/// Wrong answers to any request: replies of every kind, a message that is not a reply, and nothing.
 fn replies() -> Vec<Vec<Message>> {
     let device = DeviceStatus { name: vec![b'x'; 5000], alive: true, votes: u32::MAX };
     let fence = FenceStatus { at: u64::MAX, fenced: true, agent: vec![b'x'; 5000] };
@@ -37,8 +37,8 @@ fn wrong_replies_do_no_harm() {
     for reply in replies() {
         for socket in [Socket::Public, Socket::Admin] {
             let answer = reply.clone();
-            let stage = Stage::answering(socket, move |_| answer.clone());
-            let returned = all(stage.handle);
+            let client = Client::answering(socket, move |_| answer.clone());
+            let returned = call_all(client.handle);
             assert!(returned.iter().all(|returned| *returned >= -1), "{returned:?}");
             assert_ne!(errno(), libc::EIO, "{reply:?}");
         }
@@ -50,19 +50,19 @@ fn garbage_among_the_events_ends_them() {
     let mut random = Prng::new(4);
     let notice = encode(&Message::Notice(Notice::State { quorate: true })).unwrap();
     for _ in 0..300 {
-        let stage = Stage::listening();
+        let client = Client::listening();
         let mut bytes = notice.clone();
         let garbage = usize::try_from(random.below(200)).unwrap();
         bytes.extend((0..garbage).map(|_| u8::try_from(random.below(256)).unwrap()));
-        stage.daemon.send_event_bytes(&bytes).unwrap();
-        // The reply may have begun a message that never ends.
-        stage.daemon.disconnect_all();
-        assert!(stage.dispatch(0) > 0);
+        client.daemon.send_event_bytes(&bytes).unwrap();
+        // The garbage may look like the start of a long message, so end the stream.
+        client.daemon.disconnect_all();
+        assert!(client.dispatch(0) > 0);
         let mut handled = 0;
-        while stage.dispatch(0) > 0 {
+        while client.dispatch(0) > 0 {
             handled += 1;
             assert!(handled < 200, "more than there can be");
         }
-        assert_fails(stage.dispatch(ALL), libc::EHOSTDOWN);
+        assert_fails(client.dispatch(ALL), libc::EHOSTDOWN);
     }
 }

@@ -30,7 +30,8 @@ use std::{
     sync::Mutex,
 };
 
-// Only C can call the functions that take pointers, so they are declared as in the header.
+// Rust code cannot create the pointer types of the exported functions. So the functions that take
+// pointers are declared here as a C program sees them.
 unsafe extern "C-unwind" {
     fn cman_set_version(handle: *mut c_void, version: *const Version) -> c_int;
     fn cman_node_fenced(handle: *mut c_void, id: c_int, time: u64, agent: *const c_char) -> c_int;
@@ -90,24 +91,24 @@ unsafe extern "C-unwind" {
     fn cman_get_extra_info(handle: *mut c_void, info: *mut ExtraInfo, len: c_int) -> c_int;
 }
 
-/// A fake daemon, and a handle that records the arguments of its callbacks.
-struct Stage {
+/// A handle that is connected to a fake daemon, and that records the calls of its callbacks.
+struct Client {
     daemon: FakeDaemon,
     dir: tempfile::TempDir,
     handle: *mut c_void,
-    notes: Box<Mutex<Vec<Note>>>,
+    callbacks: Box<Mutex<Vec<Callback>>>,
 }
 
-/// The arguments of a callback.
+/// One call of a callback, with its arguments.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Note {
+enum Callback {
     Event(c_int, c_int),
     Data { payload: Vec<u8>, port: u8, node: c_int },
     Confchg([Vec<c_uint>; 3]),
 }
 
-impl Stage {
-    /// With a daemon that executes every request.
+impl Client {
+    /// A client whose daemon confirms every request.
     fn new() -> Self {
         Self::answering(Socket::Public, |_| vec![Message::Reply(Reply::Done)])
     }
@@ -118,21 +119,21 @@ impl Stage {
     ) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let daemon = FakeDaemon::start(dir.path(), answer).unwrap();
-        let notes = Box::<Mutex<Vec<Note>>>::default();
-        let private = ptr::from_ref(&*notes).cast_mut().cast();
+        let callbacks = Box::<Mutex<Vec<Callback>>>::default();
+        let private = ptr::from_ref(&*callbacks).cast_mut().cast();
         let run_dir = dir.path().to_owned();
         let handle = ffi_call::open(|| Handle::open_in(run_dir, socket, private));
         assert!(!handle.is_null(), "{}", io::Error::last_os_error());
-        Self { daemon, dir, handle, notes }
+        Self { daemon, dir, handle, callbacks }
     }
 
-    /// With all callbacks.
+    /// A client that has registered all three callbacks.
     fn listening() -> Self {
-        let stage = Self::new();
-        assert_eq!(cman_start_notification(stage.handle, Some(note_event)), 0);
-        assert_eq!(cman_start_recv_data(stage.handle, Some(note_data), 11), 0);
-        assert_eq!(cman_start_confchg(stage.handle, Some(note_confchg)), 0);
-        stage
+        let client = Self::new();
+        assert_eq!(cman_start_notification(client.handle, Some(record_event)), 0);
+        assert_eq!(cman_start_recv_data(client.handle, Some(record_data), 11), 0);
+        assert_eq!(cman_start_confchg(client.handle, Some(record_confchg)), 0);
+        client
     }
 
     fn notify(&self, notice: Notice) {
@@ -143,8 +144,8 @@ impl Stage {
         cman_dispatch(self.handle, flags)
     }
 
-    fn notes(&self) -> Vec<Note> {
-        std::mem::take(&mut *self.notes.lock().unwrap())
+    fn take_callbacks(&self) -> Vec<Callback> {
+        std::mem::take(&mut *self.callbacks.lock().unwrap())
     }
 
     fn is_readable(&self) -> bool {
@@ -154,7 +155,7 @@ impl Stage {
     }
 }
 
-impl Drop for Stage {
+impl Drop for Client {
     fn drop(&mut self) {
         // A test may have finished the handle.
         cman_finish(self.handle);
@@ -171,23 +172,23 @@ fn assert_fails(returned: c_int, number: c_int) {
     assert_eq!((returned, errno()), (-1, number));
 }
 
-/// A callback that records its arguments in its private data.
-fn note(private: *mut c_void, note: Note) {
-    // SAFETY: the private data of every handle here are its notes, which outlive it.
-    let notes = unsafe { &*private.cast::<Mutex<Vec<Note>>>() };
-    notes.lock().unwrap().push(note);
+/// Records a call in the list that is the handle's private data.
+fn record(private: *mut c_void, callback: Callback) {
+    // SAFETY: the private data of every handle here are its callbacks, which outlive it.
+    let callbacks = unsafe { &*private.cast::<Mutex<Vec<Callback>>>() };
+    callbacks.lock().unwrap().push(callback);
 }
 
-unsafe extern "C-unwind" fn note_event(
+unsafe extern "C-unwind" fn record_event(
     _: *mut c_void,
     private: *mut c_void,
     reason: c_int,
     arg: c_int,
 ) {
-    note(private, Note::Event(reason, arg));
+    record(private, Callback::Event(reason, arg));
 }
 
-unsafe extern "C-unwind" fn note_data(
+unsafe extern "C-unwind" fn record_data(
     _: *mut c_void,
     private: *mut c_void,
     buffer: *mut c_char,
@@ -197,12 +198,12 @@ unsafe extern "C-unwind" fn note_data(
 ) {
     assert_eq!(buffer.addr() % 8, 0);
     let len = usize::try_from(len).unwrap();
-    // SAFETY: so many bytes are there.
+    // SAFETY: the library passes a buffer of this length.
     let payload = unsafe { slice::from_raw_parts(buffer.cast(), len) }.to_vec();
-    note(private, Note::Data { payload, port, node });
+    record(private, Callback::Data { payload, port, node });
 }
 
-unsafe extern "C-unwind" fn note_confchg(
+unsafe extern "C-unwind" fn record_confchg(
     _: *mut c_void,
     private: *mut c_void,
     members: *mut c_uint,
@@ -215,8 +216,8 @@ unsafe extern "C-unwind" fn note_confchg(
     let lists = [(members, member_count), (left, left_count), (joined, joined_count)];
     let lists = lists.map(|(list, count)| {
         let count = usize::try_from(count).unwrap();
-        // SAFETY: so many ids are there.
+        // SAFETY: the library passes a list of this length.
         unsafe { slice::from_raw_parts(list, count) }.to_vec()
     });
-    note(private, Note::Confchg(lists));
+    record(private, Callback::Confchg(lists));
 }

@@ -1,4 +1,4 @@
-//! Replies of the daemon as C structures.
+//! Tests that the query functions turn the replies of a fake daemon into the right C structures.
 
 use super::*;
 use cman_client::{
@@ -89,9 +89,17 @@ fn refusal(code: ErrorCode) -> Reply {
     Reply::Error(ErrorReply { code, text: "No.".into(), advice: String::new() })
 }
 
-/// A daemon in a cluster of five nodes; `own` is the local node.
-fn cluster(own: NodeState, device: bool) -> Stage {
-    Stage::answering(Socket::Public, move |request| {
+/// Whether the node has a quorum device.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Device {
+    Registered,
+    Absent,
+}
+
+/// A client of node 1, which is in the state `own`. Node 2 is a member, node 3 is dead and fenced,
+/// node 4 is disallowed, and node 5 was never seen.
+fn cluster(own: NodeState, device: Device) -> Client {
+    Client::answering(Socket::Public, move |request| {
         let reply = match request {
             Request::Nodes => Reply::Nodes(nodes(own)),
             Request::Status => Reply::Status(Box::new(status())),
@@ -99,7 +107,7 @@ fn cluster(own: NodeState, device: bool) -> Stage {
                 let release = "0.1.0".to_owned();
                 Reply::Version(VersionReply { release, config_version: 7, wire_version: 1 })
             }
-            Request::Classic(ClassicRequest::DeviceGet) if device => {
+            Request::Classic(ClassicRequest::DeviceGet) if device == Device::Registered => {
                 let name = b"disk".to_vec();
                 Reply::Device(DeviceStatus { name, alive: true, votes: 3 })
             }
@@ -122,36 +130,40 @@ fn zeros<T: Copy>() -> T {
     unsafe { zeroed() }
 }
 
-fn get_nodes(stage: &Stage, max: c_int) -> Vec<Node> {
-    let (mut room, mut count) = ([zeros::<Node>(); 8], 0);
+fn get_nodes(client: &Client, max: c_int) -> Vec<Node> {
+    let mut room = [zeros::<Node>(); 8];
+    let mut count = 0;
     // SAFETY: there is room for eight.
-    let returned = unsafe { cman_get_nodes(stage.handle, max, &raw mut count, room.as_mut_ptr()) };
+    let returned = unsafe { cman_get_nodes(client.handle, max, &raw mut count, room.as_mut_ptr()) };
     assert_eq!(returned, 0);
     room[..usize::try_from(count).unwrap()].to_vec()
 }
 
 #[test]
-fn nodes_are_listed_and_behind_them_the_device() {
-    let stage = cluster(NodeState::Member, true);
-    assert_eq!(cman_get_node_count(stage.handle), 6);
-    let nodes = get_nodes(&stage, 8);
+fn the_list_of_nodes_ends_with_the_quorum_device() {
+    let client = cluster(NodeState::Member, Device::Registered);
+    assert_eq!(cman_get_node_count(client.handle), 6);
+    let nodes = get_nodes(&client, 8);
     let seen: Vec<_> = nodes.iter().map(|n| (n.nodeid, text(&n.name), n.member)).collect();
     let expected =
         [(1, "n1", 1), (2, "n2", 1), (3, "n3", 0), (4, "n4", 0), (5, "n5", 0), (0, "disk", 1)];
     assert_eq!(seen, expected);
     let [first, ..] = nodes.as_slice() else { panic!("no nodes") };
+    // The C structure has room only for the lower 32 bits of the epoch.
     assert_eq!(first.incarnation, 77);
     assert_eq!((first.jointime.tv_sec, first.jointime.tv_usec), (1_700_000_000, 123_456));
     assert_eq!((first.address.addrlen, first.address.address[7]), (16, 7));
-    assert_eq!(get_nodes(&stage, 2).len(), 2);
-    assert_eq!(cman_get_node_count(cluster(NodeState::Member, false).handle), 5);
+    assert_eq!(get_nodes(&client, 2).len(), 2);
+    assert_eq!(cman_get_node_count(cluster(NodeState::Member, Device::Absent).handle), 5);
 }
 
 #[test]
-fn room_for_nodes_must_be_there() {
-    let stage = cluster(NodeState::Member, false);
-    let (mut node, mut count) = (zeros::<Node>(), 9);
-    let (room, number) = (&raw mut node, &raw mut count);
+fn a_list_of_nodes_needs_a_buffer_and_a_count() {
+    let client = cluster(NodeState::Member, Device::Absent);
+    let mut node = zeros::<Node>();
+    let mut count = 9;
+    let room = &raw mut node;
+    let number = &raw mut count;
     for (max, number, room) in [
         (0, number, room),
         (-1, number, room),
@@ -159,29 +171,29 @@ fn room_for_nodes_must_be_there() {
         (1, number, ptr::null_mut()),
     ] {
         // SAFETY: what is NULL is refused, and for the others there is room.
-        let returned = unsafe { cman_get_nodes(stage.handle, max, number, room) };
+        let returned = unsafe { cman_get_nodes(client.handle, max, number, room) };
         assert_fails(returned, libc::EINVAL);
         // SAFETY: as above.
-        let returned = unsafe { cman_get_disallowed_nodes(stage.handle, max, number, room) };
+        let returned = unsafe { cman_get_disallowed_nodes(client.handle, max, number, room) };
         assert_fails(returned, libc::EINVAL);
     }
     assert_eq!(count, 9);
     // SAFETY: there is room for one.
     let returned =
-        unsafe { cman_get_disallowed_nodes(stage.handle, 1, &raw mut count, &raw mut node) };
+        unsafe { cman_get_disallowed_nodes(client.handle, 1, &raw mut count, &raw mut node) };
     assert_eq!((returned, count, node.nodeid, node.member), (0, 1, 4, 0));
 }
 
 #[test]
 fn one_node_is_found_by_name_or_by_id() {
-    let stage = cluster(NodeState::Member, true);
+    let client = cluster(NodeState::Member, Device::Registered);
     let find = |id, name: &[u8]| {
         let mut node = zeros::<Node>();
         for (place, byte) in node.name.iter_mut().zip(name) {
             *place = *byte;
         }
         // SAFETY: a node is there.
-        match unsafe { cman_get_node(stage.handle, id, &raw mut node) } {
+        match unsafe { cman_get_node(client.handle, id, &raw mut node) } {
             0 => Ok((node.nodeid, text(&node.name).to_owned())),
             _ => Err(errno()),
         }
@@ -196,17 +208,19 @@ fn one_node_is_found_by_name_or_by_id() {
     assert_eq!(find(1, &[b'x'; 255]), Err(libc::ENOENT));
     assert_eq!(find(1, &[b'x'; 256]), Err(libc::EINVAL));
     // SAFETY: NULL is refused.
-    assert_fails(unsafe { cman_get_node(stage.handle, 1, ptr::null_mut()) }, libc::EINVAL);
+    assert_fails(unsafe { cman_get_node(client.handle, 1, ptr::null_mut()) }, libc::EINVAL);
 }
 
 #[test]
 fn members_have_addresses_and_others_none() {
-    let stage = cluster(NodeState::Member, false);
+    let client = cluster(NodeState::Member, Device::Absent);
+    // Returns the error number, the count, and the lengths of the two addresses.
     let get = |id, max| {
-        let (mut room, mut count) = ([zeros::<NodeAddress>(); 2], -1);
+        let mut room = [zeros::<NodeAddress>(); 2];
+        let mut count = -1;
         // SAFETY: there is room for two.
         let returned = unsafe {
-            cman_get_node_addrs(stage.handle, id, max, &raw mut count, room.as_mut_ptr())
+            cman_get_node_addrs(client.handle, id, max, &raw mut count, room.as_mut_ptr())
         };
         (if returned == 0 { 0 } else { errno() }, count, room.map(|address| address.addrlen))
     };
@@ -221,53 +235,64 @@ fn members_have_addresses_and_others_none() {
 
 #[test]
 fn queries_fail_before_the_first_view() {
-    let stage = cluster(NodeState::NeverSeen, true);
-    let (mut node, mut count) = (zeros::<Node>(), 0);
-    assert_fails(cman_get_node_count(stage.handle), libc::ENOENT);
+    let client = cluster(NodeState::NeverSeen, Device::Registered);
+    let mut node = zeros::<Node>();
+    let mut count = 0;
+    assert_fails(cman_get_node_count(client.handle), libc::ENOENT);
     // SAFETY: there is room for one.
-    let returned = unsafe { cman_get_nodes(stage.handle, 1, &raw mut count, &raw mut node) };
+    let returned = unsafe { cman_get_nodes(client.handle, 1, &raw mut count, &raw mut node) };
     assert_fails(returned, libc::ENOENT);
     // SAFETY: as above.
-    let returned = unsafe { cman_get_node(stage.handle, 0, &raw mut node) };
+    let returned = unsafe { cman_get_node(client.handle, 0, &raw mut node) };
     assert_fails(returned, libc::ENOENT);
 }
 
 #[test]
 fn queries_about_cluster_and_daemon() {
-    let stage = cluster(NodeState::Member, true);
-    let (mut version, mut found) = (zeros::<Version>(), zeros::<Cluster>());
+    let client = cluster(NodeState::Member, Device::Registered);
+    let mut version = zeros::<Version>();
+    let mut found = zeros::<Cluster>();
     // SAFETY: there is room for each.
     unsafe {
-        assert_eq!(cman_get_version(stage.handle, &raw mut version), 0);
-        assert_eq!(cman_get_cluster(stage.handle, &raw mut found), 0);
-        assert_fails(cman_get_version(stage.handle, ptr::null_mut()), libc::EINVAL);
-        assert_fails(cman_get_cluster(stage.handle, ptr::null_mut()), libc::EINVAL);
+        assert_eq!(cman_get_version(client.handle, &raw mut version), 0);
+        assert_eq!(cman_get_cluster(client.handle, &raw mut found), 0);
+        assert_fails(cman_get_version(client.handle, ptr::null_mut()), libc::EINVAL);
+        assert_fails(cman_get_cluster(client.handle, ptr::null_mut()), libc::EINVAL);
     }
     assert_eq!(version, Version { major: 6, minor: 2, patch: 0, config: 7 });
     assert_eq!((text(&found.name), found.number, found.generation), ("alpha", 3453, 99));
-    assert_eq!(cman_get_subsys_count(stage.handle), 4);
-    assert_eq!(cman_is_active(stage.handle), 1);
+    assert_eq!(cman_get_subsys_count(client.handle), 4);
+    assert_eq!(cman_is_active(client.handle), 1);
     // Without a page the library sends a request to the daemon.
-    assert_eq!(cman_is_quorate(stage.handle), 1);
+    assert_eq!(cman_is_quorate(client.handle), 1);
 }
 
 #[test]
-fn queries_about_device_and_fencing() {
-    let stage = cluster(NodeState::Member, true);
+fn the_quorum_device_is_reported_if_there_is_one() {
+    let client = cluster(NodeState::Member, Device::Registered);
     let mut device = zeros::<DeviceInfo>();
     // SAFETY: there is room for it.
-    assert_eq!(unsafe { cman_get_quorum_device(stage.handle, &raw mut device) }, 0);
+    assert_eq!(unsafe { cman_get_quorum_device(client.handle, &raw mut device) }, 0);
     assert_eq!((text(&device.name), device.state, device.votes), ("disk", 2, 3));
-    let without = cluster(NodeState::Member, false);
+    let without = cluster(NodeState::Member, Device::Absent);
     // SAFETY: as above.
     let returned = unsafe { cman_get_quorum_device(without.handle, &raw mut device) };
     assert_fails(returned, libc::ENOENT);
-    let (mut time, mut fenced, mut agent) = (0, 0, [b'x'; 256]);
+}
+
+#[test]
+fn the_last_fencing_of_a_node_is_reported() {
+    let client = cluster(NodeState::Member, Device::Registered);
+    let mut time = 0;
+    let mut fenced = 0;
+    let mut agent = [b'x'; 256];
     let get = |id, time, fenced, agent| {
         // SAFETY: there is room for each, or it is NULL.
-        unsafe { cman_get_fenceinfo(stage.handle, id, time, fenced, agent) }
+        unsafe { cman_get_fenceinfo(client.handle, id, time, fenced, agent) }
     };
-    let (time_at, fenced_at) = (&raw mut time, &raw mut fenced);
+    let time_at = &raw mut time;
+    let fenced_at = &raw mut fenced;
+
     assert_eq!(get(3, time_at, fenced_at, agent.as_mut_ptr().cast()), 0);
     assert_eq!((time, fenced, text(&agent), agent[255]), (99, 1, "apc", b'x'));
     assert_eq!(get(3, time_at, fenced_at, ptr::null_mut()), 0);
@@ -287,14 +312,16 @@ struct Large {
 
 #[test]
 fn extra_info_carries_addresses_where_they_fit() {
-    let stage = cluster(NodeState::Member, false);
+    let client = cluster(NodeState::Member, Device::Absent);
     let get = |len| {
         let mut large = zeros::<Large>();
         // SAFETY: there is more room than that.
-        let returned = unsafe { cman_get_extra_info(stage.handle, (&raw mut large).cast(), len) };
+        let returned = unsafe { cman_get_extra_info(client.handle, (&raw mut large).cast(), len) };
         (if returned == 0 { 0 } else { errno() }, large)
     };
-    // Two networks with two addresses each.
+
+    // The fixed part has 64 bytes. Each of the two networks has a multicast address and an address
+    // of the node, in 128 bytes each.
     let whole = 64 + 4 * 128;
     let (returned, Large { info, more }) = get(whole);
     assert_eq!((returned, info.num_addresses), (0, 2));
@@ -302,25 +329,30 @@ fn extra_info_carries_addresses_where_they_fit() {
     assert_eq!((info.total_votes, info.expected_votes, info.quorum, info.members), (4, 6, 4, 2));
     assert_eq!((info.ports[0], info.ports[1], info.ports[22]), (1, 8, 2));
     assert_eq!(info.addresses, [2, 0, 0, 0]);
-    // The rest of 239.1.2.3, then the unknown one, then 10.0.0.1 and fe80::1.
+    // Each address begins with its family, 2 for IPv4 or 10 for IPv6. The multicast addresses come
+    // first: 239.1.2.3, and an empty one. They are followed by 10.0.0.1 and fe80::1.
     assert_eq!(more[..4], [239, 1, 2, 3]);
     assert_eq!(more[124..134], [10, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     assert_eq!(more[252..260], [2, 0, 0, 0, 10, 0, 0, 1]);
     assert_eq!(more[380..390], [10, 0, 0, 0, 0, 0, 0, 0, 0xfe, 0x80]);
+
+    // If one byte is missing, no address is written.
     let (returned, Large { info, more }) = get(whole - 1);
     assert_eq!((returned, info.num_addresses, info.members), (0, 0, 2));
     assert_eq!(more, [0; 600]);
+
+    // The structure itself has 68 bytes.
     assert_eq!(get(67).0, libc::EINVAL);
     assert_eq!(get(-1).0, libc::EINVAL);
     // SAFETY: NULL is refused.
-    assert_fails(unsafe { cman_get_extra_info(stage.handle, ptr::null_mut(), 999) }, libc::EINVAL);
+    assert_fails(unsafe { cman_get_extra_info(client.handle, ptr::null_mut(), 999) }, libc::EINVAL);
 }
 
 #[test]
 fn query_is_repeated_while_the_daemon_is_overloaded() {
     let requests = Arc::new(AtomicU32::new(0));
     let count = requests.clone();
-    let stage = Stage::answering(Socket::Public, move |request| {
+    let client = Client::answering(Socket::Public, move |request| {
         let reply = match (request, count.fetch_add(1, Ordering::Relaxed)) {
             (_, 0) => refusal(ErrorCode::Busy),
             (_, 1) => refusal(ErrorCode::Failed),
@@ -328,6 +360,6 @@ fn query_is_repeated_while_the_daemon_is_overloaded() {
         };
         vec![Message::Reply(reply)]
     });
-    assert_eq!(cman_get_subsys_count(stage.handle), 4);
+    assert_eq!(cman_get_subsys_count(client.handle), 4);
     assert_eq!(requests.load(Ordering::Relaxed), 3);
 }

@@ -1,4 +1,8 @@
-//! The exported functions.
+//! The exported functions of `libcfg`, with which programs query the links, kill a node, and
+//! request or veto a shutdown.
+//!
+//! The names, arguments and results are those of corosync's `cfg.h`. [`handle::with`] looks up the
+//! handle `id`, and turns the result into a `cs_error_t`.
 
 use super::{
     Cfg,
@@ -38,7 +42,7 @@ extern "C" fn corosync_cfg_initialize(id: Out<u64>, callbacks: In<Callbacks>) ->
     handle::initialize(id, || {
         let shutdown = callbacks.read().unwrap_or_default().shutdown;
         let cfg = Cfg { shutdown, is_voting: AtomicBool::new(false) };
-        Ok(Handle::new(Connection::open("libcfg", false)?, cfg, ptr::null_mut()))
+        Ok(Handle::new(Connection::open("libcfg")?, cfg, ptr::null_mut()))
     })
 }
 
@@ -61,7 +65,7 @@ extern "C" fn corosync_cfg_get_node_addrs(
         count.put(0)?;
         // Some programs print errno instead of the result.
         let node = handle.node(node).inspect_err(|error| set_errno(error.0))?;
-        // One on each link.
+        // The node has one address on each link.
         let found: Vec<_> = node.addresses.into_iter().map(NodeAddress::new).collect();
         // SAFETY: the program has stated how much room it has.
         unsafe { addresses.put_all(room, &found) }?;
@@ -90,7 +94,8 @@ extern "C" fn corosync_cfg_try_shutdown(id: u64, flags: c_int) -> c_int {
             }
             _ => return Err(Error::INVALID_PARAM),
         };
-        // The program that requests the shutdown is not asked.
+
+        // The daemon must not ask the requesting program itself, which is blocked in this call.
         let is_voting = handle.library.is_voting.load(Ordering::Acquire);
         if is_voting {
             handle.vote(false)?;
@@ -100,7 +105,7 @@ extern "C" fn corosync_cfg_try_shutdown(id: u64, flags: c_int) -> c_int {
         if is_voting && result.is_err() {
             handle.vote(true)?;
         }
-        // The node stays because a program objects.
+        // corosync reports a veto as `BUSY`.
         result.map_err(|error| error.replace(Error::TRY_AGAIN, Error::BUSY))
     })
 }
@@ -132,8 +137,8 @@ extern "C" fn corosync_cfg_replyto_shutdown(id: u64, reply: c_int) -> c_int {
     })
 }
 
-/// Proposes what was changed in the configuration files of this node. Returns when all members use
-/// it.
+/// Proposes the content of this node's configuration files to the cluster, and returns when all
+/// members use it.
 #[unsafe(no_mangle)]
 extern "C" fn corosync_cfg_reload_config(id: u64) -> c_int {
     handle::with::<Cfg>(id, |handle| {
@@ -142,13 +147,13 @@ extern "C" fn corosync_cfg_reload_config(id: u64) -> c_int {
     })
 }
 
-/// The daemon keeps no log file open.
+/// This only checks that the daemon is running, because cman keeps no log file open.
 #[unsafe(no_mangle)]
 extern "C" fn corosync_cfg_reopen_log_files(id: u64) -> c_int {
     handle::with::<Cfg>(id, |handle| handle.connection.node().map(drop))
 }
 
-/// The program frees both lists and their texts.
+/// The program has to free both lists and their strings.
 #[unsafe(no_mangle)]
 extern "C" fn corosync_cfg_ring_status_get(
     id: u64,

@@ -1,4 +1,4 @@
-//! The C structures of `cfg.h`.
+//! The C structures of corosync's `cfg.h`.
 
 use std::{
     ffi::{c_int, c_uint},
@@ -6,7 +6,7 @@ use std::{
     net::IpAddr,
 };
 
-/// Asks whether this node may leave.
+/// The callback that asks a program whether this node may leave the cluster.
 pub(crate) type Shutdown = unsafe extern "C-unwind" fn(u64, c_int);
 
 /// `corosync_cfg_callbacks_t`
@@ -29,7 +29,7 @@ const ADDRESS_SIZE: usize = size_of::<libc::sockaddr_in6>();
 
 impl NodeAddress {
     pub(super) fn new(ip: IpAddr) -> Self {
-        // The IP address begins after family and port, in IPv6 also after the flow.
+        // The IP address begins after family and port, in IPv6 also after the flow label.
         let (family, length, start, ip) = match ip {
             IpAddr::V4(ip) => {
                 (libc::AF_INET, size_of::<libc::sockaddr_in>(), 4, ip.octets().to_vec())
@@ -109,7 +109,7 @@ mod tests {
     fn addresses_have_family_and_length() {
         let v4 = NodeAddress::new("10.1.2.3".parse().unwrap());
         assert_eq!((v4.length, &v4.address[..9]), (16, &[2, 0, 0, 0, 10, 1, 2, 3, 0][..]));
-        let v6 = NodeAddress::new("fd00::7".parse().unwrap());
-        assert_eq!((v6.length, v6.address[0], v6.address[8], v6.address[23]), (28, 10, 0xfd, 7));
+        let v6 = NodeAddress::new("2001:db8::7".parse().unwrap());
+        assert_eq!((v6.length, v6.address[0], v6.address[8], v6.address[23]), (28, 10, 0x20, 7));
     }
 }

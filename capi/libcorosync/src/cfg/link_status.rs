@@ -1,4 +1,5 @@
-//! The links between nodes.
+//! Reports the state of the network links between the nodes, in the form that `corosync-cfgtool`
+//! expects.
 
 use super::{
     Cfg,
@@ -18,7 +19,7 @@ impl Handle<Cfg> {
         self.connection.execute(Request::Corosync(CorosyncRequest::VoteOnShutdown { on }))
     }
 
-    /// The number of each link with the address of this node there, and whether the link works.
+    /// Two texts for each link: its number with this node's address on it, and its state.
     pub(super) fn links(&self) -> Result<Vec<(String, String)>> {
         let links = self.connection.status()?.links;
         let state = |up| if up { "OK" } else { "FAULTY" };
@@ -41,20 +42,24 @@ impl Handle<Cfg> {
             onwire_ver: 0,
             link_status: [LinkStatusV1::UNUSED; LINKS_MAX],
         };
+
         let links = self.connection.status()?.links;
-        // With one link, the membership tells as much as its path.
+        // With only one link, a member is reachable over it, so the paths need not be requested.
         let paths = if links.len() > 1 { self.connection.network_paths()?.paths } else { vec![] };
         let is_cut = |link| {
             let mut of_node = paths.iter().filter(|path| path.node == node.id);
             of_node.any(|path| path.link == link && !path.up)
         };
-        // The first address is that on the first link. The others are those on links that are up.
+
+        // The daemon lists the node's address on link 0, and then those on the other links that are
+        // up.
         let mut addresses = node.addresses.iter();
         for own in links {
             let Some(link) = status.link_status.get_mut(usize::from(own.id)) else { continue };
             let address = if own.up || own.id == 0 { addresses.next() } else { None };
             let is_connected = is_reachable && own.up && address.is_some() && !is_cut(own.id);
-            (link.enabled, link.connected) = (1, is_connected.into());
+            link.enabled = 1;
+            link.connected = is_connected.into();
             link.src_ipaddr = padded(own.address.to_string().as_bytes());
             if let Some(address) = address {
                 link.dst_ipaddr = padded(address.to_string().as_bytes());
@@ -64,9 +69,9 @@ impl Handle<Cfg> {
     }
 }
 
-/// A list of texts in memory that the program frees.
+/// Copies texts into an array of C strings. All come from `malloc`, because the program frees them.
 pub(super) fn texts(texts: &[String]) -> Result<*mut *mut c_char> {
-    // One entry more, because the system may return NULL for none.
+    // One entry more, because `malloc(0)` may return NULL.
     let size = (texts.len() + 1) * size_of::<*mut c_char>();
     // SAFETY: the size is not 0.
     let list: *mut *mut c_char = unsafe { libc::malloc(size) }.cast();

@@ -1,4 +1,8 @@
-//! The exported functions for handles, keys and trackers.
+//! The exported functions of `libcmap`, with which programs read, change, list and watch the
+//! daemon's map of keys and values. A *tracker* calls the program when a key changes.
+//!
+//! The names, arguments and results are those of corosync's `cmap.h`. [`handle::with`] looks up the
+//! handle `id`, and turns the result into a `cs_error_t`.
 
 use super::{
     Cmap, Iterator, Map, Tracker,
@@ -19,7 +23,11 @@ use std::{
     sync::Mutex,
 };
 
-/// All bits of `cmap_track_add`.
+/// `CMAP_MAP_DEFAULT`
+const MAP_DEFAULT: c_int = 0;
+/// `CMAP_MAP_STATS`
+const MAP_STATS: c_int = 1;
+/// All `CMAP_TRACK_*` flags together.
 const TRACK_ALL: i32 = 15;
 
 #[unsafe(no_mangle)]
@@ -30,8 +38,8 @@ extern "C" fn cmap_initialize(id: Out<u64>) -> c_int {
 #[unsafe(no_mangle)]
 extern "C" fn cmap_initialize_map(id: Out<u64>, map: c_int) -> c_int {
     let map = match map {
-        0 => Map::Default,
-        1 => Map::Statistics,
+        MAP_DEFAULT => Map::Default,
+        MAP_STATS => Map::Statistics,
         _ => return Error::NOT_EXIST.0,
     };
     initialize(id, map)
@@ -40,7 +48,7 @@ extern "C" fn cmap_initialize_map(id: Out<u64>, map: c_int) -> c_int {
 fn initialize(id: Out<u64>, map: Map) -> c_int {
     handle::initialize(id, || {
         let cmap = Cmap { map, numbers: Mutex::default() };
-        Ok(Handle::new(Connection::open("libcmap", false)?, cmap, ptr::null_mut()))
+        Ok(Handle::new(Connection::open("libcmap")?, cmap, ptr::null_mut()))
     })
 }
 
@@ -54,7 +62,8 @@ extern "C" fn cmap_set(id: u64, key: Text, value: In<u8>, len: usize, kind: c_in
         let key = handle.own_key(name(key)?)?;
         // SAFETY: the header requires that the value has this type and length.
         let value = unsafe { keys::value(value, len, kind) };
-        // The daemon refuses a value without a type, if it does not refuse the key.
+        // An invalid value is sent with type 0, which the daemon refuses. It checks the key first,
+        // so that error takes precedence.
         let (kind, bytes) = value.unwrap_or_default();
         handle.connection.set_key(key, kind, bytes)
     })
@@ -134,6 +143,7 @@ extern "C" fn cmap_iter_next(
         let entry = handle.connection.next_key(prefix, after)?;
         let entry = entry.filter(|entry| handle.library.map.contains(&entry.key));
         let entry = entry.ok_or(Error::NO_SECTIONS)?;
+
         let text: Vec<u8> = entry.key.bytes().take(KEY_SIZE_MAX).chain([0]).collect();
         // SAFETY: the program has room for the longest key.
         unsafe { key.put_all(text.len(), &text) }?;
@@ -164,11 +174,14 @@ extern "C" fn cmap_track_add(
     tracker: Out<u64>,
 ) -> c_int {
     handle::with::<Cmap>(id, |handle| {
-        let notify = notify.filter(|_| !tracker.is_null()).ok_or(Error::INVALID_PARAM)?;
-        let known = u8::try_from(changes).ok().filter(|_| changes & !TRACK_ALL == 0);
-        let changes = known.ok_or(Error::INVALID_PARAM)?;
+        let notify = notify.ok_or(Error::INVALID_PARAM)?;
+        if tracker.is_null() || changes & !TRACK_ALL != 0 {
+            return Err(Error::INVALID_PARAM);
+        }
+        let changes = u8::try_from(changes).map_err(|_| Error::INVALID_PARAM)?;
         let key = name_or_empty(key)?;
         let (key, changes) = handle.library.map.tracked(key, changes)?;
+
         let track = {
             // Stored first: another thread may receive an event before the reply arrives here.
             let mut numbers = lock(&handle.library.numbers);

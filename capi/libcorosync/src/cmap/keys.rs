@@ -1,10 +1,12 @@
-//! The names and values that programs pass, and the map to which they belong.
+//! Reads and checks the names and values that a program passes to `libcmap`.
 
 use super::Cmap;
 use crate::{
     error::{Error, NULL_POINTER, Result},
     handle::Handle,
-    key_requests::{BINARY, TEXT},
+    key_requests::{
+        BINARY, DOUBLE, FLOAT, INT8, INT16, INT32, INT64, TEXT, UINT8, UINT16, UINT32, UINT64,
+    },
     pointer::{In, Text},
 };
 use cman_client::ipc::corosync::KeyValue;
@@ -17,7 +19,7 @@ const VALUE_SIZE_MAX: usize = 16_384;
 
 /// Reads the name of a key.
 pub(super) fn name(key: Text) -> Result<String> {
-    // No key has other characters than ASCII, so it does not matter what becomes of them.
+    // Valid keys are ASCII, so a name that this conversion changes is invalid anyway.
     Ok(String::from_utf8_lossy(key.read(KEY_SIZE_MAX)?).into_owned())
 }
 
@@ -35,16 +37,19 @@ pub(super) fn name_or_empty(key: Text) -> Result<String> {
 /// # Safety
 /// The pointer is NULL or points to a value of this type, of at most `len` bytes.
 pub(super) unsafe fn value<'a>(from: In<u8>, len: usize, kind: c_int) -> Option<(u8, &'a [u8])> {
-    let kind = u8::try_from(kind).ok().filter(|_| !from.is_null())?;
+    if from.is_null() {
+        return None;
+    }
+    let kind = u8::try_from(kind).ok()?;
     let fits = match kind {
-        1 | 2 => len == 1,
-        3 | 4 => len == 2,
-        5 | 6 | 9 => len == 4,
-        7 | 8 | 10 => len == 8,
+        INT8 | UINT8 => len == 1,
+        INT16 | UINT16 => len == 2,
+        INT32 | UINT32 | FLOAT => len == 4,
+        INT64 | UINT64 | DOUBLE => len == 8,
         TEXT => {
             // SAFETY: the text ends within `len` bytes, or has as many.
             let text = unsafe { from.until_zero(len) }.ok()?;
-            // The zero at the end may count.
+            // `len` may or may not include the terminating zero.
             return (len <= text.len().saturating_add(1)).then_some((kind, text));
         }
         BINARY => len <= VALUE_SIZE_MAX,
@@ -67,7 +72,7 @@ impl Handle<Cmap> {
         self.connection.key(key)?.ok_or(Error::NOT_EXIST)
     }
 
-    /// Checks the name of a key that the program changes. Each map has its own keys.
+    /// Refuses a key that belongs to the other of the two maps: see [`super::Map`].
     pub(super) fn own_key(&self, key: String) -> Result<String> {
         if self.library.map.contains(&key) { Ok(key) } else { Err(Error::ACCESS) }
     }

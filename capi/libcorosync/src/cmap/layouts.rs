@@ -1,4 +1,4 @@
-//! The C structures of `cmap.h`.
+//! The C structures of corosync's `cmap.h`.
 
 use cman_client::ipc::corosync::KeyValue;
 use std::{

@@ -1,4 +1,5 @@
-//! `libcmap`: the key map of this node.
+//! `libcmap`: access to the daemon's map of keys and values, which holds its configuration, its
+//! state and its statistics.
 //!
 //! | module | content |
 //! |---|---|
@@ -38,7 +39,8 @@ pub(crate) struct Cmap {
     numbers: Mutex<Numbers>,
 }
 
-/// Programs see the key map of a node as two maps.
+/// corosync has two separate maps. cman has one, and shows the keys that begin with `stats.` as the
+/// second.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Map {
     /// `CMAP_MAP_DEFAULT`
@@ -55,29 +57,31 @@ impl Map {
         key.starts_with(STATISTICS) == (self == Self::Statistics)
     }
 
-    /// A prefix that stands for the same keys of this map, and for no others.
+    /// Narrows a prefix that matches all statistics, such as the empty one, so that it matches
+    /// nothing else.
     fn prefix(self, prefix: String) -> String {
         let all = self == Self::Statistics && STATISTICS.starts_with(&prefix);
         if all { STATISTICS.to_owned() } else { prefix }
     }
 
-    /// The key and the changes of a tracker that covers only this map. Statistics appear and
-    /// disappear, so a prefix is tracked in both or not at all.
+    /// Adapts the key and the flags of a new tracker to this map. A tracker for a prefix of
+    /// statistics must ask for both added and deleted keys.
     fn tracked(self, key: String, changes: u8) -> Result<(String, u8)> {
         if self == Self::Default {
             return Ok((key, changes));
         }
         let changes = if key.is_empty() { changes | change::PREFIX } else { changes };
+        let is_prefix = changes & change::PREFIX != 0;
         let both = change::ADD | change::DELETE;
-        if changes & change::PREFIX != 0 && changes & both != both {
+        if is_prefix && changes & both != both {
             return Err(Error::NOT_SUPPORTED);
         }
-        let is_prefix = changes & change::PREFIX != 0;
         Ok((if is_prefix { self.prefix(key) } else { key }, changes))
     }
 }
 
-/// Iterators and trackers by number. A number belongs to one of them and is used once.
+/// The open iterators and trackers of a handle, by the numbers that the program has for them. No
+/// number is used twice.
 #[derive(Debug, Default)]
 struct Numbers {
     last: u64,
@@ -93,6 +97,7 @@ struct Iterator {
     last: String,
 }
 
+/// A callback for the changes of a key, and the pointer that it receives.
 #[derive(Clone, Copy, Debug)]
 struct Tracker {
     notify: Notify,
@@ -116,18 +121,21 @@ impl Library for Cmap {
 
     fn deliver(&self, id: u64, message: Message) {
         let Message::Corosync(CorosyncEvent::KeyChanged(change)) = message else { return };
-        let KeyChange { track, change, key, new, old } = change;
+        let KeyChange { track, change, key, mut new, mut old } = change;
         // The program may have deleted the tracker since.
         let tracker = lock(&self.numbers).trackers.get(&track).copied();
         let (Some(Tracker { notify, context }), Ok(key)) = (tracker, CString::new(key)) else {
             return;
         };
-        // Of statistics that appear or disappear, programs receive the value twice.
-        let or = |value, other| match self.map {
-            Map::Statistics if value == KeyValue::default() => other,
-            _ => value,
-        };
-        let (new, old) = (or(new.clone(), old.clone()), or(old, new));
+
+        // When a statistic is added or deleted, programs expect its value as both the old and the
+        // new.
+        let is_statistic = self.map == Map::Statistics;
+        if is_statistic && new == KeyValue::default() {
+            new.clone_from(&old);
+        } else if is_statistic && old == KeyValue::default() {
+            old.clone_from(&new);
+        }
         let [new, old] = [&new, &old].map(NotifyValue::of);
         // SAFETY: the program gave the function with this signature. The values live until it
         // returns.

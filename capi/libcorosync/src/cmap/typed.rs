@@ -1,23 +1,24 @@
-//! The exported functions for values of one type.
+//! The exported functions of `libcmap` that get or set a value of one type, such as
+//! `cmap_get_uint32`.
 
 use super::{Cmap, keys::name};
 use crate::{
     error::{Error, Result},
     handle,
-    key_requests::TEXT,
+    key_requests::{self, TEXT},
     pointer::{Out, Text},
 };
 use cman_client::ipc::corosync::KeyValue;
 use std::ffi::{c_char, c_int};
 
-/// Stores a number.
+/// Stores a number, given as its bytes in memory.
 fn set(id: u64, key: Text, kind: u8, memory: &[u8]) -> c_int {
     handle::with::<Cmap>(id, |handle| {
         handle.connection.set_key(handle.own_key(name(key)?)?, kind, memory)
     })
 }
 
-/// Writes the number of a key. It must have this type.
+/// Copies the number in a key to the program. The key must have the type `kind`.
 fn get<T: Copy, const SIZE: usize>(
     id: u64,
     key: Text,
@@ -37,36 +38,37 @@ fn of_kind(value: KeyValue, kind: u8) -> Result<Vec<u8>> {
 
 /// Defines the two functions of a type.
 macro_rules! functions_of {
-    ($($type:ty: $kind:literal, $set:ident, $get:ident;)*) => {$(
+    ($($type:ty: $kind:ident, $set:ident, $get:ident;)*) => {$(
         #[unsafe(no_mangle)]
         extern "C" fn $set(id: u64, key: Text, value: $type) -> c_int {
-            set(id, key, $kind, &value.to_ne_bytes())
+            set(id, key, key_requests::$kind, &value.to_ne_bytes())
         }
 
         #[unsafe(no_mangle)]
         extern "C" fn $get(id: u64, key: Text, to: Out<$type>) -> c_int {
-            get(id, key, $kind, to, <$type>::from_ne_bytes)
+            get(id, key, key_requests::$kind, to, <$type>::from_ne_bytes)
         }
     )*};
 }
 
 functions_of! {
-    i8: 1, cmap_set_int8, cmap_get_int8;
-    u8: 2, cmap_set_uint8, cmap_get_uint8;
-    i16: 3, cmap_set_int16, cmap_get_int16;
-    u16: 4, cmap_set_uint16, cmap_get_uint16;
-    i32: 5, cmap_set_int32, cmap_get_int32;
-    u32: 6, cmap_set_uint32, cmap_get_uint32;
-    i64: 7, cmap_set_int64, cmap_get_int64;
-    u64: 8, cmap_set_uint64, cmap_get_uint64;
-    f32: 9, cmap_set_float, cmap_get_float;
-    f64: 10, cmap_set_double, cmap_get_double;
+    i8: INT8, cmap_set_int8, cmap_get_int8;
+    u8: UINT8, cmap_set_uint8, cmap_get_uint8;
+    i16: INT16, cmap_set_int16, cmap_get_int16;
+    u16: UINT16, cmap_set_uint16, cmap_get_uint16;
+    i32: INT32, cmap_set_int32, cmap_get_int32;
+    u32: UINT32, cmap_set_uint32, cmap_get_uint32;
+    i64: INT64, cmap_set_int64, cmap_get_int64;
+    u64: UINT64, cmap_set_uint64, cmap_get_uint64;
+    f32: FLOAT, cmap_set_float, cmap_get_float;
+    f64: DOUBLE, cmap_set_double, cmap_get_double;
 }
 
 #[unsafe(no_mangle)]
 extern "C" fn cmap_set_string(id: u64, key: Text, text: Text) -> c_int {
     handle::with::<Cmap>(id, |handle| {
-        let (key, text) = (name(key)?, text.read(usize::MAX)?);
+        let key = name(key)?;
+        let text = text.read(usize::MAX)?;
         handle.connection.set_key(handle.own_key(key)?, TEXT, text)
     })
 }
@@ -77,7 +79,7 @@ extern "C" fn cmap_get_string(id: u64, key: Text, text: Out<*mut c_char>) -> c_i
     handle::with::<Cmap>(id, |handle| {
         text.require()?;
         let bytes = of_kind(handle.value_of(key)?, TEXT)?;
-        // SAFETY: the bytes end with a zero, or are cut before it.
+        // SAFETY: `strndup` reads no more than the given length.
         let copy = unsafe { libc::strndup(bytes.as_ptr().cast(), bytes.len()) };
         if copy.is_null() {
             return Err(Error::NO_MEMORY);

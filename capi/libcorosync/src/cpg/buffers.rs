@@ -1,5 +1,6 @@
-//! Memory for messages that the program sends repeatedly. The original library shares it with its
-//! daemon; here it is ordinary memory, so that programs in containers need no shared file system.
+//! The "zero-copy" buffers of `cpg_zcb_alloc`, in which a program prepares its messages. corosync
+//! shares them with its daemon. Here they are ordinary memory, so that programs in containers need
+//! no shared file system.
 
 use crate::error::{Error, Result};
 use bytes::Bytes;
@@ -33,8 +34,8 @@ impl Buffers {
         if size > size_of_val::<[u64]>(buffer) {
             return Err(Error::INVALID_PARAM);
         }
-        // SAFETY: the buffer has so many bytes. The program writes to them through the pointer that
-        // it received, not while it sends them.
+        // SAFETY: the buffer has that many bytes. The program writes to them through the pointer
+        // that it received, not while it sends them.
         let bytes = unsafe { std::slice::from_raw_parts(address.cast::<u8>(), size) };
         Ok(Bytes::copy_from_slice(bytes))
     }

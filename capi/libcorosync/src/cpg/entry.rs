@@ -1,4 +1,8 @@
-//! The exported functions.
+//! The exported functions of `libcpg`, with which a process joins a named group and sends messages
+//! to its members.
+//!
+//! The names, arguments and results are those of corosync's `cpg.h`. [`handle::with`] looks up the
+//! handle `id`, and turns the result into a `cs_error_t`.
 
 use super::{
     Cpg,
@@ -19,6 +23,7 @@ use cman_types::group::GROUP_MESSAGE_MAX;
 use std::{
     ffi::{c_int, c_uint, c_void},
     ptr,
+    sync::Mutex,
 };
 
 /// `CPG_MODEL_V1`
@@ -29,9 +34,15 @@ const DELIVER_INITIAL_RING: u32 = 1;
 const MEMBERS_MAX: usize = 128;
 /// `CPG_FLOW_CONTROL_DISABLED`: the program may send.
 const FLOW_CONTROL_DISABLED: c_int = 0;
-/// The size that programs split their messages by: 1 MiB without the headers of the original.
+/// The size above which programs split their messages: 1 MiB, less corosync's headers.
 const ATOMIC_MESSAGE_SIZE: u32 = (1 << 20) - 1024;
-/// More parts than any message has.
+/// The longest message from a zero-copy buffer.
+const BUFFER_MESSAGE_MAX: usize = 1 << 20;
+// The values of `cpg_iteration_type_t`.
+const ITERATION_NAME_ONLY: c_int = 1;
+const ITERATION_ONE_GROUP: c_int = 2;
+const ITERATION_ALL: c_int = 3;
+/// The largest number of `iovec` parts in one message.
 const PARTS_MAX: usize = 1024;
 
 #[unsafe(no_mangle)]
@@ -59,15 +70,20 @@ extern "C" fn cpg_model_initialize(
 }
 
 fn open(callbacks: ModelV1, context: *mut c_void) -> Result<Handle<Cpg>> {
-    let connection = Connection::open("libcpg", true)?;
-    // Without a callback there are no events, so that the program is not woken for nothing.
+    let connection = Connection::open_streamed("libcpg")?;
+    // Changes of the cluster's membership (the "ring") are requested only if they have a callback,
+    // so that the program is not woken for nothing.
     let rings = if callbacks.totem_confchg.is_some() {
         RingEvents::new(connection.ring(CorosyncRequest::WatchRings)?, callbacks.flags != 0)
     } else {
         RingEvents::default()
     };
-    let (membership, buffers) = Default::default();
-    let cpg = Cpg { callbacks, membership, rings: rings.into(), buffers };
+    let cpg = Cpg {
+        callbacks,
+        membership: Mutex::default(),
+        rings: rings.into(),
+        buffers: Mutex::default(),
+    };
     Ok(Handle::new(connection, cpg, context))
 }
 
@@ -168,7 +184,7 @@ extern "C" fn cpg_zcb_mcast_joined(
     size: usize,
 ) -> c_int {
     handle::with::<Cpg>(id, |handle| {
-        if size > 1 << 20 {
+        if size > BUFFER_MESSAGE_MAX {
             return Err(Error::TOO_BIG);
         }
         let payload = lock(&handle.library.buffers).copy(message, size)?;
@@ -185,9 +201,9 @@ extern "C" fn cpg_iteration_initialize(
 ) -> c_int {
     handle::with::<Cpg>(id, |_| {
         let selection = match selection {
-            1 if group.is_null() => Selection::Names,
-            2 => Selection::OneGroup(Name::read(group)?),
-            3 if group.is_null() => Selection::All,
+            ITERATION_NAME_ONLY if group.is_null() => Selection::Names,
+            ITERATION_ONE_GROUP => Selection::OneGroup(Name::read(group)?),
+            ITERATION_ALL if group.is_null() => Selection::All,
             _ => return Err(Error::INVALID_PARAM),
         };
         iteration.require()?;

@@ -1,4 +1,7 @@
-//! Events, and their callbacks.
+//! Receives the events of `libcpg`, and passes them to the program's callbacks.
+//!
+//! There are three kinds: a message, a change of the group's members, and a new *ring*, which is
+//! corosync's term for the membership of the cluster.
 
 use super::{
     Cpg,
@@ -16,8 +19,9 @@ use cman_client::ipc::{
 };
 use cman_types::Process;
 
-/// The rings that the program has seen. On request it receives the current one a second time, after
-/// the change with which it joins a group.
+/// With the flag `CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF`, a program expects the current ring
+/// right after the event of its own join. The daemon does not send that, so the library remembers
+/// the last ring, and repeats it.
 #[derive(Debug, Default)]
 pub(super) struct RingEvents {
     last: Ring,
@@ -48,7 +52,7 @@ pub(super) fn receive(cpg: &Cpg, connection: &Connection) -> Result<Received> {
     let mut rings = lock(&cpg.rings);
     let received = match rings.repeat {
         Repeat::Never => connection.receive_ahead()?,
-        // The descriptor stays readable, in case this is the change before the repeated event.
+        // If this event is the join, the descriptor must stay readable for the repeated ring.
         Repeat::AfterJoin => connection.receive_and_hold()?,
         Repeat::Now => {
             connection.release();
@@ -57,6 +61,7 @@ pub(super) fn receive(cpg: &Cpg, connection: &Connection) -> Result<Received> {
             return Ok(Received::Message(Message::Corosync(ring)));
         }
     };
+
     if let Received::Message(Message::Corosync(CorosyncEvent::Ring(ring))) = &received {
         rings.last.clone_from(ring);
     }
@@ -93,10 +98,11 @@ impl ModelV1 {
     fn message(&self, id: u64, message: &GroupMessage) {
         let Some(deliver) = self.deliver else { return };
         let GroupMessage { group, sender, payload, .. } = message;
-        let (name, mut words) = (Name::new(group), aligned(payload));
+        let name = Name::new(group);
+        let mut words = aligned(payload);
         let memory = words.as_mut_ptr().cast();
-        // SAFETY: the program gave the function with this signature. The memory has so many bytes;
-        // it is a copy, so the program may write to it.
+        // SAFETY: the program gave the function with this signature. The memory has that many
+        // bytes; it is a copy, so the program may write to it.
         unsafe {
             deliver(id, &raw const name, sender.node.get(), sender.pid, memory, payload.len())
         }
@@ -109,8 +115,8 @@ impl ModelV1 {
         let members: Vec<_> = members.iter().map(Address::member).collect();
         let [left, joined] =
             [left, joined].map(|list| list.iter().map(Address::changed).collect::<Vec<_>>());
-        // SAFETY: as above. Each list has so many entries, and the pointer of an empty one is not
-        // NULL.
+        // SAFETY: as above. Each list has as many entries as its count says, and the pointer of an
+        // empty one is not NULL.
         unsafe {
             confchg(
                 id,

@@ -1,4 +1,5 @@
-//! Lists of groups: a snapshot, read entry by entry.
+//! Implements `cpg_iteration_*`: a program gets a snapshot of the groups and their members, and
+//! reads it entry by entry.
 
 use super::layouts::{Description, Name};
 use crate::{
@@ -13,7 +14,7 @@ use std::{sync::Mutex, vec::IntoIter};
 /// The iterations of the process.
 pub(super) static ITERATIONS: Table<Iteration> = Table::new();
 
-/// The rest of a list.
+/// The entries of a snapshot that the program has not read yet.
 #[derive(Debug)]
 pub(super) struct Iteration {
     /// The handle that it belongs to.

@@ -1,4 +1,4 @@
-//! The C structures of `cpg.h`.
+//! The C structures and callback types of corosync's `cpg.h`, which also names their parameters.
 
 use crate::{
     error::{Error, Result},
@@ -104,6 +104,7 @@ impl Address {
         Self { nodeid: process.node.get(), pid: process.pid, reason: 0 }
     }
 
+    /// A process that has joined or left. The numbers are those of `cpg_reason_t`.
     pub(super) const fn changed((process, reason): &(Process, Reason)) -> Self {
         let reason = match reason {
             Reason::Join => 1,

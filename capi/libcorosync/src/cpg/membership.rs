@@ -1,4 +1,4 @@
-//! Joining, leaving, and sending.
+//! How a handle of `libcpg` joins a process group, sends to it, and leaves it.
 
 use super::Cpg;
 use crate::{
@@ -19,7 +19,7 @@ const JOIN_RETRY_PAUSE: Duration = Duration::from_millis(5);
 pub(super) struct Membership {
     /// The group that the handle has joined and not left.
     group: Option<GroupName>,
-    /// The process that joined last, under the number that it has for itself.
+    /// The id of the process that joined last, as it is in that process's own PID namespace.
     pid: Option<u32>,
 }
 
@@ -36,18 +36,20 @@ impl Handle<Cpg> {
         let before = {
             let mut membership = lock(&self.library.membership);
             if membership.group.is_some() {
-                // Without a daemon, nothing exists any more.
+                // If the daemon has ended, that error takes precedence.
                 return self.connection.node().and(Err(Error::EXIST));
             }
             // Stored first: another thread may receive the change before the reply arrives here.
             membership.pid.replace(pid)
         };
+
         let mut joined = self.request_join(&group, pid);
-        // The handle has left a group, and the node has not finished that yet.
+        // If the handle has just left a group, the daemon refuses until that leave is complete.
         while joined == Err(Error::TRY_AGAIN) && before.is_some() {
             sleep(JOIN_RETRY_PAUSE);
             joined = self.request_join(&group, pid);
         }
+
         let mut membership = lock(&self.library.membership);
         match joined {
             Ok(()) => membership.group = Some(group),

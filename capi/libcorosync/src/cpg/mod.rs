@@ -1,4 +1,5 @@
-//! `libcpg`: closed process groups.
+//! `libcpg`: closed process groups. Processes on any node join a group by its name, and all members
+//! receive its messages and its changes of membership in the same order.
 //!
 //! | module | content |
 //! |---|---|

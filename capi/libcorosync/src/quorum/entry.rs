@@ -1,4 +1,8 @@
-//! The exported functions.
+//! The exported functions of `libquorum`, with which a program asks whether its node has quorum, or
+//! tracks the changes.
+//!
+//! The names, arguments and results are those of corosync's `quorum.h`. [`handle::with`] looks up
+//! the handle `id`, and turns the result into a `cs_error_t`.
 
 use super::{
     Callbacks, Quorum,
@@ -9,7 +13,7 @@ use crate::{
     error::{Error, Result},
     handle::{self, Handle, export_common_functions},
     pointer::{In, Out},
-    tracking::Tracking,
+    tracking::{Events, Tracking},
 };
 use cman_client::ipc::{CorosyncRequest, Reply, Request};
 use std::{
@@ -17,6 +21,9 @@ use std::{
     ptr,
 };
 
+// The values of `quorum_model_t`, which select the structure with the callbacks.
+const MODEL_V0: c_int = 0;
+const MODEL_V1: c_int = 1;
 /// `QUORUM_SET`: the cluster decides by votes.
 const QUORUM_SET: u32 = 1;
 
@@ -42,9 +49,12 @@ extern "C" fn quorum_model_initialize(
 ) -> c_int {
     handle::initialize(id, || {
         let callbacks = match model {
-            // SAFETY: the header requires that the data belong to the model.
-            0 => Callbacks::V0(unsafe { data.cast::<ModelV0>() }.read().unwrap_or_default().notify),
-            1 => {
+            MODEL_V0 => {
+                // SAFETY: the header requires that the data belong to the model.
+                let data = unsafe { data.cast::<ModelV0>() }.read().unwrap_or_default();
+                Callbacks::V0(data.notify)
+            }
+            MODEL_V1 => {
                 // SAFETY: as above.
                 let data = unsafe { data.cast::<ModelV1>() }.read().unwrap_or_default();
                 Callbacks::V1 { quorum: data.quorum_notify, nodes: data.nodelist_notify }
@@ -60,10 +70,12 @@ fn open(
     quorum_type: Out<u32>,
     context: *mut c_void,
 ) -> Result<Handle<Quorum>> {
-    let connection = Connection::open("libquorum", false)?;
+    let connection = Connection::open("libquorum")?;
     quorum_type.put_if_wanted(QUORUM_SET);
-    // The first generation receives only events of quorum.
-    let tracking = Tracking::new(matches!(callbacks, Callbacks::V1 { .. }), false);
+    let tracking = Tracking::new(match callbacks {
+        Callbacks::V0(_) => Events::Quorum,
+        Callbacks::V1 { .. } => Events::QuorumAndNodes,
+    });
     let quorum = Quorum { callbacks, tracking };
     Ok(Handle::new(connection, quorum, context))
 }

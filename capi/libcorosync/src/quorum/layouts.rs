@@ -1,4 +1,4 @@
-//! The C structures of `quorum.h`.
+//! The C structures and callback types of corosync's `quorum.h`, which also names their parameters.
 
 use crate::ring_id::RingId;
 use std::{ffi::c_int, mem::offset_of};

@@ -27,7 +27,7 @@ pub(crate) struct Quorum {
     tracking: Tracking,
 }
 
-/// The functions of the program, in one of two generations.
+/// The callbacks of the program. corosync has two versions of them, which it calls models.
 #[derive(Clone, Copy, Debug)]
 enum Callbacks {
     V0(Option<QuorumNotifyV0>),
@@ -54,10 +54,11 @@ impl Library for Quorum {
 
 impl Callbacks {
     fn quorum(self, id: u64, quorate: bool, ring: &Ring) {
-        let ((count, mut members), quorate) = (node_list(&ring.members), quorate.into());
+        let (count, mut members) = node_list(&ring.members);
+        let quorate = quorate.into();
         match self {
             Self::V0(Some(notify)) => {
-                // SAFETY: the program gave the function with this signature. The list has so many
+                // SAFETY: the program gave the function with this signature. The list has `count`
                 // entries; it is a copy, so the program may write to it.
                 unsafe { notify(id, quorate, ring.epoch.0, count, members.as_mut_ptr()) }
             }

@@ -1,4 +1,5 @@
-//! The messages between a program and its supervisor. The connection ends with the program.
+//! The socket between a program that uses `libsam` and the parent process that supervises it. When
+//! the program ends, the socket closes.
 
 use crate::error::{Error, OK, Result};
 use rustix::{
@@ -23,7 +24,7 @@ pub(super) enum Message {
     Stop,
     /// The signal that warns the program.
     WarnSignal(c_int),
-    /// A part of the data for the next instance. Has no answer.
+    /// A part of the data that the program wants back after its next restart. Has no answer.
     Data(Vec<u8>),
     /// All parts have been sent.
     Store,
@@ -39,12 +40,12 @@ pub(super) const PART_SIZE_MAX: usize = 32 << 10;
 impl Channel {
     /// Creates both ends.
     pub(super) fn pair() -> Result<(Self, Self)> {
-        let (kind, flags) = (SocketType::SEQPACKET, SocketFlags::CLOEXEC);
-        let ends = socketpair(AddressFamily::UNIX, kind, flags, None);
+        let ends =
+            socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None);
         ends.map(|(one, other)| (Self(one), Self(other))).map_err(|_| Error::LIBRARY)
     }
 
-    /// Sends a message to the supervisor.
+    /// Sends a message to the supervisor: one byte for its kind, and then its content.
     pub(super) fn send(&self, message: &Message) -> Result<()> {
         let (kind, content) = match message {
             Message::Heartbeat => (0, Vec::new()),

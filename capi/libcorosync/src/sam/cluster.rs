@@ -1,4 +1,7 @@
-//! Quorum, and the keys that describe the program.
+//! The two things for which the supervisor of `libsam` needs the cluster's daemon.
+//!
+//! It can watch quorum, so that the program runs only while the node has it. And it can publish the
+//! program's state in the daemon's key map, where other programs monitor it.
 
 use super::Policy;
 use crate::{
@@ -24,7 +27,7 @@ pub(super) struct Quorum {
 impl Quorum {
     /// Connects to the daemon.
     pub(super) fn watch() -> Result<Self> {
-        let connection = Connection::open("libsam", false)?;
+        let connection = Connection::open("libsam")?;
         let request = CorosyncRequest::TrackQuorum {
             nodes: false,
             votes: false,
@@ -42,10 +45,17 @@ impl Quorum {
             match connection.receive() {
                 Ok(Received::Message(Message::Corosync(CorosyncEvent::Quorum {
                     quorate, ..
-                }))) => (self.is_quorate, is_new) = (quorate, true),
+                }))) => {
+                    self.is_quorate = quorate;
+                    is_new = true;
+                }
                 Ok(Received::Message(_)) => {}
                 Ok(Received::Nothing | Received::ClosedByProgram) => break,
-                Err(_) => (self.connection, self.is_quorate, is_new) = (None, false, true),
+                Err(_) => {
+                    self.connection = None;
+                    self.is_quorate = false;
+                    is_new = true;
+                }
             }
         }
         is_new
@@ -62,7 +72,7 @@ impl Quorum {
     }
 }
 
-/// The keys of a supervisor.
+/// The keys below `resources.process.PID.` that describe the supervised program.
 #[derive(Debug)]
 pub(super) struct Keys {
     connection: Connection,
@@ -72,7 +82,7 @@ pub(super) struct Keys {
 impl Keys {
     /// Connects to the daemon, and writes how the program is supervised.
     pub(super) fn create(policy: Policy) -> Result<Self> {
-        let connection = Connection::open("libsam", false)?;
+        let connection = Connection::open("libsam")?;
         let prefix = format!("resources.process.{}.", std::process::id());
         let keys = Self { connection, prefix };
         let recovery = if policy.restarts { "restart" } else { "quit" };

@@ -1,4 +1,5 @@
-//! The exported functions.
+//! The exported functions of `libsam`, with which a program has itself supervised and restarted.
+//! The names, arguments and results are those of corosync's `sam.h`.
 
 use super::{heartbeats::Check, program};
 use crate::{

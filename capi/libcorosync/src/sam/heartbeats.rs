@@ -1,4 +1,8 @@
-//! Heartbeats that the library sends for the program, from a thread of its own.
+//! Sends a supervised program's heartbeats for it.
+//!
+//! A program that uses `libsam` can register a health check, in place of sending heartbeats itself.
+//! A thread of the library then sends them until the check fails, after which the supervisor ends
+//! the program.
 
 use crate::{
     error::{Error, Result},
@@ -21,7 +25,7 @@ pub(crate) type Check = unsafe extern "C-unwind" fn() -> c_int;
 const BEATS: u32 = 4;
 
 static HEALTH: Mutex<Health> = Mutex::new(Health { interval: None, check: None, was_set: false });
-/// How often the program has started. A thread ends when there is a newer one.
+/// Counts the calls of `sam_start`. Each starts a new thread, and the older one then ends.
 static STARTS: AtomicU32 = AtomicU32::new(0);
 
 #[derive(Debug)]
@@ -43,7 +47,8 @@ pub(super) fn set_check(check: Option<Check>) -> Result<()> {
     if health.interval.is_none() || (check.is_none() && !health.was_set) {
         return Err(Error::INVALID_PARAM);
     }
-    (health.check, health.was_set) = (check, true);
+    health.check = check;
+    health.was_set = true;
     Ok(())
 }
 

@@ -1,4 +1,9 @@
-//! The side of the program.
+//! The functions of `libsam`, as they run in the supervised program.
+//!
+//! The program calls `initialize` and then `register`, which forks. The parent becomes the
+//! supervisor, and forks again after each failure. The child returns to the program, and from then
+//! on talks to the supervisor over a [`Channel`]. Between `start` and `stop`, it has to send
+//! heartbeats.
 
 use super::{
     Policy,
@@ -21,18 +26,18 @@ use std::{
     },
 };
 
-/// The states of a process. It is supervised once.
+/// The states of the library in this process. It cannot be initialized again after `FINALIZED`.
 mod state {
     pub(super) const NEW: u8 = 0;
     /// Not forked yet.
     pub(super) const INITIALIZED: u8 = 1;
-    /// The program, in the child.
+    /// This process is the child. Supervision has not started, or is paused.
     pub(super) const REGISTERED: u8 = 2;
     pub(super) const STARTED: u8 = 3;
     pub(super) const FINALIZED: u8 = 4;
 }
 
-/// Not behind a lock: heartbeats may come from the handler of a signal.
+/// This is not behind a lock, because a program may send heartbeats from a signal handler.
 static STATE: AtomicU8 = AtomicU8::new(state::NEW);
 static SUPERVISOR: OnceLock<(Channel, Policy)> = OnceLock::new();
 /// Held while the program waits for an answer of its supervisor.
@@ -82,8 +87,9 @@ pub(super) fn register() -> Result<u32> {
     registered
 }
 
-/// Starts the program until it ends for good, and then ends the process. No lock is held at that
-/// time, because functions of the program may run.
+/// Forks and supervises one child after the other. In a child, this returns its number. The parent
+/// exits when the last child has ended. It holds no lock then, because the program's exit handlers
+/// run.
 fn supervise(Prepared { policy, quorum }: &mut Prepared) -> Result<u32> {
     let keys = policy.writes_keys.then(|| Keys::create(*policy)).transpose()?;
     let mut instance = 0_u32;
@@ -92,6 +98,7 @@ fn supervise(Prepared { policy, quorum }: &mut Prepared) -> Result<u32> {
         if let Some(keys) = &keys {
             keys.write_state("stopped")?;
         }
+
         let (ours, theirs) = Channel::pair()?;
         // SAFETY: the child goes on with this thread only, as its program expects.
         let child = unsafe { libc::fork() };
@@ -101,6 +108,7 @@ fn supervise(Prepared { policy, quorum }: &mut Prepared) -> Result<u32> {
             STATE.store(state::REGISTERED, Ordering::Release);
             return Ok(instance);
         }
+
         drop(theirs);
         let child = Pid::from_raw(child.max(0)).ok_or(Error::LIBRARY)?;
         let supervisor = Supervisor::new(*policy, child, ours, quorum.as_mut(), keys.as_ref());
@@ -108,6 +116,7 @@ fn supervise(Prepared { policy, quorum }: &mut Prepared) -> Result<u32> {
         if end == End::Failure && policy.restarts {
             continue;
         }
+
         if let Some(keys) = &keys {
             // If the daemon has ended, so have the keys.
             let _written = match end {

@@ -1,4 +1,8 @@
-//! The side of the supervisor.
+//! The parent process that supervises a program which uses `libsam`.
+//!
+//! Once the program has started, it must send a heartbeat within each interval, and its policy may
+//! also require quorum. If either is missing, the supervisor sends it a warning signal. If that has
+//! not helped after another interval, it kills the program.
 
 use super::{
     Policy,
@@ -21,11 +25,11 @@ use std::{
 /// How a program ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum End {
-    /// It was not started, or had stopped.
+    /// It ended while supervision was off: before `sam_start`, or after `sam_stop`.
     Regular,
-    /// It was started, so it has failed.
+    /// It ended while it was supervised, which counts as a failure.
     Failure,
-    /// It reported that it has failed for good.
+    /// It called `sam_mark_failed`, and must not be restarted.
     Final,
 }
 
@@ -93,25 +97,32 @@ impl<'a> Supervisor<'a> {
     fn step(&mut self) -> Option<End> {
         let (has_message, has_ended) = self.wait();
         self.follow_quorum();
-        // Without quorum, signs of life do not help.
+
+        // Without quorum, a heartbeat does not count.
         let is_silent = !has_message || self.lacks_quorum();
         if is_silent && self.deadline.is_some_and(|deadline| deadline <= Instant::now()) {
             self.warn_or_kill();
         }
-        // A message that the program sent before its end comes first.
-        match has_message.then(|| self.channel.next()) {
-            Some(Some(Message::Failed)) => {
+
+        // The messages that the program sent before its end are handled first.
+        if !has_message {
+            return has_ended.then(|| self.kind_of_end());
+        }
+        match self.channel.next() {
+            Some(Message::Failed) => {
                 self.signal(libc::SIGKILL);
                 Some(End::Final)
             }
-            Some(Some(message)) => {
+            Some(message) => {
                 self.handle(message);
                 None
             }
-            None if !has_ended => None,
-            None | Some(None) if self.state == State::Stopped => Some(End::Regular),
-            None | Some(None) => Some(End::Failure),
+            None => Some(self.kind_of_end()),
         }
+    }
+
+    fn kind_of_end(&self) -> End {
+        if self.state == State::Stopped { End::Regular } else { End::Failure }
     }
 
     /// Returns whether a message waits, and whether the program has ended.
@@ -134,8 +145,8 @@ impl<'a> Supervisor<'a> {
     /// Lets a waiting program run when there is quorum. Without quorum it must end.
     fn follow_quorum(&mut self) {
         let Some(quorum) = &mut self.quorum else { return };
-        let (is_new, is_quorate) = (quorum.update(), quorum.is_quorate());
-        match (self.state, is_quorate) {
+        let is_new = quorum.update();
+        match (self.state, quorum.is_quorate()) {
             (State::Waiting, Ok(true)) => {
                 let result = self.enter(State::Running);
                 self.channel.answer(result);
@@ -167,9 +178,11 @@ impl<'a> Supervisor<'a> {
             // Supervision continues without this time, which is only for other programs.
             let _unwritten = keys.write_time();
         }
+        // A program that was warned for lack of quorum cannot put off its end by sending messages.
         if !(self.is_warned && self.lacks_quorum()) {
             self.renew_deadline();
         }
+
         let result = match message {
             Message::Heartbeat | Message::Failed => return,
             Message::Data(part) => return self.data.extend(part),
@@ -216,12 +229,12 @@ impl<'a> Supervisor<'a> {
     }
 
     fn renew_deadline(&mut self) {
-        let interval = self.policy.interval.filter(|_| self.state == State::Running);
+        let interval = if self.state == State::Running { self.policy.interval } else { None };
         self.deadline = interval.and_then(|interval| Instant::now().checked_add(interval));
     }
 
-    /// Sends a signal. The program may have ended already: its number is not used again before its
-    /// exit status is read.
+    /// Sends a signal. This is safe even if the program has ended, because its process id is not
+    /// reused before its exit status has been read.
     fn signal(&self, signal: c_int) {
         // SAFETY: has no effect on the memory of this process.
         let _ended = unsafe { libc::kill(self.program.as_raw_nonzero().get(), signal) };

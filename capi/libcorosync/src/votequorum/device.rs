@@ -1,7 +1,10 @@
-//! The quorum device of this node.
+//! The functions of `libvotequorum` for the *quorum device*: a voter that is not a node, such as
+//! `corosync-qdevice`. Its program registers it on each node, and then polls regularly to say
+//! whether it votes for that node.
 //!
-//! The daemon knows its name, its votes, and whether they count. Values that only programs of
-//! corosync read are in the key map. There the daemon also shows the devices of all members.
+//! The daemon knows the device's name and votes, and whether they count. The details that only
+//! corosync's programs need are kept in the daemon's key map, which also shows the devices of the
+//! other members.
 
 use super::{Votequorum, layouts::DEVICE_NAME_SIZE, registered_device};
 use crate::{
@@ -25,8 +28,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long the registration of a device waits for the first ring, beside three tokens.
+/// The registration of a device waits for the first membership for this time, plus three token
+/// timeouts.
 const FIRST_RING_TIMEOUT: Duration = Duration::from_secs(20);
+const RING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The most that a program can add to the state of its device, in bytes:
 /// `VOTEQUORUM_QDEVICE_EXTRA_NODEINFO_MAXSIZE`.
 pub(super) const EXTRA_INFO_MAX: usize = 4096;
@@ -42,7 +47,7 @@ pub(super) fn name(from: Text) -> Result<Bytes> {
 /// The device of a node, as the daemon shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ShownDevice {
-    /// With a zero at its end.
+    /// The name includes a terminating zero.
     pub(super) name: Vec<u8>,
     pub(super) votes: u32,
     pub(super) flags: u32,
@@ -69,7 +74,7 @@ pub(super) fn extra_info(connection: &Connection, node: NodeId) -> Result<Vec<u8
     Ok(bytes(connection, device_key::extra_info(node))?.unwrap_or_default())
 }
 
-/// The memory of a value; `None` if there is no such key.
+/// The bytes of a value; `None` if there is no such key.
 fn bytes(connection: &Connection, key: String) -> Result<Option<Vec<u8>>> {
     Ok(connection.key(key)?.map(|value| value.bytes))
 }
@@ -80,7 +85,7 @@ fn number(connection: &Connection, key: impl Into<String>) -> Result<Option<u64>
     if number.len() > 8 {
         return Err(Error::INVALID_PARAM);
     }
-    // Numbers of this machine, which may be shorter.
+    // The value is a little-endian number of up to 8 bytes.
     number.resize(8, 0);
     let number = number.try_into().map_err(|_| Error::LIBRARY)?;
     Ok(Some(u64::from_le_bytes(number)))
@@ -107,8 +112,9 @@ impl Handle<Votequorum> {
         self.execute(ClassicRequest::DeviceRegister { name, votes })
     }
 
-    /// A daemon that has just started is alone in ring 0 for a moment. The servers of devices
-    /// refuse a node with that, and their programs end then.
+    /// Waits until the daemon has its first membership, which corosync calls a ring. Before that,
+    /// the ring's number is 0. The server of a device refuses such a node, and the device's program
+    /// then exits.
     fn wait_for_ring(&self) -> Result<()> {
         let token = number(&self.connection, "runtime.config.totem.token")?.unwrap_or(0);
         let end = Instant::now() + FIRST_RING_TIMEOUT + Duration::from_millis(token) * 3;
@@ -116,13 +122,14 @@ impl Handle<Votequorum> {
             if Instant::now() >= end {
                 return Err(Error::TRY_AGAIN);
             }
-            sleep(FIRST_RING_TIMEOUT / 200);
+            sleep(RING_POLL_INTERVAL);
         }
         Ok(())
     }
 
-    /// The votes of the device: as configured, or enough for one node to go on with it. If it makes
-    /// its node quorate in any case, as many as all nodes have.
+    /// The votes of the device. Unless they are configured, it has one less than there are nodes,
+    /// so that one node and the device have quorum. With `master_wins`, that must hold whatever the
+    /// configuration says.
     fn device_votes(&self) -> Result<u32> {
         let nodes = self.connection.nodes()?;
         let votes = match number(&self.connection, "quorum.device.votes")? {
@@ -169,7 +176,7 @@ impl Handle<Votequorum> {
     /// Renews the vote of the device, or withdraws it. The device must know the current ring.
     pub(super) fn poll(&self, name: &[u8], votes: bool, ring: RingId) -> Result<()> {
         match self.device(name) {
-            // Of two errors, corosync reports the wrong ring.
+            // If both the name and the ring are wrong, corosync reports the ring.
             Err(Error::INVALID_PARAM) if RingId::of(&self.ring()?) != ring => {
                 return Err(Error::MESSAGE_ERROR);
             }
@@ -178,7 +185,8 @@ impl Handle<Votequorum> {
         self.connection.set_key(device_key::POLLED, UINT64, &now_ns().to_ne_bytes())?;
         let poll = CorosyncRequest::PollDevice { ring: ring.to_ring(), votes };
         let polled = self.connection.execute(Request::Corosync(poll));
-        // The program will learn the next ring.
+        // The daemon answers `TRY_AGAIN` if the ring is out of date. corosync has another number
+        // for that.
         polled.map_err(|error| error.replace(Error::TRY_AGAIN, Error::MESSAGE_ERROR))
     }
 
@@ -186,11 +194,13 @@ impl Handle<Votequorum> {
         self.connection.ring(CorosyncRequest::RingGet)
     }
 
-    /// Permits the device to make its node quorate in any case, or withdraws the permission.
+    /// Sets or clears `master_wins`, with which the vote of the device always gives its node
+    /// quorum.
     pub(super) fn let_master_win(&self, name: &[u8], allow: bool) -> Result<()> {
         self.device(name)?;
         self.connection.set_key(device_key::MASTER_WINS, UINT8, &[allow.into()])?;
-        let (name, votes) = (Bytes::copy_from_slice(name), self.device_votes()?);
+        let name = Bytes::copy_from_slice(name);
+        let votes = self.device_votes()?;
         self.execute(ClassicRequest::DeviceUpdate { name, votes })
     }
 

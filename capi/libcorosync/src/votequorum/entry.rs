@@ -1,4 +1,8 @@
-//! The exported functions.
+//! The exported functions of `libvotequorum`, with which programs read and change votes, and run a
+//! quorum device.
+//!
+//! The names, arguments and results are those of corosync's `votequorum.h`. [`handle::with`] looks
+//! up the handle `id`, and turns the result into a `cs_error_t`.
 
 use super::{
     Votequorum, device,
@@ -10,14 +14,17 @@ use crate::{
     handle::{self, Handle, export_common_functions},
     pointer::{In, Out, Text},
     ring_id::RingId,
-    tracking::Tracking,
+    tracking::{Events, Tracking},
 };
 use cman_client::ipc::ClassicRequest;
 use cman_types::NodeId;
 use std::{
     ffi::{c_int, c_uint, c_void},
     ptr,
-    sync::atomic::Ordering,
+    sync::{
+        Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 /// `VOTEQUORUM_MODEL_V1`
@@ -38,10 +45,14 @@ extern "C" fn votequorum_model_initialize(id: Out<u64>, model: In<ModelV1>) -> c
 }
 
 fn open(callbacks: Callbacks, extra_info: Option<ExtraInfoNotify>) -> Result<Handle<Votequorum>> {
-    let (context, nodes) = Default::default();
-    let tracking = Tracking::new(true, true);
-    let votequorum = Votequorum { callbacks, extra_info, tracking, context, nodes };
-    Ok(Handle::new(Connection::open("libvotequorum", false)?, votequorum, ptr::null_mut()))
+    let votequorum = Votequorum {
+        callbacks,
+        extra_info,
+        tracking: Tracking::new(Events::All),
+        context: AtomicU64::default(),
+        nodes: Mutex::default(),
+    };
+    Ok(Handle::new(Connection::open("libvotequorum")?, votequorum, ptr::null_mut()))
 }
 
 export_common_functions!(
@@ -76,7 +87,7 @@ extern "C" fn votequorum_setvotes(id: u64, node: c_uint, votes: c_uint) -> c_int
 #[unsafe(no_mangle)]
 extern "C" fn votequorum_trackstart(id: u64, context: u64, flags: c_uint) -> c_int {
     handle::with::<Votequorum>(id, |handle| {
-        // A program that tracks already goes on with its first number.
+        // If the program is tracking already, its callbacks keep the first `context`.
         if !handle.library.tracking.is_on() {
             handle.library.context.store(context, Ordering::Release);
         }
@@ -122,7 +133,7 @@ extern "C" fn votequorum_qdevice_master_wins(id: u64, name: Text, allow: c_uint)
     handle::with::<Votequorum>(id, |handle| handle.let_master_win(&device::name(name)?, allow != 0))
 }
 
-/// Node 0 is the device, which has none.
+/// Node 0 stands for the device itself, and its information is empty.
 #[unsafe(no_mangle)]
 extern "C" fn votequorum_get_qdevice_extra_info(
     id: u64,

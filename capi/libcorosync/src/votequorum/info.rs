@@ -1,4 +1,5 @@
-//! The votes of a node, and the state of all nodes.
+//! Describes the votes and the state of nodes in the structures of `votequorum.h`, as
+//! `corosync-quorumtool` prints them.
 
 use super::{
     Votequorum,
@@ -66,17 +67,20 @@ impl Handle<Votequorum> {
         let nodes = connection.nodes()?;
         let node = nodes.iter().find(|node| node.id.get() == number).ok_or(Error::NOT_EXIST)?;
         let node_state = state_of(node, own).ok_or(Error::NOT_EXIST)?;
+
         let status = connection.status()?;
         let device = device::of_node(connection, node.id)?;
         let own_device = device::of_node(connection, own)?;
         let votes_of = |device: Option<&ShownDevice>| device.map_or(0, ShownDevice::present_votes);
         let without_device = status.quorum.votes.saturating_sub(votes_of(own_device.as_ref()));
-        // With `two_node` cman expects one vote, and corosync both.
+        // With `two_node`, cman reports one expected vote, but corosync reports those of both
+        // nodes.
         let expected = if status.flags.contains(&Flag::TwoNode) {
             nodes.iter().map(|node| node.votes).sum()
         } else {
             status.quorum.expected_votes
         };
+
         let mut info = Info {
             node_id: number,
             node_state,
@@ -89,8 +93,8 @@ impl Handle<Votequorum> {
             qdevice_votes: 0,
             qdevice_name: [0; DEVICE_NAME_SIZE],
         };
-        // As with corosync, each node seems to have the device of this one, if it has none itself.
         info.flags |= device.as_ref().map_or(0, |device| device.flags);
+        // For a node without a device, corosync reports the name and the votes of the local one.
         if let Some(device) = device.or(own_device) {
             info.qdevice_votes = device.votes;
             info.qdevice_name = padded(&device.name);

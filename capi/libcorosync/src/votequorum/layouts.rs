@@ -1,4 +1,5 @@
-//! The C structures of `votequorum.h`.
+//! The C structures and callback types of corosync's `votequorum.h`, which also names their
+//! parameters.
 
 use crate::ring_id::RingId;
 use std::{ffi::c_int, mem::offset_of};

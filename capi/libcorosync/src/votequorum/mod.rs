@@ -1,4 +1,6 @@
-//! `libvotequorum`: votes, and the quorum device of this node.
+//! `libvotequorum`: the votes of the nodes, and the *quorum device*, a voter that is not a node.
+//! The program of a device can also publish *extra information* to all nodes, which is kept in the
+//! key map.
 //!
 //! | module | content |
 //! |---|---|
@@ -43,9 +45,10 @@ pub(crate) struct Votequorum {
     callbacks: Callbacks,
     extra_info: Option<ExtraInfoNotify>,
     tracking: Tracking,
-    /// The number that the program gave when it began to track.
+    /// The value that the program passed to `votequorum_trackstart`, and that its callbacks
+    /// receive.
     context: AtomicU64,
-    /// The nodes for the event that is delivered next.
+    /// The list of nodes that `receive` has fetched for the next event of quorum.
     nodes: Mutex<Vec<Node>>,
 }
 
@@ -54,14 +57,15 @@ impl Library for Votequorum {
         &HANDLES
     }
 
-    /// An event of quorum lists all known nodes, also those that are no members.
+    /// The callback for quorum gets all known nodes, but the daemon's event names only the members.
+    /// So the list is requested here.
     fn receive(&self, connection: &Connection) -> Result<Received> {
         let received = connection.receive()?;
         if let Received::Message(Message::Corosync(CorosyncEvent::Quorum { ring, .. })) = &received
         {
             let mut nodes = info::known_nodes(connection)?;
             for node in &mut nodes {
-                // The daemon may have a newer ring already.
+                // The list may be newer than the event. The event's members must appear as members.
                 let is_member = ring.members.iter().any(|member| member.get() == node.nodeid);
                 if is_member {
                     node.state = info::MEMBER;
@@ -80,7 +84,7 @@ impl Library for Votequorum {
                 let Some(notify) = self.callbacks.quorum else { return };
                 let mut nodes = std::mem::take(&mut *lock(&self.nodes));
                 let count = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
-                // SAFETY: the program gave the function with this signature. The list has so many
+                // SAFETY: the program gave the function with this signature. The list has `count`
                 // entries; it is a copy, so the program may write to it.
                 unsafe { notify(id, context, quorate.into(), count, nodes.as_mut_ptr()) }
             }
@@ -108,17 +112,19 @@ impl Library for Votequorum {
     }
 }
 
-/// The number of the request for changes of extra information.
+/// The id of the tracker for the keys with extra information.
 const EXTRA_INFO_TRACK: u64 = 1;
 
 impl Handle<Votequorum> {
     /// Requests the current state, and later changes.
     fn start_tracking(&self, flags: c_uint) -> Result<()> {
-        let (was_on, started) =
-            (self.library.tracking.is_on(), self.library.tracking.start(&self.connection, flags));
+        let was_on = self.library.tracking.is_on();
+        let started = self.library.tracking.start(&self.connection, flags);
         if self.library.extra_info.is_none() || !matches!(started, Ok(()) | Err(Error::EXIST)) {
             return started;
         }
+
+        // The program also has a callback for extra information, so track those keys.
         let current = if tracking::wants_current(flags) { change::CURRENT } else { 0 };
         let later = change::ADD | change::MODIFY | change::DELETE;
         let later = if was_on || tracking::wants_changes(flags) { later } else { 0 };
