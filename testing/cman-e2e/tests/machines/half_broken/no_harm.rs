@@ -1,7 +1,11 @@
-//! Troubles that a single server would sit out cost a service nothing under cman either
-//! (INV-NO-HARM). An open session and the data are the judges.
+//! Tests that cman does not restart or move a service in situations that a single server would
+//! simply wait out: a long recovery, a full disk, a backup that freezes the file system, or too
+//! many clients (INV-NO-HARM). It may only raise an alarm.
+//!
+//! The tests use two servers with shared disks. The services begin on n1, and a client on a third
+//! machine sends real requests.
 
-use super::pair::{POSTGRESQL, Pair, REDIS};
+use super::shared_disk_pair::{POSTGRESQL, REDIS, SharedDiskPair};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     machines::{process_limit::ProcessLimit, strains::Strain},
@@ -12,19 +16,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A service whose check fails for an unknown reason is stopped well within this time.
+/// If cman reacted to a failing check by stopping the service, it would do so well within this
+/// time.
 pub(super) const AFTER_FAILURES: Duration = Duration::from_secs(15);
-/// The same if its check times out.
+/// The same for a check that times out.
 const AFTER_TIMEOUTS: Duration = Duration::from_secs(75);
 
-/// Checks that cannot tell "busy" from "broken".
+/// Replaces the health checks of the package with simple ones, which cannot tell "busy" from
+/// "broken".
 const PLAIN_CHECKS: &str = r#"
 cman service set db --check "setpriv --reuid postgres psql -Xc \
     \"SELECT pg_logical_emit_message(true, 'cman', 'check')\""
 cman service set cache --check 'redis-cli -e -h $CMAN_ADDRESS set cman-check 1'"#;
 
-/// PostgreSQL reads this file at the beginning of each recovery. As a named pipe, it holds the
-/// recovery up until the test writes to it, on whichever node that recovery runs.
+/// Crashes PostgreSQL, and holds up its recovery. PostgreSQL reads `replorigin_checkpoint` at the
+/// beginning of each recovery. That file becomes a named pipe, so the recovery waits, on whichever
+/// node it runs, until [`FINISH_RECOVERY`] writes to it.
 const CRASH_WITH_LONG_RECOVERY: &str = "cd /srv/db/main/pg_logical
     setpriv --reuid postgres psql -Xqc CHECKPOINT
     mv replorigin_checkpoint /root; mkfifo -m 666 replorigin_checkpoint
@@ -33,39 +40,47 @@ const FINISH_RECOVERY: &str = "cd /srv/db/main/pg_logical
     timeout 30 sh -c 'exec >replorigin_checkpoint; rm replorigin_checkpoint
         cat /root/replorigin_*'";
 
+/// Gives Redis 12,000 keys that it cannot save. They would be lost if it were killed.
 const FILL_DISK_OF_REDIS: &str = "
     seq 12000 | sed 's/.*/SET key& value/' | redis-cli >/dev/null
     cat /dev/zero >/var/lib/redis/filler || true
     redis-cli bgsave";
 
-/// Fails if n1 has stopped a service in the meantime, or a server was reset.
-pub(super) fn expect_no_stop(pair: &Pair, trouble: impl FnOnce() -> Result<()>) -> Result<()> {
+/// Causes some trouble, and checks that n1 serves the client afterwards with the same processes,
+/// and that no server was reset.
+pub(super) fn expect_no_stop(
+    pair: &SharedDiskPair,
+    trouble: impl FnOnce() -> Result<()>,
+) -> Result<()> {
     let processes =
         || pair.run(1, "pgrep --oldest -x postgres; pgrep --oldest -x redis-server || true");
     let before = processes()?;
     trouble()?;
+
     pair.expect_service(1, "the end of the trouble", Instant::now(), TIMEOUT)?;
     ensure!(processes()? == before, "a program was restarted");
     ensure!(!pair.runs_any(2) && pair.resets() == 0, "a service has failed over");
     pair.wait_for_standby()
 }
 
-pub(super) fn expect_alarm(pair: &Pair, text: &str) -> Result<()> {
+pub(super) fn expect_alarm(pair: &SharedDiskPair, text: &str) -> Result<()> {
     pair.machines().repeat(2, &format!("cman status | grep '{text}'; ! cman check"), TIMEOUT)
 }
 
-fn recover_slowly(pair: &Pair, length: Duration) -> Result<()> {
+fn recover_slowly(pair: &SharedDiskPair, length: Duration) -> Result<()> {
     expect_no_stop(pair, || {
         pair.run(1, CRASH_WITH_LONG_RECOVERY)?;
         sleep(length);
         expect_alarm(pair, "busy or recovering")?;
+
+        // A change of the settings does not interrupt the recovery either.
         pair.run(1, "cman service set db --check-grace 1h --timeout 20")?;
         pair.run(1, "cman service set db --unset check-grace")?;
         pair.run(1, FINISH_RECOVERY).map(drop)
     })
 }
 
-fn fill_disk_of_redis(pair: &Pair, length: Duration) -> Result<()> {
+fn fill_disk_of_redis(pair: &SharedDiskPair, length: Duration) -> Result<()> {
     expect_no_stop(pair, || {
         pair.run(1, FILL_DISK_OF_REDIS)?;
         sleep(length);
@@ -75,21 +90,24 @@ fn fill_disk_of_redis(pair: &Pair, length: Duration) -> Result<()> {
     pair.run(1, "test $(redis-cli --scan --pattern 'key*' | sort -u | wc -l) = 12000").map(drop)
 }
 
-/// The move has to wait for the thaw, which must still be possible.
-fn move_during_backup(pair: &Pair, length: Duration) -> Result<()> {
+/// A move is requested while a backup has frozen the file system. The move has to wait for the
+/// thaw, and the mount must stay so that the backup can still thaw it.
+fn move_during_backup(pair: &SharedDiskPair, length: Duration) -> Result<()> {
     pair.run(1, "fsfreeze --freeze /srv/db; cman service move db n2 --timeout 1 || true")?;
     sleep(length);
     expect_alarm(pair, "/srv/db is frozen")?;
+
     pair.run(1, "fsfreeze --unfreeze /srv/db; cman service move cache n2")?;
     pair.expect_service(2, "the thaw", Instant::now(), TIMEOUT)?;
     ensure!(pair.resets() == 0, "a server was reset");
     pair.restore()
 }
 
-/// KP-43, KP-45
+/// cman chooses its remedy by the cause of a failed check (KP-43), and uses the mildest one that
+/// helps (KP-45).
 #[test]
 fn a_recovery_a_full_disk_and_a_backup_restart_nothing() -> Result<()> {
-    Pair::test(&[POSTGRESQL, REDIS], |pair| {
+    SharedDiskPair::test(&[POSTGRESQL, REDIS], |pair| {
         recover_slowly(pair, AFTER_FAILURES)?;
         pair.run(1, PLAIN_CHECKS)?;
         fill_disk_of_redis(pair, AFTER_FAILURES)?;
@@ -97,27 +115,29 @@ fn a_recovery_a_full_disk_and_a_backup_restart_nothing() -> Result<()> {
     })
 }
 
-/// KP-43, KP-45: each trouble outlasts the timeouts after which a service would be killed.
+/// Each trouble outlasts the timeouts after which a service would be killed (KP-43, KP-45).
 #[test]
 #[ignore = "takes minutes"]
 fn long_troubles_restart_nothing() -> Result<()> {
-    Pair::test(&[POSTGRESQL, REDIS], |pair| {
+    SharedDiskPair::test(&[POSTGRESQL, REDIS], |pair| {
         recover_slowly(pair, AFTER_TIMEOUTS)?;
         fill_disk_of_redis(pair, AFTER_TIMEOUTS)?;
         expect_no_stop(pair, || pair.database.sit_out(Strain::Rush, AFTER_FAILURES))
     })
 }
 
-/// KP-43, KP-45
+/// cman thaws a frozen file system by itself only when the watchdog would otherwise reset the
+/// machine (KP-43, KP-45).
 #[test]
 #[ignore = "takes minutes"]
 fn a_long_backup_restarts_nothing_and_is_thawed_only_to_prevent_a_reset() -> Result<()> {
-    Pair::test(&[POSTGRESQL, REDIS], |pair| {
+    SharedDiskPair::test(&[POSTGRESQL, REDIS], |pair| {
         pair.run(1, PLAIN_CHECKS)?;
         expect_no_stop(pair, || pair.database.sit_out(Strain::Backup, AFTER_TIMEOUTS))?;
         move_during_backup(pair, AFTER_TIMEOUTS + AFTER_FAILURES)?;
 
-        // Redis would never exit by itself, and PostgreSQL cannot.
+        // n1 loses its network while neither program can stop: Redis refuses to exit without
+        // saving, and PostgreSQL is blocked by the frozen file system.
         pair.run(1, FILL_DISK_OF_REDIS)?;
         pair.run(1, "fsfreeze --freeze /srv/db")?;
         expect_alarm(pair, "/srv/db is frozen")?;
@@ -133,11 +153,12 @@ fn a_long_backup_restarts_nothing_and_is_thawed_only_to_prevent_a_reset() -> Res
     })
 }
 
-/// KP-46
+/// If a node is out of processes or file descriptors, cman cannot run a check. That says nothing
+/// about the service (KP-46).
 #[test]
 #[ignore = "takes minutes"]
 fn cman_outlasts_a_shortage_and_a_check_that_cannot_be_killed() -> Result<()> {
-    Pair::test(&[POSTGRESQL, REDIS], |pair| {
+    SharedDiskPair::test(&[POSTGRESQL, REDIS], |pair| {
         let units = "cman cman-services cman-guard cman-witness cman-fence cman-notify";
         let pids = format!("systemctl show --property MainPID --value {units}");
         let before = pair.run(1, &pids)?;
@@ -147,6 +168,7 @@ fn cman_outlasts_a_shortage_and_a_check_that_cannot_be_killed() -> Result<()> {
                 &format!("for pid in $({pids}); do prlimit --pid $pid --nofile={limit}:; done"),
             )
         };
+
         expect_no_stop(pair, || {
             let _limit = ProcessLimit::impose(pair.machines(), 1, units)?;
             sleep(AFTER_FAILURES * 2);
@@ -160,7 +182,8 @@ fn cman_outlasts_a_shortage_and_a_check_that_cannot_be_killed() -> Result<()> {
         })?;
         ensure!(pair.run(1, &pids)? == before, "a program of cman has ended");
 
-        // The check of one service writes to the file system of the other one.
+        // The check of `db` writes to the frozen file system of Redis, where it cannot be killed.
+        // cman must not start further runs of it meanwhile.
         let check = "--check 'timeout 60 touch /var/lib/redis/probe'";
         pair.run(1, &format!("cman service set db {check} --check-timeout 1 --check-interval 1"))?;
         expect_no_stop(pair, || {

@@ -1,10 +1,14 @@
-//! The check for PostgreSQL under a keeper: a hang causes a failover, and a server that only
-//! refuses the check does not. A client is the judge (KP-43).
+//! Tests the package's health check for PostgreSQL in a running cluster. A database that hangs must
+//! fail over. One that works for its clients, and only refuses the check, must keep running with an
+//! alarm (KP-43).
+//!
+//! The tests use two servers with shared disks. The services begin on n1, and a client on a third
+//! machine sends real requests.
 
 use super::{
     AFTER_HANG,
     no_harm::{AFTER_FAILURES, expect_alarm, expect_no_stop},
-    pair::{POSTGRESQL, Pair, SERVERS},
+    shared_disk_pair::{POSTGRESQL, SERVERS, SharedDiskPair},
 };
 use anyhow::Result;
 use cman_e2e::{
@@ -13,10 +17,11 @@ use cman_e2e::{
 };
 use std::{thread::sleep, time::Instant};
 
-/// The next process that flushes the log stops there, while it holds the lock of the log.
+/// Stops the next process that flushes the write-ahead log, while it holds the lock of that log.
 const HANG_IN_FLUSH: &str = r#"systemd-run strace -f -p "$(pidof postgres)" -o /dev/null \
     -e trace=fdatasync -e inject=fdatasync:signal=STOP"#;
 
+/// The check must not depend on the language of error messages.
 const SPEAK_GERMAN: &str = "
     pg_conftool 17 main set lc_messages de_DE.UTF-8
     systemctl reload postgresql@17-main";
@@ -25,8 +30,9 @@ const REQUIRE_LOCAL_PASSWORD: &str = "
     sed -i '1i local all all scram-sha-256' /etc/postgresql/17/main/pg_hba.conf
     systemctl reload postgresql@17-main";
 
-/// The machines have only one version of PostgreSQL, so the new instance gets another name. It
-/// takes over the port, just as after an upgrade.
+/// Imitates a major upgrade. The machines have only one version of PostgreSQL, so the new instance
+/// gets another name. It takes over the port, just as after a real upgrade, but its unit is not the
+/// one of the service.
 const UPGRADE: &str = "
     cman maintenance begin --service db
     pg_upgradecluster -v 17 --rename new 17 main /srv/db/new
@@ -46,7 +52,7 @@ const ADOPT_NEW_INSTANCE: &str = "
 #[test]
 #[ignore = "takes minutes"]
 fn a_hung_database_fails_over_although_its_clients_take_all_connections() -> Result<()> {
-    Pair::test(&[POSTGRESQL], |pair| {
+    SharedDiskPair::test(&[POSTGRESQL], |pair| {
         let began = Instant::now();
         pair.run(1, HANG_IN_FLUSH)?;
 
@@ -65,11 +71,12 @@ fn a_hung_database_fails_over_although_its_clients_take_all_connections() -> Res
 #[test]
 #[ignore = "takes minutes"]
 fn a_german_database_that_is_full_or_wants_a_password_keeps_its_sessions() -> Result<()> {
-    Pair::test(&[POSTGRESQL], |pair| {
+    SharedDiskPair::test(&[POSTGRESQL], |pair| {
         pair.run(1, SPEAK_GERMAN)?;
         expect_no_stop(pair, || pair.database.sit_out(Strain::Rush, AFTER_FAILURES * 2))?;
         pair.run(1, "grep 'zu viele Verbindungen' /var/log/postgresql/*")?;
 
+        // The check can no longer log in, and exits with the status for "busy".
         expect_no_stop(pair, || {
             let mut session = pair.database.open_session()?;
             pair.run(1, REQUIRE_LOCAL_PASSWORD)?;
@@ -85,7 +92,7 @@ fn a_german_database_that_is_full_or_wants_a_password_keeps_its_sessions() -> Re
 #[test]
 #[ignore = "takes minutes"]
 fn an_upgraded_instance_outside_the_service_raises_an_alarm_and_keeps_serving() -> Result<()> {
-    Pair::test(&[POSTGRESQL], |pair| {
+    SharedDiskPair::test(&[POSTGRESQL], |pair| {
         pair.run(1, UPGRADE)?;
         pair.database.wait_for_row()?;
         let mut session = pair.database.open_session()?;

@@ -1,4 +1,9 @@
-//! What the storage probes cost an idle node.
+//! Measures how much processor time cman spends on watching the disks of a service.
+//!
+//! The *keeper* (`cman-services`) is the program on each node that starts, checks and stops
+//! services. It regularly reads the device of each mount, both on the *holder*, which runs the
+//! service, and on the standby. The test compares the keepers' load without mounts and with ten of
+//! them.
 
 use crate::cluster;
 use anyhow::{Result, ensure};
@@ -42,9 +47,13 @@ fn keeper_percent(machines: &Machines) -> Result<Vec<f64>> {
         printed.iter().map(|seconds| Ok(seconds.trim().parse()?)).collect()
     };
     machines.repeat(1, "cman service list | grep 'running.*standby: n2'", TIMEOUT)?;
-    let (before, began) = (seconds()?, Instant::now());
+
+    let before = seconds()?;
+    let began = Instant::now();
     sleep(MEASURED_TIME);
-    let (after, length) = (seconds()?, began.elapsed().as_secs_f64());
+    let after = seconds()?;
+    let length = began.elapsed().as_secs_f64();
+
     Ok(before.iter().zip(after).map(|(before, after)| 100.0 * (after - before) / length).collect())
 }
 
@@ -54,7 +63,9 @@ fn ten_mounts_cost_an_idle_node_less_than_a_percent_of_a_core() -> Result<()> {
     let machines = cluster(NODES.len())?;
     machines.run_on(&NODES, &format!("{IDLE_UNIT}\n{FAKE_WATCHDOG}"))?;
     let mut witness = DiskPath::default();
-    NODES.into_iter().try_for_each(|node| witness.attach_witness(&machines, node))?;
+    for node in NODES {
+        witness.attach_witness(&machines, node)?;
+    }
     machines.run(1, &format!("cman --yes witness add {WITNESS_URL}; cman --yes fence watchdog"))?;
     machines.run(1, "cman service add idle --unit idle --nodes n1,n2")?;
     let without_mounts = keeper_percent(&machines)?;

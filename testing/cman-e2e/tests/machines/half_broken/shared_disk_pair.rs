@@ -1,4 +1,12 @@
-//! The pair of the guide for a shared disk, with Debian's PostgreSQL, Redis and nginx.
+//! A fixture with two servers that are set up as in the manual's guide for a shared disk. They run
+//! Debian's PostgreSQL, Redis or nginx, and a third machine is their client.
+//!
+//! Each server reaches the disks through its own *paths*, which a test can make fail or hang. Each
+//! also has a simulated watchdog, which really ends the machine. The *witness* is a log on shared
+//! storage that gives a pair its third vote.
+//!
+//! A *trace* is a process, mount or address that shows that a machine runs a program. The fixture
+//! checks that both servers never have the same one.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -23,10 +31,11 @@ pub(super) const SERVERS: [usize; 2] = [1, 2];
 /// The smallest size that XFS accepts.
 const DISK_BYTES: u64 = 300 << 20;
 
-/// A program as a service.
+/// A program, and the service that runs it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Program {
     pub(super) service: &'static str,
+    /// Where its disk is mounted.
     pub(super) directory: &'static str,
     process: &'static str,
     address: &'static str,
@@ -42,7 +51,7 @@ pub(super) const POSTGRESQL: Program = Program {
     request: "psql -h $address -U postgres -c 'CREATE TEMPORARY TABLE request ()'",
 };
 
-/// On ext4.
+/// Its disk has ext4.
 pub(super) const REDIS: Program = Program {
     service: "cache",
     directory: "/var/lib/redis",
@@ -51,7 +60,7 @@ pub(super) const REDIS: Program = Program {
     request: "redis-cli -e -h $address save",
 };
 
-/// On XFS.
+/// Its disk has XFS.
 pub(super) const NGINX: Program = Program {
     service: "web",
     directory: "/var/www/html",
@@ -63,33 +72,36 @@ pub(super) const NGINX: Program = Program {
 /// Everything else in the configuration of Redis is as shipped.
 const LET_REDIS_LISTEN: &str = r"printf 'bind *\nprotected-mode no\n' >>/etc/redis/redis.conf";
 
-/// The checks of these two are those of the guides.
+/// Prepares the disk, and adds the service with the health check of the manual.
 const ADD_REDIS: &str = "
 mount /dev/cache /var/lib/redis; chown redis: /var/lib/redis; umount /var/lib/redis
 cman service add cache --mount /dev/cache:/var/lib/redis --unit redis-server --address 10.77.0.51 \
     --check-port 6379 --check /usr/lib/cman/checks/redis";
+
+/// The same for nginx.
 const ADD_NGINX: &str = "
 mount /dev/web /var/www/html; echo on the shared disk >/var/www/html/index.html
 umount /var/www/html
 cman service add web --mount /dev/web:/var/www/html --unit nginx --address 10.77.0.52 \
     --check 'curl --fail --silent http://$CMAN_URL_HOST/'";
 
-/// Dropped in the order of the fields.
-pub(super) struct Pair {
+/// The fields are dropped in this order, so the simulated hardware goes before the machines.
+pub(super) struct SharedDiskPair {
     hardware: Vec<Hardware>,
     watch: OverlapWatch,
     pub(super) database: Database,
     programs: Vec<Program>,
 }
 
-impl Pair {
+impl SharedDiskPair {
     /// Runs a test on a healthy pair whose services are on n1. Afterwards it checks that nothing
     /// ran twice, and that the database has kept its rows.
     pub(super) fn test(programs: &[Program], test: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
         let mut pair = Self::boot(programs)?;
         let outcome = pair.set_up().and_then(|()| test(&pair)).and_then(|()| pair.check_rows());
         let traces = programs.iter().flat_map(|program| program.traces());
-        // Two writers are the cause of whatever else has failed.
+        // A program that ran on both servers is the likely cause of any other failure, so that is
+        // reported first.
         pair.watch.ensure_none(traces).and(outcome).inspect_err(|_| pair.print_journals())
     }
 
@@ -137,9 +149,11 @@ impl Pair {
         let image = machines.lab().directory().join(format!("{name}-disk"));
         File::create(&image)?.set_len(DISK_BYTES)?;
         run(mkfs, &["-q", &image.to_string_lossy()])?;
-        let mut servers = SERVERS.into_iter().zip(&mut self.hardware);
-        servers
-            .try_for_each(|(server, hardware)| hardware.data.attach(machines, server, &image, name))
+
+        for (server, hardware) in SERVERS.into_iter().zip(&mut self.hardware) {
+            hardware.data.attach(machines, server, &image, name)?;
+        }
+        Ok(())
     }
 
     pub(super) const fn machines(&self) -> &Machines {
@@ -166,7 +180,7 @@ impl Pair {
     }
 
     /// Waits until this server serves the client with each program. Fails if that happens later
-    /// than `limit` after `since`.
+    /// than `limit` after `since`. `event` names the fault in the messages.
     pub(super) fn expect_service(
         &self,
         server: usize,
@@ -189,6 +203,7 @@ impl Pair {
             });
             Ok(waiting.is_empty())
         };
+
         let what = format!("n{server} serves the client ({event})");
         self.machines().wait(&what, limit.saturating_sub(since.elapsed()), all_are_served)?;
         ensure!(since.elapsed() <= limit, "{event}: the client was served later than {limit:?}");
@@ -209,6 +224,7 @@ impl Pair {
             }
             self.run(server, "systemctl start cman")?;
         }
+
         for Program { service, .. } in &self.programs {
             let script = format!("cman service start {service}; cman service move {service} n1");
             self.machines().repeat(1, &script, TIMEOUT)?;
@@ -247,7 +263,7 @@ impl Pair {
 }
 
 impl Program {
-    /// What only the server that runs it may have.
+    /// What only the server that runs the program may have.
     const fn traces(&self) -> [&'static str; 3] {
         [self.directory, self.process, self.address]
     }
