@@ -1,4 +1,7 @@
-//! Users who were granted a socket can neither become root nor shut root out.
+//! Tests that users who may connect to the daemon can neither become root nor lock root out.
+//!
+//! Like corosync, cman admits the users that are listed in the `uidgid` settings, for example for
+//! Pacemaker. They connect to `users.sock`, which has fewer rights than the sockets of root.
 
 use crate::{cluster, daemon};
 use anyhow::{Result, ensure};
@@ -15,8 +18,8 @@ for user in alice bob hacluster; do
     LD_LIBRARY_PATH=/usr/lib/cman/lib corosync-cmapctl -s uidgid.uid.$(id -u $user) u8 1
 done";
 
-/// A service, and a run directory in which the command `cman` finds `users.sock` under the names of
-/// the other sockets.
+/// Adds a service whose check contains a secret. Also makes a run directory in which the command
+/// `cman` finds `users.sock` under the names of the other sockets.
 const SERVICE_AND_LINKS: &str = "
 printf '[Service]\\nExecStart=/bin/sleep infinity\\n' >/etc/systemd/system/idle.service
 systemctl daemon-reload
@@ -52,7 +55,8 @@ fn an_admitted_user_can_neither_run_commands_as_root_nor_read_secrets() -> Resul
     let as_alice = |command: &str| format!("cd / && runuser -u alice -- {command}");
     let output_of = |command: &str| machines.run(1, &format!("{} 2>&1 || true", as_alice(command)));
 
-    // The node that runs a service tries a new check before the configuration changes.
+    // The node that runs a service tries a new check, as root, before the configuration changes. So
+    // even proposing one must be refused.
     let cman = "cman --run-dir /tmp/links";
     let printed = output_of(&format!("{cman} service set idle --check 'touch /root/intruded'"))?;
     ensure!(machines.run(1, "test -e /root/intruded").is_err(), "root has run it:\n{printed}");
@@ -67,12 +71,15 @@ fn an_admitted_user_can_neither_run_commands_as_root_nor_read_secrets() -> Resul
         ensure!(printed.contains("CS_ERR_ACCESS"), "{setting}: {printed}");
     }
 
+    // Only Pacemaker's user may join its groups.
     std::fs::write(machines.path(1, "opt/join.py")?, JOIN_CIB)?;
     for (user, result) in [("alice", "CS_ERR_ACCESS"), ("hacluster", "CS_OK")] {
         let printed = machines.run(1, &format!("runuser -u {user} -- python3 /opt/join.py"))?;
         ensure!(printed.trim() == result, "{user} joins Pacemaker's group: {printed}");
     }
 
+    // The ordinary tools of corosync keep working, and a change of the votes is logged with its
+    // user.
     for tool in [
         "corosync-cmapctl -s alice.state u8 1",
         "corosync-quorumtool -s",
@@ -92,6 +99,7 @@ fn users_who_leak_connections_do_not_shut_out_root() -> Result<()> {
     let machines = cluster(1)?;
     machines.run(1, ADMIT_USERS)?;
     let before = daemon(&machines, 1)?;
+
     std::fs::write(machines.path(1, "opt/leak.py")?, LEAK_CONNECTIONS)?;
     for user in ["alice", "bob"] {
         let options = format!("--unit {user} --uid {user} -p LimitNOFILE=16384");

@@ -1,4 +1,4 @@
-//! The playbook of the manual, as it is printed there, with the real Ansible over SSH.
+//! Runs the playbook of the manual, exactly as it is printed there, with the real Ansible over SSH.
 
 use crate::wait_for_members;
 use anyhow::{Context, Result, ensure};
@@ -28,6 +28,7 @@ struct Controller<'a> {
 }
 
 impl<'a> Controller<'a> {
+    /// Creates a directory with the files that the manual shows, the package and an SSH key.
     fn new(machines: &'a Machines) -> Result<Self> {
         let directory = machines.lab().directory().join("ansible");
         fs::create_dir(&directory)?;
@@ -37,6 +38,7 @@ impl<'a> Controller<'a> {
             let block = PAGE.split("```").find_map(|block| block.strip_prefix(language));
             fs::write(directory.join(file), block.context(file)?.trim_start())?;
         }
+
         fs::write(directory.join("ansible.cfg"), SETTINGS)?;
         fs::copy(from_environment(PACKAGE)?, directory.join("cmand.deb"))?;
         let key = directory.join("key").display().to_string();
@@ -57,11 +59,13 @@ impl<'a> Controller<'a> {
     /// Runs a command of the page, and returns the number of machines that it left unchanged.
     fn play(&self, line: &str) -> Result<usize> {
         ensure!(PAGE.contains(&format!("{line}\n")), "the manual does not have `{line}`");
+
         // In the network namespace of a machine, Ansible can reach nothing but the lab.
         let mut ansible = self.machines.lab().command(2, "env");
         ansible.args(line.split(' ')).current_dir(&self.directory);
         ansible.env("HOME", &self.directory).env("LC_ALL", "C.UTF-8");
         ansible.env("ANSIBLE_CONFIG", self.directory.join("ansible.cfg"));
+
         let output = bounded(&mut ansible, 10 * TIMEOUT)?;
         let text = printed(&output);
         println!("{text}");
@@ -78,14 +82,17 @@ fn the_playbook_builds_a_cluster_changes_nothing_twice_and_replaces_a_machine() 
     controller.allow_login(&machines.all())?;
     let playbook = "ansible-playbook -i inventory cluster.yml";
 
+    // The first run changes all machines, and creates the cluster with its service.
     ensure!(controller.play(&format!("{playbook} -e founder=n1"))? == 0);
     wait_for_members(&machines, 3)?;
     machines.repeat(3, "ping -c 1 -W 1 10.77.0.50", TIMEOUT)?;
 
+    // A second run changes nothing.
     let configuration = machines.run(2, "cman config show")?;
     ensure!(controller.play(playbook)? == 3, "the second run has changed a machine");
     ensure!(machines.run(2, "cman config show")? == configuration);
 
+    // n1 dies, and is replaced by a new machine, which the playbook brings into the cluster.
     machines.cut_power(1)?;
     machines.repeat(2, "test $(cman_tool nodes | grep -c ' M ') = 2", TIMEOUT)?;
     machines.run(2, "cman node replace n1 --yes")?;

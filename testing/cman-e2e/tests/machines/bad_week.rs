@@ -1,6 +1,13 @@
-//! The week in which one of two nodes is dead, by the manual, and as a client sees it.
+//! Follows the manual's page "While one of two nodes is dead" (`survivor.md`), and checks what a
+//! web client notices.
+//!
+//! A pair runs nginx. n1 dies, and the administrator keeps working on n2 until n1 is replaced. Most
+//! of that work must cause no *gap*, which is a time in which the client's requests fail.
+//!
+//! The *witness* is a log on shared storage that gives a pair its third vote. That storage, the
+//! *store*, is an S3 bucket if MinIO is installed, and otherwise a directory.
 
-use crate::handbook::{IS_RESET, Reader, Step, by_section, is_of_witness, steps};
+use crate::handbook::{IS_LIKE_NEW, Reader, Step, by_section, is_in_witness_chapter, steps};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     lab::Lab,
@@ -17,18 +24,21 @@ use cman_e2e::{
 };
 use std::{process::Command, thread::sleep, time::Duration};
 
-/// The place of the bucket and of the client.
+/// A third host in the network, which runs the bucket and the client.
 const OUTSIDE: usize = 3;
 const STORE_AWAY_FOR: Duration = Duration::from_secs(60);
-/// A step that ends the vote of the witness stops the service within this time.
+/// How long the test waits after a step before it looks for a gap. If the step had cost n2 the vote
+/// of the witness, the service would have stopped by then.
 const AFTERMATH: Duration = Duration::from_secs(5);
-/// A death soon after a join makes the takeover wait for `post_join_delay`.
+/// The timeout for a failover. It is long because a node that dies soon after a join is fenced only
+/// after `post_join_delay`.
 const TAKEOVER_MAX: Duration = Duration::from_secs(240);
 
 /// Where the witness keeps its log.
 enum Store {
     Bucket {
         server: Option<Process>,
+        /// The nodes reach the server through this proxy, which can make it unreachable.
         relay: Relay,
     },
     /// Without MinIO.
@@ -48,12 +58,14 @@ impl Store {
         Ok(Self::Bucket { server, relay })
     }
 
-    /// The steps of a page. A directory has another URL, and no keys.
+    /// Returns the steps of a page of the manual. For a directory, they get another URL and no
+    /// keys.
     fn steps(&self, page: &str) -> Result<Vec<Step>> {
         let mut steps = steps(page)?;
         if matches!(self, Self::Directory) {
             steps.retain(|step| !step.section.script.contains("witness keys"));
-            for step in steps.iter_mut().filter(|it| it.section.script.contains("witness add")) {
+            for step in steps.iter_mut().filter(|step| step.section.script.contains("witness add"))
+            {
                 step.section.script = "cman witness add file:///mnt/shared/nas/pair".to_owned();
                 step.shown.clear();
             }
@@ -61,6 +73,7 @@ impl Store {
         Ok(steps)
     }
 
+    /// Restarts the bucket with a new secret, and gives n2 the file with the new keys.
     fn revoke_keys(&mut self, machines: &mut Machines) -> Result<()> {
         if let Self::Bucket { server, .. } = self {
             *server = None;
@@ -70,9 +83,11 @@ impl Store {
         hand_out_keys(machines, 2)
     }
 
-    fn set_away(&self, machines: &Machines, is_away: bool) -> Result<()> {
-        // A link to itself makes each request fail.
-        let (fault, target) = if is_away { (Fault::Away, "nas") } else { (Fault::None, "disk") };
+    fn set_reachable(&self, machines: &Machines, is_reachable: bool) -> Result<()> {
+        // The directory is reached through the link `nas`. If that points to itself, each access
+        // fails.
+        let (fault, target) =
+            if is_reachable { (Fault::None, "disk") } else { (Fault::Away, "nas") };
         match self {
             Self::Bucket { relay, .. } => relay.set(fault),
             Self::Directory => drop(machines.run(2, &format!("ln -sfT {target} /mnt/shared/nas"))?),
@@ -100,39 +115,48 @@ fn set_up(machines: &Machines, new: &[usize]) -> Result<()> {
     machines.run_on(new, &script).map(drop)
 }
 
-/// Dropped in the order of the fields.
-struct Week {
+/// The pair, its store and its client. The fields are dropped in this order.
+struct PairWithStore {
     client: WebClient,
     store: Store,
     reader: Reader,
 }
 
-impl Week {
-    /// A pair whose service runs on n1.
+impl PairWithStore {
+    /// Sets up the pair as in the manual's page on two nodes. Its service runs on n1.
     fn begin() -> Result<Self> {
         let mut machines = Machines::new(Lab::new(OUTSIDE)?, &from_environment(INSTALLED)?);
         machines.share_directory()?;
         set_up(&machines, &[1, 2])?;
         let store = Store::start(&mut machines)?;
         let client = WebClient::start(machines.lab_mut(), OUTSIDE, "10.77.0.50:80".parse()?)?;
+
         let mut reader = Reader::new(machines, 2);
-        let is_set_up = |step: &&Step| is_of_witness(step) && step.section.title != "5. Try it";
-        store.steps("two-nodes")?.iter().filter(is_set_up).try_for_each(|it| reader.follow(it))?;
+        let is_part_of_setup =
+            |step: &&Step| is_in_witness_chapter(step) && step.section.title != "5. Try it";
+        for step in store.steps("two-nodes")?.iter().filter(is_part_of_setup) {
+            reader.follow(step)?;
+        }
         client.gap_until("n1", TIMEOUT)?;
         Ok(Self { client, store, reader })
     }
 
-    fn run(&mut self) -> Result<()> {
+    /// Follows each section of the page, and then checks that the replacement of n1 can take over.
+    fn follow_manual(&mut self) -> Result<()> {
         self.reader.machines.run(1, "cman node drain n2")?;
         self.expect_no_gap("the drain", "n1")?;
+
         for (title, steps) in by_section(&self.store.steps("survivor")?) {
-            let interrupts = self.prepare(title)?;
-            steps.iter().try_for_each(|step| self.reader.follow(step))?;
-            if interrupts {
+            let may_cause_gap = self.prepare(title)?;
+            for step in steps {
+                self.reader.follow(step)?;
+            }
+            if may_cause_gap {
                 println!("{title}: a gap of {:.1?}", self.client.gap_until("n2", TAKEOVER_MAX)?);
             }
             self.expect_no_gap(title, "n2")?;
         }
+
         self.reader.machines.cut_power(2)?;
         println!("The failover: a gap of {:.1?}", self.client.gap_until("n1", TAKEOVER_MAX)?);
         self.reader.machines.repeat(1, "ip address | grep 10.77.0.51/", TIMEOUT)?;
@@ -140,46 +164,55 @@ impl Week {
         self.reader.machines.ensure_no_reset()
     }
 
-    /// No other test has a machine with a guard, a witness and running services to reset.
+    /// Tests `cman reset`. That is done here because no other test has a machine with watchdog
+    /// fencing, a witness and running services.
     fn reset(&self) -> Result<()> {
         let machines = &self.reader.machines;
         machines.run(1, "systemctl enable nginx cman-key-rotation.timer && cman --yes reset")?;
-        machines.run(1, IS_RESET)?;
+        machines.run(1, IS_LIKE_NEW)?;
         machines.run(1, "! pidof nginx && ! ip address | grep 10.77.0.5")?;
         machines.run(1, "! systemctl is-enabled nginx cman-key-rotation.timer")?;
         machines.run(1, "systemctl start nginx && pidof nginx").map(drop)
     }
 
-    /// Makes the situation in which a section is read. Returns whether the client may see a gap.
+    /// Causes the situation that a section of the page is about. Returns whether the client may see
+    /// a gap during that section.
     fn prepare(&mut self, title: &str) -> Result<bool> {
         let machines = &mut self.reader.machines;
         match title {
             "Resume a drained survivor" => {
                 machines.cut_power(1)?;
-                machines.repeat(2, "cman log | grep 'n1 was fenced'", TAKEOVER_MAX).map(|()| true)
+                machines.repeat(2, "cman log | grep 'n1 was fenced'", TAKEOVER_MAX)?;
+                Ok(true)
             }
             "Stop and start a service" => Ok(true),
-            "Change the keys of the bucket" => self.store.revoke_keys(machines).map(|()| false),
+            "Change the keys of the bucket" => {
+                self.store.revoke_keys(machines)?;
+                Ok(false)
+            }
             "Boot the survivor" => {
                 self.lose_store()?;
                 self.reader.machines.shut_down(2)?;
-                self.reader.machines.boot(&[2]).map(|()| true)
+                self.reader.machines.boot(&[2])?;
+                Ok(true)
             }
             "Replace the dead machine" => {
                 machines.renew(1)?;
-                set_up(machines, &[1]).map(|()| false)
+                set_up(machines, &[1])?;
+                Ok(false)
             }
             _ => Ok(false),
         }
     }
 
+    /// Makes the store unreachable for a minute, in which n2 must keep serving.
     fn lose_store(&self) -> Result<()> {
         let machines = &self.reader.machines;
         machines.repeat(2, "cman witness status", TIMEOUT)?;
-        self.store.set_away(machines, true)?;
+        self.store.set_reachable(machines, false)?;
         sleep(STORE_AWAY_FOR);
         machines.run(2, "! cman witness status")?;
-        self.store.set_away(machines, false)?;
+        self.store.set_reachable(machines, true)?;
         machines.repeat(2, "cman witness status", TIMEOUT)?;
         self.expect_no_gap("the minute without the store", "n2")
     }
@@ -195,13 +228,13 @@ impl Week {
 
 #[test]
 fn a_client_sees_only_the_death_the_stop_the_boot_and_the_failover() -> Result<()> {
-    let mut week = Week::begin()?;
-    let watch = OverlapWatch::start(&week.reader.machines, &[1, 2]);
-    let result = week.run().and_then(|()| week.reset());
+    let mut pair = PairWithStore::begin()?;
+    let watch = OverlapWatch::start(&pair.reader.machines, &[1, 2]);
+    let result = pair.follow_manual().and_then(|()| pair.reset());
     let result = watch.ensure_none(["nginx"]).and(result);
     let report = |machine| {
         let script = "cman status; journalctl --boot --lines 60 --unit 'cman*'";
-        week.reader.machines.diagnose(machine, script)
+        pair.reader.machines.diagnose(machine, script)
     };
     result.with_context(|| [1, 2].map(report).concat())
 }

@@ -1,4 +1,8 @@
-//! A boot needs only the files of the machine, and a daemon that cannot start is reported.
+//! Tests that a node boots into its cluster without any name resolution, and that a daemon which
+//! cannot start is reported.
+//!
+//! A name server may be down, and cloud-init rewrites `/etc/hosts` at each boot. So `cman init`
+//! resolves the names once, and stores the addresses in the configuration (CF-17).
 
 use crate::installed;
 use anyhow::Result;
@@ -16,7 +20,6 @@ printf 'f+ /etc/hosts - - - - 127.0.0.1 localhost\\n127.0.1.1 %s\\n\n' "$(uname 
     >/etc/tmpfiles.d/hosts.conf
 echo nameserver 10.77.0.253 >/etc/resolv.conf"#;
 
-/// CF-17
 #[test]
 fn the_database_survives_boots_that_rewrite_the_hosts_file_and_find_no_name_server() -> Result<()> {
     let database = Database::prepare(&from_environment(BASE)?, 2)?;
@@ -39,7 +42,6 @@ fn reboot_in_turn(database: &Database) -> Result<()> {
     database.check_rows().map(drop)
 }
 
-/// CF-17
 #[test]
 fn a_machine_joins_and_boots_although_its_name_means_a_loopback_address() -> Result<()> {
     let machines = installed(2)?;
@@ -53,16 +55,17 @@ fn a_machine_joins_and_boots_although_its_name_means_a_loopback_address() -> Res
     machines.repeat(2, "cman wait --quorum --timeout 1", TIMEOUT)
 }
 
-/// Lets `cman config edit` replace one IP address by another.
+/// Returns a command that replaces an IP address in the configuration.
 fn edit_address(old: &str, new: &str) -> String {
     format!("EDITOR='sed -i s/{old}/{new}/' cman --yes config edit")
 }
 
+/// Returns a command that replaces the IP address of the machine.
 fn renumber(old: &str, new: &str) -> String {
     format!("ip address del {old}/24 dev eth0; ip address add {new}/24 dev eth0")
 }
 
-/// The two procedures of `docs/manual/nodes.md` (CF-17).
+/// Follows the two procedures of `docs/manual/nodes.md`.
 #[test]
 fn a_node_gets_a_new_address_before_or_after_the_configuration_says_so() -> Result<()> {
     let machines = installed(3)?;
@@ -73,10 +76,13 @@ fn a_node_gets_a_new_address_before_or_after_the_configuration_says_so() -> Resu
     let is_healthy = "cman check | grep '^OK.*3 of 3'";
     machines.repeat(1, is_healthy, TIMEOUT)?;
 
+    // The configuration changes first.
     machines.run(1, &edit_address("10.77.0.3", "10.77.0.13"))?;
     machines.run(3, &format!("cman stop\n{}\ncman start", renumber("10.77.0.3", "10.77.0.13")))?;
     machines.repeat(3, is_healthy, TIMEOUT)?;
 
+    // The machine changes first. Its daemon cannot start until an invitation brings it the new
+    // configuration.
     machines.run(3, &format!("cman stop\n{}", renumber("10.77.0.13", "10.77.0.23")))?;
     machines.run(3, "systemctl start --no-block cman")?;
     machines.repeat(3, "cman status 2>&1 | grep 'Cannot start'", TIMEOUT)?;
@@ -86,7 +92,8 @@ fn a_node_gets_a_new_address_before_or_after_the_configuration_says_so() -> Resu
     machines.repeat(3, is_healthy, TIMEOUT)
 }
 
-/// AL-02
+/// Normally one member sends the alerts of the cluster (AL-02). A node whose key is missing cannot
+/// become a member, and has to send the alert by itself.
 #[test]
 fn a_daemon_that_cannot_start_after_a_boot_is_reported_with_its_reason() -> Result<()> {
     let machines = installed(1)?;

@@ -1,5 +1,13 @@
-//! The health checks of the package tell "busy" from "broken" for Debian's programs (KP-43).
-//! `half_broken` runs those for PostgreSQL and Redis under a keeper.
+//! Tests the health checks that the package ships for MariaDB, HAProxy, Redis and PostgreSQL.
+//!
+//! A failover cuts all sessions, so a check must tell a server that is only busy from one that is
+//! broken (KP-43). It does that through its exit status, or by hanging until cman's timeout. These
+//! tests run the checks by hand against Debian's programs. `half_broken` runs two of them in a
+//! cluster.
+//!
+//! cman describes the service to a check in environment variables: `CMAN_UNITS` lists its units,
+//! `CMAN_MOUNTS` its mounted directories, and `CMAN_PORT_CHECK` has the result of cman's own test
+//! of its port.
 
 use crate::installed;
 use anyhow::{Result, ensure};
@@ -8,22 +16,27 @@ use cman_e2e::{lab::Lab, machines::Machines, timeout::TIMEOUT};
 const CHECKS: &str = "/usr/lib/cman/checks";
 
 const PASSES: u8 = 0;
+/// The check has failed for an unknown reason.
 const FAILS: u8 = 1;
+/// This node is at fault, so the service fails over.
 const NODE_FAULT: u8 = 198;
+/// The program is busy or needs an administrator, so cman only raises an alarm.
 const BUSY: u8 = 199;
 
-/// Waits until a check, with its arguments and its variables, has this exit status.
-fn expect(machines: &Machines, variables: &str, check: &str, status: u8) -> Result<()> {
-    let script = format!("{variables} {CHECKS}/{check} && status=0 || status=$?");
+/// Waits until a check has this exit status. `check` includes its arguments, and `prefix` goes
+/// before it on the command line, usually to set variables.
+fn expect(machines: &Machines, prefix: &str, check: &str, status: u8) -> Result<()> {
+    let script = format!("{prefix} {CHECKS}/{check} && status=0 || status=$?");
     machines.repeat(1, &format!("{script}; test $status = {status}"), TIMEOUT)
 }
 
+/// The check blames the node if the program's data `directory` is not on a mount of the service.
 fn expect_disk_is_checked(machines: &Machines, check: &str, directory: &str) -> Result<()> {
     expect(machines, &format!("CMAN_MOUNTS='/run\n{directory}'"), check, PASSES)?;
     expect(machines, "CMAN_MOUNTS=/run", check, NODE_FAULT)
 }
 
-/// `log` prints the log of the program.
+/// Repeated checks must not add lines to the program's log, which the command `log` prints.
 fn expect_silence(machines: &Machines, check: &str, log: &str) -> Result<()> {
     let lines = || machines.run(1, &format!("sleep 1; {log} | wc -l"));
     let before = lines()?;
@@ -32,15 +45,16 @@ fn expect_silence(machines: &Machines, check: &str, log: &str) -> Result<()> {
     Ok(())
 }
 
-/// A hang must make a check time out, however often it runs.
+/// Expects the check to time out, twice in a row. 124 is the status with which `timeout` reports
+/// that.
 fn expect_hang(machines: &Machines, check: &str) -> Result<()> {
     let times_out = format!("timeout 2 {CHECKS}/{check} || status=$?");
     let script = format!("for run in 1 2; do status=0; {times_out}; test $status = 124; done");
     machines.repeat(1, &script, TIMEOUT)
 }
 
-/// The program that `unit` runs answers the check. It counts as foreign if the service has another
-/// process of the same name, and not if the service only follows a program that runs on all nodes.
+/// The check must notice when it reaches the wrong instance of the program. The instance that
+/// answers runs in `unit`, and a dummy process of the same name runs in `other.service`.
 fn expect_instance_is_checked(machines: &Machines, check: &str, unit: &str) -> Result<()> {
     machines.run(
         1,
@@ -49,8 +63,12 @@ fn expect_instance_is_checked(machines: &Machines, check: &str, unit: &str) -> R
             cp /bin/sleep /root/$name; systemd-run --unit other /root/$name 600"
         ),
     )?;
+
+    // The service has its own process of that name, but another one has answered.
     expect(machines, "CMAN_UNITS=other.service", check, BUSY)?;
+    // The instance that answers belongs to the service.
     expect(machines, &format!("CMAN_UNITS='other.service\n{unit}.service'"), check, PASSES)?;
+    // The service has no such process, so it only accompanies a program that runs on all nodes.
     expect(machines, "CMAN_UNITS=cron.service", check, PASSES)?;
     machines.run(1, "systemctl stop other").map(drop)
 }
@@ -83,8 +101,10 @@ fn hold_up_flushes(machines: &Machines, process: &str) -> Result<()> {
     machines.repeat(1, &is_traced, TIMEOUT)
 }
 
-/// Holds one thread of a full server up in its next system call, and expects the check to time out.
-fn expect_stopped_thread_is_no_rush(machines: &Machines, check: &str, thread: &str) -> Result<()> {
+/// A server that has no free connection is normally only busy. If one of its threads is stuck, it
+/// may be full because of that, so the check must time out. This holds the thread up in its next
+/// system call.
+fn expect_hang_with_stuck_thread(machines: &Machines, check: &str, thread: &str) -> Result<()> {
     let hold_up = format!("strace -p {thread} -o /dev/null -e inject=all:delay_enter=600s");
     machines.run(1, &format!("systemd-run --collect --unit stall -p KillSignal=KILL {hold_up}"))?;
     expect_hang(machines, check)?;
@@ -112,17 +132,20 @@ fn the_check_for_mariadb_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     expect(machines, "", "mariadb --no-such-option", FAILS)?;
     expect_silence(machines, "mariadb", "journalctl -u mariadb")?;
 
-    // cman has no HOME, so this file must have no effect by hand either.
+    // cman runs checks without HOME. A run by hand must give the same result, so it has to ignore
+    // the settings in that directory.
     machines.run(1, r"printf '[client]\nsocket=/nowhere\n' >.my.cnf")?;
     expect(machines, "", "mariadb", PASSES)?;
     machines.run(1, "rm .my.cnf")?;
 
-    // The client holds the lock of a backup while it runs the check.
+    // The check passes during a backup. The client takes the backup's lock, and runs the check
+    // while it holds it.
     for lock in ["FLUSH TABLES WITH READ LOCK", "BACKUP STAGE START; BACKUP STAGE BLOCK_COMMIT"] {
         let input = format!("{lock};\nsystem timeout 30 {CHECKS}/mariadb && touch passed");
         machines.run(1, &format!("echo '{input}' | mariadb; rm passed"))?;
     }
 
+    // Commits wait for a replica that does not exist.
     let semi_sync =
         "SET GLOBAL rpl_semi_sync_master_timeout = 600000, rpl_semi_sync_master_enabled";
     machines.run(1, &format!("mariadb -e '{semi_sync} = ON'"))?;
@@ -137,11 +160,12 @@ fn the_check_for_mariadb_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     expect(machines, "", "mariadb", BUSY)?;
     expect(machines, "", "mariadb --user app", BUSY)?;
 
-    // One thread hangs, but the check does not need it. The server may be full because of that.
+    // Now one of the clients' threads hangs.
     let last_thread = "$(ls /proc/$(pidof mariadbd)/task | sort -n | tail -n 1)";
-    expect_stopped_thread_is_no_rush(machines, "mariadb", last_thread)?;
+    expect_hang_with_stuck_thread(machines, "mariadb", last_thread)?;
     machines.run(1, "systemctl stop 'client*'; mariadb -e 'KILL USER app'")?;
 
+    // The disk hangs, and the clients use up all connections.
     hold_up_flushes(machines, "mariadbd")?;
     start_clients(machines, 10, INSERT_IN_MARIADB)?;
     expect_hang(machines, "mariadb")?;
@@ -150,6 +174,8 @@ fn the_check_for_mariadb_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     expect(machines, "", "mariadb", PASSES)
 }
 
+/// Two frontends that are easy to overload: one allows two connections, and one a session per
+/// second.
 const FRONTENDS: &str = "cat >>/etc/haproxy/haproxy.cfg <<END
 frontend few
     bind :80
@@ -175,10 +201,12 @@ fn the_check_for_haproxy_tells_a_busy_proxy_from_a_broken_one() -> Result<()> {
     expect(machines, "", "haproxy http://localhost:81/", FAILS)?;
     expect(machines, "", "haproxy http://no-name-server.invalid/up", BUSY)?;
 
+    // The check ignores the user's settings for curl.
     machines.run(1, "echo 'connect-to = ::127.0.0.1:81' >.curlrc")?;
     expect(machines, "http_proxy=http://127.0.0.1:81", with_page, PASSES)?;
 
-    // A firewall makes the request time out as well. The queue of another program is no excuse.
+    // A request also times out if a firewall drops it, and that is a failure. Connections that wait
+    // for some other program must not make HAProxy look busy.
     let never_accepts = r#"perl -MIO::Socket -e '
         $server = IO::Socket::INET->new(LocalAddr => "127.0.0.1:9999", Listen => 5);
         $client = IO::Socket::INET->new("127.0.0.1:9999"); sleep'"#;
@@ -191,6 +219,7 @@ fn the_check_for_haproxy_tells_a_busy_proxy_from_a_broken_one() -> Result<()> {
     expect(machines, "", with_page, FAILS)?;
     machines.run(1, "nft delete table ip test")?;
 
+    // The frontends are overloaded.
     start_clients(machines, 2, "bash -c 'exec sleep 600 </dev/tcp/127.0.0.1/80'")?;
     expect(machines, "", with_page, BUSY)?;
     machines.run(1, "bash -c 'for client in $(seq 100); do true </dev/tcp/127.0.0.1/82; done'")?;
@@ -211,6 +240,7 @@ fn the_check_for_redis_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     expect_silence(machines, "redis", "cat /var/log/redis/*")?;
     machines.run(1, "test $(redis-cli dbsize) = 0")?;
 
+    // In protected mode, Redis rejects the clients that connect to the address of the service.
     let with_address = format!("CMAN_PORT_CHECK=passed CMAN_ADDRESS={}", Lab::address(1));
     expect(machines, &with_address, "redis", NODE_FAULT)?;
     machines.run(1, "redis-cli config set protected-mode no")?;
@@ -221,6 +251,7 @@ fn the_check_for_redis_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     expect(machines, "REDISCLI_AUTH=hush", "redis", PASSES)?;
     machines.run(1, "redis-cli -a hush config set requirepass ''")?;
 
+    // Repeated checks of a frozen server leave only one client behind.
     machines.run(1, "systemctl kill --signal STOP redis-server")?;
     expect_hang(machines, "redis")?;
     machines
@@ -230,6 +261,7 @@ fn the_check_for_redis_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     expect(machines, "timeout 5", "redis", BUSY)?;
     machines.run(1, "redis-cli client unpause")?;
 
+    // A server that is out of memory is busy, and a replica is set up wrongly.
     machines.run(1, "redis-cli config set maxmemory 1")?;
     expect(machines, "", "redis", BUSY)?;
     machines.run(1, "redis-cli config set maxmemory 0; redis-cli replicaof 127.0.0.1 1")?;
@@ -258,6 +290,7 @@ fn the_check_for_postgresql_tells_a_busy_server_from_a_broken_one() -> Result<()
     expect(machines, "CMAN_PORT_CHECK=passed", "postgresql --port 5433", BUSY)?;
     expect_silence(machines, "postgresql", "cat /var/log/postgresql/*")?;
 
+    // Commits wait for a standby that does not exist.
     let reload = format!("systemctl reload {unit}");
     machines
         .run(1, &format!("pg_conftool 17 main set synchronous_standby_names absent; {reload}"))?;
@@ -265,27 +298,28 @@ fn the_check_for_postgresql_tells_a_busy_server_from_a_broken_one() -> Result<()
     machines.run(1, &format!("pg_conftool 17 main remove synchronous_standby_names; {reload}"))?;
     expect(machines, "", "postgresql", PASSES)?;
 
-    // Three of the eight connections are reserved for the superuser.
+    // Five clients take all connections but the three that are reserved for the superuser.
     start_clients(machines, 5, "bash -c 'exec psql -U app < <(sleep 600)'")?;
     machines.repeat(1, "psql -U app -c SELECT 2>&1 | grep reserviert", TIMEOUT)?;
     expect(machines, "", "postgresql", BUSY)?;
     let session = "$(pgrep --newest --full '^postgres.* app app')";
-    expect_stopped_thread_is_no_rush(machines, "postgresql", session)?;
+    expect_hang_with_stuck_thread(machines, "postgresql", session)?;
     machines.run(1, "systemctl stop 'client*'")?;
 
-    // The lock affects only the database of the check, and not those of the clients.
+    // This lock blocks only the database that the check uses, and not those of the clients.
     let hold_lock = "'BEGIN; LOCK pg_proc' -c 'SELECT pg_sleep(600)'";
     start_clients(machines, 1, &format!("setpriv --reuid postgres psql -Xc {hold_lock}"))?;
     expect(machines, "timeout 5", "postgresql", BUSY)?;
     machines.run(1, &format!("systemctl stop 'client*'; systemctl restart {unit}"))?;
 
+    // The disk hangs. Repeated checks leave only one session behind.
     hold_up_flushes(machines, "postgres")?;
     start_clients(machines, 3, "psql -U app -c 'INSERT INTO orders VALUES (1)'")?;
     expect_hang(machines, "postgresql")?;
     let sessions = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'cman-check'";
     let count = machines.run(1, &format!("psql -U app -Atc \"{sessions}\""))?;
     ensure!(count.trim() == "1", "the check has left {count} sessions");
-    // Without a session, the check sees that the sessions of others make no progress.
+    // If the check cannot log in, it still sees that the sessions of others make no progress.
     expect_hang(machines, "postgresql --username nobody")?;
     machines.run(1, "systemctl stop 'client*' flushes")?;
     expect(machines, "", "postgresql", PASSES)

@@ -1,5 +1,9 @@
 //! Runs the same commands against the last release and against this build, and compares the output
 //! that `docs/manual/releases.md` calls stable. `cargo xtask machines compatibility` runs this.
+//!
+//! Each output is reduced to *facts*: named values that must not change, such as a JSON field or
+//! the exit code. The commands run in a series of *states* of the cluster, such as "healthy" or "no
+//! quorum".
 
 use crate::{
     installed_from,
@@ -89,11 +93,14 @@ impl Recording {
             format.facts(&String::from_utf8_lossy(&output.stdout)).with_context(|| {
                 format!("{state}: cannot read the result of `{command}`: {output:?}")
             })?;
-        // A mistyped command would fail in the same way with both packages, and prove nothing.
+
+        // Commands in these states must succeed. A mistyped one would fail in the same way with
+        // both packages, and prove nothing.
         if matches!(state, "change" | "running job" | "running service") {
             let has_output = matches!(format, Sentences) || !facts.is_empty();
             ensure!(output.status.success() && has_output, "{state}: `{command}`: {output:?}");
         }
+
         facts.insert("exit code".to_owned(), output.status.to_string());
         for (name, value) in facts {
             self.facts.insert(format!("{state}: {command}: {name}"), value);
@@ -112,7 +119,10 @@ impl Recording {
         // The web server caches its answer, which could still describe the previous state.
         self.machines.run(1, "systemctl reset-failed; systemctl restart cman-web")?;
         self.machines.repeat(1, "curl --silent http://127.0.0.1:8405/now", TIMEOUT)?;
-        QUERIES.iter().try_for_each(|(format, command)| self.run(state, *format, command))
+        for (format, command) in QUERIES {
+            self.run(state, *format, command)?;
+        }
+        Ok(())
     }
 }
 
@@ -181,6 +191,7 @@ fn violations(old: &Facts, new: &Facts, intended: &[Intended]) -> Vec<String> {
             }
         }
     }
+
     for name in unexplained {
         let now = new.get(name).map_or("missing", String::as_str);
         violations.push(format!("{name} was `{}`, and is now `{now}`", old[name]));

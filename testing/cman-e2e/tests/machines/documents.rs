@@ -1,4 +1,5 @@
-//! The documents of the package.
+//! Checks that the Debian package contains the documents that it refers to, and that its list of
+//! files is sound.
 
 use crate::installed;
 use anyhow::{Context, Result, ensure};
@@ -10,12 +11,14 @@ const NAMED_PAGES: &str = "grep -Eoh '\\b(c|ccs_|cman[-_]?|fence_|lib)[a-z_.-]*\
 #[test]
 fn the_package_has_all_documents_that_it_names() -> Result<()> {
     let machines = installed(1)?;
+
     let pages = machines.run(1, NAMED_PAGES)?;
     ensure!(pages.contains("7/cman-operations"), "the README names no handbook: {pages}");
     for page in pages.lines().chain(["7/cman-gfs2", "7/cman-lvmlockd", "8/fence_node"]) {
         let (section, name) = page.split_once('/').context("no section")?;
         machines.run(1, &format!("ls /usr/share/man/man{section}/{name}.{section}.gz"))?;
     }
+
     let links = machines.run(1, "grep -Eoh '\\]\\([^)]*\\)' /usr/share/doc/cmand/*.md || true")?;
     for link in links.lines().map(|link| link.trim_matches([']', '(', ')'])) {
         let file = link.split('#').next().unwrap_or_default();
@@ -23,6 +26,7 @@ fn the_package_has_all_documents_that_it_names() -> Result<()> {
             || machines.run(1, &format!("ls /usr/share/doc/cmand/{file}")).is_ok();
         ensure!(leads_somewhere, "the packaged link to {link} leads nowhere");
     }
+
     for program in ["cman", "cman_tool", "ccs_tool", "fence_node"] {
         machines.run(1, &format!("test -s /usr/share/bash-completion/completions/{program}"))?;
     }

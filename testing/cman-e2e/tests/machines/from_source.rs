@@ -1,4 +1,5 @@
-//! The programs of `cargo install`. `cargo xtask dist-check install` runs this.
+//! Tests the programs as `cargo install` builds them, without a package or its units. `cargo xtask
+//! dist-check install` runs this.
 
 use crate::wait_for_members;
 use anyhow::{Result, ensure};
@@ -10,13 +11,20 @@ fn the_daemon_and_the_tool_make_a_cluster_without_a_package() -> Result<()> {
     let machines = Machines::boot_new(3)?;
     for program in fs::read_dir(from_environment(FROM_SOURCE)?)? {
         let program = program?.path();
-        machines.all().iter().try_for_each(|&it| machines.copy(it, &program, "usr/local/bin"))?;
+        for machine in machines.all() {
+            machines.copy(machine, &program, "usr/local/bin")?;
+        }
     }
+
     let printed = machines.run(1, "cman init alpha n1 n2 n3")?;
     let lines = printed.lines().filter(|line| line.contains("cman join cman-invite"));
-    lines.zip(2..).try_for_each(|(line, machine)| machines.run(machine, line).map(drop))?;
+    for (line, machine) in lines.zip(2..) {
+        machines.run(machine, line)?;
+    }
     wait_for_members(&machines, 3)?;
     machines.run(2, "cman run job -- true")?;
+
+    // Without a unit, the daemon has to be started by hand after a boot.
     machines.shut_down(3)?;
     machines.boot(&[3])?;
     machines.run(3, "cman start --quorum --timeout 60")?;

@@ -1,12 +1,16 @@
-//! The guard under systemd. Its watchdog is a file, which `strace` lets accept the requests of a
-//! driver.
+//! Tests the guard (`cman-guard`) under systemd.
+//!
+//! The guard protects programs that cman does not manage as services. When its node loses quorum,
+//! it ends them, and if that fails it lets the watchdog reset the machine. Here the watchdog is a
+//! plain file, and `strace` makes the guard's ioctls on it succeed.
 
 use crate::cluster;
 use anyhow::{Result, ensure};
 use cman_e2e::{attempt::expect_words, timeout::TIMEOUT};
 
-/// A service with the settings of the manual, whose worker has detached itself and ignores SIGTERM.
-/// At its stop it notes whether the guard still runs.
+/// Creates a unit with the settings of the manual, and has the guard protect its program. The
+/// program has a worker that has detached itself and ignores SIGTERM. At its stop, the unit writes
+/// the pid of the guard to `guard-at-stop`.
 const PREPARE: &str = r#"
 cp /bin/sleep /usr/bin/database; cp /bin/sleep /usr/bin/worker; touch /run/cman-guard/dog
 cd /etc/systemd/system; mkdir cman-guard.service.d
@@ -32,6 +36,7 @@ systemctl daemon-reload; systemctl restart cman-guard; systemctl enable --now da
 guard='<guard watchdog="/run/cman-guard/dog" programs="/usr/bin/database"/>'
 EDITOR="sed -i 's|</cluster>|$guard&|'" ccs_tool edit"#;
 
+/// Drops all incoming packets.
 const CUT: &str = "nft add table inet cut && \
     nft add chain inet cut in '{ type filter hook input priority 0; policy drop; }'";
 
@@ -42,8 +47,10 @@ fn the_guard_stops_a_service_starts_it_again_and_ends_last() -> Result<()> {
         |script: &str| machines.wait(script, TIMEOUT, || Ok(machines.run(1, script).is_ok()));
     machines.run(1, PREPARE)?;
     wait("cman node show | grep 'protected programs that run: database'")?;
+    // The package cannot be removed while a protected program runs.
     expect_words(&machines.run(1, "! apt-get purge --yes cmand 2>&1")?, &["first: database"])?;
 
+    // Without quorum both processes end, so no reset is needed. They return with quorum.
     machines.run(1, CUT)?;
     wait("! pidof database worker")?;
     machines.run(1, "nft delete table inet cut")?;
@@ -51,6 +58,7 @@ fn the_guard_stops_a_service_starts_it_again_and_ends_last() -> Result<()> {
     let log = machines.run(1, "journalctl -u cman-guard")?;
     ensure!(!log.contains("this machine is reset"), "{log}");
 
+    // At a shutdown, the guard outlasts the program.
     machines.run(1, "pkill -KILL worker; rm /root/guard-at-stop")?;
     machines.shut_down(1)?;
     let guard = std::fs::read_to_string(machines.disk(1).join("root/guard-at-stop"))?;
@@ -61,19 +69,22 @@ fn the_guard_stops_a_service_starts_it_again_and_ends_last() -> Result<()> {
 #[test]
 fn the_guard_runs_again_after_a_soft_reboot() -> Result<()> {
     let machines = cluster(1)?;
-    // systemd has it since version 254.
+    // Soft reboots exist since systemd 254.
     if machines.run(1, "systemctl cat soft-reboot.target").is_err() {
         return Ok(());
     }
+
     let wait =
         |script: &str| machines.wait(script, TIMEOUT, || Ok(machines.run(1, script).is_ok()));
     machines.run(1, PREPARE)?;
     wait("cman node show | grep 'protected programs that run: database'")?;
     wait("pidof worker")?;
+
     let before = machines.run(1, "pkill -KILL worker; pidof cman-guard")?;
     machines.run(1, "echo f /root/booted >/etc/tmpfiles.d/mark.conf")?;
     machines.run(1, "systemctl --no-block soft-reboot")?;
-    // systemd stops all processes for a moment, and `nsenter` would then stop itself for ever.
+    // This looks for the file from outside. During the reboot systemd stops all processes for a
+    // moment, and a command that `nsenter` had started would then hang for ever.
     machines
         .wait("the machine boots", TIMEOUT, || Ok(machines.path(1, "root/booted")?.exists()))?;
     wait(&format!("pidof cman-guard && ! kill -0 {}", before.trim()))?;

@@ -1,5 +1,9 @@
-//! The commands of the README, the tutorial, and the pages on choosing, operating and two nodes,
-//! exactly as printed. In between, these tests only cause the situations that the sections are for.
+//! Runs the commands of the README and of the manual exactly as they are printed, and compares
+//! their output with what the pages show.
+//!
+//! A [`Reader`] plays an administrator who follows a page. Each block of commands on a page is a
+//! [`Step`], and the page says on which machines it runs. Between the steps, the tests only cause
+//! the situations that the sections are about, such as a power cut.
 
 use crate::{cluster, installed, installed_from, wait_for_members};
 use anyhow::{Context, Result, ensure};
@@ -25,10 +29,10 @@ const OPERATING: [&str; 7] =
 /// The addresses that the services of the guides have.
 const SERVICE_ADDRESSES: [&str; 2] = ["10.77.0.48/28", "fd77::60"];
 
-/// The reader answers each question with yes, and has a password ready.
+/// Makes `cman` answer each question with yes, and gives it a password to read.
 const CONFIRM: &str = "cman() { echo secret | command cman --yes \"$@\"; }";
 
-/// An agent whose device always reports that the machine is on.
+/// Installs a fence agent that reports that the machine is on, if it gets the right password.
 const FAKE_AGENT: &str = r#"cat >/usr/sbin/fence_ipmilan <<'END'
 #!/bin/sh
 case "$* $(cat)" in
@@ -39,13 +43,15 @@ esac
 END
 chmod +x /usr/sbin/fence_ipmilan"#;
 
-/// No file and no unit of a cluster is left, and the advice is that for a new machine.
-pub(crate) const IS_RESET: &str = "! find /etc/cluster /var/lib/cman ! -type d | grep . &&
+/// Succeeds if no file and no unit of a cluster is left, and `cman status` gives the advice for a
+/// new machine.
+pub(crate) const IS_LIKE_NEW: &str = "! find /etc/cluster /var/lib/cman ! -type d | grep . &&
 ! systemctl list-units --no-legend --type service,timer,socket 'cman*' | grep . &&
 cman status 2>&1 | grep 'cman init'";
 
 /// A block of commands, and the output that the page shows below it.
 pub(crate) struct Step {
+    /// The commands, the machines for them, and the title of the section in which they are.
     pub(crate) section: Section,
     pub(crate) shown: String,
 }
@@ -54,13 +60,15 @@ pub(crate) struct Step {
 pub(crate) fn steps(name: &str) -> Result<Vec<Step>> {
     let name = format!("docs/manual/{name}.md");
     let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(&name))?;
-    let output = |block: &str| {
+
+    let output_below = |block: &str| {
         let (_, below) = block.split_once("```\n\n```text\n")?;
         Some(below.split_once("```")?.0.to_owned())
     };
-    let shown: Vec<_> = text.split("```sh\n").skip(1).map(output).collect();
+    let shown: Vec<_> = text.split("```sh\n").skip(1).map(output_below).collect();
     let sections = page::read(&name)?;
     ensure!(shown.len() == sections.len(), "a block of commands in {name} has no place");
+
     let step =
         |(section, shown): (_, Option<_>)| Step { section, shown: shown.unwrap_or_default() };
     Ok(sections.into_iter().zip(shown).map(step).collect())
@@ -110,17 +118,20 @@ pub(crate) struct Reader {
     members: usize,
     /// The machine that the reader has switched off to test a failover.
     unplugged: Option<usize>,
-    printed: String,
+    /// The last output with invitations, which later blocks paste into their commands.
+    invitations: String,
 }
 
 impl Reader {
     pub(crate) const fn new(machines: Machines, members: usize) -> Self {
-        Self { machines, members, unplugged: None, printed: String::new() }
+        Self { machines, members, unplugged: None, invitations: String::new() }
     }
 
-    /// Begins a complete guide: the machines have `mail`, and the package in the home directory.
+    /// Boots machines for a guide that begins with the installation. They have a fake `mail`, and
+    /// the package in the home directory.
     pub(crate) fn with_bare_machines(count: usize) -> Result<Self> {
-        let (machines, package) = (Machines::boot_new(count)?, from_environment(PACKAGE)?);
+        let machines = Machines::boot_new(count)?;
+        let package = from_environment(PACKAGE)?;
         for machine in machines.all() {
             machines.copy(machine, &package, "root")?;
         }
@@ -141,6 +152,7 @@ impl Reader {
         for node in self.running() {
             self.machines.repeat(node, &is_recorded, TIMEOUT)?;
         }
+
         self.machines.cut_power(machine)?;
         self.unplugged = Some(machine);
         // The network namespace outlives the machine, and would answer for its addresses.
@@ -160,30 +172,34 @@ impl Reader {
 
     /// Runs a block, and returns its output.
     fn run(&mut self, section: &Section) -> Result<String> {
-        let script = format!("exec 2>&1\n{CONFIRM}\n{}", section.typed(&self.printed));
+        let script = format!("exec 2>&1\n{CONFIRM}\n{}", section.typed(&self.invitations));
         let places = match section.place {
             Place::Every => self.running(),
             Place::One(machine) => vec![machine],
         };
         let printed = self.machines.run_on(&places, &script);
         let printed = printed.with_context(|| format!("in section {:?}", section.title))?.concat();
-        page::remember(&mut self.printed, printed.clone());
+        page::remember(&mut self.invitations, printed.clone());
         Ok(printed)
     }
 
-    /// Runs a block, and compares its output. A block that only looks is repeated, because the
-    /// cluster needs time to notice a failure.
+    /// Runs a block, and compares its output with the page. A block that changes nothing is
+    /// repeated until it matches, because the cluster needs time to notice a failure.
     pub(crate) fn follow(&mut self, Step { section, shown }: &Step) -> Result<()> {
-        let looks = ["cman status", "cman why", "cman service list", "tail"]
+        let is_read_only = ["cman status", "cman why", "cman service list", "tail"]
             .iter()
-            .any(|it| section.script.starts_with(it));
+            .any(|command| section.script.starts_with(command));
         let shown = Debian::chosen()?.adapt(shown);
+
         let end = Instant::now() + TIMEOUT;
         loop {
             let printed = self.run(section)?;
             let Some(line) = missing_line(&shown, &printed) else { return Ok(()) };
             let title = &section.title;
-            ensure!(looks && Instant::now() < end, "{title:?} shows {line:?}, but:\n{printed}");
+            ensure!(
+                is_read_only && Instant::now() < end,
+                "{title:?} shows {line:?}, but:\n{printed}"
+            );
             sleep(Duration::from_millis(200));
         }
     }
@@ -194,7 +210,8 @@ impl Reader {
         self.machines.install(&[machine], &from_environment(PACKAGE)?)
     }
 
-    /// Makes the situation in which a section is read. `members` is how many there are after it.
+    /// Causes the situation that a section is about, and sets `members` to the size that the
+    /// cluster will have after that section.
     fn prepare(&mut self, title: &str) -> Result<()> {
         self.members = 3;
         match title {
@@ -206,7 +223,7 @@ impl Reader {
             "Back up" => self.members = 1,
             "Restore" => {
                 self.machines.run(1, "cman --yes reset")?;
-                self.machines.run_on(&[1, 4], IS_RESET)?;
+                self.machines.run_on(&[1, 4], IS_LIKE_NEW)?;
                 self.reinstall(2)?;
                 self.members = 2;
             }
@@ -217,7 +234,9 @@ impl Reader {
             }
             "3. Kill a node" => self.machines.cut_power(3)?,
             "4. Bring it back" => self.machines.boot(&[3])?,
-            "7. Add fencing" => drop(self.machines.run_on(&[1, 2, 3], FAKE_WATCHDOG)?),
+            "7. Add fencing" => {
+                self.machines.run_on(&[1, 2, 3], FAKE_WATCHDOG)?;
+            }
             "10. Watch a failover" => self.unplug(1, "web")?,
             _ => {}
         }
@@ -225,18 +244,21 @@ impl Reader {
     }
 }
 
-/// The steps of each section.
+/// Groups the steps by the title of their section.
 pub(crate) fn by_section(steps: &[Step]) -> impl Iterator<Item = (&str, &[Step])> {
     let sections = steps.chunk_by(|one, other| one.section.title == other.section.title);
     sections.map(|steps| (steps[0].section.title.as_str(), steps))
 }
 
-/// From machines with the package in the home directory to a cluster of three, whose service
-/// survives a power cut.
+/// Follows the README to a cluster of three, and checks that its service survives a power cut.
 fn follow_readme(reader: &mut Reader) -> Result<()> {
     let sections = page::read("README.md")?;
+    // The fourth machine installs the package too, because a later page adds it as a node.
     reader.members = 4;
-    sections.iter().try_for_each(|section| reader.run(section).map(drop))?;
+    for section in &sections {
+        reader.run(section)?;
+    }
+
     let machines = &reader.machines;
     let has_address = |machine| Ok(machines.run(machine, "ip address")?.contains("10.77.0.50/"));
     ensure!(has_address(1)?, "the service does not begin on n1");
@@ -245,11 +267,13 @@ fn follow_readme(reader: &mut Reader) -> Result<()> {
     machines.wait("the move is explained", TIMEOUT, || {
         Ok(machines.run(3, "cman why ip")?.contains("ip moved from n1 to n2"))
     })?;
+
     machines.boot(&[1])?;
     wait_for_members(machines, 3)?;
     machines.run(2, "cman --yes service remove ip").map(drop)
 }
 
+/// Follows the README, and then the pages on operating a cluster.
 #[test]
 fn its_commands_work_as_printed() -> Result<()> {
     let mut reader = Reader::with_bare_machines(4)?;
@@ -257,7 +281,9 @@ fn its_commands_work_as_printed() -> Result<()> {
     for page in OPERATING {
         for (title, steps) in by_section(&steps(page)?) {
             reader.prepare(title)?;
-            steps.iter().try_for_each(|step| reader.follow(step))?;
+            for step in steps {
+                reader.follow(step)?;
+            }
             let formed = wait_for_members(&reader.machines, reader.members);
             formed.with_context(|| format!("after section {title:?}"))?;
         }
@@ -268,7 +294,8 @@ fn its_commands_work_as_printed() -> Result<()> {
 #[test]
 fn the_tutorial_shows_what_its_commands_print() -> Result<()> {
     let machines = installed_from(PACKAGE, 3)?;
-    // Where Debian's corosync is installed, it runs with an example of a configuration.
+    // Debian starts corosync with an example configuration as soon as it is installed. The tutorial
+    // must work on such a machine too.
     machines.run(1, "systemctl enable --now corosync")?;
     follow_tutorial(machines)
 }
@@ -278,7 +305,9 @@ pub(crate) fn follow_tutorial(machines: Machines) -> Result<()> {
     let mut reader = Reader::new(machines, 3);
     for (title, steps) in by_section(&steps("tutorial")?) {
         reader.prepare(title)?;
-        steps.iter().try_for_each(|step| reader.follow(step))?;
+        for step in steps {
+            reader.follow(step)?;
+        }
     }
     reader.machines.ensure_no_reset()
 }
@@ -287,16 +316,19 @@ pub(crate) fn follow_tutorial(machines: Machines) -> Result<()> {
 fn the_fencing_of_the_decision_page_works_as_printed() -> Result<()> {
     let mut reader = Reader::new(cluster(3)?, 3);
     reader.machines.run_on(&[1, 2, 3], &format!("{FAKE_AGENT}\n{FAKE_WATCHDOG}"))?;
-    steps("choosing")?.iter().try_for_each(|step| reader.follow(step))?;
+    for step in &steps("choosing")? {
+        reader.follow(step)?;
+    }
     reader.machines.ensure_no_reset()
 }
 
-/// The steps of the first chapter of the page on two nodes have numbers.
-pub(crate) fn is_of_witness(step: &Step) -> bool {
+/// Whether a step of the page on two nodes belongs to its chapter on the witness, which is a third
+/// vote on shared storage. Only the sections of that chapter are numbered.
+pub(crate) fn is_in_witness_chapter(step: &Step) -> bool {
     step.section.title.starts_with(char::is_numeric)
 }
 
-/// The third machine is only the place of the bucket.
+/// The witness is in an S3 bucket, which runs on the third machine.
 #[test]
 #[ignore = "takes minutes"]
 fn two_nodes_and_a_bucket_of_minio_move_a_service() -> Result<()> {
@@ -307,16 +339,22 @@ fn two_nodes_and_a_bucket_of_minio_move_a_service() -> Result<()> {
     let keys = lab.directory().join("keys.txt");
     machines.copy(1, &keys, "root")?;
     machines.run_on(&[1, 2], &format!("echo {} nas >>/etc/hosts", Lab::address(3)))?;
+
     let mut reader = Reader::new(machines, 2);
-    let steps: Vec<_> = steps("two-nodes")?.into_iter().filter(is_of_witness).collect();
+    let steps: Vec<_> = steps("two-nodes")?.into_iter().filter(is_in_witness_chapter).collect();
     for (title, steps) in by_section(&steps) {
         match title {
-            "3. Let the watchdogs fence" => drop(reader.machines.run_on(&[1, 2], FAKE_WATCHDOG)?),
+            "3. Let the watchdogs fence" => {
+                reader.machines.run_on(&[1, 2], FAKE_WATCHDOG)?;
+            }
             "5. Try it" => reader.machines.cut_power(1)?,
             _ => {}
         }
-        steps.iter().try_for_each(|step| reader.follow(step))?;
+        for step in steps {
+            reader.follow(step)?;
+        }
     }
+
     let moved = "pidof nginx && ip address | grep 10.77.0.50 && cman witness status && \
                  ! journalctl --unit cman | grep 'quorum lost'";
     reader.machines.run(2, moved)?;
@@ -329,9 +367,11 @@ fn two_nodes_get_fencing_and_then_a_third_vote() -> Result<()> {
     reader.machines.run_on(&[1, 2], FAKE_AGENT)?;
     let (fencing, third): (Vec<_>, Vec<_>) = steps("two-nodes")?
         .into_iter()
-        .filter(|step| !is_of_witness(step))
+        .filter(|step| !is_in_witness_chapter(step))
         .partition(|step| step.section.title == "Fencing");
-    fencing.iter().chain(&third).try_for_each(|step| reader.follow(step))?;
+    for step in fencing.iter().chain(&third) {
+        reader.follow(step)?;
+    }
     wait_for_members(&reader.machines, 3)?;
     reader.machines.run(1, "cman node list | grep 'n3.*votes only' && cman fence test").map(drop)
 }
@@ -343,18 +383,24 @@ fn a_job_from_cron_runs_on_one_node() -> Result<()> {
         let log = "cat /var/log/report.log 2>/dev/null || true";
         machines.run_on(&machines.all(), log).map(|logs| logs.concat())
     };
+
     for (title, steps) in by_section(&steps("cron")?) {
         if title == "Watch it" {
             let has_run = || Ok(!runs(&reader.machines)?.is_empty());
             reader.machines.wait("cron starts the job", 3 * TIMEOUT, has_run)?;
         }
-        steps.iter().try_for_each(|step| reader.follow(step))?;
+        for step in steps {
+            reader.follow(step)?;
+        }
     }
+
     let machines = &reader.machines;
-    // What the guide advises for commands in a namespace.
+    // A job can talk to systemd, change its user as the guide advises, and make a mount that the
+    // rest of the machine sees.
     machines.run(1, "cman run other -- systemctl restart cron")?;
     machines.run(1, "cman run other -- runuser -u www-data -- printenv CMAN_LOCK_TOKEN")?;
     machines.run(1, "cman run other -- mount -t tmpfs none /mnt && umount /mnt")?;
+
     machines.wait("the time of --hold-for ends", TIMEOUT, || {
         Ok(!machines.run(2, "cman lock list")?.contains("report"))
     })?;
@@ -384,5 +430,8 @@ fn shown_counts_and_addresses_must_be_right() {
 #[test]
 fn the_guide_for_a_service_works_as_printed() -> Result<()> {
     let mut reader = Reader::new(cluster(3)?, 3);
-    steps("service")?.iter().try_for_each(|step| reader.follow(step))
+    for step in &steps("service")? {
+        reader.follow(step)?;
+    }
+    Ok(())
 }

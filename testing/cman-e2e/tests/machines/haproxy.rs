@@ -1,4 +1,10 @@
-//! The guide for a load balancer, as printed, with its section on Redis.
+//! Follows the manual's guide for a load balancer exactly as printed, including its section on
+//! Redis.
+//!
+//! HAProxy and Redis run on all nodes, and the services `lb` and `cache` only move an address. A
+//! *ready* command decides which nodes may have it: one whose proxy works, or the one with the
+//! primary of Redis (KP-21). A further setting decides what happens if no node is ready (KP-22,
+//! KP-23).
 
 use crate::handbook::{Reader, steps};
 use anyhow::{Result, ensure};
@@ -12,27 +18,30 @@ printf 'bind *\nprotected-mode no\nrepl-diskless-sync-delay 0\n' >>redis.conf
 test $(hostname) = n2 || echo replicaof 10.77.0.2 6379 >>redis.conf
 systemctl start redis-server";
 
-/// Waits until a client writes through the address, and this node has it.
+/// Waits until this node has the address of `cache`, and a client can write through it.
 fn wait_for_primary(machines: &Machines, node: usize) -> Result<()> {
     machines.repeat(node, "ip address | grep 10.77.0.61/", TIMEOUT)?;
     machines.repeat(1, "timeout 2 redis-cli -h 10.77.0.61 set a b | grep OK", TIMEOUT)
 }
 
-/// KP-21, KP-22, KP-23
 #[test]
 fn addresses_follow_a_working_proxy_and_the_primary() -> Result<()> {
     let mut reader = Reader::with_bare_machines(NODES.len())?;
     reader.machines.run_on(&NODES, REDIS)?;
+
     // The section on Redis needs all machines, so the power cut comes last.
     let (power_cut, others): (Vec<_>, Vec<_>) = steps("haproxy")?
         .into_iter()
         .partition(|step| step.section.title.ends_with("Test a failure of the machine"));
     ensure!(!power_cut.is_empty(), "the guide tests no failure of a machine");
-    others.iter().try_for_each(|step| reader.follow(step))?;
+    for step in &others {
+        reader.follow(step)?;
+    }
     let machines = &reader.machines;
     wait_for_primary(machines, 2)?;
     machines.repeat(1, "cman check", TIMEOUT)?;
 
+    // The address follows a planned failover of Redis.
     for (old, new) in [(2, 3), (3, 2)] {
         machines.repeat(
             old,
@@ -43,14 +52,20 @@ fn addresses_follow_a_working_proxy_and_the_primary() -> Result<()> {
     }
 
     reader.unplug(2, "lb")?;
-    power_cut.iter().try_for_each(|step| reader.follow(step))?;
+    for step in &power_cut {
+        reader.follow(step)?;
+    }
     reader.wait_for_mail("and moved from n2 to n1")?;
+
+    // Only replicas are left, so `cache` stays down until one is promoted. It must not start even
+    // briefly when cman's service manager restarts.
     let machines = &reader.machines;
     machines.run(1, "systemctl restart cman-services")?;
     let is_down = "cman service list | grep 'cache  *down.*n1: not ready.*n3: not ready'";
     machines.repeat(3, is_down, TIMEOUT)?;
     machines.run(3, "redis-cli replicaof no one")?;
     wait_for_primary(machines, 3)?;
+
     let log = machines.run(1, "journalctl -t cman-services -t cmand")?;
     ensure!(log.contains("lb: starts") && !log.contains("cache: starts"), "on a replica: {log}");
     ensure!(!log.contains("redis-cli"), "the log has the command: {log}");

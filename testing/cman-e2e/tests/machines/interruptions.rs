@@ -1,28 +1,39 @@
-//! A new cluster rides out interruptions of 5 s, as a client of PostgreSQL sees it (INV-TOLERANCE).
+//! Tests that a cluster with the default settings tolerates interruptions of 5 s (INV-TOLERANCE,
+//!
+//!
+//! The switch restarts, one machine loses its link, or the machine with the database is paused. A
+//! client's session with PostgreSQL must survive each of these, and the membership must not change.
+//! This also checks that ARP does not prolong an interruption, and that a pause counts
+//! neither as a failed service (KP-07) nor as a frozen cman (KP-13).
 
-use crate::takeover::{started, wait_until_healthy};
+use crate::{running_database, wait_until_healthy};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::machines::interruptions::Interruption::{Pause, Port, Switch};
 use std::time::Duration;
 
 const TOLERANCE: Duration = Duration::from_secs(5);
 
-/// KP-07, KP-13
 fn ride_out_interruptions(servers: usize) -> Result<()> {
-    let database = started(servers)?;
+    let database = running_database(servers)?;
     wait_until_healthy(&database)?;
     let views = "cman metrics | grep ^cman_view_changes";
     let views_before = database.machines.run_on(database.servers(), views)?;
 
     let of_network = [Switch, Port].into_iter().cycle().take(10);
     for (number, kind) in (1..).zip(of_network.chain([Pause; 3])) {
-        let harm = database.interrupt(kind, TOLERANCE)?;
-        harm.with_context(|| format!("{}\ninterruption {number}: {kind:?}", database.journals()))?;
+        let session_survived = database.interrupt(kind, TOLERANCE)?;
+        session_survived
+            .with_context(|| format!("{}\ninterruption {number}: {kind:?}", database.journals()))?;
     }
+
     ensure!(database.machines.run_on(database.servers(), views)? == views_before);
+
+    // An interruption of more than half the tolerance is logged as a near miss.
     let holder = database.holder()?;
-    for told in ["could not reach any other node for 5", "was paused for 5"] {
-        database.machines.run(holder, &format!("cman log | grep 'near miss: n{holder} {told}'"))?;
+    for message in ["could not reach any other node for 5", "was paused for 5"] {
+        database
+            .machines
+            .run(holder, &format!("cman log | grep 'near miss: n{holder} {message}'"))?;
     }
     database.check_rows().map(drop)
 }

@@ -1,4 +1,6 @@
-//! Users of a node cannot block root or redirect it, and an invitation does not outlive its use.
+//! Tests that unprivileged users of a node can neither block cman nor trick it into acting for them
+//! as root. Also tests that an invitation, with which a machine joins and gets the cluster key,
+//! works only once.
 
 use crate::{cluster, installed};
 use anyhow::{Result, ensure};
@@ -18,8 +20,9 @@ fn one_node() -> Result<Machines> {
     Ok(machines)
 }
 
-/// A service with a mount or an agent needs a fence method, although nobody could fence the only
-/// node. The command's test of this agent fails, but the method is saved anyway.
+/// Adds a dummy fence method, because a service with a mount or an agent needs one even in a
+/// cluster of one node. The command fails, because its test of the agent does, but the method is
+/// saved anyway.
 fn add_fence_method(machines: &Machines) -> Result<()> {
     machines.run(1, "install /bin/true /usr/sbin/fence_true")?;
     machines.run(1, "! cman --yes fence add n1 fence_true")?;
@@ -58,6 +61,7 @@ fn an_invitation_ends_when_it_is_replaced_or_its_node_has_joined() -> Result<()>
         expect_words(&refusal, &["already been used or replaced"])
     };
 
+    // A newer invitation replaces the older one.
     machines.run(2, "systemctl stop cman")?;
     let replaced = invite()?;
     let latest = invite()?;
@@ -69,6 +73,7 @@ fn an_invitation_ends_when_it_is_replaced_or_its_node_has_joined() -> Result<()>
         TIMEOUT,
     )?;
 
+    // An invitation also ends if its node joins without it.
     machines.run(2, "systemctl stop cman")?;
     let unused = invite()?;
     machines.run(2, "systemctl start cman")?;
@@ -82,7 +87,8 @@ fn an_invitation_ends_when_it_is_replaced_or_its_node_has_joined() -> Result<()>
     machines.repeat(1, "! cman status | grep 'earlier cluster key'", TIMEOUT)
 }
 
-/// KP-32
+/// A user who owns a directory on the way to a mount point must not be able to redirect the mount
+/// (KP-32).
 #[test]
 fn a_mount_follows_the_links_of_root_but_not_those_of_a_user() -> Result<()> {
     let machines = one_node()?;
@@ -104,6 +110,7 @@ fn a_mount_follows_the_links_of_root_but_not_those_of_a_user() -> Result<()> {
     )?;
     machines.repeat(1, "! findmnt --source /dev/shared", TIMEOUT)?;
 
+    // The user replaces the mount point with a link into /etc.
     let redirect = "rmdir /srv/app/data && ln -s /etc/target /srv/app/data";
     machines.run(1, &format!("{AS_USER} sh -c '{redirect}'"))?;
     machines.run(1, "timeout 5 cman service start db || true")?;
@@ -133,7 +140,7 @@ fn files_that_root_obeys_cause_a_warning_if_a_user_can_change_them() -> Result<(
     let paths = ["/opt/app/program", "notify.d/hook", "cluster.conf has mode 0666"];
     expect_words(&run("cman config check")?, &paths)?;
 
-    // The text of a failed edit may contain passwords.
+    // A failed edit is kept as a draft. It may contain passwords, so only root can read it.
     run("! EDITOR='sed -i s/clusternodes/1/' cman config edit")?;
     let modes = run("stat --format %a /etc/cluster/cluster.conf.*.draft")?;
     ensure!(modes.trim() == "600", "{modes}");

@@ -1,4 +1,9 @@
-//! The package on machines with systemd. `cargo xtask machines test` builds it and runs these.
+//! Tests the installed package in containers that boot Debian with systemd. `cargo xtask machines
+//! test` builds the package and runs these tests.
+//!
+//! The machines are called n1, n2 and so on, and the tests refer to them by number. `Machines::run`
+//! runs a shell script on one of them, and fails if the script fails. `Machines::repeat` repeats a
+//! script until it succeeds. This file has the setups that many tests share.
 
 mod access;
 mod alerts;
@@ -43,24 +48,38 @@ use anyhow::Result;
 use cman_e2e::{
     conf::Conf,
     lab::Lab,
-    machines::{INSTALLED, Machines, from_environment},
+    machines::{
+        BASE, INSTALLED, Machines, PACKAGE,
+        database::{Database, WAIT_MAX},
+        from_environment,
+    },
 };
+use std::{thread::sleep, time::Duration};
 
-/// Machines on which the package is installed, and nothing more.
+/// Boots machines on which the package is installed, but not configured.
 fn installed(count: usize) -> Result<Machines> {
     let machines = Machines::new(Lab::new(count)?, &from_environment(INSTALLED)?);
     machines.boot(&machines.all())?;
     Ok(machines)
 }
 
-/// Machines that have just installed the package that this variable names, without a boot since.
+/// Like [`installed`], but all machines have the same directory as `/mnt/shared`.
+fn installed_with_shared_directory(count: usize) -> Result<Machines> {
+    let machines = Machines::new(Lab::new(count)?, &from_environment(INSTALLED)?);
+    machines.share_directory()?;
+    machines.boot(&machines.all())?;
+    Ok(machines)
+}
+
+/// Boots machines, and installs the package that this environment variable names. They do not boot
+/// again after that.
 fn installed_from(variable: &str, count: usize) -> Result<Machines> {
     let machines = Machines::boot_new(count)?;
     machines.install(&machines.all(), &from_environment(variable)?)?;
     Ok(machines)
 }
 
-/// Machines that form a cluster.
+/// Boots machines, and lets them form a cluster.
 fn cluster(count: usize) -> Result<Machines> {
     let machines = installed(count)?;
     machines.configure(&Conf::new(count))?;
@@ -69,7 +88,7 @@ fn cluster(count: usize) -> Result<Machines> {
     Ok(machines)
 }
 
-/// Waits until these machines are one cluster with quorum.
+/// Waits until the first `count` machines are the members of one cluster with quorum.
 fn wait_for_members(machines: &Machines, count: usize) -> Result<()> {
     let script = format!(
         "cman_tool wait --quorum --timeout 60 && \
@@ -81,8 +100,43 @@ fn wait_for_members(machines: &Machines, count: usize) -> Result<()> {
     machines.run_on(&members, &script).map(drop)
 }
 
-/// The process of the daemon of a machine.
+/// Returns the pid of the daemon that `cman.service` runs, or "0" if it runs none.
 fn daemon(machines: &Machines, machine: usize) -> Result<String> {
     let pid = machines.run(machine, "systemctl show --property=MainPID --value cman")?;
     Ok(pid.trim().to_owned())
+}
+
+/// Boots a cluster that runs PostgreSQL as in the manual, and a client that keeps writing to it.
+fn running_database(servers: usize) -> Result<Database> {
+    let database = Database::prepare(&from_environment(BASE)?, servers)?;
+    database.start_cman(&from_environment(PACKAGE)?)?;
+    database.begin_writing()?;
+    Ok(database)
+}
+
+/// Waits until `cman check` passes on all servers of the database.
+fn wait_until_healthy(database: &Database) -> Result<()> {
+    for &server in database.servers() {
+        database.machines.repeat(server, "cman check", WAIT_MAX)?;
+    }
+    Ok(())
+}
+
+/// Takes the carrier of all machines away for this time, as a restart of their switch would.
+fn restart_switch(machines: &mut Machines, length: Duration) -> Result<()> {
+    let all = machines.all();
+    let lab = machines.lab_mut();
+    for &machine in &all {
+        lab.plug(machine, false)?;
+    }
+    sleep(length);
+    for &machine in &all {
+        lab.plug(machine, true)?;
+    }
+    Ok(())
+}
+
+/// Reads a number of seconds from an environment variable.
+fn seconds_from_environment(variable: &str, default: u64) -> Result<Duration> {
+    Ok(Duration::from_secs(std::env::var(variable).map_or(Ok(default), |text| text.parse())?))
 }

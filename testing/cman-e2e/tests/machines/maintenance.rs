@@ -1,9 +1,16 @@
-//! The guide for maintenance, exactly as printed. `STOPPED` is the seconds for which the unit stays
-//! stopped, and `OUTAGE` those without a network.
+//! Follows the manual's guide for maintenance exactly as printed, with PostgreSQL as the service
+//! `db` on n1.
+//!
+//! During an announced maintenance, the cluster tolerates a longer outage of the network, or leaves
+//! a service alone while the administrator works on it. The service must stay on its node through
+//! all of that.
+//!
+//! The environment variable `OUTAGE` sets the seconds without a network, and `STOPPED` the seconds
+//! for which the database stays stopped.
 
 use crate::{
     handbook::{Reader, steps},
-    installed, wait_for_members,
+    installed, restart_switch, seconds_from_environment, wait_for_members,
 };
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
@@ -19,7 +26,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Debian enables the unit, and only then its package tries to start the server.
+/// Makes room for the shared disk. Also enables the unit, as Debian does, because only then does
+/// the package try to start the server.
 const PREPARE: &str =
     "mv /var/lib/postgresql data; mkdir /var/lib/postgresql; systemctl enable postgresql";
 
@@ -29,27 +37,17 @@ cman --yes fence watchdog pacemakerd
 cman service add db --nodes n1,n2 --address 10.77.0.50 \
     --mount /dev/shared:/var/lib/postgresql --unit postgresql@17-main";
 
-/// The lock, the address and the disk are here.
+/// Succeeds if this node has the disk, the address and the lock of the service. It prints the
+/// lock's fencing token, which changes if the lock is granted again.
 const HOLDS: &str = "mountpoint /var/lib/postgresql && ip address | grep -F 10.77.0.50/ && \
                      cat /run/cman/services/db";
 
-/// None of these starts the unit, or lengthens the token timeout.
+/// Commands for the time in which the database is stopped for maintenance. None of them may start
+/// it, or lengthen the timeout for detecting a dead node.
 const WHILE_STOPPED: &str = "
 cman service set db --address 10.77.0.51 2>&1 | grep 'this would start'
 cman service set db --check true
 cman maintenance begin --for 2h | grep 'db is not monitored'";
-
-pub(crate) fn seconds(variable: &str, default: u64) -> Result<Duration> {
-    Ok(Duration::from_secs(std::env::var(variable).map_or(Ok(default), |text| text.parse())?))
-}
-
-/// All machines lose their carrier for this time.
-pub(crate) fn restart_switch(machines: &mut Machines, length: Duration) -> Result<()> {
-    let (all, lab) = (machines.all(), machines.lab_mut());
-    all.iter().try_for_each(|&machine| lab.plug(machine, false))?;
-    sleep(length);
-    all.iter().try_for_each(|&machine| lab.plug(machine, true))
-}
 
 fn sql(machines: &Machines, statement: &str) -> Result<String> {
     machines.run(1, &format!("cd / && runuser -u postgres -- psql -qAtc '{statement}'"))
@@ -63,11 +61,13 @@ fn postgresql_stays_on_its_node_through_a_reinstallation_and_an_outage() -> Resu
     machines.configure(&Conf { cluster: "alpha".into(), ..Conf::new(3).token(4000) })?;
     machines.run_on(&machines.all(), "systemctl start cman")?;
     wait_for_members(&machines, 3)?;
+
     let _disk = SharedDisk::attach(&machines)?;
     machines.run_on(&machines.all(), FAKE_WATCHDOG)?;
     machines.run_on(&[1, 2], PREPARE)?;
     machines.run(1, SET_UP)?;
     machines.repeat(1, "cman service move db n1", TIMEOUT)?;
+
     let mut reader = Reader::new(machines, 3);
     follow_guide(&mut reader).and_then(|()| lose_holder(&reader.machines)).with_context(|| {
         let report = "cman status; journalctl -n 60 -t systemd -t cman-services -t cmand";
@@ -77,40 +77,57 @@ fn postgresql_stays_on_its_node_through_a_reinstallation_and_an_outage() -> Resu
 
 fn follow_guide(reader: &mut Reader) -> Result<()> {
     let steps = steps("maintenance")?;
-    let [begin, look, end, of_db, standby, holder, stop, last] = steps.as_slice() else {
+    let [
+        begin_outage,
+        show_status,
+        end_outage,
+        begin_for_db,
+        reinstall_standby,
+        reinstall_holder,
+        stop_db,
+        end_for_db,
+    ] = steps.as_slice()
+    else {
         bail!("the guide has other steps");
     };
-    let (watch, held) =
-        (OverlapWatch::start(&reader.machines, &[1, 2]), reader.machines.run(1, HOLDS)?);
-    let started = |reader: &Reader| sql(&reader.machines, "select pg_postmaster_start_time()");
+    let watch = OverlapWatch::start(&reader.machines, &[1, 2]);
+    let held = reader.machines.run(1, HOLDS)?;
+    let start_time = |reader: &Reader| sql(&reader.machines, "select pg_postmaster_start_time()");
     sql(&reader.machines, "create table kept as select 42")?;
 
-    let before = started(reader)?;
-    reader.follow(begin)?;
-    restart_switch(&mut reader.machines, seconds("OUTAGE", 8)?)?;
-    reader.follow(look)?;
-    reader.follow(end)?;
-    ensure!(started(reader)? == before, "the outage has restarted PostgreSQL");
+    let before = start_time(reader)?;
+    reader.follow(begin_outage)?;
+    restart_switch(&mut reader.machines, seconds_from_environment("OUTAGE", 8)?)?;
+    reader.follow(show_status)?;
+    reader.follow(end_outage)?;
+    ensure!(start_time(reader)? == before, "the outage has restarted PostgreSQL");
 
-    [of_db, standby, holder].into_iter().try_for_each(|step| reader.follow(step))?;
-    ensure!(started(reader)? != before, "the package has not restarted PostgreSQL");
-    reader.follow(stop)?;
+    // The package of PostgreSQL is reinstalled on both nodes.
+    for step in [begin_for_db, reinstall_standby, reinstall_holder] {
+        reader.follow(step)?;
+    }
+    ensure!(start_time(reader)? != before, "the package has not restarted PostgreSQL");
+    reader.follow(stop_db)?;
     reader.machines.repeat(3, "cman service list | grep stopped", TIMEOUT)?;
-    // Nothing retries a start during a maintenance, so the command must not wait for that.
+
+    // The start fails because of a wrong setting. Nothing retries a start during a maintenance, so
+    // the command must report that at once.
     reader.machines.run(1, "pg_conftool 17 main set shared_buffers 12XB")?;
     let failed = reader.machines.run(3, "! cman service start db 2>&1")?;
     ensure!(failed.contains("db is stopped on n1") && !failed.contains("Timed out"), "{failed}");
     reader.machines.run(1, "pg_conftool 17 main set shared_buffers 128MB")?;
     reader.machines.run(3, "! cman service restart db && cman service start db")?;
-    started(reader)?;
-    reader.follow(stop)?;
+    start_time(reader)?;
+
+    // A database that the administrator has stopped stays stopped, and n1 keeps its resources.
+    reader.follow(stop_db)?;
     reader.machines.repeat(3, "cman service list | grep stopped", TIMEOUT)?;
     reader.machines.run(3, WHILE_STOPPED)?;
-    sleep(seconds("STOPPED", 5)?);
+    sleep(seconds_from_environment("STOPPED", 5)?);
     reader.machines.run_on(&[1, 2], "! pgrep -x -r D,R,S postgres")?;
     reader.machines.run(1, HOLDS)?;
     reader.machines.run(3, "cman status | grep -z '^MAINTENANCE.*db is in maintenance on n1'")?;
-    reader.follow(last)?;
+    reader.follow(end_for_db)?;
 
     ensure!(sql(&reader.machines, "select * from kept")?.trim() == "42");
     ensure!(reader.machines.run(1, HOLDS)? == held, "the service has had another grant");
@@ -120,15 +137,18 @@ fn follow_guide(reader: &mut Reader) -> Result<()> {
     reader.machines.run_on(&reader.machines.all(), is_undisturbed).map(drop)
 }
 
-/// Fencing stays on. The address is the first thing that the successor adds.
+/// Fencing stays on during a maintenance, so a real failure still causes a failover, only later. It
+/// is timed by the address, which is the first thing that n2 adds.
 fn lose_holder(machines: &Machines) -> Result<()> {
     let begun = machines.run(2, "cman maintenance begin --outage 10 --json")?;
     let promised = serde_json::from_str::<Value>(&begun)?["takeover_ms"].as_u64();
     let promised = Duration::from_millis(promised.context("no time")?);
+
     machines.cut_power(1)?;
     let lost = Instant::now();
     machines.repeat(2, "ip address | grep -F 10.77.0.50/", promised + TIMEOUT)?;
     println!("the takeover took {:.1?} of {promised:.1?}", lost.elapsed());
+
     machines.run(2, "cman log | grep 'n1 was fenced'")?;
     machines.repeat(2, "cd / && runuser -u postgres -- psql -c 'select * from kept'", TIMEOUT)?;
     machines.ensure_no_reset()

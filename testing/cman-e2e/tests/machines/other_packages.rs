@@ -1,4 +1,8 @@
-//! Packages that look after services leave the daemon alone.
+//! Tests that other packages do not restart cman's daemon, which would take the node out of the
+//! cluster.
+//!
+//! `cman-libraries enable` lets cman stand in for corosync: programs get cman's libraries, and
+//! `corosync.service` becomes a placeholder that starts and stops together with `cman.service`.
 
 use crate::{cluster, daemon, installed};
 use anyhow::{Result, ensure};
@@ -10,10 +14,12 @@ fn an_upgrade_of_corosync_leaves_the_node_in_the_cluster() -> Result<()> {
     machines.run(1, "systemctl enable --now corosync")?;
     machines.run(1, "cman-libraries enable && systemctl start corosync")?;
     let before = daemon(&machines, 1)?;
+
     machines.run(1, "systemctl restart corosync")?;
     ensure!(daemon(&machines, 1)? == before, "a restart of corosync.service restarted cman");
     machines.run(1, "systemctl is-active corosync cman")?;
-    // Units that require corosync follow cman.
+
+    // A unit that requires corosync is not disturbed by an upgrade of corosync.
     let unit = "[Unit]\\nRequires=corosync.service\\nAfter=corosync.service\\n\
         [Service]\\nExecStart=sleep infinity\\n";
     machines.run(1, &format!("printf '{unit}' >/etc/systemd/system/user.service"))?;
@@ -23,13 +29,16 @@ fn an_upgrade_of_corosync_leaves_the_node_in_the_cluster() -> Result<()> {
     machines.run(1, "apt-get install --yes --reinstall ./corosync_*.deb")?;
     ensure!(daemon(&machines, 1)? == before, "the upgrade of corosync restarted cman");
     ensure!(user()? == first, "the upgrade of corosync restarted a unit that requires it");
+
+    // It follows cman instead: it restarts with the daemon, and its start brings the daemon back.
     machines.run(1, "systemctl restart cman && systemctl is-active user corosync cman")?;
     ensure!(user()? != first, "a unit that requires corosync continues without the daemon");
     machines.run(1, "cman_tool leave --wait")?;
     let ended = "! systemctl is-active corosync";
     machines.wait("the unit ends after cman", TIMEOUT, || Ok(machines.run(1, ended).is_ok()))?;
     machines.run(1, "systemctl restart user && cman_tool status")?;
-    // Programs for corosync stop the cluster by this name.
+
+    // Programs that were written for corosync stop and start the cluster under that name.
     machines.run(1, "systemctl stop corosync")?;
     machines
         .wait("cman ends", TIMEOUT, || Ok(machines.run(1, "! systemctl is-active cman").is_ok()))?;
@@ -38,7 +47,8 @@ fn an_upgrade_of_corosync_leaves_the_node_in_the_cluster() -> Result<()> {
     Ok(())
 }
 
-/// As `pve-cluster.service` of Proxmox VE, whose file system brings the configuration.
+/// Imitates `pve-cluster.service` of Proxmox VE, which provides `corosync.conf` only when it has
+/// started.
 const BRINGS_CONFIGURATION: &str = "[Unit]\\nWants=corosync.service\\nBefore=corosync.service\\n\
     [Service]\\nType=oneshot\\nRemainAfterExit=yes\\n\
     ExecStart=sh -c 'sleep 1; cp /root/corosync.conf /etc/corosync'\\n";
@@ -53,6 +63,7 @@ fn the_daemon_starts_after_the_service_that_brings_its_configuration() -> Result
     machines.run(1, "corosync-keygen -l && cman-libraries enable")?;
     machines.run(1, &format!("printf '{conf}' >corosync.conf"))?;
     machines.run(1, &format!("printf \"{BRINGS_CONFIGURATION}\" >{unit}"))?;
+
     machines.run(1, "systemctl daemon-reload && systemctl restart corosync pve-cluster")?;
     let active = "systemctl is-active corosync cman";
     machines.wait("both have started", TIMEOUT, || Ok(machines.run(1, active).is_ok()))
@@ -64,9 +75,11 @@ fn needrestart_leaves_the_node_in_the_cluster() -> Result<()> {
     let witness = || machines.run(1, "systemctl show --property=MainPID cman-witness");
     let witness_before = witness()?;
     let before = daemon(&machines, 1)?;
+
     // An update replaces libraries that the daemon uses.
     machines.run(1, "cd /lib/x86_64-linux-gnu && cp -a libc.so.6 new && mv new libc.so.6")?;
     let printed = machines.run(1, "needrestart -r a -v 2>&1 || true")?;
+
     ensure!(daemon(&machines, 1)? == before, "needrestart restarted cman: {printed}");
     ensure!(witness()? == witness_before, "needrestart restarted cman-witness: {printed}");
     ensure!(printed.contains("cman.service"), "needrestart did not look at cman: {printed}");

@@ -1,4 +1,9 @@
-//! A machine is paused together with its watchdog, and resumes beside its successor.
+//! Tests what happens when a machine is paused together with its watchdog, and later resumes.
+//!
+//! The other nodes count it as fenced, and start its service elsewhere. When it resumes, the
+//! service runs twice, which is called an *overlap*. cman cannot prevent that, but must kill the
+//! old instance at once (FR-22, KP-47), and raise an alarm that lasts until an operator clears it
+//! (OU-07).
 //!
 //! Containers share one clock, so here the clock jumps after the pause. `cargo xtask vm --pause`
 //! tests a clock that stands still.
@@ -38,10 +43,12 @@ cman alert set 'cat >>/root/alerts'
 systemd-run --unit writer writer infinity
 sleep 1"#;
 
-/// The fake watchdog never fires. Once the keeper has noticed that, it rightly unmounts the disk.
+/// cman leaves the disk mounted for the reset, because an unmount would write to it. But the fake
+/// watchdog never fires, and once cman has noticed that, it rightly unmounts the disk.
 const IS_LEFT_MOUNTED: &str = "mountpoint /srv/db || \
     journalctl -b -u cman-services | grep 'no watchdog resets this machine'";
 
+/// Succeeds if the unit has started only once. Otherwise it prints the journal.
 const HAS_NOT_RESTARTED: &str = "sleep 2; test $(wc -l </root/starts) = 1 || \
     ! journalctl -b -n 30 -t systemd -t cman-services >&2";
 
@@ -50,11 +57,10 @@ const DECLINE_RESTART: &str = "echo n | script -qc 'cman service restart db' /de
 
 const ALARM: &str = "db may have run on n1 and n2 at the same time";
 
-fn has_alarm(machines: &Machines, machine: usize, words: &str) -> Result<()> {
+fn wait_for_alarm(machines: &Machines, machine: usize, words: &str) -> Result<()> {
     machines.repeat(machine, &format!("cman status --json | grep -F '{words}'"), TIMEOUT)
 }
 
-/// FR-22, KP-47, OU-07
 #[test]
 fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Result<()> {
     let machines = cluster(3)?;
@@ -69,20 +75,23 @@ fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Resul
     machines.set_paused(1, false)?;
     takeover?;
 
+    // n1 kills both programs, and lets its watchdog reset it.
     machines.repeat(1, "! pidof database writer", TIMEOUT)?;
     machines.repeat(1, IS_RESET, TIMEOUT)?;
     machines.run(1, IS_LEFT_MOUNTED)?;
     machines.run(1, HAS_NOT_RESTARTED)?;
-    has_alarm(&machines, 2, ALARM)?;
+
+    // The commands that could touch the service mention the overlap.
+    wait_for_alarm(&machines, 2, ALARM)?;
     expect_words(&machines.run(2, "cman why db")?, &[ALARM])?;
     expect_words(&machines.run(2, "cman service rebalance 2>&1")?, &["may have run twice"])?;
     expect_words(&machines.run(2, DECLINE_RESTART)?, &[ALARM, "Nothing was done"])?;
-    has_alarm(&machines, 2, "writer may have run on n1 and another node")?;
+    wait_for_alarm(&machines, 2, "writer may have run on n1 and another node")?;
 
     // The alarm outlasts the reset of the old node.
     machines.act_as_watchdog(1)?;
     machines.run(2, "test -s /var/lib/cman/overlaps")?;
-    has_alarm(&machines, 3, ALARM)?;
+    wait_for_alarm(&machines, 3, ALARM)?;
     let check = machines.run(2, "cman check || echo status $?")?;
     expect_words(&check, &["CRITICAL", "status 2"])?;
     machines.wait("the alert arrives", TIMEOUT, || {

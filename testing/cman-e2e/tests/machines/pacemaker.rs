@@ -1,11 +1,7 @@
-//! The guides for Pacemaker, exactly as printed. Between their steps these tests only cause
-//! failures, and wait where a reader would.
+//! Follows the manual's guides for running Pacemaker on cman, exactly as printed. Between their
+//! steps, these tests only cause failures, and wait where a reader would.
 
-use crate::{
-    installed,
-    maintenance::{restart_switch, seconds},
-    wait_for_members,
-};
+use crate::{installed, restart_switch, seconds_from_environment, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
@@ -17,20 +13,22 @@ use std::time::Duration;
 /// The machines that run Pacemaker.
 const WORKERS: [usize; 3] = [1, 2, 3];
 
-/// Pacemaker needs 20 s to elect its controller, and much longer on a busy machine.
+/// The timeout of each wait. Pacemaker needs 20 s to elect its controller, and much longer on a
+/// busy machine.
 const SETTLED: Duration = Duration::from_secs(180);
 
 const HAS_ADDRESS: &str = "ip -o address | grep -F ' 10.77.0.50/24 '";
 const ALL_ONLINE: &str = "crm_mon --one-shot | grep -F 'Online: [ n1 n2 n3 ]'";
 
-/// Debian enables corosync, but the base of the machines does not.
+/// Puts the units into the state in which Debian installs them. The image of the test machines has
+/// them switched off.
 const AS_INSTALLED: &str = "systemctl enable corosync && systemctl unmask pacemaker";
 
 const RESOURCE: &str = "
 pcs property set stonith-enabled=false
 pcs resource create address ocf:heartbeat:IPaddr2 ip=10.77.0.50 cidr_netmask=24";
 
-/// The blocks of commands of a guide, none of which may be left out.
+/// Reads the blocks of commands of a guide. Each must say on which machines it runs.
 fn guide(name: &str) -> Result<Vec<Section>> {
     let name = format!("docs/manual/{name}");
     let sections = page::read(&name)?;
@@ -55,7 +53,7 @@ fn wait(machines: &Machines, machine: usize, script: &str) -> Result<()> {
     machines.wait(script, SETTLED, || Ok(machines.run(machine, script).is_ok()))
 }
 
-/// Waits until one of these machines has the address, and returns it.
+/// Waits until exactly one of these machines has the address, and returns that machine.
 fn holder(machines: &Machines, candidates: &[usize]) -> Result<usize> {
     let has_address = |&machine: &usize| machines.run(machine, HAS_ADDRESS).is_ok();
     let mut holders = Vec::new();
@@ -67,16 +65,19 @@ fn holder(machines: &Machines, candidates: &[usize]) -> Result<usize> {
     Ok(holders[0])
 }
 
-/// Pacemaker runs no operation, and cman has no view. `OUTAGE` is the seconds without a network.
-fn bears_announced_outage(machines: &mut Machines) -> Result<()> {
-    let outage = seconds("OUTAGE", 10)?;
+/// Takes the network away during a maintenance, for `OUTAGE` seconds. Pacemaker must run no
+/// operation because of that, and the membership must not change.
+fn expect_announced_outage_has_no_effect(machines: &mut Machines) -> Result<()> {
+    let outage = seconds_from_environment("OUTAGE", 10)?;
     let history = "crm_resource --wait && cibadmin --query --scope status | \
                    grep -o 'call-id=[^ ]*' && cman metrics | grep ^cman_view_changes";
     let before = machines.run_on(&WORKERS, history)?;
+
     let begin = format!("cman maintenance begin --outage {} 2>&1", outage.as_secs());
     expect_words(&machines.run(1, &begin)?, &["maintenance-mode=true"])?;
     restart_switch(machines, outage)?;
     machines.run(1, "cman maintenance end")?;
+
     let after = machines.run_on(&WORKERS, history)?;
     ensure!(before == after, "{before:?} has become {after:?}");
     Ok(())
@@ -90,7 +91,9 @@ fn the_address_moves_after_fencing() -> Result<()> {
     machines.run_on(&WORKERS, FAKE_WATCHDOG)?;
     let invitations = machines.run(1, "cman init alpha n1 n2 n3 n4 --votes-only n4")?;
     let lines = invitations.lines().filter(|line| line.contains("cman join"));
-    (2..).zip(lines).try_for_each(|(machine, line)| machines.run(machine, line).map(drop))?;
+    for (machine, line) in (2..).zip(lines) {
+        machines.run(machine, line)?;
+    }
     wait_for_members(&machines, 4)?;
 
     let sections = guide("pacemaker.md")?;
@@ -100,18 +103,23 @@ fn the_address_moves_after_fencing() -> Result<()> {
         wait(&machines, 1, ALL_ONLINE)?;
     }
     expect_words(&machines.run(1, "crm_mon --one-shot")?, &["3 nodes configured"])?;
+
     // In the guide, n2 has the address when it fails.
     if holder(&machines, &WORKERS)? != 2 {
         machines.run(1, "crm_resource --resource address --move --node n2")?;
         wait(&machines, 2, HAS_ADDRESS)?;
         machines.run(1, "crm_resource --resource address --clear")?;
     }
-    bears_announced_outage(&mut machines)?;
+    expect_announced_outage_has_no_effect(&mut machines)?;
+
     machines.cut_power(2)?;
-    let heir = holder(&machines, &[1, 3])?;
-    machines.run(heir, "stonith_admin --history n2 | grep -E 'succe|was able'")?;
+    let successor = holder(&machines, &[1, 3])?;
+    machines.run(successor, "stonith_admin --history n2 | grep -E 'succe|was able'")?;
     wait(&machines, 1, "crm_resource --resource address --locate | grep 'running on: n[13]'")?;
-    expect_words(&follow(&machines, after_failure)?, &["fenced", &format!("Started n{heir}")])?;
+    expect_words(
+        &follow(&machines, after_failure)?,
+        &["fenced", &format!("Started n{successor}")],
+    )?;
     machines.ensure_no_reset()
 }
 
@@ -120,7 +128,9 @@ fn the_address_moves_after_fencing() -> Result<()> {
 fn a_cluster_moves_from_corosync_and_back_and_keeps_its_address() -> Result<()> {
     let machines = Machines::boot_new(3)?;
     let package = from_environment(PACKAGE)?;
-    WORKERS.into_iter().try_for_each(|machine| machines.copy(machine, &package, "root"))?;
+    for machine in WORKERS {
+        machines.copy(machine, &package, "root")?;
+    }
     machines.run_on(&WORKERS, AS_INSTALLED)?;
     // At real-time priority, the start of corosync would pause the daemons of other tests.
     let settings = "MORE_SETTINGS='system {\nsched_rr: no\n}'";
@@ -129,14 +139,15 @@ fn a_cluster_moves_from_corosync_and_back_and_keeps_its_address() -> Result<()> 
     machines.run(1, RESOURCE)?;
     let holder = holder(&machines, &WORKERS)?;
 
+    // The guide first migrates to cman, and then back to corosync.
     let mut managers = ["cmand", "corosync"].into_iter();
     for section in guide("from-corosync.md")? {
-        let is_last = section.title.ends_with("End the maintenance");
-        if is_last {
+        let ends_migration = section.title.ends_with("End the maintenance");
+        if ends_migration {
             wait(&machines, 1, ALL_ONLINE)?;
         }
         follow(&machines, &section)?;
-        if is_last {
+        if ends_migration {
             let manager = managers.next().context("the guide moves more than twice")?;
             let running = "ps -e -o comm= | grep -Ex 'cmand|corosync' | sort -u";
             for found in machines.run_on(&WORKERS, running)? {

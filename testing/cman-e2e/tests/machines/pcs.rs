@@ -1,10 +1,12 @@
-//! pcs, unmodified, makes and changes a cluster.
+//! Tests that the unmodified `pcs`, Pacemaker's configuration tool, can create and change a cluster
+//! in which cman stands in for corosync.
 
 use crate::{installed, wait_for_members};
 use anyhow::{Result, ensure};
 
-/// Debian enables corosync, with an example of a configuration. For pcs that is a cluster. At its
-/// first start pcsd generates a key, which can exceed the usual timeout on a busy host.
+/// Debian enables corosync with an example configuration, which pcs would take for an existing
+/// cluster, so this removes that file. It also gives pcsd more time, because its first start
+/// generates a key.
 const PREPARE: &str = "systemctl enable corosync
     mkdir /etc/systemd/system/pcsd.service.d
     printf '[Service]\\nTimeoutStartSec=10min\\n' >/etc/systemd/system/pcsd.service.d/test.conf
@@ -22,23 +24,32 @@ fn pcs_manages_the_cluster() -> Result<()> {
     machines.run(1, "pcs host auth n1 n2 -u hacluster -p secret")?;
     machines.run(1, "pcs cluster setup lab n1 n2 && pcs cluster start --all")?;
     wait_for_members(&machines, 2)?;
-    // Its resources would outlive a crash, so the guard knows of it until it has stopped in order.
-    let mark = "test -e /run/cman-guard/programs/pacemaker";
+
+    // The resources of Pacemaker would outlive its crash. So cman's guard, which fences a node that
+    // runs protected programs without quorum, counts Pacemaker as running until it has stopped in
+    // order.
+    let is_protected = "test -e /run/cman-guard/programs/pacemaker";
     let crash = "kill -s KILL $(systemctl show --property=MainPID --value pacemaker) && sleep 0.5";
-    [mark, crash, mark].into_iter().try_for_each(|script| machines.run(2, script).map(drop))?;
-    // Whether the node joins after a boot.
+    machines.run(2, is_protected)?;
+    machines.run(2, crash)?;
+    machines.run(2, is_protected)?;
+
+    // pcs decides whether the node joins after a boot.
     machines.run(1, "! systemctl is-enabled cman && pcs cluster enable")?;
     machines.run(1, "systemctl is-enabled corosync cman")?;
+
     let refused = machines.run(1, "pcs cluster config update totem consensus=9000 2>&1 || true")?;
     ensure!(refused.contains("totem.consensus is not needed"), "{refused}");
 
-    // pcs destroys the cluster on that machine, where the next boot would start the daemon.
+    // pcs removes the configuration from n2. cman must not start there again with its own copy.
     machines.run(1, "pcs cluster node remove n2 --force")?;
     wait_for_members(&machines, 1)?;
     machines.run(2, "! systemctl start cman")?;
     machines.run(2, "ls /etc/cluster/cluster.conf.old")?;
     machines.run(2, "! ls /etc/cluster/cluster.conf && ! systemctl is-active cman")?;
-    // Pacemaker may still be starting, and pcs would like to read its configuration.
+
+    // `--force` is needed because Pacemaker may still be starting, and pcs tries to read its
+    // configuration.
     machines.run(1, "pcs cluster node add n2 --start --force")?;
     wait_for_members(&machines, 2)
 }

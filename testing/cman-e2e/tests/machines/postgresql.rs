@@ -1,4 +1,5 @@
-//! The guide for PostgreSQL, exactly as printed, and the failures that it describes.
+//! Follows the manual's guide for PostgreSQL exactly as printed, and causes the failures that it
+//! describes. The database must never run on two machines at once.
 
 use crate::handbook::{Reader, by_section, steps, tests_the_watchdog};
 use anyhow::{Result, ensure};
@@ -16,8 +17,8 @@ const HAS_SERVED: &str = "grep 'listening on IPv4 address .10.77.0.50' /var/log/
 
 const PAIR: [usize; 2] = [1, 2];
 
-/// Containers have neither a kernel of their own nor a hypervisor. `cargo xtask vm --pause` runs
-/// these steps, and the test of the watchdog.
+/// Sections that are skipped, because containers have neither a kernel of their own nor a
+/// hypervisor. `cargo xtask vm --pause` runs them, and the test of the watchdog.
 const NEED_A_VIRTUAL_MACHINE: [&str; 3] =
     ["2. Load the watchdog driver", "3. Partition the disk", "5. Fence through the hypervisor"];
 
@@ -26,7 +27,9 @@ fn the_guide_leads_from_two_bare_machines_to_a_failover_and_an_alert() -> Result
     let mut reader = Reader::with_bare_machines(PAIR.len())?;
     let _data = SharedDisk::attach(&reader.machines)?;
     let mut witness = DiskPath::default();
-    PAIR.into_iter().try_for_each(|machine| witness.attach_witness(&reader.machines, machine))?;
+    for machine in PAIR {
+        witness.attach_witness(&reader.machines, machine)?;
+    }
     reader.machines.run_on(&PAIR, "ln -s /dev/shared /dev/disk/by-partlabel/db")?;
     let watch = OverlapWatch::start(&reader.machines, &PAIR);
 
@@ -37,12 +40,14 @@ fn the_guide_leads_from_two_bare_machines_to_a_failover_and_an_alert() -> Result
             continue;
         }
         for step in steps.iter().filter(|step| !tests_the_watchdog(step)) {
+            // The guide shows this command after a power cut of n1.
             if step.section.script.starts_with("cman service list") {
                 reader.unplug(1, "db")?;
             }
             reader.follow(step)?;
         }
     }
+
     reader.wait_for_mail("and moved from n1 to n2")?;
     reader.machines.ensure_no_reset()?;
     watch.ensure_none(TRACES)
@@ -60,6 +65,7 @@ fn move_and_fail(database: &Database) -> Result<()> {
     database.start_cman(&from_environment(PACKAGE)?)?;
     database.begin_writing()?;
 
+    // `cman service test` moves the database to each node, and back.
     let first = database.holder()?;
     database.outage(|| database.follow("Test each node"))?;
     database.machines.run_on(&SERVERS, HAS_SERVED)?;
@@ -69,7 +75,7 @@ fn move_and_fail(database: &Database) -> Result<()> {
     let second = database.holder()?;
     ensure!(second != first, "the database has stayed on n{first} after its crash");
 
-    // On a real machine the package has enabled this unit.
+    // On a real machine the package has enabled this unit, so the next boot tries to start it.
     database.machines.run(second, "systemctl enable postgresql")?;
     database.outage(|| database.cut_power(second))?;
     let third = database.holder()?;

@@ -1,4 +1,5 @@
-//! The unmodified quorum device of corosync, as the manual sets it up.
+//! Follows the manual's steps for corosync's unmodified quorum device: `corosync-qdevice` on two
+//! nodes, and its server `corosync-qnetd` on a third machine, which is not a node.
 
 use crate::{installed, wait_for_members};
 use anyhow::{Context, Result};
@@ -10,8 +11,9 @@ use cman_e2e::{
 
 const PAGE: &str = "docs/manual/corosync-programs.md";
 
-/// The third machine is the server, which is no node. `ssh` works from n1 to all.
 const SERVER: &str = "systemctl unmask corosync-qnetd && systemctl start corosync-qnetd";
+/// Creates an SSH key, and prints its public part. The setup of the certificates logs in from n1 to
+/// all machines.
 const KEY: &str = "mkdir -p .ssh && echo 'StrictHostKeyChecking accept-new' >.ssh/config && \
     ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519 && cat .ssh/id_ed25519.pub";
 
@@ -23,6 +25,7 @@ fn the_steps_for_a_quorum_device_work_as_printed() -> Result<()> {
     machines.configure(&conf)?;
     machines.run_on(&machines.all(), "echo 10.77.0.3 qnetd.example.org >>/etc/hosts")?;
     machines.run(3, SERVER)?;
+
     let key = machines.run(1, KEY)?;
     let admit = format!(
         "mkdir -p .ssh && echo '{}' >.ssh/authorized_keys && systemctl unmask ssh && \
@@ -33,13 +36,16 @@ fn the_steps_for_a_quorum_device_work_as_printed() -> Result<()> {
     machines.run_on(&[1, 2], "systemctl start cman")?;
     wait_for_members(&machines, 2)?;
 
+    // The page shows an XML element for the configuration. It is added before the block that starts
+    // the device.
     let text = include_str!("../../../../docs/manual/corosync-programs.md");
     let element = text.split("```").find_map(|block| block.strip_prefix("xml\n"));
     let element = element.context("the page shows no element")?.trim();
     let edit = format!(
         "echo 's|  <clusternodes>|{element}&|' >add && EDITOR='sed -i -f add' ccs_tool edit"
     );
-    for section in page::read(PAGE)?.into_iter().filter(|it| it.title == "Quorum devices") {
+    for section in page::read(PAGE)?.into_iter().filter(|section| section.title == "Quorum devices")
+    {
         if section.script.contains("systemctl") {
             machines.run(1, &edit)?;
         }
@@ -49,6 +55,7 @@ fn the_steps_for_a_quorum_device_work_as_printed() -> Result<()> {
             Place::One(machine) => machines.run(machine, &script).map(drop)?,
         }
     }
+
     let connected = "corosync-qdevice-tool -s | grep -q 'State:.*Connected' && \
         cman_tool status | grep -q 'Quorum device votes: 1' && \
         cman node show | grep -q 'Quorum device votes: 1'";

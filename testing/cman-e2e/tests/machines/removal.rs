@@ -1,4 +1,5 @@
-//! What stays of the package, and what a machine does that is made from an image.
+//! Tests which files remain when the package is removed, and which units are enabled on a machine
+//! that is made from an image with the package.
 
 use crate::{daemon, installed};
 use anyhow::{Result, ensure};
@@ -16,17 +17,19 @@ fn a_purge_leaves_the_configuration_and_the_key() -> Result<()> {
     let package = "/root/cmand_*.deb";
     machines.run(1, "apt-get purge --yes cmand && rm -rf /etc/cluster")?;
     let before = machines.run(1, FILES)?;
+
     machines.run(1, &format!("apt-get install --yes {package}"))?;
     machines.run(1, "ccs_tool create alpha n1 && cman_tool keygen && systemctl start cman")?;
     machines.run(1, "systemctl enable --now cman cman-key-rotation.timer")?;
     machines.run(1, "cman-libraries enable")?;
 
-    // Removed and installed again, it starts.
+    // A removal keeps the key, and the daemon starts when the package is installed again.
     machines.run(1, "apt-get remove --yes cmand")?;
     machines.run(1, "! ls /usr/sbin/cmand && ls /etc/cluster/cman.key && ! pidof cmand")?;
     machines.run(1, &format!("apt-get install --yes {package}"))?;
     ensure!(daemon(&machines, 1)? != "0", "it does not start after it was installed again");
 
+    // A purge also removes a temporary copy of the key.
     machines.run(1, "touch /etc/cluster/.cman.key.1.new")?;
     machines.run(1, "apt-get purge --yes cmand")?;
     let after = machines.run(1, FILES)?;
@@ -41,6 +44,7 @@ fn a_purge_leaves_the_configuration_and_the_key() -> Result<()> {
 fn the_first_boot_from_an_image_enables_the_daemon_only() -> Result<()> {
     let machines = installed(1)?;
     machines.shut_down(1)?;
+    // This makes systemd treat the next boot as the first one, and apply its presets to all units.
     std::fs::write(machines.disk(1).join("etc/machine-id"), "uninitialized\n")?;
     machines.boot(&[1])?;
     machines

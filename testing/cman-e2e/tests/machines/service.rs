@@ -1,11 +1,12 @@
-//! systemd starts, restarts and stops the daemon.
+//! Tests `cman.service`, the systemd unit of the daemon: its start, restart and stop, and what the
+//! daemon can do inside that unit.
 
 use crate::{cluster, daemon, installed, wait_for_members};
 use anyhow::{Result, ensure};
 use cman_e2e::{conf::Conf, timeout::TIMEOUT};
 use std::time::{Duration, Instant};
 
-/// Waits until `systemctl is-active cman` prints this.
+/// Returns a script that waits until `systemctl is-active cman` prints this state.
 fn until_state(state: &str) -> String {
     format!(
         "for i in $(seq 300); do test \"$(systemctl is-active cman)\" = {state} && exit; \
@@ -23,7 +24,8 @@ fn systemd_runs_the_daemon() -> Result<()> {
     machines.boot(&[1])?;
     wait_for_members(&machines, 1)?;
 
-    // So does its death, at once. By default, systemd gives up after five starts in ten seconds.
+    // It restarts at once after a crash, even more often than systemd's default limit of five
+    // starts in ten seconds.
     for _ in 0..6 {
         let before = daemon(&machines, 1)?;
         machines.run(1, &format!("kill -9 {before}"))?;
@@ -37,20 +39,22 @@ fn systemd_runs_the_daemon() -> Result<()> {
     ensure!(microseconds < 2_000_000, "it restarted {microseconds} us after its death");
     wait_for_members(&machines, 1)?;
 
-    // It stays away after a leave.
+    // It is not restarted after it has left the cluster on purpose.
     machines.run(1, "cman_tool leave --wait --timeout 60")?;
     machines.run(1, &until_state("inactive"))?;
     machines.run(1, "sleep 1; ! systemctl is-active cman")?;
 
     machines.run(1, "systemctl start cman && systemctl restart cman && systemctl stop cman")?;
     machines.run(1, "! ls /run/cman/cman.sock && test $(systemctl is-failed cman) = inactive")?;
-    // `kill` explains itself when it is called without a process.
+    // The unit logs no noise, such as the usage text of a `kill` that was given no process.
     machines.run(1, "! journalctl --boot --unit cman | grep -i usage")?;
     machines.run(1, "! journalctl --boot --unit cman | grep CMAND_OPTIONS")?;
     Ok(())
 }
 
-/// The kernel of a container is that of its host, so a variable stands in for its command line.
+/// Checks that the kernel parameter `nocluster` keeps all units from starting, and that `cman
+/// start` explains that. A container has the kernel of its host, so a variable stands in for the
+/// command line.
 const NOCLUSTER: &str = r#"
 holds() { SYSTEMD_PROC_CMDLINE=$1 systemd-analyze condition --unit="$2.service"; }
 for libraries in disable enable; do
@@ -82,20 +86,21 @@ fn new_keys_and_configurations_reach_the_files_of_all_nodes() -> Result<()> {
     let start = format!("mv /etc/cluster/cman.key {key} && systemctl start cman");
     machines.run_on(&[1, 2], &start)?;
     wait_for_members(&machines, 2)?;
+
     let first_line = format!("head -n 1 {key}");
     let before = machines.run_on(&[1, 2], &first_line)?;
     machines.run(1, "cman_tool key rotate")?;
     let after = machines.run_on(&[1, 2], &first_line)?;
     ensure!(after[0] == after[1] && after[0] != before[0], "the nodes have different keys");
 
-    // Containers may have the file as a mount, which can be written and not replaced.
+    // In a container the file may be a bind mount, which can be written to but not replaced.
     let file = "/etc/cluster/cluster.conf";
     machines.run(2, &format!("cp {file} mounted && mount --bind mounted {file}"))?;
     machines.run(1, "ccs_tool addfence apc fence_apc ip=10.0.9.1")?;
     machines.wait("the other node has the new file", TIMEOUT, || {
         Ok(machines.run(2, "cat /etc/cluster/cluster.conf")?.contains("fence_apc"))
     })?;
-    // This program reads the file.
+    // With `-c`, this command reads the file instead of asking the daemon.
     machines.run(2, "ccs_tool lsfence -c /etc/cluster/cluster.conf | grep -q apc")?;
     Ok(())
 }
@@ -103,10 +108,11 @@ fn new_keys_and_configurations_reach_the_files_of_all_nodes() -> Result<()> {
 #[test]
 fn a_failed_start_is_repeated_until_its_reason_is_solved() -> Result<()> {
     let machines = installed(1)?;
-    // What Debian's installer writes.
+    // Debian's installer maps the host name to a loopback address, which the daemon cannot use.
     machines.run(1, "printf '127.0.0.1 localhost\\n127.0.1.1 n1\\n' >/etc/hosts")?;
     let warned = machines.run(1, "ccs_tool create alpha n1 2>&1")?;
     ensure!(warned.contains("127.0.1.1") && warned.contains("/etc/hosts"), "{warned}");
+
     let first = Instant::now();
     machines.run(1, "cman_tool keygen && ! systemctl start cman")?;
     machines.wait("the reason is shown", TIMEOUT, || {
@@ -118,6 +124,7 @@ fn a_failed_start_is_repeated_until_its_reason_is_solved() -> Result<()> {
         Ok(starts.trim().parse::<u32>()? > 1)
     })?;
     ensure!(first.elapsed() > Duration::from_secs(5), "there is no pause between the starts");
+
     machines.run(1, "printf '127.0.0.1 localhost\\n10.77.0.1 n1\\n' >/etc/hosts")?;
     machines.run(1, &until_state("active"))?;
     wait_for_members(&machines, 1)
@@ -127,11 +134,13 @@ fn a_failed_start_is_repeated_until_its_reason_is_solved() -> Result<()> {
 fn users_of_one_group_may_read_the_state_and_nothing_else() -> Result<()> {
     let machines = cluster(1)?;
     machines.run(1, "useradd --groups cman monitor && useradd stranger")?;
+
     for allowed in ["status", "nodes --fence", "links", "version", "wait --quorum"] {
         machines.run(1, &format!("runuser -u monitor -- cman_tool {allowed}"))?;
     }
     let events = "runuser -u monitor -- timeout 2 cman_tool events --json | grep -q '\"view\"'";
     machines.run(1, events)?;
+
     for refused in ["leave", "services", "expected -e 1", "kill -n n1"] {
         machines.run(1, &format!("! runuser -u monitor -- cman_tool {refused}"))?;
     }
@@ -147,7 +156,11 @@ fn the_metrics_answer_beside_idle_connections_and_after_many_quick_ones() -> Res
     let open = "exec {fd}<>/dev/tcp/127.0.0.1/9405";
     let scrape =
         format!("{open}; printf \"GET / HTTP/1.0\\r\\n\\r\\n\" >&$fd; grep \"^cman_up.* 1\" <&$fd");
+
+    // The metrics answer while 100 other connections are idle.
     machines.run(1, &format!("bash -c 'for i in $(seq 100); do {open}; done; {scrape}'"))?;
+
+    // They still answer after 500 connections that were closed at once.
     machines.run(1, &format!("bash -c 'for i in $(seq 500); do {open}; exec {{fd}}>&-; done'"))?;
     let scrape = format!("bash -c '{scrape}'");
     machines.wait("the metrics answer", TIMEOUT, || Ok(machines.run(1, &scrape).is_ok()))

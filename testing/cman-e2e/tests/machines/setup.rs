@@ -1,4 +1,6 @@
-//! A machine joins by an invitation.
+//! Tests that the commands which set up or join a cluster start the daemon through its systemd
+//! unit, and not beside it. `daemon` returns the pid of the unit's process, or "0" if there is
+//! none.
 
 use crate::{daemon, installed, wait_for_members};
 use anyhow::{Result, ensure};
@@ -13,7 +15,8 @@ fn an_accepted_invitation_starts_the_unit() -> Result<()> {
     machines.run(2, &format!("cman_tool accept --wait {}", line.trim()))?;
     ensure!(daemon(&machines, 2)? != "0", "the daemon was started beside its unit");
     wait_for_members(&machines, 2)?;
-    // It is back after a boot, without another command.
+
+    // The node returns after a boot, without another command.
     machines.shut_down(2)?;
     machines.boot(&[2])?;
     machines.wait("the machine is back in the cluster", TIMEOUT, || {
@@ -25,9 +28,11 @@ fn an_accepted_invitation_starts_the_unit() -> Result<()> {
 fn a_join_starts_the_unit_unless_its_options_say_otherwise() -> Result<()> {
     let machines = installed(1)?;
     machines.configure(&Conf::new(1))?;
-    // The unit does not have this option.
+
+    // The unit could not pass this option on, so the command starts the daemon by itself.
     machines.run(1, "cman_tool join --wait --no-realtime && cman_tool leave --wait")?;
     ensure!(daemon(&machines, 1)? == "0", "the unit started a daemon without the option");
+
     machines.run(1, "cman_tool join --wait")?;
     ensure!(daemon(&machines, 1)? != "0", "the daemon was started beside its unit");
     Ok(())
@@ -60,6 +65,8 @@ fn nodes_that_are_named_by_their_addresses_start_by_the_unit() -> Result<()> {
 fn a_wait_outlasts_the_start_of_the_unit() -> Result<()> {
     let machines = installed(1)?;
     machines.configure(&Conf::new(1))?;
+
+    // `cman_tool wait` fails while the unit is stopped, but keeps waiting while it is starting.
     let script = "mkdir /etc/systemd/system/cman.service.d && \
                   printf '[Service]\\nExecStartPre=sleep 2\\n' \
                   >/etc/systemd/system/cman.service.d/slow.conf && systemctl daemon-reload && \

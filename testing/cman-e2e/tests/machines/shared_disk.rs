@@ -1,4 +1,10 @@
-//! A pair with a witness on a disk that hangs. `cargo xtask vm --disk` follows the whole guide.
+//! Tests a pair whose shared disk hangs.
+//!
+//! The *witness* is a log on shared storage that gives a pair its third vote. Here it is on that
+//! disk. While the disk hangs, the nodes must keep their quorum and their service.
+//!
+//! The setup uses a part of the manual's guide for a shared disk. `cargo xtask vm --disk` follows
+//! the whole guide.
 
 mod healthy_side;
 
@@ -27,34 +33,46 @@ const PAIR: [usize; 2] = [1, 2];
 const DATABASE: &str = r"
 printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/database.service
 systemctl daemon-reload";
+/// Succeeds if the service runs here, and prints its pid.
 const PROCESS: &str = "systemctl is-active database && systemctl show --property=MainPID database";
 
-/// The disk hangs for `STALL` seconds, and only an alarm follows.
+/// Lets the disk hang for `STALL` seconds. That must raise an alarm, but neither restart the
+/// service on `holder` nor cost one of `nodes` its quorum.
 fn stall(disk: &DiskPath, machines: &Machines, nodes: &[usize], holder: usize) -> Result<()> {
     let seconds = std::env::var("STALL").map_or(Ok(10), |seconds| seconds.parse())?;
     let state =
         || anyhow::Ok((machines.run(holder, PROCESS)?, machines.run_on(nodes, COUNT_LOSSES)?));
     let before = state()?;
+
     disk.set(PathState::Hangs);
     sleep(Duration::from_secs(seconds));
     machines.repeat(holder, "cman status --json | grep 'witness.*does not answer'", TIMEOUT)?;
+
     disk.set(PathState::Works);
     machines.repeat(holder, "cman witness status", TIMEOUT)?;
     ensure!(state()? == before, "the service has stopped, or quorum was lost");
     Ok(())
 }
 
-/// DW-01, W-11. `STALL=60` lets the disk hang for a minute.
+/// Covers the witness on a disk (DW-01), and a lone node that keeps its vote while the store is
+/// unreachable (W-11). `STALL=60` lets the disk hang for a minute.
 #[test]
 fn a_disk_that_hangs_is_only_an_alarm_and_delays_no_shutdown() -> Result<()> {
     let machines = installed(PAIR.len())?;
     let mut disk = DiskPath::default();
-    PAIR.into_iter().try_for_each(|machine| disk.attach_witness(&machines, machine))?;
+    for machine in PAIR {
+        disk.attach_witness(&machines, machine)?;
+    }
     machines.run_on(&PAIR, &format!("{DATABASE}\n{FAKE_WATCHDOG}"))?;
+
+    // Only sections 4 and 6 of the guide are needed to set up the cluster.
     let mut reader = Reader::new(machines, PAIR.len());
     let mut steps = steps("shared-disk")?;
     steps.retain(|step| step.section.title.starts_with(['4', '6']) && !tests_the_watchdog(step));
-    steps.iter().try_for_each(|step| reader.follow(step))?;
+    for step in &steps {
+        reader.follow(step)?;
+    }
+
     let machines = &reader.machines;
     let report = || machines.diagnose(2, "cman status; journalctl -b -n 60");
     let outcome = hang_and_fail(machines, &disk);
@@ -68,12 +86,14 @@ fn hang_and_fail(machines: &Machines, disk: &DiskPath) -> Result<()> {
     machines.repeat(1, "cman service move db n1", TIMEOUT)?;
     stall(disk, machines, &PAIR, 1)?;
 
+    // n1 dies, so n2 depends on the vote of the witness. A hang still does no harm.
     machines.repeat(2, "cman check", TIMEOUT)?;
     machines.cut_power(1)?;
     machines.repeat(2, PROCESS, TIMEOUT)?;
     machines.repeat(2, "cman witness status | grep 'without the store'", TIMEOUT)?;
     stall(disk, machines, &[2], 2)?;
 
+    // n2 can shut down while the disk hangs.
     disk.set(PathState::Hangs);
     machines.repeat(2, "! cman witness status", TIMEOUT)?;
     let began = Instant::now();

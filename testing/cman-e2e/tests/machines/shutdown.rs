@@ -1,4 +1,7 @@
-//! An orderly shutdown of all machines is clean, in any order (LK-17).
+//! Tests that PostgreSQL stops cleanly when all machines are shut down, in any order (LK-17).
+//!
+//! If the other nodes left first, the node with the database would lose quorum in the middle of its
+//! stop. cman would then kill the database, or the watchdog would reset the machine.
 
 use anyhow::{Result, anyhow, ensure};
 use cman_e2e::{
@@ -28,15 +31,19 @@ fn shut_down_and_boot(database: &Database, groups: &[&[usize]]) -> Result<()> {
         thread::scope(|scope| {
             let start = |&server| scope.spawn(move || machines.shut_down(server));
             let shutdowns: Vec<_> = group.iter().map(start).collect();
-            shutdowns.into_iter().try_for_each(|it| it.join().map_err(|_| anyhow!("a panic"))?)
+            for shutdown in shutdowns {
+                shutdown.join().map_err(|_| anyhow!("a panic"))??;
+            }
+            anyhow::Ok(())
         })?;
     }
+
     machines.boot(&SERVERS)?;
     database.wait_for_row()?;
     database.check_rows()?;
     machines.run_on(&SERVERS, "! grep 'not properly shut down' /var/log/postgresql/*")?;
-    let resets = machines.run_on(&SERVERS, "journalctl -u cman-guard -u cman-services")?.concat();
-    ensure!(!resets.contains("machine is reset") && !resets.contains("is killed"), "{resets}");
+    let journal = machines.run_on(&SERVERS, "journalctl -u cman-guard -u cman-services")?.concat();
+    ensure!(!journal.contains("machine is reset") && !journal.contains("is killed"), "{journal}");
     Ok(())
 }
 
@@ -44,7 +51,7 @@ fn shut_down_and_boot(database: &Database, groups: &[&[usize]]) -> Result<()> {
 #[ignore = "takes minutes"]
 fn a_slow_database_stops_cleanly_whichever_machine_shuts_down_first() -> Result<()> {
     let database = Database::prepare(&from_environment(BASE)?, SERVERS.len())?;
-    let play = || {
+    let scenario = || {
         database.start_cman(&from_environment(PACKAGE)?)?;
         database.add_watchdogs()?;
         database.begin_writing()?;
@@ -52,5 +59,5 @@ fn a_slow_database_stops_cleanly_whichever_machine_shuts_down_first() -> Result<
         shut_down_and_boot(&database, &[&SERVERS])?;
         shut_down_and_boot(&database, &[&[2], &[3], &[1]])
     };
-    play().inspect_err(|_| println!("{}", database.journals()))
+    scenario().inspect_err(|_| println!("{}", database.journals()))
 }

@@ -1,5 +1,9 @@
-//! Extracts the parts of a command's output that are stable between releases, and compares them.
-//! `docs/manual/releases.md` states the promise.
+//! Extracts the parts of a command's output that must be stable between releases, and compares
+//! them. `docs/manual/releases.md` states the promise.
+//!
+//! An output is reduced to *facts*, which are pairs of a name and a value. Sentences for people and
+//! numbers that vary from run to run are left out or masked. A later release may add facts, but
+//! must not change or remove one.
 
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -33,11 +37,11 @@ const VARYING_COLUMNS: [&str; 5] = ["SINCE", "REASON", "Token", "Note", "Waits b
 /// What a command prints.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Format {
-    /// A classic format, in which every byte is stable.
+    /// The output of `cman_tool` and `ccs_tool`, in which every byte is stable.
     Classic,
     Json,
     Metrics,
-    /// A verdict, which tables may follow.
+    /// A first word that judges the cluster, such as `HEALTHY`. Tables may follow it.
     Verdict,
     Tables,
     /// Sentences for people, of which nothing is stable.
@@ -162,6 +166,7 @@ fn add_tables(facts: &mut Facts, output: &str) {
         let starts = column_starts(header);
         let headings = cells(header, &starts);
         let table = headings[0];
+
         for (heading, number) in headings.iter().zip(1..) {
             facts.insert(format!("{table} column {number}"), (*heading).to_owned());
         }
@@ -198,6 +203,7 @@ fn cells<'a>(line: &'a str, starts: &[usize]) -> Vec<&'a str> {
     ranges.map(|range| line.get(range).unwrap_or_default().trim()).collect()
 }
 
+/// Returns the part of a table cell that must not change, if it has one.
 fn stable_part<'a>(heading: &str, cell: &'a str) -> Option<&'a str> {
     if heading == "DETAILS" {
         // The details of a service begin with its address, unless they are a sentence.

@@ -1,11 +1,15 @@
-//! A pair with a witness and guards needs no person after a boot (FR-19).
+//! Tests that a service returns without an operator when only one node of a pair boots after a
+//! power failure (FR-19).
+//!
+//! The *witness* is a log on shared storage that gives a pair its third vote. The *guard*
+//! (`cman-guard`) fences its own node by letting the watchdog reset it. The other node may rely on
+//! that, because the guard has *promised* it in advance.
 
-use crate::wait_for_members;
+use crate::{installed_with_shared_directory, wait_for_members};
 use anyhow::{Context, Result};
 use cman_e2e::{
     conf::Conf,
-    lab::Lab,
-    machines::{INSTALLED, Machines, from_environment, watchdog::FAKE_WATCHDOG},
+    machines::{Machines, watchdog::FAKE_WATCHDOG},
     timeout::TIMEOUT,
 };
 
@@ -24,21 +28,21 @@ cman status | grep 'cman config level 3'
 cman config level 3
 ! cman status | grep 'cman config level 3'"#;
 
-fn runs_on(machines: &Machines, node: usize) -> Result<()> {
+fn wait_until_running_on(machines: &Machines, node: usize) -> Result<()> {
     let report = || machines.diagnose(node, "cman status; journalctl -b -n 60");
     machines.repeat(node, "systemctl is-active database", TIMEOUT).with_context(report)
 }
 
 #[test]
 fn the_service_returns_after_a_power_failure_and_after_a_boot_of_the_survivor() -> Result<()> {
-    let machines = Machines::new(Lab::new(2)?, &from_environment(INSTALLED)?);
-    machines.share_directory()?;
-    machines.boot(&PAIR)?;
+    let machines = installed_with_shared_directory(2)?;
     machines.configure(&Conf::new(2))?;
     machines.run_on(&PAIR, &format!("{FAKE_WATCHDOG}\n{PREPARE}"))?;
     wait_for_members(&machines, 2)?;
     machines.run(1, SET_UP)?;
-    // Each start waits for the vote, so the stop of the other node costs no quorum.
+
+    // Either node can stop without the other one losing quorum. That holds right after a restart
+    // too, because `cman start --quorum` waits until the vote of the witness counts.
     for (node, other) in [(2, 1), (1, 2)] {
         machines.run(node, "systemctl stop cman")?;
         machines.run(other, "cman wait --quorum --timeout 1")?;
@@ -47,28 +51,35 @@ fn the_service_returns_after_a_power_failure_and_after_a_boot_of_the_survivor() 
             "cman start --quorum --timeout 60 && ! cman status --json | grep 'not count yet'",
         )?;
     }
+
+    // A user in the group `cman` may read the status of the witness.
     machines.run(1, "setpriv --reuid=65534 --regid=cman --clear-groups cman witness status")?;
-    // Each grant waits for the disk of the other node.
+
+    // A node starts the service only when the other one has stored on its disk who runs it. So
+    // after these moves, n2 will remember that n1 has to be fenced.
     for node in [2, 1] {
         machines.repeat(1, &format!("cman service move db n{node}"), TIMEOUT)?;
-        runs_on(&machines, node)?;
+        wait_until_running_on(&machines, node)?;
     }
 
-    // n1 must not take the witness in the moment that it outlives n2.
+    // Both machines lose power, and only n2 returns. n1 dies a moment later than n2, so its witness
+    // program is frozen first. Otherwise it could claim the vote for n1 alone.
     machines.run(1, "systemctl kill --signal=STOP cman-witness")?;
     machines.cut_power(2)?;
     machines.cut_power(1)?;
     machines.boot(&[2])?;
-    runs_on(&machines, 2)?;
+    wait_until_running_on(&machines, 2)?;
     machines.run(2, "cman log | grep 'n1 was fenced by fence_cman'")?;
 
-    // The promise of n1's guard is about other settings now, so only the stored fencing helps.
+    // After this change of the guard's settings, n1's promise no longer applies. So after another
+    // boot, n2 depends on its stored record that n1 was already fenced.
     machines.run(2, r#"EDITOR="sed -i s/pacemakerd/another/" ccs_tool edit"#)?;
     machines.shut_down(2)?;
     machines.boot(&[2])?;
-    runs_on(&machines, 2)?;
+    wait_until_running_on(&machines, 2)?;
     machines.run(2, "cman --yes fence confirm --former 1 2>&1 | grep 'No service is waiting'")?;
 
+    // The daemon notices when its state directory is used on a machine with another id.
     let new_id = "systemd-id128 new >/run/id; mount --bind /run/id /etc/machine-id";
     machines.run(2, &format!("{new_id}; systemctl restart cman; umount /etc/machine-id"))?;
     machines.repeat(2, "journalctl --merge -u cman | grep 'machine-id has changed'", TIMEOUT)?;

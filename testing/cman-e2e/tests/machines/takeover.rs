@@ -1,31 +1,24 @@
-//! The times of a failover with slow and dead fence devices, as a client of PostgreSQL sees them
-//! (FR-09, FR-11, FR-19).
+//! Measures how long a failover takes with slow and dead fence devices, as a client of PostgreSQL
+//! sees it (FR-09, FR-11, FR-19).
+//!
+//! Each node has a fence device, and a watchdog as the fallback. If the device fails, the others
+//! assume after a fixed time that the watchdog has reset the lost node. That time runs while the
+//! fence agent is still trying, but the service must not start before the agent has finished.
 
+use crate::{running_database, wait_until_healthy};
 use anyhow::{Result, ensure};
 use cman_e2e::machines::{
-    BASE, PACKAGE,
-    database::{Database, FenceDevice, SERVERS, TRACES, WAIT_MAX},
-    from_environment,
+    database::{Database, FenceDevice, SERVERS, TRACES},
     overlaps::OverlapWatch,
 };
 use std::time::Duration;
 
-/// With the default settings.
+/// The time in which a dead node is detected with the default settings.
 const DETECTION: Duration = Duration::from_millis(6284);
-const GUARD: Duration = Duration::from_millis(7600);
+/// How long the others wait for the watchdog with the default settings.
+const WATCHDOG_WAIT: Duration = Duration::from_millis(7600);
 
-pub(crate) fn started(servers: usize) -> Result<Database> {
-    let database = Database::prepare(&from_environment(BASE)?, servers)?;
-    database.start_cman(&from_environment(PACKAGE)?)?;
-    database.begin_writing()?;
-    Ok(database)
-}
-
-pub(crate) fn wait_until_healthy(database: &Database) -> Result<()> {
-    let mut servers = database.servers().iter();
-    servers.try_for_each(|&server| database.machines.repeat(server, "cman check", WAIT_MAX))
-}
-
+/// Cuts the power of the node with the database, and returns how long the client could not write.
 fn cut_power_of_holder(database: &Database, device: FenceDevice) -> Result<Duration> {
     wait_until_healthy(database)?;
     database.set_fence_devices(device)?;
@@ -39,26 +32,35 @@ fn cut_power_of_holder(database: &Database, device: FenceDevice) -> Result<Durat
 #[test]
 #[ignore = "it waits for slow fence agents, and compares times"]
 fn the_watchdog_has_its_time_while_the_agent_runs_but_does_not_overtake_it() -> Result<()> {
-    let database = started(SERVERS.len())?;
+    let database = running_database(SERVERS.len())?;
     database.add_watchdogs()?;
     let watch = OverlapWatch::start(&database.machines, &SERVERS);
-    for agent in [20, 6].map(Duration::from_secs) {
-        let outage = cut_power_of_holder(&database, FenceDevice::Dead(agent))?;
-        ensure!(outage >= agent.max(GUARD), "the database has started too early");
-        ensure!(outage < DETECTION + agent + GUARD, "the two waits have not overlapped");
+
+    // The agent fails after a time that is longer, or shorter, than the wait for the watchdog.
+    for agent_time in [20, 6].map(Duration::from_secs) {
+        let outage = cut_power_of_holder(&database, FenceDevice::Dead(agent_time))?;
+        ensure!(outage >= agent_time.max(WATCHDOG_WAIT), "the database has started too early");
+        ensure!(
+            outage < DETECTION + agent_time + WATCHDOG_WAIT,
+            "the two waits have not overlapped"
+        );
     }
-    let agent = Duration::from_secs(15);
-    let outage = cut_power_of_holder(&database, FenceDevice::Confirms(agent))?;
-    ensure!(outage >= agent, "the watchdog has overtaken a device that works");
+
+    // The agent succeeds, but slowly.
+    let agent_time = Duration::from_secs(15);
+    let outage = cut_power_of_holder(&database, FenceDevice::Confirms(agent_time))?;
+    ensure!(outage >= agent_time, "the watchdog has overtaken a device that works");
     database.machines.ensure_no_reset()?;
     watch.ensure_none(TRACES)
 }
 
-/// The switch of a machine that runs refuses, so a needless fencing would keep the database down.
+/// n2 has left in order, so n1 has no reason to fence it, even after n1 has restarted. The fake
+/// fence device refuses to confirm a machine that is on, so a needless fencing would keep the
+/// database down.
 #[test]
 #[ignore = "the scenarios `waits-*` of the simulator cover the same decisions"]
 fn a_restart_of_the_survivor_does_not_hit_a_partner_that_was_stopped() -> Result<()> {
-    let database = started(2)?;
+    let database = running_database(2)?;
     wait_until_healthy(&database)?;
     database.machines.run(2, "systemctl stop cman")?;
     for _ in 0..2 {

@@ -1,4 +1,5 @@
-//! Three minutes of `cargo xtask trial`.
+//! Runs `cargo xtask trial` for three minutes. That endurance test causes random faults in a
+//! cluster with PostgreSQL and a periodic job, and checks that neither ever runs twice.
 
 use anyhow::Result;
 use cman_e2e::{

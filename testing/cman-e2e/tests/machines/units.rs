@@ -1,4 +1,8 @@
-//! Services with units of systemd. `handbook` follows their guide.
+//! Tests services that consist of systemd units. `handbook` follows the manual's guide for them.
+//!
+//! The *keeper* (`cman-services`) is the program on each node that starts, checks and stops
+//! services. A node runs a service only while it holds the service's lock. Each grant of that lock
+//! comes with a *token*, a number that is greater than that of the previous grant.
 
 use crate::{cluster, installed, wait_for_members};
 use anyhow::{Context, Result, ensure};
@@ -14,13 +18,14 @@ use cman_e2e::{
 const NODES: [usize; 3] = [1, 2, 3];
 const CLIENT: usize = 4;
 
-/// Asks without a pause, and writes the time and the machine of each answer.
-const ASK: &str = "setsid --fork sh -c 'while :; do \
+/// Starts a client that sends requests without a pause. It writes the time and the machine of each
+/// answer to the file `answers`.
+const START_CLIENT: &str = "setsid --fork sh -c 'while :; do \
     name=$(curl --fail --silent --max-time 0.5 http://10.77.0.50/) && echo $(date +%s.%N) $name; \
     done' >answers 2>&1";
 
-/// A target with a program and the file system that it uses. The program ignores SIGTERM while
-/// `/root/stubborn` exists.
+/// Creates `db.target`, with a program and the file system that it uses. The program writes its
+/// token to a file, and ignores SIGTERM if `/root/stubborn` exists when it starts.
 const TARGET: &str = r#"cd /etc/systemd/system; cp /bin/sleep /usr/bin/database
 printf '[Unit]\nWants=db.service\n' >db.target
 cat >db.service <<END
@@ -51,26 +56,28 @@ fn wait(machines: &Machines, machine: usize, script: &str) -> Result<()> {
     waited.with_context(log)
 }
 
-/// Waits until a service runs on `holder`, and these others are ready for it.
-fn wait_for(machines: &Machines, holder: usize, candidates: &[usize]) -> Result<()> {
-    let names: Vec<_> = candidates.iter().map(|node| format!("\"n{node}\"")).collect();
+/// Waits until the service runs on `holder`, and exactly these standbys are listed, in this order.
+fn wait_for_roles(machines: &Machines, holder: usize, standbys: &[usize]) -> Result<()> {
+    let names: Vec<_> = standbys.iter().map(|node| format!("\"n{node}\"")).collect();
     let state = format!("\"running\",\"node\":\"n{holder}\".*\"standby\":.{}]", names.join(","));
     wait(machines, holder, &format!("cman service list --json | grep '{state}'"))
 }
 
-/// The nodes that have answered in turn, each with the seconds without an answer before.
+/// Returns the nodes that have answered the client one after the other, each with the seconds for
+/// which there was no answer before it took over.
 fn answers(machines: &Machines) -> Result<Vec<(String, f64)>> {
     let text = machines.run(CLIENT, "cat answers")?;
     let lines = text.lines().filter_map(|line| line.split_once(' '));
-    let (mut turns, mut last) = (Vec::<(String, f64)>::new(), None);
+    let mut servers = Vec::<(String, f64)>::new();
+    let mut last_time = None;
     for (time, name) in lines {
         let time: f64 = time.parse()?;
-        if turns.last().is_none_or(|(before, _)| before != name) {
-            turns.push((name.to_owned(), time - last.unwrap_or(time)));
+        if servers.last().is_none_or(|(before, _)| before != name) {
+            servers.push((name.to_owned(), time - last_time.unwrap_or(time)));
         }
-        last = Some(time);
+        last_time = Some(time);
     }
-    Ok(turns)
+    Ok(servers)
 }
 
 #[test]
@@ -86,11 +93,14 @@ fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
                --check 'curl -fs http://$CMAN_ADDRESS/' --check-interval 1";
     let watch = OverlapWatch::start(&machines, &NODES);
     machines.run(1, add)?;
-    machines.run(CLIENT, ASK)?;
+    machines.run(CLIENT, START_CLIENT)?;
+
+    // After each event, this waits until the client is served by the expected node, and notes that
+    // node for the comparison at the end.
     let mut expected = Vec::new();
-    let mut served_by = |machines: &Machines, after, holder, candidates: &[usize]| {
+    let mut served_by = |machines: &Machines, after, holder, standbys: &[usize]| {
         expected.push((after, format!("n{holder}")));
-        wait_for(machines, holder, candidates)?;
+        wait_for_roles(machines, holder, standbys)?;
         wait(machines, CLIENT, &format!("tail -n 1 answers | grep n{holder}"))
     };
     served_by(&machines, "the start", 1, &[2, 3])?;
@@ -99,7 +109,7 @@ fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
     served_by(&machines, "a cut cable", 2, &[3])?;
     machines.run(1, "! pidof nginx && ! journalctl -u cman-guard | grep 'machine is reset'")?;
     machines.lab_mut().plug(1, true)?;
-    wait_for(&machines, 2, &[1, 3])?;
+    wait_for_roles(&machines, 2, &[1, 3])?;
 
     machines.run(2, "mv /var/www/html /var/www/away")?;
     served_by(&machines, "a failing check", 1, &[3])?;
@@ -108,18 +118,19 @@ fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
         &["cannot run on n2: the check failed 3"],
     )?;
     machines.run(2, "mv /var/www/away /var/www/html")?;
-    // Only the operator knows of the repair, so n2 comes last until told (KP-17).
-    wait_for(&machines, 1, &[3, 2])?;
+    // cman cannot know of the repair, so n2 is the last choice until `cman service start` clears
+    // its failure (KP-17).
+    wait_for_roles(&machines, 1, &[3, 2])?;
     machines.run(3, "cman service start web")?;
-    wait_for(&machines, 1, &[2, 3])?;
+    wait_for_roles(&machines, 1, &[2, 3])?;
 
     machines.run(3, "cman node drain n1")?;
     served_by(&machines, "a drain", 2, &[3])?;
     machines.run(3, "cman node resume n1")?;
-    wait_for(&machines, 2, &[1, 3])?;
+    wait_for_roles(&machines, 2, &[1, 3])?;
 
     machines.run(3, RESTART)?;
-    wait_for(&machines, 2, &[1, 3])?;
+    wait_for_roles(&machines, 2, &[1, 3])?;
     for (restarted, next) in [(2, 1), (1, 2)] {
         machines.run(restarted, RESTART)?;
         served_by(&machines, "a restart", next, &[restarted, 3])?;
@@ -129,17 +140,18 @@ fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
     wait(&machines, 3, "cman service list | grep 'n2 must be fenced first'")?;
     served_by(&machines, "a power cut", 1, &[3])?;
 
-    let turns = answers(&machines)?;
-    let names = turns.iter().map(|(name, _)| name);
-    ensure!(names.eq(expected.iter().map(|(_, name)| name)), "{turns:?}, expected {expected:?}");
-    for ((after, _), (name, gap)) in expected.iter().zip(&turns).skip(1) {
+    let servers = answers(&machines)?;
+    let names = servers.iter().map(|(name, _)| name);
+    ensure!(names.eq(expected.iter().map(|(_, name)| name)), "{servers:?}, expected {expected:?}");
+    for ((after, _), (name, gap)) in expected.iter().zip(&servers).skip(1) {
         println!("after {after}, {name} answered with a gap of {gap:.2} s");
     }
     watch.ensure_none(["nginx"])?;
     machines.ensure_no_reset()
 }
 
-/// KP-18
+/// The watchdog fences a node on which the *protected* program `database` runs without quorum. That
+/// must not keep the service from restarting, or its node from stopping (KP-18).
 #[test]
 fn a_guarded_service_restarts_and_lets_its_node_stop() -> Result<()> {
     let machines = cluster(3)?;
@@ -149,11 +161,14 @@ fn a_guarded_service_restarts_and_lets_its_node_stop() -> Result<()> {
     machines.run(1, "cman config get //guard/@timeout | grep 10")?;
     machines
         .run(1, "cman service add db --unit db.target --nodes n1,n2 --check 'PASS=hush true'")?;
+
+    // A restart includes the mount.
     let first = machines.run(1, "touch /srv/my-data/old && pidof database")?;
     expect_words(&machines.run(3, "cman service restart db")?, &["running on n1"])?;
     ensure!(machines.run(1, "test ! -e /srv/my-data/old && pidof database")? != first);
     expect_words(&machines.run(3, "cman service show db")?, &["db.service", "hush"])?;
 
+    // The password in the check appears neither in a report nor to an ordinary user.
     machines
         .run(1, "cman report --output r.tar.gz && tar xzOf r.tar.gz >all && ! grep hush all")?;
     machines.run(1, "grep -aq 'Started cman-guard' all && grep -aq 'fenced automatically' all")?;
@@ -163,6 +178,8 @@ fn a_guarded_service_restarts_and_lets_its_node_stop() -> Result<()> {
     let read = machines.run(1, read)?;
     ensure!(!read.contains("hush") && !read.contains("daemon is not running"), "{read}");
 
+    // `cman stop` moves the service away. It refuses if the program was started outside of
+    // the service.
     machines.run(1, "cman stop")?;
     wait(&machines, 2, RUNS)?;
     machines.run(2, "systemd-run --service-type=exec database 999")?;
@@ -170,7 +187,8 @@ fn a_guarded_service_restarts_and_lets_its_node_stop() -> Result<()> {
     machines.ensure_no_reset()
 }
 
-/// KP-05, KP-07, KP-09, KP-12
+/// The service moves after a crash of the keeper (KP-09), a crash of its program (KP-07), a network
+/// cut (KP-05), and a shutdown (KP-12).
 #[test]
 fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
     let mut machines = cluster(3)?;
@@ -178,64 +196,73 @@ fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
     let watch = OverlapWatch::start(&machines, &[1, 2]);
     machines.run(3, "cman service add db --unit db.target --fencing off --nodes n1,n2,n3")?;
     wait(&machines, 3, "cman service list | grep 'cannot run on n3: db.target does not exist'")?;
-    let moves = |machines: &Machines, old, new| {
+    let expect_move = |machines: &Machines, old, new| {
         wait(machines, new, RUNS)?;
         machines.run(old, IS_CLEAN).map(drop)
     };
     let token = |machines: &Machines, node| {
         anyhow::Ok(machines.run(node, "cat /srv/my-data/token")?.trim().parse::<u64>()?)
     };
-    wait_for(&machines, 1, &[2])?;
+
+    // A restart of the target keeps the lock.
+    wait_for_roles(&machines, 1, &[2])?;
     let first = token(&machines, 1)?;
     machines
         .run(1, "systemctl restart db.target && sleep 1 && cman service list | grep '  n1  '")?;
     ensure!(token(&machines, 1)? == first, "a restart of the unit has moved the service");
 
-    // The next keeper stops the unit. Its node gets the lock again only if that is quick enough.
+    // The keeper crashes, and its successor stops the unit. Either node may get the lock next,
+    // depending on how quick that is.
     machines.run(1, "systemctl kill --signal=KILL cman-services")?;
-    let is_later = |node| token(&machines, node).is_ok_and(|token| token > first);
-    machines.wait("the service starts again", TIMEOUT, || Ok([1, 2].into_iter().any(is_later)))?;
-    if is_later(2) {
-        moves(&machines, 1, 2)?;
-        wait_for(&machines, 2, &[1])?;
+    let has_newer_token = |node| token(&machines, node).is_ok_and(|token| token > first);
+    machines.wait("the service starts again", TIMEOUT, || {
+        Ok([1, 2].into_iter().any(has_newer_token))
+    })?;
+    if has_newer_token(2) {
+        expect_move(&machines, 1, 2)?;
+        wait_for_roles(&machines, 2, &[1])?;
         machines.run(3, "cman service move db n1")?;
     }
-    wait_for(&machines, 1, &[2])?;
+    wait_for_roles(&machines, 1, &[2])?;
 
+    // The program crashes. On n2 it will ignore SIGTERM, so it has to be killed at the cut below.
     machines.run(2, "touch stubborn")?;
     machines.run(1, "systemctl kill --signal=KILL db.service")?;
-    moves(&machines, 1, 2)?;
+    expect_move(&machines, 1, 2)?;
     wait(&machines, 3, "cman service list | grep 'on n1: db.service has failed: signal'")?;
     wait(&machines, 3, "cman status | grep 'log on n1: last words'")?;
-    wait_for(&machines, 2, &[1])?;
+    wait_for_roles(&machines, 2, &[1])?;
 
     machines.lab_mut().partition(&[&[2], &[1, 3]])?;
     wait(&machines, 1, RUNS)?;
     machines.run(2, "! pidof database && rm stubborn")?;
     machines.lab_mut().heal()?;
-    wait_for(&machines, 1, &[2])?;
+    wait_for_roles(&machines, 1, &[2])?;
 
     machines.shut_down(1)?;
-    wait_for(&machines, 2, &[])?;
+    wait_for_roles(&machines, 2, &[])?;
     let lost = machines.run(2, "cman node list --json")?;
     ensure!(lost.contains("\"left_reason\":\"left\""), "n1 has not left in order: {lost}");
     watch.ensure_none(["database"])
 }
 
-/// KP-05
+/// A keeper that has lost a lock kills the service's processes after a short time (KP-05). If the
+/// same node has got the lock again by then, the new processes must survive.
 #[test]
 fn the_kill_of_a_former_holding_does_not_hit_the_next_start() -> Result<()> {
     let machines = cluster(1)?;
     machines.run(1, &format!("touch stubborn; {TARGET}"))?;
     machines.run(1, "cman service add db --unit db.target --fencing off")?;
     wait(&machines, 1, "pidof database >first")?;
+
     machines.run(1, "systemctl kill --signal=KILL cman-services")?;
     wait(&machines, 1, "pidof database >second && ! cmp first second")?;
-    wait_for(&machines, 1, &[])?;
+    wait_for_roles(&machines, 1, &[])?;
     machines.run(1, "sleep 3; pidof database | cmp second").map(drop)
 }
 
-/// KP-10
+/// A unit or a mount that was started by hand on a standby is stopped (KP-10). n3 is not a node of
+/// the service, so it is left alone.
 #[test]
 fn a_unit_without_its_lock_is_stopped() -> Result<()> {
     let machines = cluster(3)?;
@@ -247,10 +274,10 @@ fn a_unit_without_its_lock_is_stopped() -> Result<()> {
     machines.run(1, "! pidof nginx")?;
 
     machines.run(1, "cman service add db --unit db.target --nodes n1,n2 --fencing off")?;
-    wait_for(&machines, 1, &[2])?;
+    wait_for_roles(&machines, 1, &[2])?;
     machines.run(2, "mkdir -p /srv/my-data && mount -t tmpfs tmpfs /srv/my-data")?;
     wait(&machines, 2, IS_CLEAN)?;
-    wait_for(&machines, 1, &[2])
+    wait_for_roles(&machines, 1, &[2])
 }
 
 /// Makes fifty services with a unit and an address each.
@@ -264,7 +291,8 @@ done >more
 cman config show | sed '/<services>/r more' >fifty.conf
 cman config apply fifty.conf"#;
 
-/// Only a process for each unit, or a loop without a pause, would exceed the bound.
+/// The limit is generous. It would only be exceeded if the keeper started a process for each unit,
+/// or polled without a pause.
 #[test]
 #[ignore = "takes minutes"]
 fn fifty_units_cost_little() -> Result<()> {

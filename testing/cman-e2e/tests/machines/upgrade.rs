@@ -1,5 +1,9 @@
-//! A cluster receives another version of the package (`docs/manual/releases.md`). The tests whose
-//! names begin with `from_` need the package of a release: `cargo xtask machines upgrade`.
+//! Tests upgrades of a running cluster to another version of the package, as
+//! `docs/manual/releases.md` describes them.
+//!
+//! The tests whose names begin with `from_` start with the package of an earlier release, which
+//! `cargo xtask machines upgrade` provides. "The release" is that old version, and "this build" is
+//! the new one.
 
 use crate::{cluster, daemon, wait_for_members};
 use anyhow::{Context, Result, ensure};
@@ -21,12 +25,12 @@ const NEWER: &str = "dpkg-deb --raw-extract cmand_*.deb newer && rm cmand_*.deb 
 const KEPT: &str = "cat /etc/cluster/cman.key; ccs_tool query /cluster/@config_version; \
     cman_tool nodes -F id,name,votes; cman_tool status | grep -E '^(Cluster|Node|Config) [NIV]'";
 
-/// Messages of all lengths, from each machine.
+/// Each machine sends 50 messages a second, of all lengths.
 const LOAD: Load = Load { rate: 50, size: None };
 
 /// Runs a step that concerns one machine, and waits until all are members again. The other machines
-/// must have no quorum event meanwhile.
-fn unnoticed(
+/// must keep their quorum all the time.
+fn without_loss_of_quorum(
     machines: &mut Machines,
     concerned: usize,
     step: impl FnOnce(&mut Machines) -> Result<()>,
@@ -37,6 +41,7 @@ fn unnoticed(
     machines.wait("the events begin with the present quorum", TIMEOUT, || {
         Ok(machines.run_on(&others, "grep '\"quorate\": *true' events").is_ok())
     })?;
+
     step(machines)?;
     wait_for_members(machines, 3)?;
     machines.run_on(&others, "kill $(cat pid) && ! grep '\"quorate\": *false' events").map(drop)
@@ -46,16 +51,18 @@ fn unnoticed(
 fn nodes_are_upgraded_one_after_the_other_while_programs_run() -> Result<()> {
     let mut machines = cluster(3)?;
     machines.run_on(&machines.all(), NEWER)?;
-    let programs = Programs::start(&machines)?;
+    let clients = GroupClients::start(&machines)?;
+
     for upgraded in [3, 2, 1] {
-        unnoticed(&mut machines, upgraded, |machines| {
+        without_loss_of_quorum(&mut machines, upgraded, |machines| {
             let before = daemon(machines, upgraded)?;
             machines.run(upgraded, "apt-get install --yes ./cmand_*.deb")?;
             ensure!(daemon(machines, upgraded)? == before, "the installation restarted the daemon");
             machines.run(upgraded, "systemctl restart cman").map(drop)
         })?;
     }
-    programs.check(&machines)?;
+
+    clients.check(&machines)?;
     let versions = machines.run_on(&machines.all(), "dpkg-query --show cmand")?;
     ensure!(versions.iter().all(|version| version.contains("newer")), "{versions:?}");
     Ok(())
@@ -63,40 +70,47 @@ fn nodes_are_upgraded_one_after_the_other_while_programs_run() -> Result<()> {
 
 #[test]
 fn from_a_release_node_by_node_and_one_step_back() -> Result<()> {
-    let (old, new) = (from_environment(RELEASE)?, from_environment(PACKAGE)?);
+    let old = from_environment(RELEASE)?;
+    let new = from_environment(PACKAGE)?;
     let mut machines = cluster_of_release(&old)?;
-    let before = Before::record(&machines)?;
-    let programs = Programs::start(&machines)?;
+    let before = StateBeforeUpgrade::record(&machines)?;
+    let clients = GroupClients::start(&machines)?;
     let replace = |machines: &mut Machines, machine, package: &Path| {
-        unnoticed(machines, machine, |machines| {
+        without_loss_of_quorum(machines, machine, |machines| {
             machines.install(&[machine], package)?;
             machines.run(machine, "systemctl restart cman").map(drop)
         })?;
-        programs.wait_for_messages(machines)
+        clients.wait_for_messages(machines)
     };
+
     replace(&mut machines, 3, &new)?;
-    // Each release loses the other one, and adopts its snapshots again.
+
+    // A node of each version is cut off, and must get the cluster's state from the others when it
+    // returns.
     for lost in [1, 3] {
         cut_off_for_a_while(&mut machines, lost)?;
-        programs.wait_for_messages(&machines)?;
+        clients.wait_for_messages(&machines)?;
     }
+
     replace(&mut machines, 2, &new)?;
     ensure!(machines.run_on(&machines.all(), KEPT)? == before.kept, "the mixed cluster differs");
-    // The release starts with what the checkout has stored.
+
+    // n3 is downgraded, so the release has to read the files that this build has stored.
     replace(&mut machines, 3, &old)?;
     replace(&mut machines, 3, &new)?;
     replace(&mut machines, 1, &new)?;
-    programs.check(&machines)?;
-    before.continues(&machines)
+    clients.check(&machines)?;
+    before.check_after_upgrade(&machines)
 }
 
-/// Both releases must check, store and switch to what the other one proposes.
+/// Each version must check, store and switch to a configuration that the other one proposes.
 #[test]
 fn from_a_release_a_mixed_cluster_changes_its_configuration_and_key() -> Result<()> {
     let machines = cluster_of_release(&from_environment(RELEASE)?)?;
     machines.install(&[3], &from_environment(PACKAGE)?)?;
     machines.run(3, "systemctl restart cman")?;
     wait_for_members(&machines, 3)?;
+
     for (proposer, other) in [(1, 3), (3, 1)] {
         machines.run(proposer, &format!("ccs_tool addfence of{proposer} fence_apc ip=10.0.9.1"))?;
         let arrived = format!("grep -q of{proposer} /etc/cluster/cluster.conf");
@@ -107,7 +121,8 @@ fn from_a_release_a_mixed_cluster_changes_its_configuration_and_key() -> Result<
     wait_for_members(&machines, 3)
 }
 
-/// CF-10
+/// The *feature level* in the configuration says which features a cluster may use, and all nodes
+/// must support it (CF-10). Release 0.2.0 has only level 1, and these commands need level 2.
 #[test]
 fn from_0_2_0_the_features_of_level_2_wait_for_the_last_node() -> Result<()> {
     let machines = cluster_of_release(&from_environment(RELEASE)?)?;
@@ -116,7 +131,9 @@ fn from_0_2_0_the_features_of_level_2_wait_for_the_last_node() -> Result<()> {
         machines.run(upgraded, "systemctl restart cman")?;
         wait_for_members(&machines, 3)
     };
-    [1, 2].into_iter().try_for_each(upgrade)?;
+    upgrade(1)?;
+    upgrade(2)?;
+
     let files = || machines.run_on(&machines.all(), "cat /etc/cluster/cluster.conf");
     let before = files()?;
     let commands = ["cman service add ip --address 10.77.0.50", "cman run job -- touch ran"];
@@ -126,13 +143,15 @@ fn from_0_2_0_the_features_of_level_2_wait_for_the_last_node() -> Result<()> {
         ensure!(files()? == before, "`{command}` has changed a file");
     }
     machines.run(1, "test ! -e ran && ! ping -c 1 -W 1 10.77.0.50")?;
+
     upgrade(3)?;
     machines
         .run(1, &format!("{} && rm ran && ping -c 1 10.77.0.50", commands.join(" && ")))
         .map(drop)
 }
 
-/// CF-10
+/// A new cluster begins at a higher feature level than release 0.2.0 supports, unless `cman init`
+/// is told otherwise (CF-10).
 #[test]
 fn from_0_2_0_a_machine_joins_a_new_cluster_only_at_level_1() -> Result<()> {
     let machines = Machines::boot_new(2)?;
@@ -149,14 +168,17 @@ fn from_0_2_0_a_machine_joins_a_new_cluster_only_at_level_1() -> Result<()> {
     wait_for_members(&machines, 2)
 }
 
+/// Release 0.1.0 speaks another version of the protocol, so it cannot be upgraded node by node.
 #[test]
 fn from_0_1_0_after_a_stop_of_all_nodes() -> Result<()> {
     let machines = cluster_of_release(&from_environment(STOP_RELEASE)?)?;
-    let (all, new) = (machines.all(), from_environment(PACKAGE)?);
-    let before = Before::record(&machines)?;
+    let all = machines.all();
+    let new = from_environment(PACKAGE)?;
+    let before = StateBeforeUpgrade::record(&machines)?;
 
+    // A single upgraded node cannot join, and names both versions and the remedy.
     machines.install(&[3], &new)?;
-    // The refusal may come before the start has been reported, and then fails it.
+    // The restart itself fails if the daemon is refused before it has reported its start.
     machines.run(3, "systemctl restart cman || true")?;
     let versions = std::env::var(STOP_WIRE_VERSIONS)?;
     let log = "journalctl --output=cat --unit=cman";
@@ -176,10 +198,11 @@ fn from_0_1_0_after_a_stop_of_all_nodes() -> Result<()> {
     machines.run_on(&all, "systemctl start cman")?;
     wait_for_members(&machines, 3)?;
     machines.run_on(&all, "! ls /var/lib/cman/*.unreadable")?;
-    before.continues(&machines)
+    before.check_after_upgrade(&machines)
 }
 
-/// Three members with this package. The cluster holds the configuration, and remembers votes.
+/// Forms a cluster of three with this package. It then changes the configuration and the votes, so
+/// that there is stored state which an upgrade could lose.
 fn cluster_of_release(package: &Path) -> Result<Machines> {
     let machines = Machines::boot_new(3)?;
     machines.install(&machines.all(), package)?;
@@ -195,7 +218,7 @@ fn cluster_of_release(package: &Path) -> Result<Machines> {
 fn cut_off_for_a_while(machines: &mut Machines, lost: usize) -> Result<()> {
     let others: Vec<_> = machines.all().into_iter().filter(|other| *other != lost).collect();
     let are_two = "test $(cman_tool nodes | grep -c ' M ') = 2";
-    unnoticed(machines, lost, |machines| {
+    without_loss_of_quorum(machines, lost, |machines| {
         machines.lab_mut().partition(&[&[lost], &others])?;
         machines.wait("both sides have noticed the cut", TIMEOUT, || {
             let is_alone = machines.run(lost, "cman_tool status | grep 'Activity blocked'").is_ok();
@@ -205,44 +228,52 @@ fn cut_off_for_a_while(machines: &mut Machines, lost: usize) -> Result<()> {
     })
 }
 
-/// A member of one group on each machine. They send all the time, and record what they receive.
-struct Programs(Vec<Member>);
+/// A client on each machine. They are in one process group, send messages all the time, and record
+/// what they receive.
+struct GroupClients(Vec<Member>);
 
-impl Programs {
+impl GroupClients {
     fn start(machines: &Machines) -> Result<Self> {
         let start = |(machine, seed)| {
             Member::start_in(machines.path(machine, "/run/cman")?, "upgrade", LOAD, seed)
         };
-        let programs = Self(machines.all().into_iter().zip(1..).map(start).collect::<Result<_>>()?);
-        programs.wait_for_messages(machines)?;
-        Ok(programs)
+        let clients = Self(machines.all().into_iter().zip(1..).map(start).collect::<Result<_>>()?);
+        clients.wait_for_messages(machines)?;
+        Ok(clients)
     }
 
+    /// How much each client has received so far.
     fn seen(&self) -> Vec<usize> {
         self.0.iter().map(Member::seen).collect()
     }
 
     /// Waits until all are in the group, and each has received a hundred further messages.
     fn wait_for_messages(&self, machines: &Machines) -> Result<()> {
-        let is_whole = |member: &Member| member.group_size() == self.0.len();
+        let sees_all = |member: &Member| member.group_size() == self.0.len();
         machines
-            .wait("all programs are in the group", TIMEOUT, || Ok(self.0.iter().all(is_whole)))?;
+            .wait("all programs are in the group", TIMEOUT, || Ok(self.0.iter().all(sees_all)))?;
         let before = self.seen();
         machines.wait("messages flow", TIMEOUT, || {
             Ok(self.seen().iter().zip(&before).all(|(now, before)| *now >= before + 100))
         })
     }
 
-    /// Ends the programs. No message was lost or repeated, and all have the same order.
+    /// Ends the clients, and checks that no message was lost or repeated, and that all received
+    /// them in the same order.
     fn check(self, machines: &Machines) -> Result<()> {
         self.wait_for_messages(machines)?;
-        self.0.iter().for_each(|member| member.send(false));
+        for member in &self.0 {
+            member.send(false);
+        }
         machines.wait("all messages have arrived", TIMEOUT, || {
             let before = self.seen();
             sleep(Duration::from_secs(1));
             Ok(self.0.iter().all(Member::is_quiet) && self.seen() == before)
         })?;
-        self.0.iter().for_each(Member::end);
+
+        for member in &self.0 {
+            member.end();
+        }
         // The connections last until all have ended, so that none receives a departure.
         let ended = self.0.into_iter().map(Member::finish).collect::<Result<Vec<_>>>()?;
         let sessions: Vec<_> = ended.into_iter().flat_map(|(sessions, _)| sessions).collect();
@@ -252,26 +283,30 @@ impl Programs {
     }
 }
 
-/// A cluster before its upgrade.
-struct Before {
+/// What a cluster was like before its upgrade.
+struct StateBeforeUpgrade {
+    /// The output of [`KEPT`] on each machine.
     kept: Vec<String>,
+    /// The number of the membership, which must only grow.
     generation: u64,
 }
 
-impl Before {
-    /// Also keeps the programs of the release.
+impl StateBeforeUpgrade {
+    /// Also copies the programs of the release to the directory `old`.
     fn record(machines: &Machines) -> Result<Self> {
         let all = machines.all();
         machines.run_on(&all, "mkdir old && cp /usr/sbin/c*_* /usr/lib/*/libcman.so.3 old")?;
         Ok(Self { kept: machines.run_on(&all, KEPT)?, generation: generation(machines)? })
     }
 
-    /// The upgraded cluster has the same key, configuration and votes, and serves old programs.
-    fn continues(&self, machines: &Machines) -> Result<()> {
+    /// Checks that the upgraded cluster has the same key, configuration and votes, and that the
+    /// programs of the release still work with it.
+    fn check_after_upgrade(&self, machines: &Machines) -> Result<()> {
         let all = machines.all();
         let now = machines.run_on(&all, KEPT)?;
         ensure!(now == self.kept, "the upgrade changed {:?} to {now:?}", self.kept);
         ensure!(generation(machines)? > self.generation, "a generation was used twice");
+
         let read = "old/cman_tool status && old/cman_tool nodes && old/ccs_tool lsnode";
         machines.run_on(&all, read)?;
         machines.run(1, "old/cman_bench send --group g --size 10 --count 100")?;

@@ -1,4 +1,6 @@
-//! Which commands the snapshots contain.
+//! Lists the commands whose output is stored in the snapshots, which are text files with everything
+//! that cman prints in a typical state of a cluster. A test makes sure that no new read-only
+//! command is forgotten.
 
 /// The command lines of each snapshot.
 pub(super) const READ_ONLY: &[&str] = &[

@@ -1,4 +1,8 @@
-//! Runs the commands of a snapshot, and compares their output with the stored text.
+//! Takes a snapshot of what all read-only commands print, and compares it with the stored text in
+//! `texts`.
+//!
+//! The output is first *masked*: the rules in `masks.sed` replace whatever varies from run to run,
+//! such as the time of day.
 
 use super::commands::READ_ONLY;
 use anyhow::{Context, Result, ensure};
@@ -32,7 +36,8 @@ pub(super) struct Snapshots<'a> {
     cluster: &'static str,
     /// The masked text of the first state.
     healthy: Option<String>,
-    /// They are reported together, so that one run shows all of them.
+    /// The differences of all snapshots so far. They are reported together, so that one run shows
+    /// them all.
     differences: String,
 }
 
@@ -91,6 +96,8 @@ fn mask(file: &Path) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
+/// Replaces the output of each command with [`UNCHANGED`] if it is the same as in the healthy
+/// cluster.
 fn without_repetitions(text: &str, healthy: &str) -> String {
     let shorten = |(now, before): (&str, &str)| match now.split_once('\n') {
         Some((command, _)) if now == before => format!("{command}\n{UNCHANGED}\n"),
@@ -100,10 +107,12 @@ fn without_repetitions(text: &str, healthy: &str) -> String {
     commands.join("\n$ ")
 }
 
-/// The lines of `cman log` as a set, and the words of everything else.
+/// Returns the lines of `cman log` as a set, and the words of everything else, so that a comparison
+/// ignores two kinds of noise.
 ///
 /// Nodes record simultaneous events in any order, and the log merges their records only if those
-/// are close in time. Elsewhere, the lengths of the masked numbers decide where a line is broken.
+/// are close in time. And in other output, the lengths of the masked numbers decide where a line is
+/// broken.
 fn comparable(text: &str) -> (BTreeSet<&str>, Vec<&str>) {
     let (log, others): (Vec<_>, Vec<_>) = text.lines().partition(|line| line.starts_with(LOG_LINE));
     (log.into_iter().collect(), others.into_iter().flat_map(str::split_whitespace).collect())

@@ -9,10 +9,10 @@
 mod commands;
 mod comparison;
 
+use crate::installed_with_shared_directory;
 use anyhow::{Result, ensure};
 use cman_e2e::{
-    lab::Lab,
-    machines::{INSTALLED, Machines, from_environment, watchdog::FAKE_WATCHDOG},
+    machines::{Machines, watchdog::FAKE_WATCHDOG},
     timeout::TIMEOUT,
 };
 use comparison::Snapshots;
@@ -37,9 +37,7 @@ const APPEAR_VIRTUAL: &str = "ln -s /bin/true /usr/local/bin/systemd-detect-virt
 
 /// Machines with the package, which share a directory.
 fn boot(count: usize) -> Result<Machines> {
-    let machines = Machines::new(Lab::new(count)?, &from_environment(INSTALLED)?);
-    machines.share_directory()?;
-    machines.boot(&machines.all())?;
+    let machines = installed_with_shared_directory(count)?;
     machines.run_on(&machines.all(), APPEAR_VIRTUAL)?;
     Ok(machines)
 }
@@ -94,7 +92,8 @@ fn three_nodes_with_fence_devices() -> Result<()> {
     snapshots.finish()
 }
 
-/// The pair of `docs/manual/two-nodes.md`.
+/// The pair of `docs/manual/two-nodes.md`. Its witness is a log on shared storage that provides the
+/// third vote.
 #[test]
 fn a_pair_with_a_witness_and_watchdogs() -> Result<()> {
     let machines = boot(2)?;
