@@ -1,6 +1,17 @@
-//! `cman maintenance` with real daemons and keepers. Units need systemd: see the tests on machines.
+//! Tests `cman maintenance` with real daemons.
 //!
-//! `OUTAGE` is the seconds of the announced outage, and `ROUNDS` how often each kind happens.
+//! An operator announces a maintenance before planned work. With `--outage TIME`, the cluster
+//! lengthens its timeouts and leases, so that a network outage of that length causes no failover.
+//! The price is a slower failover if a node really dies. With `--service NAME`, the cluster stops
+//! monitoring that service. The rules MT-nn are in `docs/spec/maintenance.md`.
+//!
+//! A service runs on its *holder*, the node that has its lock. The *keeper*, `cman-services`, is
+//! the program on each node that requests that lock. A *witness* is a log on shared storage, whose
+//! vote lets one node of a pair keep quorum. The services here have only an address, because units
+//! need systemd.
+//!
+//! The environment variable `OUTAGE` sets the seconds of the announced outage, and `ROUNDS` how
+//! often each kind of outage is repeated.
 
 use anyhow::{Context, Result, bail, ensure};
 use cman_client::{
@@ -23,17 +34,18 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// The address of the service `web`.
 const ADDRESS: &str = "10.77.0.200";
 
-/// Messages flow within this time after a repair.
+/// How soon messages must be delivered again after the network has been repaired.
 const REPAIR_TIME: Duration = Duration::from_secs(5);
 
-fn parameter(name: &str, default: u64) -> Result<u64> {
+fn number_from_env(name: &str, default: u64) -> Result<u64> {
     Ok(std::env::var(name).map_or(Ok(default), |text| text.parse())?)
 }
 
-fn announced() -> Result<Duration> {
-    parameter("OUTAGE", 10).map(Duration::from_secs)
+fn announced_outage() -> Result<Duration> {
+    number_from_env("OUTAGE", 10).map(Duration::from_secs)
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -43,29 +55,32 @@ enum Outage {
 }
 
 /// A cluster with the service `web` on n1.
-struct Served {
+struct WebCluster {
     keepers: BTreeMap<usize, Process>,
     fixture: WitnessCluster,
 }
 
-impl Served {
+impl WebCluster {
     fn three() -> Result<Self> {
-        Self::on(WitnessCluster::new(&Conf::new(3), Kind::Directory)?)
+        Self::with_web_service(WitnessCluster::new(&Conf::new(3), Kind::Directory)?)
     }
 
     fn pair(store: Kind) -> Result<Self> {
-        Self::on(WitnessCluster::with_witness(&Conf::new(2), store)?)
+        Self::with_web_service(WitnessCluster::with_witness(&Conf::new(2), store)?)
     }
 
-    fn on(fixture: WitnessCluster) -> Result<Self> {
+    /// Starts a keeper on each node, adds the service, and moves it to n1.
+    fn with_web_service(fixture: WitnessCluster) -> Result<Self> {
         let keeper = |&number: &usize| {
-            let (lab, node) = (fixture.cluster.lab(), fixture.cluster.node(number)?);
+            let lab = fixture.cluster.lab();
+            let node = fixture.cluster.node(number)?;
             let mut keeper = lab.command(number, node.program("cman-services"));
             keeper.env("CMAN_STATE_DIR", node.state_dir()).arg("--run-dir").arg(node.run_dir());
             keeper.arg("--guard-dir").arg(node.run_dir().join("guard"));
             Ok((number, Process::start(lab, "keepers.log", &mut keeper)?))
         };
         let keepers = fixture.nodes.iter().map(keeper).collect::<Result<_>>()?;
+
         fixture.run(1, &format!("service add web --address {ADDRESS} --nodes n1,n2"))?;
         // On a busy host n1 may request the lock too late.
         let moved = |_: &_| fixture.run(1, "service move web n1").map(|_| true);
@@ -73,12 +88,13 @@ impl Served {
         Ok(Self { keepers, fixture })
     }
 
+    /// Runs a `cman` command line with `--json`, and parses the output.
     fn json(&self, node: usize, line: &str) -> Result<Value> {
         Ok(serde_json::from_str(&self.fixture.run(node, &format!("{line} --json"))?)?)
     }
 
     fn begin(&self, node: usize) -> Result<Value> {
-        self.json(node, &format!("maintenance begin --outage {}", announced()?.as_secs()))
+        self.json(node, &format!("maintenance begin --outage {}", announced_outage()?.as_secs()))
     }
 
     fn wait_for_status(&self, node: usize, words: &[&str]) -> Result<Duration> {
@@ -93,52 +109,67 @@ impl Served {
         Ok(!ip.args(["address", "show", "to", ADDRESS]).output()?.stdout.is_empty())
     }
 
-    fn starts(&self) -> Result<usize> {
+    fn count_service_starts(&self) -> Result<usize> {
         let log = fs::read_to_string(self.fixture.cluster.lab().directory().join("keepers.log"))?;
         Ok(log.matches("web: starts").count())
     }
 
-    /// Separates all machines, also that of the store, or connects them again.
-    fn set_network(&mut self, outage: Outage, works: bool) -> Result<()> {
+    /// Cuts all machines off from each other, including the one with the witness's storage.
+    fn break_network(&mut self, outage: Outage) -> Result<()> {
         let lab = self.fixture.cluster.lab_mut();
         let machines: Vec<_> = (1..=lab.nodes()).collect();
         match outage {
-            Outage::DroppedPackets if works => lab.heal(),
             Outage::DroppedPackets => lab.partition(&machines.chunks(1).collect::<Vec<_>>()),
-            Outage::NoCarrier => machines.iter().try_for_each(|&it| lab.plug(it, works)),
+            Outage::NoCarrier => machines.iter().try_for_each(|&machine| lab.plug(machine, false)),
         }
     }
 
-    /// Causes an outage, which must change nothing, and lose no message.
-    fn bear(&mut self, outage: Outage, length: Duration) -> Result<()> {
+    fn repair_network(&mut self, outage: Outage) -> Result<()> {
+        let lab = self.fixture.cluster.lab_mut();
+        match outage {
+            Outage::DroppedPackets => lab.heal(),
+            Outage::NoCarrier => (1..=lab.nodes()).try_for_each(|machine| lab.plug(machine, true)),
+        }
+    }
+
+    /// Causes an outage, and checks that no message is lost, and that membership, quorum and the
+    /// service are unaffected.
+    fn expect_outage_tolerated(&mut self, outage: Outage, length: Duration) -> Result<()> {
         let nodes = self.fixture.nodes.clone();
-        let (watch, mut chat) =
-            (Watch::start(&self.fixture.cluster, &nodes)?, Chat::join(&self.fixture)?);
-        let (since, starts) = (now_ns(), self.starts()?);
-        self.set_network(outage, false)?;
+        let watch = Watch::start(&self.fixture.cluster, &nodes)?;
+        let mut chat = Chat::join(&self.fixture)?;
+        let since = now_ns();
+        let starts = self.count_service_starts()?;
+
+        self.break_network(outage)?;
         chat.send()?;
         sleep(length);
         ensure!(self.has_address(1)? && !self.has_address(2)?, "the address has not stayed");
-        self.set_network(outage, true)?;
+
+        self.repair_network(outage)?;
         let repaired = Instant::now();
         chat.receive().with_context(|| self.fixture.cluster.log_tails())?;
         let delay = repaired.elapsed();
         println!("{outage:?} for {length:?}: messages flow after {delay:.2?}");
         ensure!(delay < REPAIR_TIME, "messages have taken {delay:?}");
+
         self.wait_for_status(2, &["MAINTENANCE", "running  n1"])?;
         for &node in &nodes {
             ensure!(watch.views(node, since)?.is_empty(), "a view\n{}", watch.timeline());
             ensure!(watch.when_inquorate(node, since)?.is_none(), "{}", watch.timeline());
         }
-        ensure!(self.starts()? == starts, "the service has started again");
+        ensure!(self.count_service_starts()? == starts, "the service has started again");
         Ok(())
     }
 
-    /// The daemon of the holder dies without a word, while its keeper holds on for as long as it
-    /// may.
+    /// Begins a maintenance, and freezes the daemon of n1, whose keeper then keeps the address
+    /// until its lease expires. n2 must take over within the time that `maintenance begin` has
+    /// printed, and the two must never have the address at once.
     fn lose_holder(&mut self) -> Result<()> {
         let promised = self.begin(2)?["takeover_ms"].as_u64().context("no time")?;
-        let (promised, lost) = (Duration::from_millis(promised), Instant::now());
+        let promised = Duration::from_millis(promised);
+
+        let lost = Instant::now();
         self.fixture.cluster.node(1)?.pause()?;
         self.wait_for_status(2, &["DEGRADED", "n1 is not responding.", "at least another"])?;
         self.fixture.cluster.wait_until("the takeover", promised + BOUND, |_| {
@@ -148,12 +179,13 @@ impl Served {
         })?;
         println!("the takeover took {:.1?} of {promised:.1?}", lost.elapsed());
         ensure!(lost.elapsed() < promised, "the takeover is late");
+
         self.keepers.remove(&1);
         self.fixture.power_off(1)
     }
 }
 
-/// A member of one group on each node.
+/// A process group with one member on each node, for checking that no message is lost.
 struct Chat {
     group: GroupName,
     members: Vec<Groups>,
@@ -178,7 +210,7 @@ impl Chat {
         Ok(())
     }
 
-    /// Waits until each member has the message of each one.
+    /// Waits until every member has received the message of every member.
     fn receive(&mut self) -> Result<()> {
         let count = self.members.len();
         for member in &mut self.members {
@@ -195,80 +227,87 @@ impl Chat {
     }
 }
 
-fn bears_outages(mut served: Served) -> Result<()> {
-    served.begin(2)?;
-    for _ in 0..parameter("ROUNDS", 1)? {
-        served.bear(Outage::DroppedPackets, announced()?)?;
-        served.bear(Outage::NoCarrier, announced()?)?;
+/// Goes through a maintenance from its beginning to its end, with outages of both kinds (MT-02).
+fn expect_announced_outages_tolerated(mut web: WebCluster) -> Result<()> {
+    web.begin(2)?;
+    for _ in 0..number_from_env("ROUNDS", 1)? {
+        web.expect_outage_tolerated(Outage::DroppedPackets, announced_outage()?)?;
+        web.expect_outage_tolerated(Outage::NoCarrier, announced_outage()?)?;
     }
-    expect_words(
-        &served.fixture.run(2, "maintenance end --no-wait")?,
-        &["timeouts apply again in"],
-    )?;
-    served.wait_for_status(1, &["normal timeouts apply again in"])?;
-    served.bear(Outage::DroppedPackets, Duration::from_secs(4))?;
-    expect_words(&served.fixture.run(1, "maintenance end")?, &["back to normal"])?;
-    served.wait_for_status(1, &["HEALTHY"]).map(drop)
-}
 
-/// MT-02
-#[test]
-fn three_nodes_bear_the_announced_outage() -> Result<()> {
-    bears_outages(Served::three()?)
+    // The long leases outlast the maintenance, so a short outage right after it is harmless too.
+    expect_words(&web.fixture.run(2, "maintenance end --no-wait")?, &["timeouts apply again in"])?;
+    web.wait_for_status(1, &["normal timeouts apply again in"])?;
+    web.expect_outage_tolerated(Outage::DroppedPackets, Duration::from_secs(4))?;
+
+    expect_words(&web.fixture.run(1, "maintenance end")?, &["back to normal"])?;
+    web.wait_for_status(1, &["HEALTHY"]).map(drop)
 }
 
 #[test]
-fn a_pair_bears_an_outage_that_also_hides_its_witness_in_minio() -> Result<()> {
-    bears_outages(Served::pair(Kind::Minio)?)
+fn three_nodes_tolerate_the_announced_outage() -> Result<()> {
+    expect_announced_outages_tolerated(WebCluster::three()?)
 }
 
-/// MT-04
+#[test]
+fn a_pair_tolerates_an_outage_that_also_cuts_off_its_witness_in_minio() -> Result<()> {
+    expect_announced_outages_tolerated(WebCluster::pair(Kind::Minio)?)
+}
+
+/// A node that dies during a maintenance is first reported as not responding (MT-04).
 #[test]
 fn a_dead_holder_is_replaced_within_the_printed_time() -> Result<()> {
-    Served::three()?.lose_holder()
+    WebCluster::three()?.lose_holder()
 }
 
 #[test]
-fn the_survivor_of_a_pair_takes_over_and_ends_and_begins_both_forms() -> Result<()> {
-    let mut served = Served::pair(Kind::Directory)?;
-    served.lose_holder()?;
-    let (watch, since) = (Watch::start(&served.fixture.cluster, &[2])?, now_ns());
+fn the_survivor_of_a_pair_can_end_and_begin_maintenances_without_disruption() -> Result<()> {
+    let mut web = WebCluster::pair(Kind::Directory)?;
+    web.lose_holder()?;
+
+    let watch = Watch::start(&web.fixture.cluster, &[2])?;
+    let since = now_ns();
     for line in ["end --no-wait", "begin --service web", "begin --outage 20", "end --no-wait"] {
-        let changed = served.json(2, &format!("maintenance {line}"))?;
+        let changed = web.json(2, &format!("maintenance {line}"))?;
         ensure!(changed["in_force"] == true, "{line}: {changed}");
         if line.contains("--service") {
+            // This maintenance announces no outage, but the long leases of the first one still run.
             expect_words(&changed["limits"].to_string(), &["still slow down a failover"])?;
             ensure!(changed["takeover_ms"] != changed["normal_takeover_ms"], "{changed}");
         }
     }
-    ensure!(served.has_address(2)?);
+
+    ensure!(web.has_address(2)?);
     watch.expect_unchanged(&[2], since)
 }
 
-/// W-19. The long lease lasts for 19 minutes, so no wait of this test could outlast it.
+/// After a reboot, the vote of the witness would normally have to wait for the long lease, which
+/// lasts for 19 minutes here. Once both nodes are together again, it need not (W-19). Otherwise
+/// this test would time out.
 #[test]
 fn a_pair_restarts_one_node_after_the_other_and_keeps_serving() -> Result<()> {
-    let mut served = Served::pair(Kind::Directory)?;
-    served.fixture.run(1, "maintenance begin --outage 10m")?;
-    wait_until_all_votes_count(&served.fixture)?;
+    let mut web = WebCluster::pair(Kind::Directory)?;
+    web.fixture.run(1, "maintenance begin --outage 10m")?;
+    wait_until_all_votes_count(&web.fixture)?;
+
     for (node, partner) in [(2, 1), (1, 2), (2, 1)] {
-        let (watch, since) = (Watch::start(&served.fixture.cluster, &[partner])?, now_ns());
-        served.fixture.run(node, "stop")?;
-        served.fixture.power_off(node)?;
-        served
-            .fixture
-            .cluster
-            .wait_until("it is served", BOUND, |_| served.has_address(partner))?;
-        served.fixture.recover()?;
+        let watch = Watch::start(&web.fixture.cluster, &[partner])?;
+        let since = now_ns();
+        web.fixture.run(node, "stop")?;
+        web.fixture.power_off(node)?;
+        web.fixture.cluster.wait_until("it is served", BOUND, |_| web.has_address(partner))?;
+
+        web.fixture.recover()?;
         for asked in [node, partner] {
-            served.wait_for_status(asked, &["MAINTENANCE", "One node may fail"])?;
+            web.wait_for_status(asked, &["MAINTENANCE", "One node may fail"])?;
         }
         ensure!(watch.when_inquorate(partner, since)?.is_none(), "{}", watch.timeline());
     }
     Ok(())
 }
 
-/// MT-06
+/// The vote of a node that has just booted does not count until the long leases have expired. Here
+/// n5 is off and n3 has rebooted, so only two of five votes would count without n1 (MT-06).
 #[test]
 fn a_stop_asks_while_the_others_depend_on_a_delayed_vote() -> Result<()> {
     let mut fixture = WitnessCluster::new(&Conf::new(5), Kind::Directory)?;
@@ -278,98 +317,119 @@ fn a_stop_asks_while_the_others_depend_on_a_delayed_vote() -> Result<()> {
     fixture.power_off(3)?;
     fixture.start(3)?;
     fixture.cluster.wait_until("a vote is delayed", BOUND, |_| shows_delayed_vote(&fixture, 1))?;
+
     refused(&mut fixture.cman(1, "stop")?, 1, &["the cluster stops", "n3"]).map(drop)
 }
 
-/// MT-07
+/// The default is to announce an outage, which slows failover down. So the command first lists the
+/// alternatives (MT-07).
 #[test]
-fn a_bare_begin_explains_the_kinds_of_work_at_a_terminal() -> Result<()> {
+fn begin_without_options_asks_for_confirmation_at_a_terminal() -> Result<()> {
     let fixture = WitnessCluster::new(&Conf::new(2), Kind::Directory)?;
     let node = fixture.cluster.node(1)?;
-    let typed = |options: &str, answer: &str| {
+    let begin_at_terminal = |options: &str, answer: &str| {
         let line = format!("{} maintenance begin {options}", node.program("cman").display());
         let mut terminal = Command::new("sh");
         terminal.args(["-c", r#"echo "$1" | script -qec "$0" /dev/null"#, &line, answer]);
         anyhow::Ok(printed(&bounded(terminal.env("CMAN_RUN_DIR", node.run_dir()), BOUND)?))
     };
+
     let kinds = ["--outage TIME", "--service NAME", "node drain", "s instead of", "[y/N]"];
-    expect_words(&typed("", "n")?, &kinds)?;
+    expect_words(&begin_at_terminal("", "n")?, &kinds)?;
     ensure!(!fixture.run(1, "config show")?.contains("<maintenance"));
-    expect_words(&typed("", "y")?, &["[y/N]", "The maintenance lasts until"])?;
-    // Neither an extension nor a command that names its kind of work asks.
-    expect_words(&typed("--for 2h", "n")?, &["The maintenance lasts until"])?;
+    expect_words(&begin_at_terminal("", "y")?, &["[y/N]", "The maintenance lasts until"])?;
+
+    // There is no question when a maintenance is extended, or when an option states its kind.
+    expect_words(&begin_at_terminal("--for 2h", "n")?, &["The maintenance lasts until"])?;
     fixture.run(1, "maintenance end --no-wait")?;
-    expect_words(&typed("--outage 10", "n")?, &["The maintenance lasts until"])
+    expect_words(&begin_at_terminal("--outage 10", "n")?, &["The maintenance lasts until"])
 }
 
-/// MT-06
+/// A dead member is removed only after the long timeouts, which must not look like a hang (MT-06).
 #[test]
-fn commands_about_a_dead_member_name_its_lease() -> Result<()> {
-    let served = Served::three()?;
-    let fixture = &served.fixture;
-    // The agent has no metadata, so its test may fail. has been saved.
+fn fence_and_confirm_off_say_that_they_wait_for_a_dead_member() -> Result<()> {
+    let web = WebCluster::three()?;
+    let fixture = &web.fixture;
+    // The agent has no metadata, so its test may fail. The device is saved even then.
     bounded(&mut fixture.cman(1, "fence add n3 true")?, BOUND)?;
-    served.begin(1)?;
+    web.begin(1)?;
     fixture.cluster.node(3)?.pause()?;
     for node in [1, 2] {
-        served.wait_for_status(node, &["n3 is not responding."])?;
+        web.wait_for_status(node, &["n3 is not responding."])?;
     }
+
     expect_words(&fixture.run(2, "fence now n3 --yes")?, &["No node takes over yet", "at least"])?;
-    let told = fixture.run(2, "node confirm-off n3 --yes")?;
-    expect_words(&told, &["Waiting: n3 is not responding", "Confirmed as off"])
+    let output = fixture.run(2, "node confirm-off n3 --yes")?;
+    expect_words(&output, &["Waiting: n3 is not responding", "Confirmed as off"])
 }
 
-/// MT-06, MT-07
+/// The last running node of a pair depends on the witness, whose vote is delayed after a reboot
+/// during a maintenance (MT-06).
 #[test]
 fn a_survivor_keeps_its_times_or_is_told_what_a_restart_costs() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
     fixture.run(2, "maintenance begin --outage 10")?;
     wait_until_all_votes_count(&fixture)?;
     fixture.run(2, "stop")?;
+
+    // Extending the maintenance warns of what a reboot would cost.
     expect_words(&fixture.run(1, "maintenance begin")?, &["has no quorum for about"])?;
+
+    // After the reboot, an alarm and `confirm-off` both explain the wait.
     fixture.power_off(1)?;
     fixture.start(1)?;
     fixture.wait_for_alarm(1, "for n1 does not count for")?;
-    let told = fixture.run(1, "node confirm-off n2 --yes")?;
+    let output = fixture.run(1, "node confirm-off n2 --yes")?;
     expect_words(
-        &told,
+        &output,
         &["Waiting: the vote of", "n1 does not count for", "This node has quorum"],
     )?;
+
+    // A new maintenance on a sole member announces no outage by default (MT-07).
     fixture.run(1, "maintenance end --no-wait")?;
     expect_words(&fixture.run(1, "maintenance begin")?, &["the timeouts are unchanged"])
 }
 
-/// MT-03
+/// The cluster ends a maintenance when its time is up, even if the node that began it has left. It
+/// waits while a member is not responding, because the work may still be going on (MT-03).
 #[test]
-fn the_end_comes_without_the_node_that_began_and_not_during_the_outage() -> Result<()> {
-    let mut served = Served::three()?;
-    served.fixture.run(1, "maintenance begin --outage 60 --for 15 --reason cable")?;
-    served.fixture.run(1, "stop")?;
-    served.fixture.cluster.wait_formed(&[2, 3], BOUND)?;
-    served.set_network(Outage::DroppedPackets, false)?;
+fn a_maintenance_ends_by_itself_but_not_during_an_outage() -> Result<()> {
+    let mut web = WebCluster::three()?;
+    web.fixture.run(1, "maintenance begin --outage 60 --for 15 --reason cable")?;
+    web.fixture.run(1, "stop")?;
+    web.fixture.cluster.wait_formed(&[2, 3], BOUND)?;
+
+    // During the outage, neither the command nor the expiry of the 15 s ends the maintenance.
+    web.break_network(Outage::DroppedPackets)?;
     refused(
-        &mut served.fixture.cman(2, "maintenance end")?,
+        &mut web.fixture.cman(2, "maintenance end")?,
         1,
         &["stays in force", "n3 is not responding"],
     )?;
-    served.wait_for_status(2, &["maintenance (cable) until", " 0 ms from now"])?;
-    served.set_network(Outage::DroppedPackets, true)?;
-    let waited = served.wait_for_status(3, &["maintenance ends"])?;
+    web.wait_for_status(2, &["maintenance (cable) until", " 0 ms from now"])?;
+
+    web.repair_network(Outage::DroppedPackets)?;
+    let waited = web.wait_for_status(3, &["maintenance ends"])?;
     println!("the end came {waited:.1?} after the repair");
     ensure!(waited < Duration::from_secs(60));
-    expect_words(&served.fixture.run(3, "log")?, &["maintenance begins, until", "(cable)"])
+    expect_words(&web.fixture.run(3, "log")?, &["maintenance begins, until", "(cable)"])
 }
 
-/// MT-04, MT-05
+/// The maintenance is stored in the configuration. Applying a copy of the configuration must
+/// neither end a maintenance nor bring one back (MT-05).
 #[test]
 fn a_maintenance_is_shown_and_only_its_commands_change_it() -> Result<()> {
-    let served = Served::three()?;
-    let fixture = &served.fixture;
-    let apply_present = |name| {
+    let web = WebCluster::three()?;
+    let fixture = &web.fixture;
+
+    // Saves the current configuration, and returns the command line that applies the copy.
+    let save_config = |name| {
         let path = fixture.cluster.lab().directory().join(name);
         fs::write(&path, fixture.run(1, "config show")?)?;
         anyhow::Ok(format!("config apply {}", path.display()))
     };
+
+    // Invalid options are refused.
     for (options, complaint) in [
         ("--outage 9", "from 10s to 10m"),
         ("--for 25h", "to 24h"),
@@ -379,75 +439,95 @@ fn a_maintenance_is_shown_and_only_its_commands_change_it() -> Result<()> {
     ] {
         refused(&mut fixture.cman(1, &format!("maintenance begin {options}"))?, 1, &[complaint])?;
     }
-    let before = apply_present("before.conf")?;
+
+    let apply_earlier_copy = save_config("before.conf")?;
     let begun = fixture.run(1, "maintenance begin --service web")?;
     expect_words(&begun, &["web is not monitored.", "takes the usual time"])?;
     expect_words(&fixture.run(2, "maintenance begin --service web --reason <é>")?, &["replaces"])?;
-    // MT-07
+
+    // An extension keeps the service and the reason (MT-07), and so does the earlier copy.
     fixture.run(2, "maintenance begin --for 2h")?;
-    expect_words(&fixture.run(3, &before)?, &["Nothing was changed", "maintenance stays"])?;
-    served.wait_for_status(3, &["MAINTENANCE"])?;
+    expect_words(
+        &fixture.run(3, &apply_earlier_copy)?,
+        &["Nothing was changed", "maintenance stays"],
+    )?;
+
+    // Every kind of monitoring shows the maintenance (MT-04).
+    web.wait_for_status(3, &["MAINTENANCE"])?;
     refused(&mut fixture.cman(3, "check")?, 1, &["WARNING", "maintenance (<é>) until"])?;
     expect_words(&fixture.run(3, "metrics")?, &["cman_maintenance 1", "cman_problems 0"])?;
-    let shown = &served.json(3, "status")?["maintenance"];
+    let shown = &web.json(3, "status")?["maintenance"];
     ensure!(shown["services"][0] == "web" && shown["outage_ms"].is_null(), "{shown}");
 
-    let during = apply_present("during.conf")?;
+    // The maintenance ends with its only service, and the copy does not bring it back.
+    let apply_copy_with_maintenance = save_config("during.conf")?;
     expect_words(&fixture.run(1, "service remove web")?, &["The maintenance has ended."])?;
-    expect_words(&fixture.run(1, &during)?, &["is ignored"])?;
-    ensure!(served.json(1, "maintenance end")?["changed"] == false);
+    expect_words(&fixture.run(1, &apply_copy_with_maintenance)?, &["is ignored"])?;
+    ensure!(web.json(1, "maintenance end")?["changed"] == false);
     Ok(())
 }
 
-/// MT-01
+/// A start or a fencing in progress would continue under the long timeouts (MT-01).
 #[test]
 fn no_maintenance_begins_during_a_start_or_a_fencing() -> Result<()> {
-    let mut served = Served::three()?;
-    let add = "service add slow --address 10.77.0.201 --check false --check-grace 600 --timeout 1";
-    refused(&mut served.fixture.cman(1, add)?, 2, &[])?;
-    served.wait_for_status(1, &["slow is starting"])?;
-    refused(&mut served.fixture.cman(1, "maintenance begin")?, 1, &["Service slow is starting"])?;
-    served.fixture.run(1, "maintenance begin --service web")?;
+    let mut web = WebCluster::three()?;
 
-    refused(&mut served.fixture.cman(1, "fence add n3 false")?, 1, &["has been saved"])?;
-    served.fixture.power_off(3)?;
-    served.wait_for_status(1, &["confirm-off n3"])?;
-    refused(&mut served.fixture.cman(1, "maintenance begin")?, 1, &["cannot begin while"]).map(drop)
+    // A service that is starting prevents only a maintenance that would cover it.
+    let add = "service add slow --address 10.77.0.201 --check false --check-grace 600 --timeout 1";
+    refused(&mut web.fixture.cman(1, add)?, 2, &[])?;
+    web.wait_for_status(1, &["slow is starting"])?;
+    refused(&mut web.fixture.cman(1, "maintenance begin")?, 1, &["Service slow is starting"])?;
+    web.fixture.run(1, "maintenance begin --service web")?;
+
+    // The fence agent `false` always fails, so the fencing of n3 never ends.
+    refused(&mut web.fixture.cman(1, "fence add n3 false")?, 1, &["has been saved"])?;
+    web.fixture.power_off(3)?;
+    web.wait_for_status(1, &["confirm-off n3"])?;
+    refused(&mut web.fixture.cman(1, "maintenance begin")?, 1, &["cannot begin while"]).map(drop)
 }
 
 #[test]
 fn why_tells_the_length_of_an_outage_that_nobody_announced() -> Result<()> {
-    let mut served = Served::three()?;
+    let mut web = WebCluster::three()?;
     let began = Instant::now();
-    served.set_network(Outage::DroppedPackets, false)?;
-    sleep(announced()?);
-    served.set_network(Outage::DroppedPackets, true)?;
-    served.fixture.cluster.wait_formed(&served.fixture.nodes, BOUND)?;
-    let possible = announced()?.as_secs()..=began.elapsed().as_secs() + 2;
+    web.break_network(Outage::DroppedPackets)?;
+    sleep(announced_outage()?);
+    web.repair_network(Outage::DroppedPackets)?;
+    web.fixture.cluster.wait_formed(&web.fixture.nodes, BOUND)?;
+
+    let plausible_seconds = announced_outage()?.as_secs()..=began.elapsed().as_secs() + 2;
     for (node, line) in [(1, "why"), (2, "why n3"), (3, "why web")] {
-        let told = served.fixture.run(node, line)?;
-        expect_words(&told, &["`cman maintenance begin --outage"])?;
-        ensure!(possible.clone().any(|it| told.contains(&format!("lasted {it} s"))), "{told}");
+        let output = web.fixture.run(node, line)?;
+        expect_words(&output, &["`cman maintenance begin --outage"])?;
+        ensure!(
+            plausible_seconds
+                .clone()
+                .any(|seconds| output.contains(&format!("lasted {seconds} s"))),
+            "{output}"
+        );
     }
     Ok(())
 }
 
 #[test]
 fn a_reset_warns_if_it_would_stop_a_service_on_the_remaining_node() -> Result<()> {
-    let served = Served::three()?;
-    let question = || anyhow::Ok(printed(&bounded(&mut served.fixture.cman(2, "reset")?, BOUND)?));
+    let web = WebCluster::three()?;
+    let question = || anyhow::Ok(printed(&bounded(&mut web.fixture.cman(2, "reset")?, BOUND)?));
+
+    // Two of three nodes keep quorum, so there is nothing to warn of.
     let harmless = question()?;
     ensure!(harmless.contains("--yes") && !harmless.contains(" will "), "{harmless}");
 
-    served.fixture.run(1, "node remove n3 --yes")?;
-    served.fixture.cluster.wait_formed(&[1, 2], BOUND)?;
+    // In a pair, n1 would lose quorum without n2.
+    web.fixture.run(1, "node remove n3 --yes")?;
+    web.fixture.cluster.wait_formed(&[1, 2], BOUND)?;
     expect_words(&question()?, &["web will stop on n1", "n1 will lose quorum", "node remove n2"])?;
 
     // The advice keeps the service running.
-    served.fixture.run(2, "node drain n2 --yes")?;
-    served.fixture.run(2, "node remove n2 --yes")?;
-    served.fixture.cluster.wait_formed(&[1], BOUND)?;
-    ensure!(served.has_address(1)?);
+    web.fixture.run(2, "node drain n2 --yes")?;
+    web.fixture.run(2, "node remove n2 --yes")?;
+    web.fixture.cluster.wait_formed(&[1], BOUND)?;
+    ensure!(web.has_address(1)?);
     Ok(())
 }
 

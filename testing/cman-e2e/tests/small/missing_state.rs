@@ -1,4 +1,12 @@
-//! Nodes that cannot know how votes count do not act beside those that do.
+//! Checks that nodes which have lost their state cannot form a second cluster with quorum.
+//!
+//! The votes of a cluster can change at run time. For example, a node gives up its vote with
+//! `cman_tool leave remove`, so that the remaining nodes need fewer votes. Each node stores these
+//! changes in its state directory. Nodes that have lost them could count by the configuration file,
+//! consider themselves a majority, and cause a split brain. So such a node has no vote until the
+//! cluster admits it again.
+//!
+//! A *view* is the list of members on which a group of nodes has agreed, with or without quorum.
 
 use anyhow::{Result, ensure};
 use cman_e2e::{
@@ -36,12 +44,13 @@ fn wait_for_view(cluster: &Cluster, numbers: &[usize]) -> Result<()> {
     Ok(())
 }
 
-/// These nodes form a view, which has no quorum for longer than any start waits.
+/// Waits until these nodes form a view, and checks that it stays without quorum for four token
+/// timeouts, which is longer than any wait at a start.
 fn expect_view_without_quorum(cluster: &Cluster, numbers: &[usize]) -> Result<()> {
     wait_for_view(cluster, numbers)?;
     for _ in 0..20 {
-        let acts = cluster.node(numbers[0])?.status()?.quorum.quorate;
-        ensure!(!acts, "{numbers:?} have quorum\n{}", cluster.log_tails());
+        let is_quorate = cluster.node(numbers[0])?.status()?.quorum.quorate;
+        ensure!(!is_quorate, "{numbers:?} have quorum\n{}", cluster.log_tails());
         sleep(Duration::from_millis(TOKEN_MS / 5));
     }
     Ok(())
@@ -51,9 +60,9 @@ fn alarms(cluster: &Cluster, number: usize) -> Result<String> {
     Ok(cluster.node(number)?.status()?.raw["alarms"].to_string())
 }
 
-/// node 3 has never run, so 3, 4 and 5 are a majority by the file alone.
 #[test]
 fn new_nodes_do_not_found_a_second_cluster_with_the_file_of_the_first() -> Result<()> {
+    // Nodes 1 and 2 found a cluster of three, and add nodes 4 and 5. Node 3 has never run.
     let mut cluster = binaries::cluster(&Conf::new(5).token(TOKEN_MS))?;
     for number in [1, 2] {
         cluster.node(number)?.configure(&Conf::new(3).token(TOKEN_MS))?;
@@ -68,6 +77,8 @@ fn new_nodes_do_not_found_a_second_cluster_with_the_file_of_the_first() -> Resul
         let printed = printed(&output);
         ensure!(output.status.success() && !printed.contains("is not the conf"), "{printed}");
     }
+
+    // By the file alone, nodes 3, 4 and 5 would be a majority.
     for number in [3, 4, 5] {
         fs::copy(first.config(), cluster.node(number)?.config())?;
     }
@@ -76,6 +87,7 @@ fn new_nodes_do_not_found_a_second_cluster_with_the_file_of_the_first() -> Resul
     expect_view_without_quorum(&cluster, &[3, 4, 5])?;
     expect_words(&alarms(&cluster, 4)?, &["has no vote"])?;
 
+    // Once they have joined the cluster, their votes count.
     cluster.lab_mut().change(Faults::heal)?;
     cluster.wait_formed(&[1, 2, 3, 4, 5], TIMEOUT)?;
     cluster.kill_together(&[1, 2])?;
@@ -84,10 +96,11 @@ fn new_nodes_do_not_found_a_second_cluster_with_the_file_of_the_first() -> Resul
     Ok(())
 }
 
-/// nodes 2 and 3 cannot read that they have given up their votes.
 #[test]
 fn a_state_of_a_later_release_is_kept_and_gives_no_vote() -> Result<()> {
     const LATER: &str = "# cman state, written by cmand\nversion 99\nchecksum 00000000\n";
+
+    // Nodes 2 and 3 give up their votes, but can no longer read the file that records this.
     let mut cluster = formed(3)?;
     for number in [3, 2] {
         cluster.node(number)?.tool_prints(&["leave", "remove"])?;
@@ -96,7 +109,9 @@ fn a_state_of_a_later_release_is_kept_and_gives_no_vote() -> Result<()> {
     }
     cluster.wait_formed(&[1], TIMEOUT)?;
     partition(&mut cluster, &[&[1], &[2, 3]])?;
-    // The second start finds a state that it can read.
+
+    // The first start sets the file aside and writes a new one. The second start can read that, and
+    // must still have no vote.
     for _ in 0..2 {
         start(&mut cluster, &[2, 3])?;
         expect_view_without_quorum(&cluster, &[2, 3])?;
@@ -107,7 +122,7 @@ fn a_state_of_a_later_release_is_kept_and_gives_no_vote() -> Result<()> {
     ensure!(fs::read_to_string(node.state_dir().join("state.unreadable"))? == LATER);
     expect_words(&node.log(), &["format 99 of a later release", ".unreadable"])?;
 
-    // The operator knows better.
+    // Once node 1 is off, the operator can force quorum by lowering the expected votes.
     cluster.kill_together(&[1])?;
     start(&mut cluster, &[2, 3])?;
     wait_for_view(&cluster, &[2, 3])?;
@@ -115,11 +130,13 @@ fn a_state_of_a_later_release_is_kept_and_gives_no_vote() -> Result<()> {
     cluster.wait_formed(&[2, 3], TIMEOUT).map(drop)
 }
 
-/// the start with another file has replaced the state that knew of the removal.
 #[test]
 fn a_start_in_another_cluster_does_not_bring_back_a_vote() -> Result<()> {
     let mut cluster = formed(3)?;
     let ours = Conf::new(3).token(TOKEN_MS);
+
+    // Nodes 2 and 3 give up their votes. A start in the cluster `beta` then overwrites the state
+    // that records this.
     for number in [3, 2] {
         let node = cluster.node_mut(number)?;
         node.tool_prints(&["leave", "remove"])?;
@@ -130,14 +147,17 @@ fn a_start_in_another_cluster_does_not_bring_back_a_vote() -> Result<()> {
         cluster.node_mut(number)?.stop(TIMEOUT)?;
         cluster.node(number)?.configure(&ours)?;
     }
+
     partition(&mut cluster, &[&[1], &[2, 3]])?;
-    // A request that lowers nothing declares nothing.
+
+    // This does not force quorum, because it does not lower the expected votes.
     cluster.node_mut(2)?.arguments.extend(["--expected-votes".into(), "3".into()]);
     start(&mut cluster, &[2, 3])?;
     expect_view_without_quorum(&cluster, &[2, 3])
 }
 
-/// the files that founded the cluster are still in force.
+/// Nodes 2 and 3 lose their whole state directory. They keep the configuration file with which they
+/// once founded the cluster.
 #[test]
 fn reinstalled_nodes_do_not_found_their_cluster_again() -> Result<()> {
     let mut cluster = formed(3)?;
@@ -147,12 +167,14 @@ fn reinstalled_nodes_do_not_found_their_cluster_again() -> Result<()> {
         node.wait_exit(TIMEOUT)?;
         fs::remove_dir_all(node.state_dir())?;
     }
+
     partition(&mut cluster, &[&[1], &[2, 3]])?;
     start(&mut cluster, &[2, 3])?;
     expect_view_without_quorum(&cluster, &[2, 3])
 }
 
-///
+/// By lowering the expected votes on a node without quorum, the operator *declares* that the absent
+/// nodes are off. That may no longer be true after a restart, so it must not be reused.
 #[test]
 fn a_declaration_is_an_alarm_and_ends_with_the_daemon_that_made_it() -> Result<()> {
     let mut cluster = formed(3)?;
@@ -162,6 +184,7 @@ fn a_declaration_is_an_alarm_and_ends_with_the_daemon_that_made_it() -> Result<(
     cluster.wait_formed(&[1], TIMEOUT)?;
     let declared = alarms(&cluster, 1)?;
 
+    // Nodes 2 and 3 return and get quorum. Node 1 restarts, cut off from them.
     cluster.node_mut(1)?.stop(TIMEOUT)?;
     partition(&mut cluster, &[&[1], &[2, 3]])?;
     start(&mut cluster, &[2, 3])?;
@@ -170,7 +193,7 @@ fn a_declaration_is_an_alarm_and_ends_with_the_daemon_that_made_it() -> Result<(
     expect_view_without_quorum(&cluster, &[1])?;
     expect_words(&declared, &["declaration", "n2, n3"])?;
 
-    // Its earlier vote counts again.
+    // Node 1 has its ordinary vote again, so it has quorum together with node 2.
     cluster.kill_together(&[3])?;
     cluster.lab_mut().change(Faults::heal)?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;

@@ -1,4 +1,7 @@
-//! Where multicast is blocked, the cluster uses unicast and reports it.
+//! Tests clusters in networks that block multicast.
+//!
+//! The nodes must fall back to unicast without any change of membership or quorum, and must report
+//! the problem in their status.
 
 use anyhow::{Result, ensure};
 use cman_e2e::{
@@ -10,22 +13,22 @@ use cman_e2e::{
 };
 use std::{thread::sleep, time::Duration};
 
-/// All parts of a node's status that may name the problem.
-fn reported(cluster: &Cluster, number: usize) -> Result<String> {
+/// Returns the network problems that the status of a node lists, in lower case.
+fn path_troubles(cluster: &Cluster, number: usize) -> Result<String> {
     let troubles = cluster.node(number)?.status()?.raw["path_troubles"].to_string();
     Ok(troubles.to_lowercase())
 }
 
-fn any_reports(cluster: &Cluster, numbers: &[usize]) -> Result<bool> {
+fn any_reports_multicast_trouble(cluster: &Cluster, numbers: &[usize]) -> Result<bool> {
     for &number in numbers {
-        if reported(cluster, number)?.contains("multicast") {
+        if path_troubles(cluster, number)?.contains("multicast") {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// Three nodes, just started, that get no multicast.
+/// Starts three nodes that receive no multicast. It does not wait for them to form a cluster.
 fn without_multicast(conf: &Conf) -> Result<Cluster> {
     let mut cluster = binaries::cluster(conf)?;
     for number in 1..=3 {
@@ -36,10 +39,15 @@ fn without_multicast(conf: &Conf) -> Result<Cluster> {
 }
 
 #[test]
-fn it_may_fail_for_one_or_for_all_and_come_back() -> Result<()> {
+fn multicast_may_fail_and_recover_without_a_change_of_membership() -> Result<()> {
     let scale = Scale::short();
     let mut watched = WatchedCluster::new(&scale, 3)?;
-    ensure!(!any_reports(&watched.cluster, &watched.all)?, "trouble before there is any");
+    ensure!(
+        !any_reports_multicast_trouble(&watched.cluster, &watched.all)?,
+        "trouble before there is any"
+    );
+
+    // Multicast fails for one node that is not the coordinator, and then for all.
     let deaf = watched.ordinary()?.last().copied().unwrap_or(3);
     for blocked in [vec![deaf], watched.all.clone()] {
         let since = now_ns();
@@ -47,59 +55,64 @@ fn it_may_fail_for_one_or_for_all_and_come_back() -> Result<()> {
             watched.cluster.lab_mut().block_multicast(number)?;
         }
         let all = watched.all.clone();
-        let reported = Duration::from_secs(15);
-        watched
-            .cluster
-            .wait_until("the trouble reported", reported, |cluster| any_reports(cluster, &all))?;
+        let timeout = Duration::from_secs(15);
+        watched.cluster.wait_until("the trouble reported", timeout, |cluster| {
+            any_reports_multicast_trouble(cluster, &all)
+        })?;
         sleep(scale.tokens(4.0));
         watched.watch.expect_unchanged(&watched.all, since)?;
     }
+
     let since = now_ns();
     watched.cluster.lab_mut().heal()?;
     let all = watched.all.clone();
     watched.cluster.wait_until("the trouble over", Duration::from_secs(20), |cluster| {
-        any_reports(cluster, &all).map(|reported| !reported)
+        any_reports_multicast_trouble(cluster, &all).map(|reported| !reported)
     })?;
     watched.watch.expect_unchanged(&watched.all, since)?;
     Ok(())
 }
 
 #[test]
-fn a_cluster_forms_without_it() -> Result<()> {
+fn a_cluster_forms_without_multicast() -> Result<()> {
     let cluster = without_multicast(&Scale::short().conf(3))?;
     cluster.wait_formed(&[1, 2, 3], Duration::from_secs(20))?;
     cluster.wait_until("the trouble reported", Duration::from_secs(15), |cluster| {
-        any_reports(cluster, &[1, 2, 3])
+        any_reports_multicast_trouble(cluster, &[1, 2, 3])
     })?;
     Ok(())
 }
 
-/// From each node: members receive a coordinator's multicast in another way than a member's.
+/// Each node takes a turn as the sender, because the messages of the coordinator, which orders all
+/// messages, are received differently from those of other members.
 #[test]
-fn messages_after_pauses_arrive_without_it() -> Result<()> {
+fn infrequent_messages_arrive_promptly_without_multicast() -> Result<()> {
     let cluster = without_multicast(&Scale::short().conf(3))?;
     cluster.wait_formed(&[1, 2, 3], Duration::from_secs(20))?;
-    for speaker in 1..=3 {
-        let others = (1..=3).filter(|number| *number != speaker);
+
+    for sender in 1..=3 {
+        let others = (1..=3).filter(|number| *number != sender);
         let others: Vec<_> = others.map(|number| cluster.node(number)).collect::<Result<_>>()?;
-        let words = format!("--group from{speaker} --count 3 --members 3 --patience 20");
+        let arguments = format!("--group from{sender} --count 3 --members 3 --patience 20");
         let sent =
-            send_and_receive(cluster.node(speaker)?, &others, &words, "--size 64 --rate 0.5")?;
-        // Half of them at least; the bound is generous for slow machines.
+            send_and_receive(cluster.node(sender)?, &others, &arguments, "--size 64 --rate 0.5")?;
+
+        // The median latency must be below half a second, which leaves room for slow machines.
         let p50 = sent.first().and_then(|load| load.p50_us);
-        ensure!(p50.is_some_and(|us| us < 500_000.0), "node {speaker}: {sent:?}");
+        ensure!(p50.is_some_and(|us| us < 500_000.0), "node {sender}: {sent:?}");
     }
     Ok(())
 }
 
 #[test]
-fn udpu_needs_none_and_misses_none() -> Result<()> {
+fn the_unicast_transport_neither_uses_nor_misses_multicast() -> Result<()> {
     let mut conf = Scale::short().conf(3);
     "transport=\"udpu\"".clone_into(&mut conf.cman);
     let cluster = without_multicast(&conf)?;
     cluster.wait_formed(&[1, 2, 3], Duration::from_secs(10))?;
     sleep(Duration::from_secs(3));
-    ensure!(!any_reports(&cluster, &[1, 2, 3])?, "udpu misses multicast");
+
+    ensure!(!any_reports_multicast_trouble(&cluster, &[1, 2, 3])?, "udpu misses multicast");
     let status = cluster.node(1)?.status()?;
     let multicast = &status.raw["links"][0]["multicast"];
     ensure!(multicast.is_null(), "udpu has the multicast address {multicast}");

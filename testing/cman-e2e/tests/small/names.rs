@@ -1,4 +1,7 @@
-//! How a daemon finds its own node and its address, and files of the cluster suite.
+//! Tests how a daemon finds out which node of the configuration it is, and which address it uses.
+//!
+//! Without `--name`, it compares the nodes with the host name and the addresses of its machine. The
+//! last test starts from the files of Red Hat's cluster suite, which contained the original cman.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -16,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-/// A daemon on a machine that is called `host`, without `--name`.
+/// Returns the command for a daemon without `--name`, on a machine whose host name is `host`.
 fn on_host(cluster: &Cluster, number: usize, host: &str) -> Result<Command> {
     let node = cluster.node(number)?;
     let mut command = cluster.lab().command(number, "unshare");
@@ -32,7 +35,7 @@ fn on_host(cluster: &Cluster, number: usize, host: &str) -> Result<Command> {
 }
 
 /// Starts one daemon for each host name, waits until they form a cluster, and kills them.
-fn forms(cluster: &Cluster, hosts: &[&str]) -> Result<()> {
+fn expect_cluster_forms(cluster: &Cluster, hosts: &[&str]) -> Result<()> {
     let mut daemons = Vec::new();
     for (number, host) in (1..).zip(hosts) {
         let log = File::create(cluster.node(number)?.log_file())?;
@@ -40,6 +43,7 @@ fn forms(cluster: &Cluster, hosts: &[&str]) -> Result<()> {
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         daemons.push(command.spawn().context("cannot start a daemon")?);
     }
+
     let numbers: Vec<usize> = (1..=hosts.len()).collect();
     let formed = cluster.wait_formed(&numbers, TIMEOUT);
     for mut daemon in daemons {
@@ -49,7 +53,7 @@ fn forms(cluster: &Cluster, hosts: &[&str]) -> Result<()> {
     formed.with_context(|| format!("hosts {hosts:?}")).map(drop)
 }
 
-/// Two nodes with these names, which were in no cluster yet.
+/// Configures two nodes with these names, and deletes any state from an earlier cluster.
 fn configure(cluster: &mut Cluster, names: [&str; 2]) -> Result<()> {
     let text = Conf::new(2).token(500).to_xml();
     let text = text.replace("\"n1\"", &format!("\"{}\"", names[0]));
@@ -65,24 +69,28 @@ fn configure(cluster: &mut Cluster, names: [&str; 2]) -> Result<()> {
 #[test]
 fn a_machine_finds_its_node_by_names_and_addresses() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(2).token(500))?;
-    let (one, two) = (Lab::address(1), Lab::address(2));
+    let one = Lab::address(1);
+    let two = Lab::address(2);
     let names = [("n1.cluster", &one), ("n2.cluster", &two), ("a-hb", &one), ("b-hb", &two)];
     let hosts: String = names.iter().map(|(name, address)| format!("{address} {name}\n")).collect();
     for number in 1..=2 {
         cluster.lab().write_hosts(number, &format!("127.0.0.1 localhost\n{hosts}"))?;
     }
-    // Names that differ only in the domain.
-    configure(&mut cluster, ["n1.cluster", "n2.cluster"])?;
-    forms(&cluster, &["n1.example", "n2.example"])?;
-    // Names that resolve to an address of the machine.
-    configure(&mut cluster, ["a-hb", "b-hb"])?;
-    forms(&cluster, &["left", "right"])?;
-    expect_words(&cluster.node(1)?.log(), &["this machine is node a-hb"])?;
-    // Addresses of the machine.
-    configure(&mut cluster, [&one, &two])?;
-    forms(&cluster, &["left", "right"])?;
 
-    // Several nodes fit, or none.
+    // The node names differ from the host names only in the domain.
+    configure(&mut cluster, ["n1.cluster", "n2.cluster"])?;
+    expect_cluster_forms(&cluster, &["n1.example", "n2.example"])?;
+
+    // The node names resolve to the addresses of the machines.
+    configure(&mut cluster, ["a-hb", "b-hb"])?;
+    expect_cluster_forms(&cluster, &["left", "right"])?;
+    expect_words(&cluster.node(1)?.log(), &["this machine is node a-hb"])?;
+
+    // The node names are the addresses themselves.
+    configure(&mut cluster, [&one, &two])?;
+    expect_cluster_forms(&cluster, &["left", "right"])?;
+
+    // The daemon refuses to start if several nodes match its machine, or if none does.
     configure(&mut cluster, ["a-hb", "n1.cluster"])?;
     let several = ["several nodes", "a-hb, n1.cluster", "--name"];
     refused(&mut on_host(&cluster, 1, "left")?, 1, &several)?;
@@ -90,18 +98,20 @@ fn a_machine_finds_its_node_by_names_and_addresses() -> Result<()> {
     refused(&mut on_host(&cluster, 1, "left")?, 1, &["no node left", "b-hb, n2.cluster"]).map(drop)
 }
 
-/// The addresses of a node in both families.
-fn both(number: usize) -> String {
+/// Returns the lines of `/etc/hosts` that give a node both an IPv4 and an IPv6 address.
+fn dual_stack_hosts(number: usize) -> String {
     format!("{} n{number}\nfd77::{number} n{number}\n", Lab::address(number))
 }
 
+/// n1 has both kinds of address, but n2 has only IPv4.
 #[test]
 fn nodes_choose_a_family_that_all_can_use() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(2).token(500))?;
     for number in 1..=2 {
-        let hosts = format!("127.0.0.1 localhost\n{}{} n2\n", both(1), Lab::address(2));
+        let hosts = format!("127.0.0.1 localhost\n{}{} n2\n", dual_stack_hosts(1), Lab::address(2));
         cluster.lab().write_hosts(number, &hosts)?;
     }
+
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
     ensure!(cluster.node(1)?.log().contains(&format!("at {} on eth0", Lab::address(1))));
@@ -115,14 +125,15 @@ fn names_that_resolve_to_different_families_are_reported() -> Result<()> {
     cluster.lab().write_hosts(1, &format!("127.0.0.1 localhost\n{ipv4}"))?;
     cluster.lab().write_hosts(2, "::1 localhost\nfd77::1 n1\nfd77::2 n2\n")?;
     cluster.start_all()?;
+
     for (number, words) in [
         (1, ["node n2 uses IPv6 (fd77::2)", "this node uses IPv4 (10.77.0.1)"]),
         (2, ["node n1 uses IPv4 (10.77.0.1)", "this node uses IPv6 (fd77::2)"]),
     ] {
         cluster.wait_until("the mismatch in the log", Duration::from_secs(10), |cluster| {
-            Ok(words
-                .iter()
-                .all(|words| cluster.node(number).is_ok_and(|n| n.log().contains(words))))
+            let is_logged =
+                |phrase: &&str| cluster.node(number).is_ok_and(|node| node.log().contains(phrase));
+            Ok(words.iter().all(is_logged))
         })?;
         let alarms = cluster.node(number)?.tool_prints(&["status", "--json"])?;
         expect_words(&alarms, &words)?;
@@ -130,7 +141,8 @@ fn names_that_resolve_to_different_families_are_reported() -> Result<()> {
     Ok(())
 }
 
-/// Spellings of the cluster suite that were refused once, in one file.
+/// The file is in Latin-1, asks for broadcast, names several multicast addresses, and expects fewer
+/// votes than its nodes have. The daemon must accept it all, with warnings in its log.
 #[test]
 fn a_file_of_the_cluster_suite_starts() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(500))?;
@@ -145,10 +157,12 @@ fn a_file_of_the_cluster_suite_starts() -> Result<()> {
     // All its characters are in Latin-1, where each is one byte.
     let bytes: Vec<u8> = text.chars().map(u8::try_from).collect::<Result<_, _>>()?;
     cluster.nodes().try_for_each(|node| fs::write(node.config(), &bytes))?;
-    // The content of a key that corosync-keygen made.
+
+    // A key from `corosync-keygen` consists of 128 random bytes.
     let mut key = [0; 128];
     File::open("/dev/urandom")?.read_exact(&mut key)?;
     cluster.nodes().try_for_each(|node| fs::write(node.keyfile(), key))?;
+
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     let quorum = cluster.node(1)?.status()?.quorum;

@@ -1,4 +1,8 @@
-//! The commands write the addresses of the nodes, and a node can still get a new one (CF-17).
+//! Tests the IP addresses of the nodes in the configuration (CF-17).
+//!
+//! A boot must not depend on a name server. So `cman init`, and the commands that add nodes,
+//! resolve each name once and write the address into the configuration. A machine must still be
+//! able to get a new address later.
 
 use crate::cman::{cman, done, fresh_machines};
 use anyhow::{Context, Result, ensure};
@@ -10,12 +14,14 @@ use cman_e2e::{
 };
 use std::fs;
 
-/// A cluster that `cman init` has made of the first `members` of the machines.
+/// Creates machines, and runs `cman init` to make a cluster of the first `members` of them.
 pub(crate) fn new_cluster(machines: usize, members: usize) -> Result<Cluster> {
     let cluster = fresh_machines(machines)?;
     let numbers: Vec<usize> = (1..=members).collect();
     let names: Vec<_> = numbers.iter().map(|&number| Lab::name(number)).collect();
     let invitations = done(&cluster, 1, &format!("init alpha {}", names.join(" ")))?;
+
+    // `cman init` prints the command with which each of the other nodes joins.
     let lines = invitations.lines().filter_map(|line| line.trim().strip_prefix("cman "));
     for (number, line) in (2..).zip(lines) {
         done(&cluster, number, line)?;
@@ -29,6 +35,7 @@ fn written_address(cluster: &Cluster, name: &str) -> Result<String> {
     Ok(done(cluster, 1, &query)?.trim().to_owned())
 }
 
+/// Runs `cman config edit` on a node, with a `sed` substitution in place of the editor.
 fn edit(cluster: &Cluster, number: usize, substitution: &str) -> Result<()> {
     let mut command = cman(cluster, number, "config edit")?;
     let output = command.env("VISUAL", format!("sed -i '{substitution}'")).output()?;
@@ -70,6 +77,7 @@ fn cluster_with_moved_machine() -> Result<Cluster> {
 fn a_new_address_is_written_on_the_stopped_node_itself() -> Result<()> {
     let cluster = cluster_with_moved_machine()?;
     edit(&cluster, 3, &format!("s/{}/{NEW_ADDRESS}/", Lab::address(3)))?;
+
     done(&cluster, 3, "start --quorum --timeout 60")?;
     cluster.wait_until("the others have taken over the file", TIMEOUT, |cluster| {
         Ok(written_address(cluster, "n3")? == NEW_ADDRESS)
@@ -112,8 +120,10 @@ fn a_backup_is_restored_on_machines_with_the_old_names_and_new_addresses() -> Re
     expect_words(&done(&cluster, 3, "config show")?, &[&Lab::address(3), &Lab::address(4)])
 }
 
+/// No name resolves to its configured address, so the cluster has a separate network. A node that
+/// lacks its address there must not fall back to the address of its name.
 #[test]
-fn a_node_does_not_leave_the_network_of_its_cluster_for_that_of_its_name() -> Result<()> {
+fn a_node_waits_for_its_address_if_the_cluster_has_a_network_of_its_own() -> Result<()> {
     let mut cluster = fresh_machines(2)?;
     let node = cluster.node_mut(1)?;
     node.configure_text(
@@ -121,6 +131,7 @@ fn a_node_does_not_leave_the_network_of_its_cluster_for_that_of_its_name() -> Re
         <clusternode name="n1" nodeid="1" address="10.99.0.1"/>
         <clusternode name="n2" nodeid="2" address="10.99.0.2"/></clusternodes></cluster>"#,
     )?;
+
     let log = cluster.lab().directory().join("start.log");
     let mut start = cman(&cluster, 1, "start")?.stderr(fs::File::create(&log)?).spawn()?;
     let waited = cluster.wait_until("the daemon waits for its address", TIMEOUT, |_| {

@@ -1,4 +1,9 @@
-//! Ordered messages during faults: every message once, in one order, or a reported loss.
+//! Tests ordered group messages under faults.
+//!
+//! A test client on each node joins one process group, sends all the time, and records what it
+//! receives. A *session* is the record of one connection of such a client. `check` compares the
+//! sessions: all clients must receive each message once and in the same order, unless they were
+//! told of a loss.
 
 use anyhow::{Context, Result, ensure};
 use cman_client::groups::Reason;
@@ -13,10 +18,10 @@ use cman_e2e::{
 };
 use std::{env, thread::sleep, time::Duration};
 
-/// The cluster must be whole again within this time.
-const WHOLE_MAX: Duration = Duration::from_secs(90);
-/// Bound for steps of a few milliseconds on a busy machine.
-const AT_ONCE: Duration = Duration::from_secs(2);
+/// How long the cluster and the group may take to come together after a fault.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
+/// How soon the death of a process must be reported. It takes milliseconds on an idle machine.
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Small messages from all members, all the time.
 const LOAD: Load = Load { rate: 100, size: Some(64) };
 
@@ -24,11 +29,12 @@ fn formed(nodes: usize) -> Result<Cluster> {
     let mut cluster = binaries::cluster(&Conf::new(nodes).token(1000))?;
     cluster.start_all()?;
     let all: Vec<_> = (1..=nodes).collect();
-    cluster.wait_formed(&all, WHOLE_MAX)?;
+    cluster.wait_formed(&all, RECOVERY_TIMEOUT)?;
     Ok(cluster)
 }
 
-/// The reasons for which other members left and joined, from the uninterrupted session on a node.
+/// Returns the reasons for which other members left, and those for which they joined, as seen by
+/// the session on `node` that was never disconnected.
 fn reasons_on(sessions: &[Session], node: u32) -> Result<(Vec<Reason>, Vec<Reason>)> {
     let mut lasting = sessions.iter().filter(|session| session.ended.is_none());
     let session = lasting.find(|session| session.me.node.get() == node).context("nobody lasted")?;
@@ -39,20 +45,27 @@ fn reasons_on(sessions: &[Session], node: u32) -> Result<(Vec<Reason>, Vec<Reaso
 #[test]
 fn group_reports_dead_members_with_the_reason() -> Result<()> {
     let mut cluster = formed(3)?;
-    let members = Members::start(&cluster, LOAD, 0, WHOLE_MAX)?;
-    let words = "receive --group ordered --count 1000000 --members 4";
-    let killed = start(cluster.node(2)?, words)?;
-    cluster.wait_until("four in the group", WHOLE_MAX, |_| Ok(members.on(1)?.group_size() == 4))?;
+    let members = Members::start(&cluster, LOAD, 0, RECOVERY_TIMEOUT)?;
+
+    // A fourth process joins the group, and is killed.
+    let arguments = "receive --group ordered --count 1000000 --members 4";
+    let killed = start(cluster.node(2)?, arguments)?;
+    cluster.wait_until("four in the group", RECOVERY_TIMEOUT, |_| {
+        Ok(members.on(1)?.group_size() == 4)
+    })?;
     killed.kill()?;
-    let noticed = members.wait_together(&cluster, WHOLE_MAX)?;
-    ensure!(noticed < AT_ONCE, "the death of a process was reported after {noticed:?}");
+    let noticed = members.wait_together(&cluster, RECOVERY_TIMEOUT)?;
+    ensure!(noticed < NOTICE_TIMEOUT, "the death of a process was reported after {noticed:?}");
 
+    // The daemon of node 3 is killed, and restarted.
     cluster.node_mut(3)?.kill()?;
-    cluster.wait_until("two in the group", WHOLE_MAX, |_| Ok(members.on(1)?.group_size() == 2))?;
+    cluster.wait_until("two in the group", RECOVERY_TIMEOUT, |_| {
+        Ok(members.on(1)?.group_size() == 2)
+    })?;
     cluster.node_mut(3)?.start()?;
-    members.wait_together(&cluster, WHOLE_MAX)?;
+    members.wait_together(&cluster, RECOVERY_TIMEOUT)?;
 
-    let sessions = members.settle(&cluster, WHOLE_MAX)?;
+    let sessions = members.settle(&cluster, RECOVERY_TIMEOUT)?;
     check(&sessions)?;
     let (left, _) = reasons_on(&sessions, 1)?;
     ensure!(left == [Reason::ProcessDown, Reason::NodeDown], "{left:?}");
@@ -63,44 +76,54 @@ fn group_reports_dead_members_with_the_reason() -> Result<()> {
 #[test]
 fn both_sides_of_a_partition_merge_their_groups() -> Result<()> {
     let mut cluster = formed(3)?;
-    let members = Members::start(&cluster, LOAD, 0, WHOLE_MAX)?;
+    let members = Members::start(&cluster, LOAD, 0, RECOVERY_TIMEOUT)?;
+
     cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
-    cluster.remove_silent(&[1], WHOLE_MAX)?;
-    cluster.wait_until("two groups", WHOLE_MAX, |_| {
+    cluster.remove_silent(&[1], RECOVERY_TIMEOUT)?;
+    cluster.wait_until("two groups", RECOVERY_TIMEOUT, |_| {
         Ok(members.on(1)?.group_size() == 1 && members.on(2)?.group_size() == 2)
     })?;
     sleep(Duration::from_secs(1));
+
     cluster.lab_mut().heal()?;
-    members.wait_together(&cluster, WHOLE_MAX)?;
-    let sessions = members.settle(&cluster, WHOLE_MAX)?;
+    members.wait_together(&cluster, RECOVERY_TIMEOUT)?;
+
+    // Each client has seen the members of the other side leave and return.
+    let sessions = members.settle(&cluster, RECOVERY_TIMEOUT)?;
     ensure!(sessions.len() == 3, "a member was disconnected: {} sessions", sessions.len());
     check(&sessions)?;
     for (node, others) in [(1, 2), (2, 1), (3, 1)] {
         let (left, joined) = reasons_on(&sessions, node)?;
-        let (down, up) = (Reason::NodeDown, Reason::NodeUp);
-        ensure!(left == vec![down; others], "node {node} saw {left:?}");
-        let came = joined.iter().filter(|reason| **reason == up).count();
+        ensure!(left == vec![Reason::NodeDown; others], "node {node} saw {left:?}");
+        let came = joined.iter().filter(|reason| **reason == Reason::NodeUp).count();
         ensure!(came == others, "node {node} saw {joined:?}");
     }
     Ok(())
 }
 
+/// Two members cannot reach each other directly, so the others have to relay their messages.
 #[test]
 fn one_bad_path_does_not_stop_the_work() -> Result<()> {
     // No node may lose its quorum here, so the lease has to outlast a pause of a virtual machine.
     let scale = Scale { token_ms: Some(3000), fault: Duration::from_secs(8), ..Scale::short() };
     let figures = one_bad_path::one_bad_path(&scale)?;
-    // Messages that wait for the end of the cut take seconds, those of a busy machine do not.
-    figures.iter().try_for_each(|figure| figure.check(20.0))
+
+    // The measured delays may exceed their limits by this factor. That allows for a busy machine,
+    // but not for messages that wait for seconds until the path is repaired.
+    let generosity = 20.0;
+    figures.iter().try_for_each(|figure| figure.check(generosity))
 }
 
-/// Another schedule: `CMAN_SOAK_SEED=7`; more of it: `CMAN_SOAK_SECONDS=600`.
+/// Injects random faults. `CMAN_SOAK_SEED=7` chooses other faults, and `CMAN_SOAK_SECONDS=600` a
+/// longer run.
 #[test]
 fn everything_breaks_and_nothing_is_lost() -> Result<()> {
     let number = |name: &str, otherwise: u64| {
         env::var(name).map_or(Ok(otherwise), |text| text.parse().with_context(|| name.to_owned()))
     };
-    let (seed, seconds) = (number("CMAN_SOAK_SEED", 1)?, number("CMAN_SOAK_SECONDS", 25)?);
+    let seed = number("CMAN_SOAK_SEED", 1)?;
+    let seconds = number("CMAN_SOAK_SECONDS", 25)?;
+
     let length = Duration::from_secs(seconds);
     let figures = soak::soak(&Scale::short(), seed, length).with_context(|| {
         format!(

@@ -1,16 +1,29 @@
-//! Each command once.
+//! Sends the commands of the original `libcman` to a real daemon, and checks the answers.
+//!
+//! Requests and answers are C structures, which the tests build and read by their offsets. The
+//! layouts are in `docs/spec/classic.md`. Every answer begins with a status, which is a negative
+//! error number on failure.
 
 use super::*;
 use anyhow::ensure;
 use cman_e2e::timeout::TIMEOUT;
+use errno::{EALREADY, EBUSY, EINVAL, ENOENT, EPERM};
 
-const EPERM: i32 = -1;
-const ENOENT: i32 = -2;
-const EBUSY: i32 = -16;
-const EINVAL: i32 = -22;
-const EALREADY: i32 = -114;
+// The layout of a node record.
+const NODE_LEN: usize = 440;
+const NODE_ID: usize = 4;
+const NODE_IS_LOCAL: usize = 8;
+const NODE_STATE: usize = 20;
+const NODE_NAME: usize = 24;
+const NODE_ADDRESS: usize = 279;
+const NODE_JOIN_TIME: usize = 416;
 
-/// Sends these requests, and expects these replies.
+const STATE_MEMBER: i32 = 2;
+const FENCING_LEN: usize = 272;
+/// The id of a node that is not in the cluster.
+const UNKNOWN_NODE: i32 = 9;
+
+/// Sends the command and body of each row, and expects the row's status as the answer.
 fn expect(client: &mut OldClient, table: &[(u32, Vec<u8>, i32)]) -> Result<()> {
     for (number, body, status) in table {
         let answered = client.status(*number, body)?;
@@ -19,60 +32,80 @@ fn expect(client: &mut OldClient, table: &[(u32, Vec<u8>, i32)]) -> Result<()> {
     Ok(())
 }
 
-/// A node record that asks for a node.
-fn wanted(id: i32, name: &str) -> Vec<u8> {
-    let mut record = [ints(&[440, id]), vec![0; 16], name.as_bytes().to_vec()].concat();
-    record.resize(440, 0);
+/// Builds the node record that asks for a node by its name, or by its id if the name is empty.
+fn node_query(id: i32, name: &str) -> Vec<u8> {
+    let size = i32::try_from(NODE_LEN).expect("the size is small");
+    let mut record = ints(&[size, id]);
+    record.resize(NODE_NAME, 0);
+    record.extend_from_slice(name.as_bytes());
+    record.resize(NODE_LEN, 0);
     record
 }
 
-fn fencing(node: i32, at: u64, agent: &str) -> Vec<u8> {
-    let head = [ints(&[node, 0]), at.to_ne_bytes().to_vec()].concat();
+fn fencing_record(node: i32, time: u64, agent: &str) -> Vec<u8> {
+    let head = [ints(&[node, 0]), time.to_ne_bytes().to_vec()].concat();
     let mut record = [head, agent.as_bytes().to_vec()].concat();
-    record.resize(272, 0);
+    record.resize(FENCING_LEN, 0);
     record
 }
 
 #[test]
-fn questions_are_answered() -> Result<()> {
+fn queries_are_answered() -> Result<()> {
     let cluster = formed(2)?;
     let mut client = OldClient::open(cluster.node(1)?, SocketKind::Client)?;
-    // CL-10: quorate; active; two clients would be one more; two nodes; ports 0 and 11.
+
+    // These queries are answered with a status alone. Port 0 is always bound.
     let listening = |port: u8, node: i32| [vec![port, 0, 0, 0], ints(&[node])].concat();
     let table = [
-        (0x5, vec![], 1),
-        (0xb, vec![], 1),
-        (0xd, vec![], 1),
-        (0xe, vec![], 2),
-        (0x6, listening(0, 2), 1),
-        (0x6, listening(11, 2), 0),
-        (0x6, listening(11, 3), ENOENT),
-        (0x90, wanted(9, ""), ENOENT),
-        (0x3, vec![], EINVAL),
+        (command::IS_QUORATE, vec![], 1),
+        (command::IS_ACTIVE, vec![], 1),
+        (command::CLIENT_COUNT, vec![], 1),
+        (command::NODE_COUNT, vec![], 2),
+        (command::IS_LISTENING, listening(0, 2), 1),
+        (command::IS_LISTENING, listening(11, 2), 0),
+        (command::IS_LISTENING, listening(11, 3), ENOENT),
+        (command::ONE_NODE, node_query(UNKNOWN_NODE, ""), ENOENT),
+        (command::UNASSIGNED, vec![], EINVAL),
     ];
     expect(&mut client, &table)?;
 
-    let (count, nodes) = client.request(0x7, &[])?;
-    ensure!((count, nodes.len()) == (2, 880), "{count} nodes in {} bytes", nodes.len());
-    for (at, number) in [(0, 1), (440, 2)] {
-        let (id, us, state) = (int(&nodes, at + 4)?, int(&nodes, at + 8)?, int(&nodes, at + 20)?);
-        ensure!((id, us, state) == (number, i32::from(number == 1), 2), "{id} {us} {state}");
-        ensure!(text(&nodes, at + 24)? == format!("n{number}"));
+    let (count, nodes) = client.request(command::ALL_NODES, &[])?;
+    ensure!((count, nodes.len()) == (2, 2 * NODE_LEN), "{count} nodes in {} bytes", nodes.len());
+    for (record, number) in nodes.chunks(NODE_LEN).zip(1..) {
+        let id = int(record, NODE_ID)?;
+        let is_local = int(record, NODE_IS_LOCAL)?;
+        let state = int(record, NODE_STATE)?;
+        let expected = (number, i32::from(number == 1), STATE_MEMBER);
+        ensure!((id, is_local, state) == expected, "{id} {is_local} {state}");
+        ensure!(text(record, NODE_NAME)? == format!("n{number}"));
     }
-    for record in [wanted(2, ""), wanted(0, "n2")] {
-        let (status, node) = client.request(0x90, &record)?;
-        // Without the time of the join, which differs between nodes.
-        ensure!(status == 0 && node[..416] == nodes[440..856], "{status} {node:?}");
+
+    // A query for node 2, by id or by name, returns the same record, apart from the time of the
+    // join.
+    let second = &nodes[NODE_LEN..];
+    for record in [node_query(2, ""), node_query(0, "n2")] {
+        let (status, node) = client.request(command::ONE_NODE, &record)?;
+        ensure!(
+            status == 0 && node[..NODE_JOIN_TIME] == second[..NODE_JOIN_TIME],
+            "{status} {node:?}"
+        );
     }
-    let (status, addresses) = client.request(0xbf, &ints(&[2]))?;
+
+    // Node 2 has one address, which is also in its record.
+    let (status, addresses) = client.request(command::NODE_ADDRESSES, &ints(&[2]))?;
     ensure!((status, int(&addresses, 0)?, addresses.len()) == (0, 1, 144), "{addresses:?}");
-    // The address is in the record, too.
-    ensure!(addresses[16..32] == nodes[440 + 279..440 + 295]);
-    let (status, version) = client.request(0x9, &[])?;
+    ensure!(addresses[16..32] == second[NODE_ADDRESS..NODE_ADDRESS + 16]);
+
+    // The protocol has the version 6.2.0, and the configuration has the version 1.
+    let (status, version) = client.request(command::VERSION, &[])?;
     ensure!((status, version) == (0, ints(&[6, 2, 0, 1])));
-    let (status, name) = client.request(0x91, &[])?;
+
+    let (status, name) = client.request(command::CLUSTER, &[])?;
     ensure!((status, name.len()) == (0, 24) && !text(&name, 0)?.is_empty(), "{name:?}");
-    let (status, extra) = client.request(0x92, &[])?;
+
+    // The offsets are those of the node's state, its votes, the total votes, the expected votes,
+    // the quorum, the number of members and the number of addresses.
+    let (status, extra) = client.request(command::EXTRA_INFO, &[])?;
     let numbers = [0, 8, 12, 16, 20, 24, 60].map(|at| int(&extra, at).unwrap_or(-1));
     ensure!(status == 0 && numbers == [2, 1, 2, 2, 2, 2, 1], "{numbers:?}");
     Ok(())
@@ -85,41 +118,57 @@ fn only_administrators_change_the_cluster() -> Result<()> {
     let mut client = OldClient::open(cluster.node(1)?, SocketKind::Client)?;
     let device =
         |votes: i32, name: &str| [ints(&[votes]), name.as_bytes().to_vec(), vec![0]].concat();
+
     let table = [
-        (0x8000_0004, ints(&[3]), 0),
-        (0x8000_0004, ints(&[2]), 0),
-        (0x8000_0004, ints(&[9]), EINVAL),
-        (0x8000_0008, ints(&[2, 2]), 0),
-        (0x8000_0008, ints(&[9, 2]), ENOENT),
-        (0x8000_000a, ints(&[6, 2, 0, 1]), 0),
-        (0x8000_000a, ints(&[5, 0, 0, 1]), EINVAL),
-        (0x8000_000c, ints(&[9]), EINVAL),
-        (0x8000_00b5, device(1, "n2"), EALREADY),
-        (0x8000_00b5, device(1, "disk"), 0),
-        (0x8000_00b5, device(1, "other"), EBUSY),
-        (0x8000_00b7, ints(&[1]), 0),
-        (0x8000_00b6, vec![], EBUSY),
-        (0x8000_00b7, ints(&[0]), 0),
-        (0x8000_00b6, vec![], 0),
-        (0x8000_00bd, fencing(2, 99, "apc"), 0),
-        (0x8000_00bd, fencing(9, 99, "apc"), EINVAL),
-        (0x8000_00c3, ints(&[8]), 0),
-        (0x8000_00c2, vec![], 0),
+        // 9 expected votes are refused, because the cluster would lose quorum.
+        (command::SET_EXPECTED_VOTES, ints(&[3]), 0),
+        (command::SET_EXPECTED_VOTES, ints(&[2]), 0),
+        (command::SET_EXPECTED_VOTES, ints(&[9]), EINVAL),
+        // Node 2 gets two votes.
+        (command::SET_VOTES, ints(&[2, 2]), 0),
+        (command::SET_VOTES, ints(&[UNKNOWN_NODE, 2]), ENOENT),
+        (command::SET_VERSION, ints(&[6, 2, 0, 1]), 0),
+        (command::SET_VERSION, ints(&[5, 0, 0, 1]), EINVAL),
+        (command::KILL, ints(&[UNKNOWN_NODE]), EINVAL),
+        // A quorum device cannot have the name of a node, and there can be only one. It cannot be
+        // unregistered while it is available.
+        (command::REGISTER_DEVICE, device(1, "n2"), EALREADY),
+        (command::REGISTER_DEVICE, device(1, "disk"), 0),
+        (command::REGISTER_DEVICE, device(1, "other"), EBUSY),
+        (command::POLL_DEVICE, ints(&[1]), 0),
+        (command::UNREGISTER_DEVICE, vec![], EBUSY),
+        (command::POLL_DEVICE, ints(&[0]), 0),
+        (command::UNREGISTER_DEVICE, vec![], 0),
+        (command::NODE_FENCED, fencing_record(2, 99, "apc"), 0),
+        (command::NODE_FENCED, fencing_record(UNKNOWN_NODE, 99, "apc"), EINVAL),
+        (command::SET_DEBUG_LOG, ints(&[8]), 0),
+        (command::SET_DIRTY, vec![], 0),
     ];
+
+    // The ordinary client may do none of this.
     for (number, body, _) in &table {
         expect(&mut client, &[(*number, body.clone(), EPERM)])?;
     }
     expect(&mut admin, &table)?;
-    expect(&mut admin, &[(0x1, vec![], EINVAL), (0x101, ints(&[11]), EINVAL)])?;
-    let (status, fenced) = client.request(0xbe, &ints(&[2]))?;
+
+    // The socket for administrators offers neither notifications nor ports.
+    expect(
+        &mut admin,
+        &[(command::START_EVENTS, vec![], EINVAL), (command::BIND, ints(&[11]), EINVAL)],
+    )?;
+
+    // The fencing that was reported above has been recorded, with its time and its agent.
+    let (status, fenced) = client.request(command::FENCE_INFO, &ints(&[2]))?;
     ensure!((status, int(&fenced, 8)?) == (0, 99) && text(&fenced, 16)? == "apc", "{fenced:?}");
 
-    expect(&mut client, &[(0x1, vec![], 0)])?;
-    expect(&mut admin, &[(0x8000_000c, ints(&[2]), 0)])?;
+    // Node 2 is killed. It had two of the three votes, so the client is told that quorum is lost.
+    expect(&mut client, &[(command::START_EVENTS, vec![], 0)])?;
+    expect(&mut admin, &[(command::KILL, ints(&[2]), 0)])?;
     cluster.node_mut(2)?.wait_exit(TIMEOUT)?;
-    // The other one had two of the three votes.
-    client.wait_for(&Notice::Event { reason: 1, argument: 0 })?;
-    expect(&mut admin, &[(0x8000_00b4, ints(&[0]), 0)])?;
+
+    client.wait_for(&Notice::Event { reason: reason::STATE_CHANGE, argument: 0 })?;
+
+    expect(&mut admin, &[(command::LEAVE, ints(&[0]), 0)])?;
     cluster.node_mut(1)?.wait_exit(TIMEOUT)?;
     client.wait_for_the_end()
 }

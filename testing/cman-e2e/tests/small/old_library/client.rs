@@ -1,5 +1,11 @@
-//! The messages of the old library, written by hand: see `docs/spec/classic.md`.
+//! A client that talks to the daemon as the original `libcman` did, following
+//! `docs/spec/classic.md`.
+//!
+//! Every message has a header of five 32-bit numbers: magic, version, length, command and flags.
+//! The daemon answers a request with a status, which is a negative error number on failure, and
+//! then any data. Between its answers, it may send notifications.
 
+use super::protocol::notification;
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{node::Node, timeout::TIMEOUT};
 use std::{
@@ -9,12 +15,14 @@ use std::{
     time::Instant,
 };
 
-/// The head of every message.
 const MAGIC: u32 = 0x434d_414e;
 const VERSION: u32 = 0x1000_0003;
+const HEADER_LEN: usize = 20;
+/// The bit that turns the number of a command into that of its answer.
 const REPLY: u32 = 0x4000_0000;
 
-/// A socket of the daemon.
+/// The daemon's two sockets. Only the one for administrators accepts commands that change the
+/// cluster.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SocketKind {
     Client,
@@ -30,7 +38,7 @@ impl SocketKind {
     }
 }
 
-/// An event, which a client receives without a request.
+/// A notification, which a client receives without a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Notice {
     Event {
@@ -42,37 +50,38 @@ pub(super) enum Notice {
         port: i32,
         payload: Vec<u8>,
     },
-    /// Members, those that left, and those that joined.
+    /// A change of membership: the ids of all members, of those that left, and of those that
+    /// joined.
     View([Vec<i32>; 3]),
 }
 
-/// A program with the old library in it.
 #[derive(Debug)]
 pub(super) struct OldClient {
     stream: UnixStream,
-    reported: VecDeque<Notice>,
+    /// Notifications that arrived while the client was waiting for an answer.
+    pending: VecDeque<Notice>,
 }
 
-/// Numbers of C, one behind the other.
+/// Encodes the values as consecutive C `int`s.
 pub(super) fn ints(values: &[i32]) -> Vec<u8> {
     values.iter().flat_map(|value| value.to_ne_bytes()).collect()
 }
 
-/// The number at this place.
+/// Reads the C `int` at the offset `at`.
 pub(super) fn int(bytes: &[u8], at: usize) -> Result<i32> {
     let field = bytes.get(at..).and_then(<[u8]>::first_chunk);
     Ok(i32::from_ne_bytes(*field.with_context(|| format!("nothing at {at} of {bytes:?}"))?))
 }
 
-/// The text at this place.
+/// Reads the NUL-terminated string at the offset `at`.
 pub(super) fn text(bytes: &[u8], at: usize) -> Result<String> {
     let field = bytes.get(at..).and_then(|rest| rest.split(|byte| *byte == 0).next());
     Ok(String::from_utf8(field.context("no text")?.to_vec())?)
 }
 
-/// A command as the library writes it.
+/// Encodes a command with its header.
 pub(super) fn message(command: u32, body: &[u8]) -> Result<Vec<u8>> {
-    let len = u32::try_from(20 + body.len())?;
+    let len = u32::try_from(HEADER_LEN + body.len())?;
     let mut bytes = [MAGIC, VERSION, len, command, 0].map(u32::to_ne_bytes).concat();
     bytes.extend_from_slice(body);
     Ok(bytes)
@@ -85,10 +94,10 @@ impl OldClient {
         let stream = stream.with_context(|| format!("cannot connect to {}", path.display()))?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
-        Ok(Self { stream, reported: VecDeque::new() })
+        Ok(Self { stream, pending: VecDeque::new() })
     }
 
-    /// Sends a request without a reply.
+    /// Sends a command, and does not wait for an answer.
     pub(super) fn send_command(&mut self, command: u32, body: &[u8]) -> Result<()> {
         Ok(self.stream.write_all(&message(command, body)?)?)
     }
@@ -113,20 +122,20 @@ impl OldClient {
             if number == command | REPLY {
                 return Ok((int(&body, 0)?, body.get(4..).unwrap_or_default().to_vec()));
             }
-            self.reported.push_back(reported(number, &body)?);
+            self.pending.push_back(parse_notice(number, &body)?);
         }
     }
 
-    /// The next event.
+    /// Waits for the next notification.
     pub(super) fn next(&mut self) -> Result<Notice> {
-        if let Some(reported) = self.reported.pop_front() {
-            return Ok(reported);
+        if let Some(notice) = self.pending.pop_front() {
+            return Ok(notice);
         }
         let (number, body) = self.read()?;
-        reported(number, &body)
+        parse_notice(number, &body)
     }
 
-    /// Waits for this event.
+    /// Waits for this notification, and skips any others.
     pub(super) fn wait_for(&mut self, expected: &Notice) -> Result<()> {
         let end = Instant::now() + TIMEOUT;
         let mut before = Vec::new();
@@ -150,33 +159,37 @@ impl OldClient {
         }
     }
 
+    /// Reads one message, and returns its command and its body.
     fn read(&mut self) -> Result<(u32, Vec<u8>)> {
-        let mut header = [0; 20];
+        let mut header = [0; HEADER_LEN];
         self.stream.read_exact(&mut header).context("no message came")?;
         let field = |at| int(&header, at).map(i32::cast_unsigned);
         ensure!(field(0)? == MAGIC, "a message begins with {:#x}", field(0)?);
-        let len = usize::try_from(field(8)?)?.checked_sub(20).context("a length below 20")?;
+
+        let len =
+            usize::try_from(field(8)?)?.checked_sub(HEADER_LEN).context("a length below 20")?;
         let mut body = vec![0; len];
         self.stream.read_exact(&mut body).context("half a message came")?;
         Ok((field(12)?, body))
     }
 }
 
-fn reported(number: u32, body: &[u8]) -> Result<Notice> {
+fn parse_notice(number: u32, body: &[u8]) -> Result<Notice> {
     Ok(match number {
-        0x102 => Notice::Event { reason: int(body, 0)?, argument: int(body, 4)? },
-        0x103 => {
-            let mut at = 12;
-            let mut ids = |count| {
-                let ids = (0..count).map(|_| {
-                    at += 4;
-                    int(body, at - 4)
-                });
-                ids.collect::<Result<Vec<_>>>()
-            };
-            Notice::View([ids(int(body, 0)?)?, ids(int(body, 4)?)?, ids(int(body, 8)?)?])
+        notification::EVENT => Notice::Event { reason: int(body, 0)?, argument: int(body, 4)? },
+        notification::VIEW => {
+            // Three counts are followed by three lists of node ids.
+            let mut offset = 12;
+            let mut lists: [Vec<i32>; 3] = Default::default();
+            for (index, list) in lists.iter_mut().enumerate() {
+                for _ in 0..int(body, 4 * index)? {
+                    list.push(int(body, offset)?);
+                    offset += 4;
+                }
+            }
+            Notice::View(lists)
         }
-        0x4000_0100 => {
+        notification::DATA => {
             let payload = body.get(8..).unwrap_or_default().to_vec();
             Notice::Data { node: int(body, 0)?, port: int(body, 4)?, payload }
         }
