@@ -1,4 +1,5 @@
-//! The programs of others with real daemons. `cargo xtask test --all` installs and runs them.
+//! Tests cman together with the programs of other projects, such as CTDB, Prometheus, Chromium and
+//! the tools of corosync. `cargo xtask test --all` installs those programs and runs these tests.
 
 mod alert_delivery;
 mod alerts;

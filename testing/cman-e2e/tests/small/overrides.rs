@@ -1,4 +1,8 @@
-//! Arguments of a start that replace the configuration, as in 2009.
+//! Tests that scripts and tools for the original cman can still start the daemon.
+//!
+//! The `cman_tool join` of 2009 had options and environment variables that override the
+//! configuration file. It also passed the daemon a pipe, named by `CMAN_PIPE`, on which it waited
+//! for the result of the start.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -14,11 +18,11 @@ use std::{
     process::{Command, Stdio},
 };
 
-fn alone() -> Result<Cluster> {
+fn single_node_cluster() -> Result<Cluster> {
     binaries::cluster(&Conf::new(1).token(500))
 }
 
-/// `cman_tool join` for node 1, which is alone in its configuration.
+/// Returns a `cman_tool join` command for node 1, which waits until the node has joined.
 fn join(cluster: &Cluster) -> Result<Command> {
     let node = cluster.node(1)?;
     let mut command = node.tool_command();
@@ -28,8 +32,8 @@ fn join(cluster: &Cluster) -> Result<Command> {
 }
 
 #[test]
-fn options_and_environment_of_2009_stand_above_the_configuration() -> Result<()> {
-    let cluster = alone()?;
+fn options_and_environment_override_the_configuration() -> Result<()> {
+    let cluster = single_node_cluster()?;
     let node = cluster.node(1)?;
     let mut command = join(&cluster)?;
     command.args(["-c", "beta", "-m", "239.9.9.9", "-N", "7", "-P"]).env("CMAN_IP_PORT", "6809");
@@ -37,6 +41,7 @@ fn options_and_environment_of_2009_stand_above_the_configuration() -> Result<()>
     command.env("CMAN_VOTES", "").env("CMAN_2NODE", "");
     let output = command.output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
     let status = node.tool_prints(&["status"])?;
     for line in ["Cluster Name: beta", "Node ID: 7", "Multicast addresses: 239.9.9.9"] {
         ensure!(status.contains(line), "{line} is not in {status}");
@@ -48,11 +53,14 @@ fn options_and_environment_of_2009_stand_above_the_configuration() -> Result<()>
 }
 
 #[test]
-fn votes_are_asked_of_the_cluster_once_the_node_is_a_member() -> Result<()> {
+fn overridden_votes_take_effect_on_all_members() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(2).token(500))?;
     cluster.node_mut(2)?.start()?;
+
+    // Node 1 joins with two votes, and three expected votes.
     let output = join(&cluster)?.args(["-q", "-v", "2", "-e", "3"]).output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
     for number in [1, 2] {
         let node = cluster.node(number)?;
         let wanted = ["Total votes: 3", "Expected votes: 3"];
@@ -69,7 +77,7 @@ fn votes_are_asked_of_the_cluster_once_the_node_is_a_member() -> Result<()> {
 
 #[test]
 fn invalid_overrides_are_refused() -> Result<()> {
-    let cluster = alone()?;
+    let cluster = single_node_cluster()?;
     refused(join(&cluster)?.arg("-2"), 1, &["two nodes", "1 nodes"])?;
     refused(join(&cluster)?.arg("-X"), 1, &["-X", "cluster.conf"])?;
     refused(join(&cluster)?.env("CMAN_NOCONFIG", "true"), 1, &["CMAN_NOCONFIG", "cluster.conf"])?;
@@ -77,7 +85,8 @@ fn invalid_overrides_are_refused() -> Result<()> {
     Ok(())
 }
 
-/// As `cman_tool` of 2009 started the daemon: with a pipe that it waits on.
+/// Returns a command that starts the daemon as the `cman_tool` of 2009 did. The command's standard
+/// output is the pipe for the result.
 fn started_with_pipe(cluster: &Cluster, config: &str) -> Result<Command> {
     let node = cluster.node(1)?;
     let mut command = cluster.lab().command(1, "sh");
@@ -91,7 +100,7 @@ fn started_with_pipe(cluster: &Cluster, config: &str) -> Result<Command> {
 
 #[test]
 fn waiting_program_receives_the_result_on_a_pipe() -> Result<()> {
-    let cluster = alone()?;
+    let cluster = single_node_cluster()?;
     let node = cluster.node(1)?;
     let config = node.config().display().to_string();
     let mut daemon = started_with_pipe(&cluster, &config)?.spawn()?;
@@ -111,14 +120,16 @@ fn waiting_program_receives_the_result_on_a_pipe() -> Result<()> {
 
 #[test]
 fn program_of_2007_receives_failures_only() -> Result<()> {
-    let cluster = alone()?;
+    let cluster = single_node_cluster()?;
     let node = cluster.node(1)?;
-    // So does the `cman_tool` of 2007.
+
+    // The daemon recognises the `cman_tool` of 2007 by this variable, which that tool sets.
     let start = |config: &str| {
         let mut command = started_with_pipe(&cluster, config)?;
         command.env("OPENAIS_DEFAULT_CONFIG_IFACE", "cmanconfig");
         anyhow::Ok(command)
     };
+
     let daemon = start(&node.config().display().to_string())?.spawn()?;
     cluster.wait_formed(&[1], TIMEOUT)?;
     node.tool_prints(&["leave", "-w"])?;

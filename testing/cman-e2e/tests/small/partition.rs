@@ -1,4 +1,7 @@
-//! Two sides of a partition never both act, and melt together again when it heals.
+//! Splits a cluster of five nodes into three and two, and heals the split.
+//!
+//! The two sides must never have quorum at the same time, and must merge again afterwards. The
+//! scenario is in `cman_e2e::cases::partition`. It returns measurements, each with a limit.
 
 use anyhow::Result;
 use cman_e2e::{
@@ -7,6 +10,6 @@ use cman_e2e::{
 };
 
 #[test]
-fn three_to_two_and_heal() -> Result<()> {
+fn only_the_majority_continues_and_both_sides_merge_again() -> Result<()> {
     check_all(&partition::three_to_two(&Scale::short())?)
 }

@@ -1,5 +1,9 @@
-//! Broken paths between some nodes, while every pair still has a way through another node, change
-//! nothing; where a pair has none, views stay rare.
+//! Breaks the network paths between some of five nodes.
+//!
+//! As long as every pair of nodes can still talk through one other node, membership and quorum must
+//! not change. Otherwise the membership may change, but only rarely. The scenarios are in
+//! `cman_e2e::cases::paths`. They return measurements, each with a limit, and `fault` is how long
+//! each fault lasts.
 
 use anyhow::Result;
 use cman_e2e::{
@@ -9,21 +13,21 @@ use cman_e2e::{
 use std::time::Duration;
 
 #[test]
-fn cut_in_every_way_of_the_table() -> Result<()> {
+fn no_single_broken_path_changes_the_membership() -> Result<()> {
     check_all(&paths::cuts(&Scale { fault: Duration::from_secs(8), ..Scale::short() })?)
 }
 
 #[test]
-fn a_third_of_all_datagrams_lost() -> Result<()> {
+fn heavy_packet_loss_does_not_change_the_membership() -> Result<()> {
     check_all(&paths::loss(&Scale { fault: Duration::from_secs(20), ..Scale::short() })?)
 }
 
 #[test]
-fn one_node_cut_from_half_of_the_others() -> Result<()> {
+fn a_node_that_reaches_only_half_of_the_others_stays_a_member() -> Result<()> {
     check_all(&paths::half_cut_off(&Scale { fault: Duration::from_secs(15), ..Scale::short() })?)
 }
 
 #[test]
-fn a_chain_of_five() -> Result<()> {
+fn the_membership_rarely_changes_if_nodes_reach_only_their_neighbours() -> Result<()> {
     check_all(&paths::chain(&Scale { fault: Duration::from_secs(25), ..Scale::short() })?)
 }

@@ -1,4 +1,9 @@
-//! A permanent fault causes few views, and other nodes keep quorum.
+//! Tests a node that fails again and again, because its daemon stalls or its network flaps.
+//!
+//! The membership must change only rarely, and the other nodes must keep quorum. The faulty node is
+//! either the *coordinator*, which has proposed the current membership, or another member. The
+//! scenarios are in `cman_e2e::cases::permanent_fault`. They return measurements, each with a
+//! limit.
 
 use anyhow::Result;
 use cman_e2e::{
@@ -6,22 +11,27 @@ use cman_e2e::{
     figure::check_all,
 };
 
+const ON_MEMBER: bool = false;
+const ON_COORDINATOR: bool = true;
+/// How long each fault goes on.
+const MINUTES: usize = 1;
+
 #[test]
-fn a_member_that_keeps_falling_asleep() -> Result<()> {
-    check_all(&permanent_fault::sleepy(&Scale::short(), false, 1)?)
+fn a_member_that_keeps_stalling() -> Result<()> {
+    check_all(&permanent_fault::sleepy(&Scale::short(), ON_MEMBER, MINUTES)?)
 }
 
 #[test]
-fn a_coordinator_that_keeps_falling_asleep() -> Result<()> {
-    check_all(&permanent_fault::sleepy(&Scale::short(), true, 1)?)
+fn a_coordinator_that_keeps_stalling() -> Result<()> {
+    check_all(&permanent_fault::sleepy(&Scale::short(), ON_COORDINATOR, MINUTES)?)
 }
 
 #[test]
 fn a_member_whose_network_keeps_flapping() -> Result<()> {
-    check_all(&permanent_fault::flapping(&Scale::short(), false, 1)?)
+    check_all(&permanent_fault::flapping(&Scale::short(), ON_MEMBER, MINUTES)?)
 }
 
 #[test]
 fn a_coordinator_whose_network_keeps_flapping() -> Result<()> {
-    check_all(&permanent_fault::flapping(&Scale::short(), true, 1)?)
+    check_all(&permanent_fault::flapping(&Scale::short(), ON_COORDINATOR, MINUTES)?)
 }

@@ -1,4 +1,8 @@
-//! Ports, through real daemons: `docs/spec/ports.md`.
+//! Tests ports, the messaging interface of the original cman, with real daemons.
+//!
+//! A client binds a port number on its node, and then receives the messages that are sent to that
+//! port. It is also notified when a client on another node binds or releases the same port. The
+//! rules PT-nn are in `docs/spec/ports.md`.
 
 use anyhow::{Context, Result, bail, ensure};
 use cman_client::{
@@ -20,34 +24,34 @@ use std::{
     time::Duration,
 };
 
-/// Nothing may happen for this time.
-const A_WHILE: Duration = Duration::from_millis(500);
+/// How long a test waits to be sure that no notification comes.
+const QUIET_TIME: Duration = Duration::from_millis(500);
 
 const PORT: u8 = 11;
 const LOSS_PERCENT: f64 = 5.0;
 
-/// Messages that each client sends to all.
+/// How many messages each client sends to all nodes.
 const MESSAGES: u32 = 400;
 
-/// A client of a node, with both connections.
+/// A client of a daemon. It has one connection for requests, and one for notifications.
 struct Client {
-    calls: Arc<RequestConnection>,
-    line: EventConnection,
+    requests: Arc<RequestConnection>,
+    events: EventConnection,
 }
 
 impl Client {
     fn open(cluster: &Cluster, number: usize) -> Result<Self> {
         let run_dir = cluster.node(number)?.run_dir();
-        let calls = RequestConnection::open(&run_dir, Socket::Public, "ports")?;
-        let line = EventConnection::open(&run_dir, Socket::Public, "ports", calls.ticket()?)?;
-        Ok(Self { calls: Arc::new(calls), line })
+        let requests = RequestConnection::open(&run_dir, Socket::Public, "ports")?;
+        let events = EventConnection::open(&run_dir, Socket::Public, "ports", requests.ticket()?)?;
+        Ok(Self { requests: Arc::new(requests), events })
     }
 
-    /// A client that has bound the port and received the event of that.
+    /// Opens a client, binds the port, and waits for the notification of that binding.
     fn bound(cluster: &Cluster, number: usize) -> Result<Self> {
         let client = Self::open(cluster, number)?;
-        let printed = request(&client.calls, ClassicRequest::PortBind { port: PORT })?;
-        ensure!(printed == Answer::Done, "{printed:?}");
+        let answer = request(&client.requests, ClassicRequest::PortBind { port: PORT })?;
+        ensure!(answer == Answer::Done, "{answer:?}");
         client.wait_for(&Notice::PortOpened { node: id(number)? })?;
         Ok(client)
     }
@@ -55,14 +59,15 @@ impl Client {
     fn send(&self, to: Option<NodeId>, text: &str) -> Result<()> {
         let payload = text.as_bytes().to_vec().into();
         let request = ClassicRequest::PortSend { to, port: PORT, payload };
-        Ok(self.calls.send(Request::Classic(request))?)
+        Ok(self.requests.send(Request::Classic(request))?)
     }
 
+    /// Asks whether the port is bound on the node `number`.
     fn is_bound(&self, number: usize) -> Result<Answer> {
-        request(&self.calls, ClassicRequest::PortIsBound { node: Some(id(number)?), port: PORT })
+        request(&self.requests, ClassicRequest::PortIsBound { node: Some(id(number)?), port: PORT })
     }
 
-    /// Waits until that is the answer.
+    /// Waits until [`Self::is_bound`] gives the expected answer.
     fn wait_bound(&self, number: usize, expected: &Answer) -> Result<()> {
         let is_expected = || Ok(self.is_bound(number)? == *expected);
         ensure!(
@@ -75,7 +80,7 @@ impl Client {
 
     /// The next notification within this time, if there is one.
     fn next(&self, within: Duration) -> Result<Option<Notice>> {
-        poll::until_some(within, Interval::fixed_ms(2), || match self.line.take()? {
+        poll::until_some(within, Interval::fixed_ms(2), || match self.events.take()? {
             Some(Message::Notice(notice)) => Ok(Some(notice)),
             Some(other) => bail!("{other:?}"),
             None => Ok(None),
@@ -95,20 +100,20 @@ impl Client {
     }
 }
 
-/// An answer.
+/// The daemon's answer to a request, in a form that can be compared.
 #[derive(PartialEq, Eq, Debug)]
 enum Answer {
     Done,
     Is(bool),
-    No(ErrorCode),
+    Refused(ErrorCode),
 }
 
-fn request(calls: &RequestConnection, request: ClassicRequest) -> Result<Answer> {
-    match calls.request(Request::Classic(request)) {
+fn request(requests: &RequestConnection, request: ClassicRequest) -> Result<Answer> {
+    match requests.request(Request::Classic(request)) {
         Ok(Reply::Done) => Ok(Answer::Done),
         Ok(Reply::Is(is)) => Ok(Answer::Is(is)),
         Ok(reply) => bail!("{reply:?}"),
-        Err(Error::Refused(error)) => Ok(Answer::No(error.code)),
+        Err(Error::Refused(error)) => Ok(Answer::Refused(error.code)),
         Err(error) => Err(error.into()),
     }
 }
@@ -117,7 +122,7 @@ fn id(number: usize) -> Result<NodeId> {
     NodeId::new(u32::try_from(number)?).context("not a node id")
 }
 
-/// The message to all that a client sends as its last one.
+/// Returns the notification for the last message that the client on this node sends.
 fn last_of(number: usize) -> Result<Notice> {
     let payload = format!("{number} {MESSAGES}").into_bytes().into();
     Ok(Notice::PortMessage { node: id(number)?, port: PORT, payload })
@@ -130,7 +135,7 @@ fn formed() -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// All events of a client until both running nodes have sent their last message.
+/// Collects a client's notifications, until the last messages of nodes 1 and 2 have both arrived.
 fn receive_all(client: &Client) -> Result<Vec<Notice>> {
     let lasts = [last_of(1)?, last_of(2)?];
     let mut notices = Vec::new();
@@ -140,10 +145,9 @@ fn receive_all(client: &Client) -> Result<Vec<Notice>> {
     Ok(notices)
 }
 
-/// PT-06 to PT-09, PT-12, G-02: 5 % of the datagrams are lost. A node dies while all nodes write,
-/// and returns.
+/// Covers PT-06 to PT-09, PT-12 and G-02.
 #[test]
-fn ports_under_loss_and_death() -> Result<()> {
+fn survivors_receive_the_same_messages_despite_loss_and_a_dead_node() -> Result<()> {
     let mut cluster = formed()?;
     cluster.lab_mut().loss_all(LOSS_PERCENT)?;
     let clients = [1, 2, 3]
@@ -155,30 +159,46 @@ fn ports_under_loss_and_death() -> Result<()> {
             client.wait_bound(number, &Answer::Is(true))?;
         }
     }
+
+    // All three clients send, and node 3 dies in the middle of it.
     let writers: Vec<_> =
-        (1..).zip(&clients).map(|(number, client)| write(number, client)).collect();
+        (1..).zip(&clients).map(|(number, client)| spawn_sender(number, client)).collect();
     sleep(Duration::from_millis(300));
     cluster.node_mut(3)?.kill()?;
     for (number, writer) in (1..).zip(writers) {
         let wrote = writer.join().map_err(|_| anyhow::anyhow!("it panicked"))?;
         ensure!(number == 3 || wrote.is_ok(), "node {number}: {wrote:?}");
     }
+
+    // The survivors receive the same messages in the same order, including all of their own.
     let mut notices = [receive_all(&clients[0])?, receive_all(&clients[1])?];
-    // The node that bound its port first received the event of the other.
-    notices
-        .iter_mut()
-        .for_each(|notices| notices.retain(|it| !matches!(it, Notice::PortOpened { .. })));
+    // Only the client that bound its port first was notified of the other's binding.
+    for received in &mut notices {
+        received.retain(|notice| !matches!(notice, Notice::PortOpened { .. }));
+    }
     ensure!(
         notices[0] == notices[1],
         "not the same: {:?}",
         first_difference(&notices[0], &notices[1])
     );
-    let of = |number| notices[0].iter().filter(|notice| is_of(notice, number)).count();
-    ensure!((of(1), of(2)) == (400, 400), "{} and {} messages", of(1), of(2));
-    ensure!(of(1) + of(2) + of(3) == notices[0].len(), "something else than messages: {notices:?}");
+    let count_from =
+        |number| notices[0].iter().filter(|notice| is_message_from(notice, number)).count();
+    ensure!(
+        (count_from(1), count_from(2)) == (400, 400),
+        "{} and {} messages",
+        count_from(1),
+        count_from(2)
+    );
+    ensure!(
+        count_from(1) + count_from(2) + count_from(3) == notices[0].len(),
+        "something else than messages: {notices:?}"
+    );
 
-    clients[0].wait_bound(3, &Answer::No(ErrorCode::NotMember))?;
-    ensure!(clients[0].next(A_WHILE)?.is_none(), "no client is notified of ports of dead nodes");
+    // The death of a node is not reported as a closed port.
+    clients[0].wait_bound(3, &Answer::Refused(ErrorCode::NotMember))?;
+    ensure!(clients[0].next(QUIET_TIME)?.is_none(), "no client is notified of ports of dead nodes");
+
+    // Node 3 returns with its port unbound, and learns the bindings of the others.
     cluster.node_mut(3)?.start()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     clients[0].wait_bound(3, &Answer::Is(false))?;
@@ -187,28 +207,31 @@ fn ports_under_loss_and_death() -> Result<()> {
         client.wait_for(&Notice::PortOpened { node: id(3)? })?;
     }
     again.wait_bound(1, &Answer::Is(true))?;
+
+    // A message to one node reaches only that node.
     again.send(Some(id(2)?), "only to you")?;
     let only = b"only to you".to_vec().into();
     clients[1].wait_for(&Notice::PortMessage { node: id(3)?, port: PORT, payload: only })?;
-    ensure!(clients[0].next(A_WHILE)?.is_none(), "it was not for node 1");
+    ensure!(clients[0].next(QUIET_TIME)?.is_none(), "it was not for node 1");
     Ok(())
 }
 
-/// A thread that sends all messages of a client, slowly enough to be interrupted.
-fn write(number: usize, client: &Client) -> std::thread::JoinHandle<Result<()>> {
-    let calls = client.calls.clone();
+/// Starts a thread that sends all messages of a client, slowly enough that a node can die
+/// meanwhile.
+fn spawn_sender(number: usize, client: &Client) -> std::thread::JoinHandle<Result<()>> {
+    let requests = client.requests.clone();
     spawn(move || {
         for message in 1..=MESSAGES {
             let payload = format!("{number} {message}").into_bytes().into();
             let request = ClassicRequest::PortSend { to: None, port: PORT, payload };
-            calls.send(Request::Classic(request))?;
+            requests.send(Request::Classic(request))?;
             sleep(Duration::from_millis(2));
         }
         Ok(())
     })
 }
 
-fn is_of(notice: &Notice, number: u32) -> bool {
+fn is_message_from(notice: &Notice, number: u32) -> bool {
     matches!(notice, Notice::PortMessage { node, .. } if node.get() == number)
 }
 
@@ -216,26 +239,36 @@ fn first_difference<'a>(a: &'a [Notice], b: &'a [Notice]) -> Option<(&'a Notice,
     a.iter().zip(b).find(|(one, other)| one != other)
 }
 
-/// PT-03, G-18, PT-06: bindings are reported as events, and shown in the status.
+/// Covers PT-03, PT-06 and G-18.
 #[test]
 fn a_port_comes_and_goes_with_its_client() -> Result<()> {
     let cluster = formed()?;
     let watcher = Client::bound(&cluster, 1)?;
     let client = Client::bound(&cluster, 2)?;
     watcher.wait_for(&Notice::PortOpened { node: id(2)? })?;
+
+    // Only one client of a node can have the port.
     let another = Client::open(&cluster, 2)?;
-    let taken = request(&another.calls, ClassicRequest::PortBind { port: PORT })?;
-    ensure!(taken == Answer::No(ErrorCode::Exists), "{taken:?}");
+    let taken = request(&another.requests, ClassicRequest::PortBind { port: PORT })?;
+    ensure!(taken == Answer::Refused(ErrorCode::Exists), "{taken:?}");
+
     let unknown = watcher.is_bound(9)?;
-    ensure!(unknown == Answer::No(ErrorCode::NotFound), "{unknown:?}");
-    let Reply::Status(status) = another.calls.request(Request::Status)? else { bail!("no status") };
+    ensure!(unknown == Answer::Refused(ErrorCode::NotFound), "{unknown:?}");
+
+    // The status lists the port, besides port 0, which is always bound.
+    let Reply::Status(status) = another.requests.request(Request::Status)? else {
+        bail!("no status")
+    };
     ensure!(status.ports_bound == [0, PORT], "{:?}", status.ports_bound);
     ensure!(status.active_subsystems == 2, "{} clients", status.active_subsystems);
+
+    // When its client disconnects, the port is free for another.
     drop(client);
     watcher.wait_for(&Notice::PortClosed { node: id(2)? })?;
-    let bound = request(&another.calls, ClassicRequest::PortBind { port: PORT })?;
+    let bound = request(&another.requests, ClassicRequest::PortBind { port: PORT })?;
     ensure!(bound == Answer::Done, "{bound:?}");
     watcher.wait_for(&Notice::PortOpened { node: id(2)? })?;
+
     another.send(None, "to all")?;
     let payload = b"to all".to_vec().into();
     let message = Notice::PortMessage { node: id(2)?, port: PORT, payload };

@@ -1,4 +1,10 @@
-//! Quorum with two nodes, with unequal votes, and with nodes that gave up their votes.
+//! Tests which nodes have quorum: with two nodes, with a tie-breaker, with unequal votes, and after
+//! nodes have given up their votes.
+//!
+//! The options `two_node`, `wait_for_all`, `auto_tie_breaker` and `last_man_standing` are those
+//! that corosync's votequorum has too. A *view* is the list of members on which a group of nodes
+//! has agreed. A node with quorum needs a *lease* from a majority, which expires unless it is
+//! renewed.
 
 use anyhow::{Result, ensure};
 use cman_e2e::{
@@ -12,14 +18,13 @@ use cman_e2e::{
 };
 use std::{thread::sleep, time::Duration};
 
-/// How long daemons may take to end.
-const ENDED: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A fast cluster: nothing here is about the default token.
+/// A short token timeout, so that dead nodes are detected quickly.
 const TOKEN_MS: u64 = 500;
 
-/// A node without quorum must not claim it within this time.
-const LONG_ENOUGH: Duration = Duration::from_secs(4);
+/// How long a test waits to be sure that a node does not get quorum.
+const OBSERVATION_TIME: Duration = Duration::from_secs(4);
 
 fn quorate(cluster: &Cluster, number: usize) -> Result<bool> {
     Ok(cluster.node(number)?.status()?.quorum.quorate)
@@ -29,14 +34,17 @@ fn flags(cluster: &Cluster, number: usize) -> Result<String> {
     Ok(cluster.node(number)?.status()?.raw["quorum"]["flags"].to_string())
 }
 
-/// Waits until these nodes are in one view, and then a while: none may become quorate.
+/// Allows for the delay before a node that was recently lost may join again.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Waits until these nodes form a view, and checks that none of them has quorum a while later.
 fn stay_inquorate(cluster: &Cluster, numbers: &[usize]) -> Result<()> {
     let members = cman_e2e::cluster::ids(numbers);
     cluster.wait_until(&format!("a view of {numbers:?}"), TIMEOUT, |cluster| {
         let view = cluster.node(numbers.first().copied().unwrap_or(1))?.status()?.view;
         Ok(view.is_some_and(|view| view.members == members))
     })?;
-    sleep(LONG_ENOUGH);
+    sleep(OBSERVATION_TIME);
     for &number in numbers {
         ensure!(!quorate(cluster, number)?, "node {number} claims quorum\n{}", cluster.log_tails());
     }
@@ -48,6 +56,9 @@ fn one_of_two_goes_on_but_does_not_begin_alone() -> Result<()> {
     let mut conf = Conf::new(2).token(TOKEN_MS);
     "two_node=\"1\" expected_votes=\"1\"".clone_into(&mut conf.cman);
     let mut cluster = binaries::cluster(&conf)?;
+
+    // `two_node` implies `wait_for_all`, so the first node has no quorum until it has met the
+    // second.
     cluster.node_mut(1)?.start()?;
     cluster.wait_until("an answer", TIMEOUT, |cluster| Ok(cluster.node(1)?.status().is_ok()))?;
     stay_inquorate(&cluster, &[1])?;
@@ -65,18 +76,20 @@ fn one_of_two_goes_on_but_does_not_begin_alone() -> Result<()> {
     let text = cluster.node(1)?.tool_prints(&["status"])?;
     ensure!(text.contains("\nFlags: 2node \n"), "the status is\n{text}");
 
+    // From now on, one node is enough.
     cluster.node_mut(2)?.kill()?;
     cluster.wait_formed(&[1], TIMEOUT)?;
     cluster.node_mut(2)?.start()?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
 
-    // A restarted daemon starts with both settings.
+    // After a restart, a node has to wait for the other one again.
     cluster.kill_together(&[1, 2])?;
     cluster.node_mut(2)?.start()?;
     cluster.wait_until("an answer", TIMEOUT, |cluster| Ok(cluster.node(2)?.status().is_ok()))?;
     stay_inquorate(&cluster, &[2])
 }
 
+/// The tie-breaker is node 1. Of two equal halves, only the one that contains it has quorum.
 #[test]
 fn half_goes_on_with_the_tie_breaker() -> Result<()> {
     let mut conf = Conf::new(4).token(TOKEN_MS);
@@ -84,6 +97,7 @@ fn half_goes_on_with_the_tie_breaker() -> Result<()> {
     let mut cluster = binaries::cluster(&conf)?;
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
+
     cluster.kill_together(&[3, 4])?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
     let quorum = cluster.node(2)?.status()?.quorum;
@@ -93,19 +107,20 @@ fn half_goes_on_with_the_tie_breaker() -> Result<()> {
 
     cluster.node_mut(3)?.start()?;
     cluster.node_mut(4)?.start()?;
-    cluster.wait_formed(&[1, 2, 3, 4], Duration::from_secs(90))?;
+    cluster.wait_formed(&[1, 2, 3, 4], REJOIN_TIMEOUT)?;
     cluster.kill_together(&[1, 2])?;
     stay_inquorate(&cluster, &[3, 4])
 }
 
 #[test]
-fn one_node_is_left_of_many() -> Result<()> {
+fn last_man_standing_lowers_the_expected_votes_down_to_one_node() -> Result<()> {
     let mut conf = Conf::new(4).token(TOKEN_MS);
     "auto_tie_breaker=\"1\" last_man_standing=\"1\" last_man_standing_window=\"2000\""
         .clone_into(&mut conf.cman);
     let mut cluster = binaries::cluster(&conf)?;
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
+
     for (victim, rest) in [(1, &[2, 3, 4][..]), (4, &[2, 3]), (3, &[2])] {
         cluster.node_mut(victim)?.kill()?;
         cluster.wait_formed(rest, TIMEOUT)?;
@@ -114,22 +129,26 @@ fn one_node_is_left_of_many() -> Result<()> {
             Ok(cluster.node(2)?.status()?.quorum.expected_votes == expected)
         })?;
     }
+
     for back in [1, 3, 4] {
         cluster.node_mut(back)?.start()?;
     }
-    cluster.wait_formed(&[1, 2, 3, 4], Duration::from_secs(90))?;
+    cluster.wait_formed(&[1, 2, 3, 4], REJOIN_TIMEOUT)?;
     let quorum = cluster.node(4)?.status()?.quorum;
     ensure!(quorum.expected_votes == 4, "{quorum:?}");
     Ok(())
 }
 
-/// The token is long, so that nodes that have just started grant nothing for seconds.
+/// A node that has just started may not support a lease for some time, which is seconds with this
+/// long token timeout. Node 1 must keep quorum even when such nodes join and become the majority.
 #[test]
 fn members_keep_quorum_whatever_joins() -> Result<()> {
     let conf = |nodes| Conf { version: nodes as u64, ..Conf::new(nodes).token(4000) };
     let mut cluster = Cluster::in_lab(Lab::new(4)?, &conf(1).to_xml(), &binaries::programs()?)?;
     cluster.node_mut(1)?.start()?;
     cluster.wait_formed(&[1], TIMEOUT)?;
+
+    // The cluster grows to two nodes, and then to four.
     for (new, all) in [(&[2][..], &[1, 2][..]), (&[3, 4], &[1, 2, 3, 4])] {
         cluster.node(1)?.configure(&conf(all.len()))?;
         cluster.node(1)?.tool_prints(&["version", "-r"])?;
@@ -139,9 +158,11 @@ fn members_keep_quorum_whatever_joins() -> Result<()> {
         }
         cluster.wait_formed(all, TIMEOUT)?;
     }
+
+    // Three nodes give up their votes, and return together.
     for leaver in [4, 3, 2] {
         cluster.node(leaver)?.tool_prints(&["leave", "remove"])?;
-        cluster.node_mut(leaver)?.wait_exit(ENDED)?;
+        cluster.node_mut(leaver)?.wait_exit(EXIT_TIMEOUT)?;
     }
     (2..=4).try_for_each(|node| cluster.node_mut(node)?.start())?;
     cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
@@ -150,7 +171,8 @@ fn members_keep_quorum_whatever_joins() -> Result<()> {
     Ok(())
 }
 
-/// A lease would last for 45 s.
+/// With this token timeout a lease lasts for 45 s, so a cluster that forms within 40 s has not
+/// waited for one to expire.
 #[test]
 fn nodes_that_start_together_wait_for_no_lease() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(60_000))?;
@@ -159,7 +181,7 @@ fn nodes_that_start_together_wait_for_no_lease() -> Result<()> {
 }
 
 #[test]
-fn votes_count_not_heads() -> Result<()> {
+fn a_node_with_three_votes_outweighs_two_others() -> Result<()> {
     let mut conf = Conf::new(3).token(TOKEN_MS);
     conf.votes.push((1, 3));
     let mut cluster = binaries::cluster(&conf)?;
@@ -172,7 +194,7 @@ fn votes_count_not_heads() -> Result<()> {
     cluster.wait_formed(&[1], TIMEOUT)?;
     cluster.node_mut(2)?.start()?;
     cluster.node_mut(3)?.start()?;
-    cluster.wait_formed(&[1, 2, 3], Duration::from_secs(90))?;
+    cluster.wait_formed(&[1, 2, 3], REJOIN_TIMEOUT)?;
     cluster.node_mut(1)?.kill()?;
     stay_inquorate(&cluster, &[2, 3])
 }
@@ -182,15 +204,17 @@ fn removed_nodes_have_no_quorum_without_the_others() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(TOKEN_MS))?;
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
+
+    // With `leave remove`, a node gives up its vote, so that node 1 has quorum alone in the end.
     for (leaver, stayers) in [(3, &[1, 2][..]), (2, &[1])] {
         cluster.node(leaver)?.tool_prints(&["leave", "remove"])?;
-        cluster.node_mut(leaver)?.wait_exit(ENDED)?;
+        cluster.node_mut(leaver)?.wait_exit(EXIT_TIMEOUT)?;
         cluster.wait_formed(stayers, TIMEOUT)?;
         let expected = usize::try_from(cluster.node(1)?.status()?.quorum.expected_votes)?;
         ensure!(expected == stayers.len(), "{expected} votes expected of {stayers:?}");
     }
 
-    // Two of three by the configuration, but the third may still be acting somewhere.
+    // Nodes 2 and 3 are a majority by the configuration, but must not get quorum beside node 1.
     cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
     cluster.node_mut(2)?.start()?;
     cluster.node_mut(3)?.start()?;
@@ -214,10 +238,11 @@ fn half_of_four_is_not_enough_for_either_side() -> Result<()> {
     for side in [[1, 2], [3, 4]] {
         watched.cluster.remove_silent(&side, TIMEOUT)?;
     }
-    sleep(LONG_ENOUGH);
+    sleep(OBSERVATION_TIME);
     for number in 1..=4 {
         ensure!(!quorate(&watched.cluster, number)?, "node {number} of a half claims quorum");
     }
+
     let healing = now_ns();
     watched.cluster.lab_mut().heal()?;
     watched.watch.wait_formed(&watched.all, &watched.all, healing, TIMEOUT)?;

@@ -1,5 +1,7 @@
-//! Faults of every kind at random: nothing that must always hold is broken, and after the last
-//! fault there is one cluster again.
+//! Injects random faults of every kind into a cluster.
+//!
+//! No invariant may be violated, and after the last fault all nodes must form one cluster again.
+//! The scenario is in `cman_e2e::cases::random_faults`. The seed determines the faults.
 
 use anyhow::Result;
 use cman_e2e::{
@@ -8,16 +10,16 @@ use cman_e2e::{
 };
 use std::time::Duration;
 
-fn of_seed(seed: u64) -> Result<()> {
+fn run_with_seed(seed: u64) -> Result<()> {
     check_all(&random_faults::run(&Scale::short(), seed, Duration::from_secs(40))?)
 }
 
 #[test]
 fn seed_1() -> Result<()> {
-    of_seed(1)
+    run_with_seed(1)
 }
 
 #[test]
 fn seed_2() -> Result<()> {
-    of_seed(2)
+    run_with_seed(2)
 }

@@ -1,4 +1,7 @@
-//! The simulator replays recordings of `cmand --record` with the same outputs.
+//! Checks that the simulator can replay what real daemons have recorded.
+//!
+//! `cmand --record` writes the inputs and outputs of its protocol logic to a file. `cman-sim
+//! replay` feeds the same inputs to the logic, and must get the same outputs.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{binaries, cluster::Cluster, command::system_path, conf::Conf, load, node::Node};
@@ -19,13 +22,16 @@ const LEAVE_MAX: Duration = Duration::from_secs(10);
 struct Replayed {
     node: u32,
     inputs: u64,
+    /// How many outputs were compared.
     compared: u64,
+    /// Whether the recording goes up to a clean end of the daemon.
     ended: bool,
     equal: bool,
     error: Option<String>,
 }
 
-/// Starts the daemon of a node with its recording number `incarnation`.
+/// Starts the daemon of a node, and returns the path of its recording. `incarnation` tells the
+/// recordings of several starts apart.
 fn start(node: &mut Node, incarnation: u32) -> Result<PathBuf> {
     let path = node.state_dir().join(format!("life{incarnation}.rec"));
     node.arguments = vec!["--record".to_owned(), path.display().to_string()];
@@ -33,7 +39,7 @@ fn start(node: &mut Node, incarnation: u32) -> Result<PathBuf> {
     Ok(path)
 }
 
-fn run(node: &Node, recording: &Path) -> Result<Output> {
+fn run_replay(node: &Node, recording: &Path) -> Result<Output> {
     let program = node.program("cman-sim");
     let mut command = Command::new(&program);
     command.env_clear().env("PATH", system_path());
@@ -41,9 +47,9 @@ fn run(node: &Node, recording: &Path) -> Result<Output> {
     command.output().with_context(|| format!("cannot run {}", program.display()))
 }
 
-/// Replays a recording that is sound.
+/// Replays a recording, which must be undamaged, give the same outputs, and not be trivially short.
 fn replay(node: &Node, recording: &Path) -> Result<Replayed> {
-    let output = run(node, recording)?;
+    let output = run_replay(node, recording)?;
     let replayed: Replayed = serde_json::from_slice(&output.stdout)
         .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
     ensure!(output.status.success() && replayed.equal, "{}: {replayed:?}", recording.display());
@@ -51,12 +57,12 @@ fn replay(node: &Node, recording: &Path) -> Result<Replayed> {
     Ok(replayed)
 }
 
-/// Messages from all nodes to one group, seen by all.
-fn messages(cluster: &Cluster, nodes: &[usize]) -> Result<()> {
-    let words = "send --group recorded --size 3000 --rate 200 --count 300 --members";
-    let words = format!("{words} {}", nodes.len());
+/// Lets each of these nodes send messages to one group, and waits until all have received them.
+fn exchange_messages(cluster: &Cluster, nodes: &[usize]) -> Result<()> {
+    let arguments = "send --group recorded --size 3000 --rate 200 --count 300 --members";
+    let arguments = format!("{arguments} {}", nodes.len());
     let running: Result<Vec<_>> =
-        nodes.iter().map(|&node| load::start(cluster.node(node)?, &words)).collect();
+        nodes.iter().map(|&node| load::start(cluster.node(node)?, &arguments)).collect();
     running?.into_iter().try_for_each(|load| load.finish(LOAD_MAX).map(drop))
 }
 
@@ -68,33 +74,38 @@ fn recorded_daemons_are_replayed_to_the_same_outputs() -> Result<()> {
         recordings.push((number, start(cluster.node_mut(number)?, 1)?));
     }
     cluster.wait_formed(&[1, 2, 3], FORMED_MAX)?;
-    // So the node has to request some messages again.
+
+    // The recordings cover retransmissions, a crash, a rejoin and clean stops.
     cluster.lab_mut().loss(1, 2, 20.0)?;
-    messages(&cluster, &[1, 2, 3])?;
+    exchange_messages(&cluster, &[1, 2, 3])?;
     cluster.lab_mut().heal()?;
+
     cluster.node_mut(3)?.kill()?;
     cluster.wait_formed(&[1, 2], FORMED_MAX)?;
-    messages(&cluster, &[1, 2])?;
+    exchange_messages(&cluster, &[1, 2])?;
     recordings.push((3, start(cluster.node_mut(3)?, 2)?));
     cluster.wait_formed(&[1, 2, 3], FORMED_MAX)?;
-    messages(&cluster, &[1, 2, 3])?;
+    exchange_messages(&cluster, &[1, 2, 3])?;
     for number in [3, 2, 1] {
         cluster.node_mut(number)?.stop(LEAVE_MAX)?;
     }
 
     let key = fs::read(cluster.node(1)?.keyfile())?;
-    for (at, (number, recording)) in recordings.iter().enumerate() {
+    for (index, (number, recording)) in recordings.iter().enumerate() {
         let node = cluster.node(*number)?;
         let replayed = replay(node, recording)?;
         ensure!(u32::try_from(*number)? == replayed.node, "{replayed:?}");
-        // The third was killed; the others left.
-        ensure!(replayed.ended == (at != 2), "recording {at}: {replayed:?}");
+        // Index 2 is the first run of node 3, which was killed. All other runs ended cleanly.
+        ensure!(replayed.ended == (index != 2), "recording {index}: {replayed:?}");
         println!("node {number}: {} inputs, {} outputs", replayed.inputs, replayed.compared);
+
+        // A recording must not leak any part of the cluster's key.
         let bytes = fs::read(recording)?;
-        let holds_key = key.chunks_exact(16).any(|part| bytes.windows(16).any(|of| of == part));
-        ensure!(!holds_key, "recording {at} holds the key");
+        let holds_key =
+            key.chunks_exact(16).any(|part| bytes.windows(16).any(|window| window == part));
+        ensure!(!holds_key, "recording {index} holds the key");
     }
-    damage_is_found(cluster.node(1)?, &recordings[0].1)
+    expect_damage_detected(cluster.node(1)?, &recordings[0].1)
 }
 
 #[test]
@@ -102,28 +113,29 @@ fn a_node_that_leaves_alone_is_replayed_to_its_end() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(1))?;
     let recording = start(cluster.node_mut(1)?, 1)?;
     cluster.wait_formed(&[1], FORMED_MAX)?;
-    messages(&cluster, &[1])?;
+    exchange_messages(&cluster, &[1])?;
     cluster.node_mut(1)?.stop(LEAVE_MAX)?;
     let replayed = replay(cluster.node(1)?, &recording)?;
     ensure!(replayed.ended, "{replayed:?}");
     Ok(())
 }
 
-/// One other byte, wherever it stands, is found.
-fn damage_is_found(node: &Node, recording: &Path) -> Result<()> {
+/// Flips one bit at several places of a recording, and checks that the replay reports the damage.
+fn expect_damage_detected(node: &Node, recording: &Path) -> Result<()> {
     let good = fs::read(recording)?;
     let copy = recording.with_extension("bad");
-    for at in [good.len() / 3, good.len() / 2, good.len() - 1] {
+    for offset in [good.len() / 3, good.len() / 2, good.len() - 1] {
         let mut bad = good.clone();
-        bad[at] ^= 1;
+        bad[offset] ^= 1;
         fs::write(&copy, &bad)?;
-        let output = run(node, &copy)?;
-        ensure!(output.status.code() == Some(1), "byte {at}: {output:?}");
+
+        let output = run_replay(node, &copy)?;
+        ensure!(output.status.code() == Some(1), "byte {offset}: {output:?}");
         let replayed: Replayed = serde_json::from_slice(&output.stdout)?;
         let error = replayed.error.context("an error")?;
         // A damaged length of a chunk may point beyond the end of the file.
         let is_named = error.contains("damaged") || error.contains("cut off");
-        ensure!(!replayed.equal && is_named, "byte {at}: {error}");
+        ensure!(!replayed.equal && is_named, "byte {offset}: {error}");
     }
     Ok(())
 }

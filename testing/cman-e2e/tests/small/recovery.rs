@@ -1,4 +1,12 @@
-//! Machines die, and are confirmed as off, replaced, restored and reset.
+//! Tests the commands with which an operator recovers from the loss of machines.
+//!
+//! - `node confirm-off` states that absent nodes are off, so that the rest may have quorum. If that
+//!   needs more than the vote of the witness, the status shows it as a *declaration*.
+//! - `node replace` and `invite` print an *invitation*, the command with which a machine joins.
+//! - `reset` makes a machine forget its cluster, and `restore` sets it up from a backup.
+//!
+//! A *witness* is a log on shared storage that gives one half of a pair an extra vote. Its last
+//! record names the nodes that have this vote, and only those may write the next one (W-05).
 
 use crate::cman::{cman, done, fresh_machines};
 use anyhow::{Context, Result, ensure};
@@ -14,35 +22,41 @@ use cman_e2e::{
 };
 use std::{fs, process::Stdio};
 
-/// The command line for the machine that this command invites.
+/// Runs a command that prints an invitation, and returns that invitation without the leading
+/// `cman`.
 fn join_line(cluster: &Cluster, node: usize, line: &str) -> Result<String> {
     let printed = done(cluster, node, line)?;
     Ok(printed.split_once("cman ").context("no invitation")?.1.to_owned())
 }
 
-fn gets_no_quorum(cluster: &Cluster, node: usize) -> Result<()> {
+fn expect_no_quorum(cluster: &Cluster, node: usize) -> Result<()> {
     refused(&mut cman(cluster, node, "wait --quorum --timeout 10")?, 2, &[]).map(drop)
 }
 
-/// R-209, FR-02
+/// `confirm-off` both forces quorum, and reports the nodes as fenced (FR-02).
 #[test]
 fn one_command_gives_the_last_node_quorum_and_ends_the_fencings() -> Result<()> {
     let mut cluster = WatchedCluster::new(&Scale::short(), 3)?.cluster;
     refused(&mut cman(&cluster, 1, "node confirm-off n2 -y")?, 1, &["n2 is a member"])?;
+
+    // The command must name all absent nodes, and needs a confirmation.
     cluster.kill_together(&[2, 3])?;
     refused(&mut cman(&cluster, 1, "node confirm-off n2 -y")?, 1, &["confirm-off n2 n3`"])?;
     refused(&mut cman(&cluster, 1, "node confirm-off n2 n3")?, 1, &["off: n2, n3", "--yes"])?;
     expect_words(&done(&cluster, 1, "status")?, &["silent"])?;
+
+    // A node can be given by its id, or by its name in any case. A repetition changes nothing.
     expect_words(&done(&cluster, 1, "node confirm-off N2 3 -y")?, &["has quorum"])?;
     done(&cluster, 1, "wait --fenced --timeout 30")?;
     expect_words(&done(&cluster, 1, "node confirm-off n2 --json")?, &["\"changed\":false"])?;
     refused(&mut cman(&cluster, 1, "node replace n2 -y")?, 1, &["cman invite n2"]).map(drop)
 }
 
-/// W-08
 #[test]
 fn a_half_takes_the_witness_and_continues_without_it_if_the_store_is_gone() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
+
+    // The witness names only n1, which dies. After `confirm-off`, n2 may take its vote (W-08).
     fixture.survive(&[&[1]], |fixture| fixture.power_off(2))?;
     fixture.power_off(1)?;
     fixture.start(2)?;
@@ -51,6 +65,7 @@ fn a_half_takes_the_witness_and_continues_without_it_if_the_store_is_gone() -> R
     ensure!(fixture.acts(2)?, "the command ends with quorum");
     ensure!(!fixture.run(2, "status")?.contains("declaration"), "the witness was enough");
 
+    // Once the witness's storage is gone too, n2 needs a declaration.
     fixture.power_off(2)?;
     fs::remove_dir_all(fixture.directory())?;
     fixture.start(2)?;
@@ -58,15 +73,18 @@ fn a_half_takes_the_witness_and_continues_without_it_if_the_store_is_gone() -> R
     fixture.run(2, "node confirm-off n1 -y")?;
     ensure!(fixture.acts(2)?, "the command ends with quorum");
     expect_words(&fixture.run(2, "status")?, &["declaration"])?;
+
+    // Removing n1 needs `--force`, because the unreachable witness might still vote for it.
     refused(&mut fixture.cman(2, "node remove n1 -y")?, 1, &["could still vote", "--force"])?;
     fixture.run(2, "node remove n1 --force -y")?;
     fixture.run(2, "witness remove -y").map(drop)
 }
 
-/// W-05. The third machine takes the place of n1, which returns with a key that no member accepts.
 #[test]
 fn a_replaced_machine_that_returns_gets_no_vote_of_the_witness() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
+
+    // n1 dies. The key is changed, and the third machine takes its place.
     fixture.survive(&[&[2]], |fixture| fixture.power_off(1))?;
     fixture.run(2, "key rotate")?;
     fixture.run(3, &join_line(&fixture.cluster, 2, "node replace n1 n3 -y")?)?;
@@ -74,9 +92,13 @@ fn a_replaced_machine_that_returns_gets_no_vote_of_the_witness() -> Result<()> {
     fixture.cluster.wait_until("the old key is refused", TIMEOUT, |cluster| {
         Ok(cluster.node(2)?.log().contains("earlier ones are refused"))
     })?;
+
+    // The old n1 returns. No member accepts its key, and the witness does not vote for it.
     fixture.start(1)?;
     fixture.wait_for_alarm(1, "went on with")?;
-    gets_no_quorum(&fixture.cluster, 1)?;
+    expect_no_quorum(&fixture.cluster, 1)?;
+
+    // The replacement can take over with the witness.
     fixture.survive(&[&[3]], |fixture| fixture.power_off(2))?;
     fixture.run(3, "node remove n2 -y")?;
     fixture.run(3, "wait --quorum --timeout 30").map(drop)
@@ -89,14 +111,19 @@ fn the_survivor_of_two_node_starts_alone_and_replaces_its_partner() -> Result<()
     [1, 2].into_iter().try_for_each(|node| cluster.node_mut(node)?.start())?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
     for node in ["n1", "n2"] {
-        // The method stays, although this is no agent that passes its test.
+        // The command fails, because the agent does not pass its test, but the method is saved.
         cman(&cluster, 1, &format!("fence add {node} /bin/false"))?.output()?;
     }
+
+    // Both nodes die, and only n2 comes back.
     cluster.kill_together(&[1, 2])?;
     done(&cluster, 2, "start")?;
     done(&cluster, 2, "node confirm-off n1 -y")?;
     done(&cluster, 2, "key rotate")?;
     let join = join_line(&cluster, 2, "node replace n1 -y")?;
+
+    // The old n1 is told to reset itself. It then joins as the replacement, and n1's fence method
+    // is still there.
     refused(&mut cman(&cluster, 1, "start --quorum --timeout 30")?, 1, &[])?;
     refused(&mut cman(&cluster, 1, "status")?, 1, &["removed", "cman reset"])?;
     done(&cluster, 1, "reset -y")?;
@@ -104,25 +131,29 @@ fn the_survivor_of_two_node_starts_alone_and_replaces_its_partner() -> Result<()
     expect_words(&done(&cluster, 1, "fence list")?, &["false-n1"])
 }
 
-/// By their own votes, the two restored nodes would be a majority.
+/// The two restored nodes would be a majority by their configured votes. But a restored node has no
+/// vote until the cluster admits it.
 #[test]
-fn restored_nodes_are_no_second_side() -> Result<()> {
+fn restored_nodes_get_no_quorum_beside_the_running_cluster() -> Result<()> {
     let mut cluster = WatchedCluster::new(&Scale::short(), 3)?.cluster;
     let file = cluster.lab().directory().join("backup").display().to_string();
     done(&cluster, 1, &format!("backup {file}"))?;
     cluster.kill_together(&[2, 3])?;
     done(&cluster, 1, "node confirm-off n2 n3 -y")?;
+
     cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
     for node in [2, 3] {
         done(&cluster, node, "reset -y")?;
         done(&cluster, node, &format!("restore {file} -y"))?;
     }
-    gets_no_quorum(&cluster, 2)?;
+    expect_no_quorum(&cluster, 2)?;
+
     cluster.lab_mut().heal()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT).map(drop)
 }
 
-/// R-208, W-05. The last record of the witness names the restored node.
+/// A restored node has no vote, and does not get that of the witness either, although the
+/// last record names it. `node replace` confirms that its partner is gone.
 #[test]
 fn a_restored_half_acts_only_after_a_confirmation() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
@@ -133,14 +164,16 @@ fn a_restored_half_acts_only_after_a_confirmation() -> Result<()> {
     for node in [1, 2] {
         fixture.run(node, "reset -y")?;
     }
+
     fixture.run(2, &format!("restore {file} -y"))?;
-    gets_no_quorum(&fixture.cluster, 2)?;
+    expect_no_quorum(&fixture.cluster, 2)?;
+
     fixture.run(1, &join_line(&fixture.cluster, 2, "node replace n1 -y")?)?;
     let votes = |_: &Cluster| Ok(fixture.run(1, "witness status").is_ok());
     fixture.cluster.wait_until("the witness votes for both", TIMEOUT, votes).map(drop)
 }
 
-/// MT-05
+/// An announced maintenance is part of the configuration, but a restore must ignore it (MT-05).
 #[test]
 fn a_backup_does_not_bring_its_maintenance_back() -> Result<()> {
     let cluster = WatchedCluster::new(&Scale::short(), 1)?.cluster;
@@ -148,24 +181,29 @@ fn a_backup_does_not_bring_its_maintenance_back() -> Result<()> {
     for line in ["maintenance begin", &format!("backup {file}"), "reset -y"] {
         done(&cluster, 1, line)?;
     }
+
     done(&cluster, 1, &format!("restore {file} -y"))?;
     ensure!(!done(&cluster, 1, "config show")?.contains("<maintenance"));
     Ok(())
 }
 
 #[test]
-fn the_messages_lead_to_a_new_cluster_of_the_same_name() -> Result<()> {
+fn error_messages_guide_the_recreation_of_a_cluster() -> Result<()> {
     let cluster = fresh_machines(2)?;
     done(&cluster, 2, &join_line(&cluster, 1, "init alpha n1 n2")?)?;
     done(&cluster, 1, "key rotate")?;
     done(&cluster, 2, "stop")?;
+
     refused(&mut cman(&cluster, 1, "init alpha n1 n2")?, 1, &["cman reset"])?;
     done(&cluster, 1, "reset -y")?;
-    // Not even the key tells the two clusters apart.
+
+    // The new cluster gets the same name and key as the old one. n2 must still be told to reset.
     cluster.node(2)?.give_key(cluster.node(1)?)?;
     let join = join_line(&cluster, 1, "init alpha n1 n2")?;
     refused(&mut cman(&cluster, 2, &join)?, 1, &["cman reset"])?;
     done(&cluster, 2, "reset -y")?;
+
+    // An invitation works even if a terminal has wrapped its line.
     let mut wrapped = join_line(&cluster, 1, "invite n2")?;
     wrapped.insert(60, '\n');
     expect_words(&done(&cluster, 2, &wrapped)?, &["The cluster has quorum"])
@@ -186,6 +224,7 @@ fn a_reset_ends_the_invitations() -> Result<()> {
 fn rotations_of_the_key_at_the_same_time_all_succeed() -> Result<()> {
     let cluster = WatchedCluster::new(&Scale::short(), 3)?.cluster;
     let start = |node| Ok(cman(&cluster, node, "key rotate")?.stderr(Stdio::piped()).spawn()?);
+
     for rotation in [1, 1, 2, 3].into_iter().map(start).collect::<Result<Vec<_>>>()? {
         let output = rotation.wait_with_output()?;
         ensure!(output.status.success(), "{}", printed(&output));

@@ -1,10 +1,15 @@
-//! The mark that a removed node leaves for its keeper of services.
+//! Tests the marker file with which a daemon tells `cman-services` that its node has been removed
+//! from the cluster.
+//!
+//! The daemon creates the file in its run directory before it exits. It must not do so if it exits
+//! for any other reason, and the next daemon must delete the file.
 
 use crate::run::{cman, succeeds, with_locks};
 use anyhow::{Result, ensure};
 use cman_client::ipc::paths::REMOVED_FILE;
 use cman_e2e::{cluster::Cluster, timeout::TIMEOUT};
 
+/// Waits until the daemon of a node has exited, and returns whether the marker file exists.
 fn ends_with_mark(cluster: &mut Cluster, node: usize) -> Result<bool> {
     cluster.node_mut(node)?.wait_exit(TIMEOUT)?;
     Ok(cluster.node(node)?.run_dir().join(REMOVED_FILE).exists())
@@ -17,6 +22,7 @@ fn only_a_removed_node_has_the_mark() -> Result<()> {
     ensure!(ends_with_mark(&mut cluster, 5)?, "after its removal");
     cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
 
+    // A node that is killed is not removed. If it is removed later, it learns so at its next start.
     cluster.node(1)?.tool_prints(&["kill", "-n", "n4"])?;
     ensure!(!ends_with_mark(&mut cluster, 4)?, "after a kill");
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
@@ -24,6 +30,7 @@ fn only_a_removed_node_has_the_mark() -> Result<()> {
     cluster.node_mut(4)?.start()?;
     ensure!(ends_with_mark(&mut cluster, 4)?, "after a removal in its absence");
 
+    // A file from an earlier daemon does not survive a start.
     cluster.node_mut(3)?.kill()?;
     std::fs::write(cluster.node(3)?.run_dir().join(REMOVED_FILE), "")?;
     cluster.node_mut(3)?.start()?;

@@ -1,4 +1,8 @@
-//! A daemon that is killed and restarted at once replaces its former incarnation.
+//! Tests restarts of daemons: one after the other, all at once, and with the state file of an older
+//! release.
+//!
+//! Two numbers must keep growing across restarts. The *epoch* numbers the *views*, which are the
+//! successive memberships of the cluster. The *incarnation* numbers the starts of one daemon.
 
 use anyhow::{Result, ensure};
 use cman_e2e::{
@@ -9,7 +13,7 @@ use cman_e2e::{
 };
 use std::{fs, time::Duration};
 
-/// How long a daemon may take to end.
+/// How long a daemon may take to stop, or a cluster to form.
 const RESTART_TIME_MAX: Duration = Duration::from_secs(10);
 
 #[test]
@@ -20,6 +24,8 @@ fn rolling_restart_keeps_quorum() -> Result<()> {
         let since = now_ns();
         watched.cluster.node_mut(number)?.stop(RESTART_TIME_MAX)?;
         watched.restore(&[number])?;
+
+        // The others see one view for the departure and one for the return, and never lose quorum.
         let changes = watched.watch.most_changes(&others, since)?;
         ensure!(changes == Changes { views: 2, quorum: 0 }, "node {number} restarted: {changes:?}");
     }
@@ -27,12 +33,13 @@ fn rolling_restart_keeps_quorum() -> Result<()> {
 }
 
 #[test]
-fn all_at_once_after_a_power_cut() -> Result<()> {
+fn the_epoch_grows_across_a_power_cut_of_all_nodes() -> Result<()> {
     let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
     let epoch = |watched: &WatchedCluster| -> Result<Option<u64>> {
         Ok(watched.cluster.node(1)?.status()?.view.map(|view| view.epoch))
     };
     let before = epoch(&watched)?;
+
     let all = watched.all.clone();
     watched.cluster.kill_together(&all)?;
     watched.restore(&all)?;
@@ -40,7 +47,8 @@ fn all_at_once_after_a_power_cut() -> Result<()> {
     Ok(())
 }
 
-/// What a daemon of the first release left in its state directory, with values that no clock gives.
+/// A state file of the first release. Its numbers are so high that a daemon can have got them only
+/// from this file, and not from the clock.
 const STATE_OF_FIRST_RELEASE: &str = "# cman state, written by cmand
 version 1
 epoch_ceiling 4000000000
@@ -56,8 +64,10 @@ fn the_state_of_the_first_release_is_taken_over() -> Result<()> {
     for node in cluster.nodes() {
         fs::write(node.state_dir().join("state"), STATE_OF_FIRST_RELEASE)?;
     }
+
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], RESTART_TIME_MAX)?;
+
     let status = cluster.node(1)?.status()?;
     let incarnation = status.raw["incarnation"].as_u64();
     ensure!(incarnation == Some(2_000_000_000_000), "it has incarnation {incarnation:?}");

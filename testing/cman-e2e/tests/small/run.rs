@@ -1,4 +1,9 @@
-//! `cman run` and `cman lock` with real daemons.
+//! Tests `cman run` and `cman lock` with real daemons. This file has the helpers that the tests
+//! share.
+//!
+//! `cman run NAME -- COMMAND` takes the cluster-wide lock `NAME`, and runs the command, which is
+//! called a *job*, while it holds the lock. If the lock is lost, the job is ended before another
+//! node can get it.
 
 mod command;
 mod control_group;
@@ -27,10 +32,12 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
+/// The exit status of `cman run` if it has not got the lock.
 const NOT_OBTAINED: i32 = 75;
+/// The exit status of `cman run` if it has lost the lock while the job was running.
 const LOST: i32 = 76;
 
-/// A cluster that has formed, at feature level 1.
+/// Starts a cluster at feature level 1, which does not allow locks yet.
 fn formed(nodes: usize) -> Result<Cluster> {
     let mut cluster = binaries::cluster(&Scale::short().conf(nodes))?;
     cluster.start_all()?;
@@ -38,42 +45,47 @@ fn formed(nodes: usize) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// The same at the level of locks.
+/// Starts a cluster, and raises its feature level to 2, which allows locks.
 pub(crate) fn with_locks(nodes: usize) -> Result<Cluster> {
     let cluster = formed(nodes)?;
     succeeds(&mut cman(&cluster, 1, "config level 2")?)?;
     for node in 1..=nodes {
-        let is_raised = |it: &Cluster| Ok(succeeds(&mut cman(it, node, "config level")?)? == "2\n");
+        let is_raised =
+            |cluster: &Cluster| Ok(succeeds(&mut cman(cluster, node, "config level")?)? == "2\n");
         cluster.wait_until("the level is in force", TIMEOUT, is_raised)?;
     }
     Ok(cluster)
 }
 
-/// `cman` with these words on a node, in the directory of the lab.
+/// Returns a `cman` command for a node, which runs in the test's directory. `words` are split at
+/// spaces.
 pub(crate) fn cman(cluster: &Cluster, node: usize, words: &str) -> Result<Command> {
     let mut command = cluster.node(node)?.cman_command();
     command.args(words.split_whitespace()).current_dir(cluster.lab().directory());
     Ok(command)
 }
 
-/// `cman run` with these options, for a script of the shell.
+/// Returns a `cman run` command for a shell script. `options` include the name of the lock.
 fn run(cluster: &Cluster, node: usize, options: &str, script: &str) -> Result<Command> {
     let mut command = cman(cluster, node, &format!("run {options} -- sh -c"))?;
     command.arg(script);
     Ok(command)
 }
 
+/// Runs a command, which must exit with this status.
 fn ends_with(command: &mut Command, status: i32) -> Result<Output> {
     let output = bounded(command, TIMEOUT)?;
     ensure!(output.status.code() == Some(status), "{}: {}", output.status, printed(&output));
     Ok(output)
 }
 
+/// Runs a command, which must succeed, and returns its standard output.
 pub(crate) fn succeeds(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8(ends_with(command, 0)?.stdout)?)
 }
 
-/// The requests that `cman lock list --json` shows on a node.
+/// Returns the lock requests of holders and waiters, as `cman lock list --json` shows them on a
+/// node.
 pub(crate) fn requests(cluster: &Cluster, node: usize) -> Result<Vec<Value>> {
     let list: Value =
         serde_json::from_str(&succeeds(&mut cman(cluster, node, "lock list --json")?)?)?;
@@ -81,11 +93,12 @@ pub(crate) fn requests(cluster: &Cluster, node: usize) -> Result<Vec<Value>> {
 }
 
 fn wait_for_requests(cluster: &Cluster, count: usize) -> Result<()> {
-    let are_listed = |it: &Cluster| Ok(requests(it, 1)?.len() == count);
+    let are_listed = |cluster: &Cluster| Ok(requests(cluster, 1)?.len() == count);
     cluster.wait_until(&format!("{count} requests are listed"), TIMEOUT, are_listed).map(drop)
 }
 
-/// A program in the background, with both channels in one file. It is killed when this is dropped.
+/// A program that runs in the background, with its standard output and error in one file. It is
+/// killed when this is dropped.
 struct Background {
     child: Child,
     file: PathBuf,
@@ -118,7 +131,8 @@ impl Background {
         Ok(kill_process(Pid::from_child(&self.child), signal)?)
     }
 
-    /// Its youngest child.
+    /// Returns the newest child of the program. For `cman run`, that is the supervisor, which is
+    /// the parent of the job.
     fn supervisor(&self) -> Result<Pid> {
         let pid = self.child.id();
         let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"))?;
@@ -126,6 +140,7 @@ impl Background {
             .context("no child")
     }
 
+    /// Waits until the program has exited.
     fn end(&mut self, cluster: &Cluster) -> Result<ExitStatus> {
         cluster
             .wait_until("the program ends", TIMEOUT, |_| Ok(self.child.try_wait()?.is_some()))?;

@@ -34,8 +34,8 @@ fn expect(client: &mut OldClient, table: &[(u32, Vec<u8>, i32)]) -> Result<()> {
 
 /// Builds the node record that asks for a node by its name, or by its id if the name is empty.
 fn node_query(id: i32, name: &str) -> Vec<u8> {
-    let size = i32::try_from(NODE_LEN).expect("the size is small");
-    let mut record = ints(&[size, id]);
+    // The first field is the size of the record.
+let mut record = ints(&[440, id]);
     record.resize(NODE_NAME, 0);
     record.extend_from_slice(name.as_bytes());
     record.resize(NODE_LEN, 0);

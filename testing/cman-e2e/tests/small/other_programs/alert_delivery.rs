@@ -1,4 +1,8 @@
-//! The commands of the page on alerts, as printed, against servers in the node's own namespace.
+//! Runs the example commands from the manual's page on alerts, exactly as they are printed there.
+//!
+//! Each example sets up an alert command with `mail` or `curl`, and sends a test message.
+//! `receivers.py` plays the mail server and the web server, in the node's own network namespace,
+//! and appends what it receives to the file `inbox`.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -21,9 +25,9 @@ printf 'connect-to "::127.0.0.1:"\ncacert cert.pem\n' >.curlrc
 openssl req -x509 -newkey ed25519 -nodes -keyout key.pem -out cert.pem -subj /CN=test \
     -addext 'subjectAltName=DNS:*.example.org'"#;
 
-struct Running(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Running {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _has_ended = self.0.kill().and_then(|()| self.0.wait());
     }
@@ -34,11 +38,13 @@ fn each_line_of_the_manual_delivers() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(1))?;
     cluster.start_all()?;
     cluster.wait_formed(&[1], DELIVERY_TIMEOUT)?;
+
     let node = cluster.node(1)?;
     let directory = tempfile::tempdir()?;
     let home = directory.path();
     symlink(node.program("cman"), home.join("cman"))?;
     fs::write(home.join("receivers.py"), include_str!("receivers.py"))?;
+
     let shell = |script: &str| {
         let mut shell = cluster.lab().command(1, "sh");
         shell.args(["-c", script]).current_dir(home).env_clear().env("HOME", home);
@@ -51,9 +57,10 @@ fn each_line_of_the_manual_delivers() -> Result<()> {
         ensure!(output.status.success(), "{script}: {}", printed(&output));
         Ok(())
     };
+
     run(SETUP)?;
-    let _servers = Running(shell("exec python3 receivers.py").spawn()?);
-    let _sender = Running(shell("exec cman notify --alerts hooks").spawn()?);
+    let _servers = KillOnDrop(shell("exec python3 receivers.py").spawn()?);
+    let _sender = KillOnDrop(shell("exec cman notify --alerts hooks").spawn()?);
     let inbox = home.join("inbox");
     cluster.wait_until("the servers listen", DELIVERY_TIMEOUT, |_| Ok(inbox.exists()))?;
 
@@ -69,7 +76,9 @@ fn each_line_of_the_manual_delivers() -> Result<()> {
         fs::remove_file(&inbox)?;
     }
 
-    // Without the right to real-time priority, the node is not healthy and sends no heartbeat.
+    // The manual also has a line for cron, which pings a monitoring service while the node is
+    // healthy. Without the right to real-time priority, the node is not healthy, so this is
+    // skipped.
     let heartbeat = MANUAL.lines().find_map(|line| line.strip_prefix("* * * * * /usr/sbin/"));
     if run("cman check").is_ok() {
         run(heartbeat.context("the manual has no line for cron")?)?;

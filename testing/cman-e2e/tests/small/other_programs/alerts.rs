@@ -1,4 +1,5 @@
-//! The alert rules in Prometheus.
+//! Runs Prometheus's `promtool` on the alert rules in `docs/monitoring/alerts.yml`. The test cases
+//! are in the file `alerts.yml` next to this one.
 
 use anyhow::Result;
 use cman_e2e::command::run;

@@ -1,4 +1,7 @@
-//! Samba's CTDB elects its leader with `cman lock ctdb`, as `docs/manual/ctdb.md` sets it up.
+//! Runs Samba's CTDB with cman as its cluster lock, set up as in `docs/manual/ctdb.md`.
+//!
+//! CTDB's leader is the node that holds the cluster lock, for which it runs `cman lock ctdb`. So
+//! the leadership must pass to another node when the leader loses quorum or stops.
 
 use crate::run::{requests, succeeds, with_locks};
 use anyhow::{Context, Result, ensure};
@@ -18,13 +21,13 @@ use std::{
 
 const GUIDE: &str = include_str!("../../../../../docs/manual/ctdb.md");
 
-/// An election and a recovery of CTDB take some ten seconds.
+/// The timeout of each wait. An election and a recovery of CTDB take about ten seconds.
 const BOUND: Duration = Duration::from_secs(90);
 
 /// What `ctdb status` prints after a recovery.
 const RECOVERED: &str = "Recovery mode:NORMAL";
 
-/// A `ctdbd` whose files are all in the lab.
+/// A running `ctdbd`, whose files are all in the test's directory.
 struct Ctdbd {
     child: Child,
     namespace: String,
@@ -45,7 +48,8 @@ fn base(cluster: &Cluster, node: usize) -> PathBuf {
     cluster.lab().directory().join(format!("ctdb{node}"))
 }
 
-/// In the mode for tests, CTDB keeps its sockets below its base directory.
+/// Returns a command for a program of CTDB on a node. In its test mode, CTDB keeps its sockets
+/// below its base directory, so that several nodes can share one file system.
 fn command(cluster: &Cluster, node: usize, program: &str) -> Result<Command> {
     let mut command = cluster.lab().command(node, program);
     command.env("CTDB_TEST_MODE", "yes").env("CTDB_BASE", base(cluster, node));
@@ -58,7 +62,9 @@ fn start(cluster: &Cluster, node: usize) -> Result<Ctdbd> {
     for directory in ["run", "var", "events/legacy", "volatile", "persistent", "state"] {
         fs::create_dir_all(base.join(directory))?;
     }
-    fs::write(base.join("nodes"), [1, 2, 3].map(|it| Lab::address(it) + "\n").concat())?;
+    fs::write(base.join("nodes"), [1, 2, 3].map(|number| Lab::address(number) + "\n").concat())?;
+
+    // The setting for the lock comes from the manual, with the path of the program under test.
     let setting =
         GUIDE.lines().find(|line| line.contains("cluster lock =")).context("no setting")?;
     let cman = cluster.node(node)?.program("cman");
@@ -72,20 +78,25 @@ fn start(cluster: &Cluster, node: usize) -> Result<Ctdbd> {
         databases.concat()
     );
     fs::write(base.join("ctdb.conf"), conf)?;
+
     let log = File::create(base.join("log"))?;
     let mut ctdbd = command(cluster, node, "ctdbd")?;
     ctdbd.arg("--interactive").stdout(log.try_clone()?).stderr(log);
     Ok(Ctdbd { child: ctdbd.spawn()?, namespace: cluster.lab().namespace(node) })
 }
 
-/// Waits until these nodes have recovered with one of them as leader, which holds the lock.
+/// Waits until these nodes have finished their recovery, and agree that one of them is the leader,
+/// namely the holder of the lock. Returns that node.
 fn leader_of(cluster: &Cluster, nodes: &[usize]) -> Result<usize> {
     let mut leader = 0;
     let has_leader = |cluster: &Cluster| {
         let listed = requests(cluster, nodes[0])?;
-        let holder = listed.iter().find(|it| it["lock"] == "ctdb" && it["state"] == "holds");
-        leader =
-            usize::try_from(holder.and_then(|it| it["node_id"].as_u64()).context("no holder")?)?;
+        let holder =
+            listed.iter().find(|request| request["lock"] == "ctdb" && request["state"] == "holds");
+        leader = usize::try_from(
+            holder.and_then(|request| request["node_id"].as_u64()).context("no holder")?,
+        )?;
+
         for node in nodes {
             let status = bounded(command(cluster, *node, "ctdb")?.arg("status"), BOUND)?;
             let status = String::from_utf8(status.stdout)?;
@@ -95,6 +106,7 @@ fn leader_of(cluster: &Cluster, nodes: &[usize]) -> Result<usize> {
         }
         Ok(nodes.contains(&leader))
     };
+
     let logs = || {
         let log = |node: &usize| fs::read_to_string(base(cluster, *node).join("log"));
         nodes.iter().flat_map(log).collect::<Vec<_>>().join("\n")
@@ -113,6 +125,7 @@ fn the_leader_of_ctdb_follows_the_lock() -> Result<()> {
     let daemons = [start(&cluster, 1)?, start(&cluster, 2)?, start(&cluster, 3)?];
     let first = leader_of(&cluster, &[1, 2, 3])?;
 
+    // The leader is cut off. The others elect a new one, and the old one bans itself.
     cluster.lab_mut().partition(&[&[first], &without(first)])?;
     leader_of(&cluster, &without(first))?;
     let words = ["no longer holds the lock ctdb", "Banning this node"];
@@ -120,6 +133,7 @@ fn the_leader_of_ctdb_follows_the_lock() -> Result<()> {
         let log = fs::read_to_string(base(cluster, first).join("log"))?;
         expect_words(&log, &words).map(|()| true)
     })?;
+
     cluster.lab_mut().heal()?;
     cluster.wait_formed(&[1, 2, 3], BOUND)?;
     // A request that comes too early has no effect, although the next status may show no ban. Only
@@ -132,6 +146,7 @@ fn the_leader_of_ctdb_follows_the_lock() -> Result<()> {
     })?;
     let second = leader_of(&cluster, &[1, 2, 3])?;
 
+    // The leader stops cleanly.
     kill_process(Pid::from_child(&daemons[second - 1].child), Signal::TERM)?;
     leader_of(&cluster, &without(second)).map(drop)
 }

@@ -1,4 +1,7 @@
-//! Nodes that are far apart.
+//! Tests a cluster whose nodes are far apart, so that every packet is delayed.
+//!
+//! The token timeout is how long a node may be silent before it counts as dead. The commands that
+//! change the configuration must warn if it becomes too short for the measured round trip time.
 
 use anyhow::Result;
 use cman_e2e::{
@@ -20,11 +23,14 @@ fn each_change_warns_of_a_token_that_is_too_short() -> Result<()> {
     let _delay = Delay::insert(cluster.lab(), Duration::from_millis(100))?;
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2], BOUND)?;
+
     let cman = |arguments: &[&str]| {
         let mut cman = cluster.node(1)?.cman_command();
         cman.env("EDITOR", "sed -i s/3000/1000/").env_remove("VISUAL");
         anyhow::Ok(printed(&bounded(cman.args(arguments), BOUND)?))
     };
+
+    // Both `config apply` and `config edit` shorten the timeout from 3 s to 1 s.
     let shorter = cluster.lab().directory().join("shorter.conf");
     fs::write(&shorter, conf.token(1000).to_xml())?;
     let dry_run = ["config", "apply", "--dry-run", &shorter.display().to_string()];

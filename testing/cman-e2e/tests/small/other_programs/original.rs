@@ -1,4 +1,8 @@
-//! The test programs of the corosync interface have the same results with corosync itself.
+//! Runs the C test programs for cman's corosync interface against corosync itself.
+//!
+//! cman has replacements for corosync's client libraries, and the module `corosync` compares the
+//! output of these programs with expected results. The tests here show that those results really
+//! are what corosync does.
 
 use super::{BOUND, difference, formed};
 use crate::corosync::{CALLS, events::members_come_and_go, supervision::PROGRAMS};
@@ -9,7 +13,8 @@ use cman_e2e::{
     corosync::Corosync,
 };
 
-/// Runs a program with corosync. Returns its output.
+/// Compiles a test program, runs it with a single corosync node, and returns its output. The cman
+/// `cluster` is needed only for compiling and waiting.
 fn run_with_corosync(cluster: &Cluster, program: &str, arguments: &[&str]) -> Result<String> {
     let program = Program::compile_corosync(cluster, program, Watched::No)?;
     let mut original = Corosync::new(1)?;
@@ -17,6 +22,7 @@ fn run_with_corosync(cluster: &Cluster, program: &str, arguments: &[&str]) -> Re
     cluster.wait_until("in a cluster of corosync", BOUND, |_| {
         Ok(original.when(1, &[1], 0).is_some())
     })?;
+
     let run = || anyhow::Ok(original.client(1, program.path())?.args(arguments).output()?);
     let mut output = run()?;
     // On a busy machine corosync may be late, and this is no test of corosync.
@@ -25,12 +31,13 @@ fn run_with_corosync(cluster: &Cluster, program: &str, arguments: &[&str]) -> Re
             output = run()?;
         }
     }
+
     let printed = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "with corosync: {}: {printed}", output.status);
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// The same events in the same order.
+/// As members join and leave, corosync must report the same events as cman, in the same order.
 #[test]
 fn corosync_reports_members_in_the_same_way() -> Result<()> {
     let cluster = formed(1)?;

@@ -1,5 +1,9 @@
-//! The quorum device of corosync, unmodified: `corosync-qdevice` on each node, and `corosync-qnetd`
-//! on a machine that the nodes reach independently of each other.
+//! Tests cman with corosync's quorum device, unmodified.
+//!
+//! The server `corosync-qnetd` runs on a machine of its own, and decides which side of a split gets
+//! its votes. On each node, `corosync-qdevice` talks to the server and reports the result to the
+//! daemon. With the algorithm `ffsplit` the device has one vote. With `lms` (last man standing) it
+//! has one vote less than the cluster has nodes.
 
 use super::BOUND;
 use anyhow::{Context, Result, ensure};
@@ -18,7 +22,7 @@ use std::{
     time::Duration,
 };
 
-/// Both programs have files with fixed names in `/run`.
+/// Both programs use fixed file names in `/run`, so each gets a private `/run`.
 const SERVER: &str = "mount -t tmpfs tmpfs /run && mkdir /run/corosync-qnetd && \
                       exec corosync-qnetd -f -s off";
 const DEVICE: &str = "mount -t tmpfs tmpfs /run && mkdir /run/corosync-qdevice && \
@@ -28,7 +32,8 @@ const DEVICE: &str = "mount -t tmpfs tmpfs /run && mkdir /run/corosync-qdevice &
 struct Daemon(Child);
 
 impl Daemon {
-    /// The program of the device ends if the daemon of its node does not answer yet.
+    /// Starts `corosync-qdevice` on a node. It waits for the node's daemon first, because the
+    /// program would exit without it.
     fn device(cluster: &Cluster, node: usize) -> Result<Self> {
         cluster.wait_until("the daemon answers", BOUND, |cluster| {
             Ok(cluster.node(node)?.status().is_ok())
@@ -39,6 +44,7 @@ impl Daemon {
     fn start(cluster: &Cluster, node: usize, script: &str) -> Result<Self> {
         let log = cluster.lab().directory().join(format!("device-{node}.log"));
         let log = File::options().create(true).append(true).open(log)?;
+
         let mut command: Command = cluster.lab().command(node, "unshare");
         command
             .args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"])
@@ -58,7 +64,8 @@ impl Drop for Daemon {
     }
 }
 
-/// These nodes, and the server on one more machine. No daemon of the cluster runs yet.
+/// Configures the nodes for the device, and starts the server on one more machine. It does not
+/// start the nodes.
 fn with_server(mut conf: Conf, algorithm: &str) -> Result<(Cluster, Daemon)> {
     let nodes = conf.nodes;
     let host = Lab::address(nodes + 1);
@@ -69,28 +76,30 @@ fn with_server(mut conf: Conf, algorithm: &str) -> Result<(Cluster, Daemon)> {
     Ok((cluster, server))
 }
 
+/// Waits until each of these nodes has quorum, and counts this many votes.
 fn wait_for_votes(cluster: &Cluster, nodes: &[usize], votes: u32) -> Result<()> {
-    cluster
-        .wait_until(&format!("{votes} votes on {nodes:?}"), BOUND * 2, |cluster| {
-            let mut statuses = cluster.statuses(nodes).into_iter();
-            Ok(statuses
-                .all(|status| status.is_ok_and(|it| it.quorum.quorate && it.quorum.votes == votes)))
-        })
-        .map(drop)
+    let has_votes = |cluster: &Cluster| {
+        Ok(cluster.statuses(nodes).into_iter().all(|status| {
+            status.is_ok_and(|status| status.quorum.quorate && status.quorum.votes == votes)
+        }))
+    };
+    cluster.wait_until(&format!("{votes} votes on {nodes:?}"), BOUND * 2, has_votes).map(drop)
 }
 
 fn alarms(cluster: &Cluster, node: usize) -> Result<String> {
     Ok(cluster.node(node)?.status()?.raw["alarms"].to_string())
 }
 
-/// One of two nodes starts alone, loses the other one without losing quorum, and starts its device
-/// again meanwhile. After a restart of its daemon the device finds its settings.
 #[test]
 fn one_of_two_nodes_goes_on_without_a_pause() -> Result<()> {
     let (mut cluster, _server) = with_server(Conf::new(2), "ffsplit")?;
+
+    // Node 1 gets quorum alone, with the vote of the device.
     cluster.node_mut(1)?.start()?;
     let first = Daemon::device(&cluster, 1)?;
     wait_for_votes(&cluster, &[1], 2)?;
+
+    // Node 2 joins. It has an alarm until its device runs, and the vote counts there.
     cluster.node_mut(2)?.start()?;
     cluster.wait_formed(&[1, 2], BOUND)?;
     expect_words(&alarms(&cluster, 2)?, &["start `corosync-qdevice`"])?;
@@ -101,13 +110,17 @@ fn one_of_two_nodes_goes_on_without_a_pause() -> Result<()> {
     wait_for_votes(&cluster, &[1, 2], 3)?;
     let left = alarms(&cluster, 2)?;
     ensure!(!left.contains("quorum device"), "the vote counts: {left}");
-    // Without power, a machine closes no connection: the server notices it late.
+
+    // Node 2 loses power. It is cut off first, because a machine without power closes no
+    // connections, so that the server notices the loss late. Node 1 must keep quorum throughout.
     cluster.lab_mut().partition(&[&[1, 3], &[2]])?;
     cluster.kill_together(&[2])?;
     drop(second);
     wait_for_votes(&cluster, &[1], 2)?;
     let log = cluster.node(1)?.log();
     ensure!(!log.contains("quorum lost"), "node 1 lost quorum: {log}");
+
+    // The vote returns after a restart of the device, and after one of the daemon too.
     drop(first);
     let again = Daemon::device(&cluster, 1)?;
     wait_for_votes(&cluster, &[1], 2)?;
@@ -118,17 +131,21 @@ fn one_of_two_nodes_goes_on_without_a_pause() -> Result<()> {
     wait_for_votes(&cluster, &[1], 2)
 }
 
-/// The time from the death of node 2 to the view of node 1, with all defaults.
+/// Measures how long node 1 takes to install a membership without node 2 after that node has lost
+/// power, with default settings.
 fn takeover_by_qdevice() -> Result<Duration> {
     let (mut cluster, _server) = with_server(Conf::new(2), "ffsplit")?;
     [1, 2].into_iter().try_for_each(|node| cluster.node_mut(node)?.start())?;
-    let (_first, second) = (Daemon::device(&cluster, 1)?, Daemon::device(&cluster, 2)?);
+    let _first = Daemon::device(&cluster, 1)?;
+    let second = Daemon::device(&cluster, 2)?;
     wait_for_votes(&cluster, &[1, 2], 3)?;
+
     let events = cluster.node(1)?.events()?;
     let since = now_ns();
     cluster.lab_mut().partition(&[&[1, 3], &[2]])?;
     cluster.kill_together(&[2])?;
     drop(second);
+
     let view = || {
         let views = events.of_kind_since("view", since).ok()?;
         views.into_iter().find(|view| view.members() == Some(ids(&[1])))
@@ -137,11 +154,13 @@ fn takeover_by_qdevice() -> Result<Duration> {
     Ok(Duration::from_nanos(view().context("the view is gone")?.monotonic_ns - since))
 }
 
+/// A witness is cman's own quorum device, which uses shared storage instead of a server.
 #[test]
 fn a_witness_is_faster() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
     let (_, witness) = fixture.survive(&[&[1]], |fixture| fixture.power_off(2))?;
     drop(fixture);
+
     let qdevice = takeover_by_qdevice()?;
     let ratio = witness.as_secs_f64() / qdevice.as_secs_f64();
     println!("witness {witness:.2?}, corosync-qdevice {qdevice:.2?}, ratio {ratio:.2}");
@@ -149,7 +168,8 @@ fn a_witness_is_faster() -> Result<()> {
     Ok(())
 }
 
-/// The first view of a node that starts alone takes longer than the library waits by itself.
+/// With a long token timeout, a node that starts alone takes longer to install its first membership
+/// than a call to the library normally waits. The device must not give up.
 #[test]
 fn the_device_waits_for_the_first_view_of_a_long_token() -> Result<()> {
     let (mut cluster, _server) = with_server(Conf::new(2).token(15_000), "ffsplit")?;
@@ -158,25 +178,30 @@ fn the_device_waits_for_the_first_view_of_a_long_token() -> Result<()> {
     wait_for_votes(&cluster, &[1], 2)
 }
 
-/// `quorum_dev_poll`. With a token of a second, a program notices a lost server well after a lease
-/// has ended.
+/// The setting `quorum_dev_poll`, which is the time for which a report of the device is valid. It
+/// is much longer than a token timeout of a second, so a device notices the loss of its server only
+/// well after the node's lease has ended.
 const PERIOD: Duration = Duration::from_secs(4);
 
-/// These nodes, whose devices all vote. The daemons of the devices come with them.
-fn voting(conf: Conf, algorithm: &str, votes: u32) -> Result<(Cluster, Vec<Daemon>)> {
+/// Starts the server, the nodes and their devices, and waits until all nodes count `votes`. Returns
+/// the cluster, and the processes of the devices and the server.
+fn start_with_devices(conf: Conf, algorithm: &str, votes: u32) -> Result<(Cluster, Vec<Daemon>)> {
     let cman = format!("quorum_dev_poll=\"{}\"", PERIOD.as_millis());
     let all: Vec<usize> = (1..=conf.nodes).collect();
     let (mut cluster, server) = with_server(Conf { cman, ..conf }, algorithm)?;
     all.iter().try_for_each(|&node| cluster.node_mut(node)?.start())?;
+
     let devices = all.iter().map(|&node| Daemon::device(&cluster, node));
     let daemons = devices.chain([Ok(server)]).collect::<Result<_>>()?;
     wait_for_votes(&cluster, &all, votes)?;
-    // Until then the last message to the server is newer than the last check of the connection.
+
+    // Let the devices reach their steady state. At first, a device's last message to the server is
+    // more recent than its last check of the connection.
     sleep(PERIOD);
     Ok((cluster, daemons))
 }
 
-/// Waits until `node` acts in a view of its own. `other` must have stopped by then.
+/// Waits until `node` has quorum as the only member. `other` must have lost quorum by then.
 fn wait_alone(cluster: &Cluster, node: usize, other: usize) -> Result<()> {
     let acts = |cluster: &Cluster| {
         let acts_alone = cluster.node(node)?.status()?.is_formed(&ids(&[node]));
@@ -187,37 +212,43 @@ fn wait_alone(cluster: &Cluster, node: usize, other: usize) -> Result<()> {
     cluster.wait_until(&format!("node {node} acts with the device"), BOUND, acts).map(drop)
 }
 
-/// The last node keeps only the server, the others only each other. They notice later than the
-/// server that they have lost it.
-fn the_last_node_goes_on(nodes: usize, algorithm: &str, votes: u32) -> Result<()> {
-    let (mut cluster, _daemons) = voting(Conf::new(nodes).token(1000), algorithm, votes)?;
+/// Splits the network so that the last node reaches only the server, and the others reach only each
+/// other. The server notices this before the others do, and gives its votes to the last node. The
+/// two sides must never have quorum at the same time.
+fn expect_isolated_node_keeps_quorum(nodes: usize, algorithm: &str, votes: u32) -> Result<()> {
+    let (mut cluster, _daemons) =
+        start_with_devices(Conf::new(nodes).token(1000), algorithm, votes)?;
     let all: Vec<usize> = (1..=nodes).collect();
+
     cluster.lab_mut().partition(&[&all[..nodes - 1], &[nodes, nodes + 1]])?;
     wait_alone(&cluster, nodes, 1)?;
     let log = cluster.node(nodes)?.log();
     ensure!(!log.contains("quorum lost"), "it lost quorum: {log}");
+
     cluster.lab_mut().heal()?;
     wait_for_votes(&cluster, &all, votes)
 }
 
 #[test]
 fn one_of_two_parts_has_quorum() -> Result<()> {
-    the_last_node_goes_on(3, "lms", 5)
+    expect_isolated_node_keeps_quorum(3, "lms", 5)
 }
 
 #[test]
 fn a_node_whose_cable_is_pulled_stops_first() -> Result<()> {
-    the_last_node_goes_on(2, "ffsplit", 3)
+    expect_isolated_node_keeps_quorum(2, "ffsplit", 3)
 }
 
-/// With `lms` a node wins the tie that returns to the server before its view changes, and the
-/// server tells no other.
+/// Node 2 gets the vote while node 1 is paused. With `lms`, node 1 wins the tie if it returns to
+/// the server before its membership has changed, and the server does not tell node 2. Node 2 must
+/// still lose quorum before node 1 gets it.
 #[test]
 fn a_vote_that_the_server_has_moved_ends() -> Result<()> {
-    let (mut cluster, _daemons) = voting(Conf::new(2).token(4000), "lms", 3)?;
+    let (mut cluster, _daemons) = start_with_devices(Conf::new(2).token(4000), "lms", 3)?;
     cluster.node(1)?.pause()?;
     cluster.lab_mut().cut(1, 2)?;
     cluster.wait_formed(&[2], BOUND)?;
+
     cluster.node(1)?.resume()?;
     wait_alone(&cluster, 1, 2)
 }

@@ -1,4 +1,5 @@
-//! Debian's tools for corosync, unmodified, print the same with cman as with corosync.
+//! Runs Debian's unmodified tools for corosync with cman's replacement libraries, and compares
+//! their output with what they print with corosync.
 
 use anyhow::{Result, ensure};
 use cman_e2e::{attempt::bounded, c_programs, cluster::Cluster, corosync::Corosync};
@@ -21,9 +22,9 @@ const CALLS: [&str; 12] = [
     "timeout 2 corosync-notifyd -f -o",
 ];
 
-/// What is expected to differ: the time, the number of the ring, the name of the transport, process
-/// ids in the names of connections, and messages of corosync's own library.
-/// `docs/manual/corosync-programs.md` explains the second and the third.
+/// Removes from a line what is expected to differ: the time, the ring id, the name of the
+/// transport, process ids in the names of connections, and debug messages of corosync's library.
+/// `docs/manual/corosync-programs.md` explains why the ring id and the transport differ.
 fn comparable(line: &str) -> Option<&str> {
     let differs = ["Date:", "Ring ID:", "[debug]"].iter().any(|label| line.starts_with(label));
     if differs || line.ends_with("connected to corosync") || line.ends_with("from corosync") {
@@ -33,7 +34,7 @@ fn comparable(line: &str) -> Option<&str> {
     Some(line.strip_suffix("udp").unwrap_or(line))
 }
 
-/// The exit status and all output of a call.
+/// Runs a tool, and returns its exit status and the comparable part of its output.
 fn result(mut command: Command, arguments: &[&str]) -> Result<String> {
     let output = command.args(arguments).output()?;
     ensure!(output.status.code() != Some(127), "{arguments:?}: the program is not installed");
@@ -47,6 +48,7 @@ fn result(mut command: Command, arguments: &[&str]) -> Result<String> {
     Ok(text)
 }
 
+/// Returns a command that runs a tool on node 1, with cman's libraries.
 pub(super) fn on_cman(cluster: &Cluster, program: &str) -> Result<Command> {
     let mut command = cluster.lab().command(1, program);
     command.env("CMAN_RUN_DIR", cluster.node(1)?.run_dir());
@@ -62,10 +64,12 @@ fn tools_print_the_same() -> Result<()> {
     cluster.wait_until("in a cluster of corosync", BOUND, |_| {
         Ok(original.when(1, &[1], 0).is_some())
     })?;
+
     let mut differences = String::new();
     for call in CALLS {
         let words: Vec<&str> = call.split(' ').collect();
-        let (program, arguments) = (words[0], &words[1..]);
+        let program = words[0];
+        let arguments = &words[1..];
         let ours = result(on_cman(&cluster, program)?, arguments)?;
         let theirs = result(original.client(1, program.as_ref())?, arguments)?;
         if ours != theirs {
@@ -76,14 +80,17 @@ fn tools_print_the_same() -> Result<()> {
     Ok(())
 }
 
-/// Restarts after which a node waits for seconds until the others admit it.
+/// The others delay the rejoin of a node that keeps failing. After this many restarts, the delay is
+/// several seconds.
 const RESTARTS: usize = 6;
 
-/// Programs such as Pacemaker end if they do not find their own node.
+/// A node that is waiting to rejoin must still list itself, because programs such as Pacemaker exit
+/// if they do not find their own node.
 #[test]
 fn a_node_whose_rejoin_is_delayed_shows_itself() -> Result<()> {
     let mut cluster = formed(3)?;
-    // Before the restarts, because it builds the libraries.
+
+    // This builds the libraries, which takes too long to do after the restarts.
     let mut tool = on_cman(&cluster, "corosync-quorumtool")?;
     for restart in 1..=RESTARTS {
         if restart > 1 {
@@ -92,6 +99,7 @@ fn a_node_whose_rejoin_is_delayed_shows_itself() -> Result<()> {
         cluster.node_mut(1)?.kill()?;
         cluster.node_mut(1)?.start()?;
     }
+
     cluster.wait_until("started", BOUND, |cluster| Ok(cluster.node(1)?.status().is_ok()))?;
     let output = bounded(tool.arg("-s"), BOUND)?;
     let shown = String::from_utf8_lossy(&output.stdout);

@@ -1,4 +1,9 @@
-//! What the command of `cman run` sees, and what its caller sees of it.
+//! Checks that `cman run`, which runs a command under a cluster-wide lock, is transparent: input,
+//! arguments, signals and the exit status pass through it.
+//!
+//! It must also be able to end all processes of the command. It tracks them in a control group, or
+//! else in a PID namespace, whose first process is `cman-supervisor`. The test nodes have no
+//! control groups. `--linger` is how long processes may go on after the command itself has exited.
 
 use super::{Background, LOST, cman, ends_with, run, succeeds, with_locks};
 use anyhow::{Result, ensure};
@@ -9,7 +14,7 @@ use cman_e2e::{
 use rustix::process::Signal;
 use std::{os::unix::process::ExitStatusExt, process::Command};
 
-/// A script on node 1, in which `cman` is the program under test.
+/// Returns a command that runs a shell script on node 1, with the `cman` under test in its `PATH`.
 pub(super) fn script(cluster: &Cluster, text: &str) -> Result<Command> {
     let node = cluster.node(1)?;
     let mut path = node.program("").into_os_string();
@@ -21,7 +26,7 @@ pub(super) fn script(cluster: &Cluster, text: &str) -> Result<Command> {
 }
 
 #[test]
-fn the_status_is_that_of_a_shell() -> Result<()> {
+fn the_exit_status_follows_the_conventions_of_a_shell() -> Result<()> {
     let cluster = with_locks(1)?;
     ensure!(printed(&ends_with(&mut run(&cluster, 1, "job", "exit 7")?, 7)?).trim().is_empty());
     ends_with(&mut run(&cluster, 1, "job", "kill -TERM $$")?, 143)?;
@@ -37,6 +42,8 @@ fn input_arguments_descriptors_and_ignored_signals_reach_the_command() -> Result
         cat; printf "[%s]" "$@" >&3; kill -HUP $$' sh '' 'a b' --json 3>&1"#;
     let output = succeeds(&mut script(&cluster, text)?)?;
     ensure!(output == "in\n[][a b][--json]", "{output}");
+
+    // `cman run` leaks none of its own descriptors.
     let descriptors = |prefix| succeeds(&mut script(&cluster, &format!("{prefix} ls /dev/fd/"))?);
     ensure!(descriptors("cman run job --")? == descriptors("")?, "the command has more of them");
     Ok(())
@@ -56,6 +63,8 @@ fn in_a_namespace_the_command_has_its_own_proc_and_shares_other_mounts() -> Resu
     Ok(())
 }
 
+/// Without `CAP_SYS_ADMIN`, there is no PID namespace. The command leaves a `sleep` behind that
+/// holds a file lock, so that lock is free only if the process was killed.
 #[test]
 fn without_the_privilege_it_warns_and_ends_what_is_left() -> Result<()> {
     let cluster = with_locks(1)?;
@@ -70,6 +79,7 @@ fn a_namespace_is_explained_as_a_fallback_and_required_as_an_option() -> Result<
     let cluster = with_locks(1)?;
     let fallback = printed(&ends_with(&mut run(&cluster, 1, "job -v", "cat /proc/1/comm")?, 0)?);
     expect_words(&fallback, &["No control group", "cman-supervisor"])?;
+
     let text = "setpriv --bounding-set -sys_admin cman run job --namespace -- true";
     let refused = printed(&ends_with(&mut script(&cluster, text)?, 1)?);
     expect_words(&refused, &["Cannot create a PID namespace"])
@@ -82,6 +92,7 @@ fn work_in_the_background_finishes_under_the_lock_or_is_reported() -> Result<()>
     let finished = ends_with(&mut script(&cluster, text)?, 3)?;
     ensure!(finished.stderr.is_empty(), "{}", printed(&finished));
     expect_words(&printed(&finished), &["holds"])?;
+
     let killed = ends_with(&mut run(&cluster, 1, "job --linger 1", "sleep 120 &")?, 0)?;
     expect_words(&printed(&killed), &["were killed: sleep (", "--linger"])
 }
@@ -89,14 +100,18 @@ fn work_in_the_background_finishes_under_the_lock_or_is_reported() -> Result<()>
 #[test]
 fn a_signal_ends_the_wait_for_work_in_the_background() -> Result<()> {
     let cluster = with_locks(1)?;
+
+    // The background process prints `alone` once the command itself has exited.
     let text = "(while kill -0 $$; do sleep 0.05; done; echo alone; sleep 120) &";
     let mut holder = Background::start(&cluster, run(&cluster, 1, "job --linger 1h", text)?)?;
     holder.wait_for(&cluster, "alone")?;
+
     holder.signal(Signal::TERM)?;
     holder.ends_with(&cluster, 0)?;
     expect_words(&holder.output(), &["were killed"])
 }
 
+/// A container may show a boot id of its own, or none at all.
 #[test]
 fn it_runs_with_another_boot_id_than_the_daemon_and_without_one() -> Result<()> {
     let cluster = with_locks(1)?;
@@ -128,10 +143,13 @@ fn signals_are_forwarded() -> Result<()> {
         holder.signal(signal)?;
         holder.wait_for(&cluster, &format!("got {name}"))?;
     }
+
+    // While `cman run` is still waiting for the lock, a signal ends it.
     let mut waiter = Background::start(&cluster, run(&cluster, 1, "job", "true")?)?;
     super::wait_for_requests(&cluster, 2)?;
     waiter.signal(Signal::TERM)?;
     ensure!(waiter.end(&cluster)?.signal() == Some(Signal::TERM.as_raw()));
+
     holder.type_in("\n")?;
     holder.ends_with(&cluster, 0)
 }
@@ -142,8 +160,10 @@ fn a_command_that_is_ended_can_clean_up_and_its_success_does_not_count() -> Resu
     let text = "trap 'sleep 0.2; echo cleaned; exit 0' TERM; echo holds; sleep 120 & wait";
     let mut holder = Background::start(&cluster, run(&cluster, 1, "job", text)?)?;
     holder.wait_for(&cluster, "holds")?;
+
     cluster.node_mut(1)?.kill_daemon()?;
     holder.ends_with(&cluster, LOST)?;
     expect_words(&holder.output(), &["cleaned"])?;
+
     expect_words(&printed(&ends_with(&mut run(&cluster, 1, "job", "true")?, 1)?), &["not running"])
 }

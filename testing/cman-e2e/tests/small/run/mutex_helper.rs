@@ -1,38 +1,52 @@
-//! The protocol of `cman lock ctdb`. `other_programs` runs it with CTDB.
+//! Tests `cman lock ctdb`, the helper through which Samba's CTDB takes a cluster-wide lock.
+//!
+//! The helper prints one character, and keeps running for as long as it holds the lock.
+//! `other_programs::ctdb` tests it with CTDB itself.
 
 use super::{Background, cman, command::script, ends_with, wait_for_requests, with_locks};
 use anyhow::{Result, ensure};
 use cman_e2e::{attempt::printed, timeout::TIMEOUT};
 use rustix::process::Signal;
 
+// The answers of the helper.
+const HELD: &str = "0";
+const BUSY: &[u8] = b"1";
+const ERROR: &[u8] = b"3";
+
 #[test]
 fn it_answers_with_one_character_and_ends_with_its_parent_or_its_lock() -> Result<()> {
     let mut cluster = with_locks(3)?;
-    let answer = |cluster: &_| -> Result<_> {
+    let failed_attempt_on_n2 = |cluster: &_| -> Result<_> {
         Ok(ends_with(&mut cman(cluster, 2, "lock ctdb")?, 1)?.stdout)
     };
+
+    // A second helper finds the lock busy. The first releases it when its parent dies.
     let parent = Background::start(&cluster, script(&cluster, "cman lock ctdb & wait")?)?;
-    parent.wait_for(&cluster, "0")?;
-    ensure!(answer(&cluster)? == b"1");
+    parent.wait_for(&cluster, HELD)?;
+    ensure!(failed_attempt_on_n2(&cluster)? == BUSY);
     drop(parent);
     wait_for_requests(&cluster, 0)?;
 
+    // CTDB releases the lock by sending SIGTERM.
     let mut holder = Background::start(&cluster, cman(&cluster, 3, "lock ctdb")?)?;
-    holder.wait_for(&cluster, "0")?;
+    holder.wait_for(&cluster, HELD)?;
     holder.signal(Signal::TERM)?;
     holder.ends_with(&cluster, 0)?;
-    ensure!(holder.output() == "0", "{}", holder.output());
+    ensure!(holder.output() == HELD, "{}", holder.output());
 
+    // Without its daemon, a helper loses the lock, and a new one reports an error.
     let mut holder = Background::start(&cluster, cman(&cluster, 2, "lock ctdb")?)?;
-    holder.wait_for(&cluster, "0")?;
+    holder.wait_for(&cluster, HELD)?;
     cluster.node_mut(2)?.kill_daemon()?;
     holder.ends_with(&cluster, 1)?;
-    ensure!(answer(&cluster)? == b"3");
+    ensure!(failed_attempt_on_n2(&cluster)? == ERROR);
 
+    // On a node without quorum, the lock counts as busy.
     cluster.node_mut(3)?.kill()?;
-    cluster
-        .wait_until("n1 has no quorum", TIMEOUT, |it| Ok(!it.node(1)?.status()?.quorum.quorate))?;
+    cluster.wait_until("n1 has no quorum", TIMEOUT, |cluster| {
+        Ok(!cluster.node(1)?.status()?.quorum.quorate)
+    })?;
     let alone = ends_with(&mut cman(&cluster, 1, "lock ctdb")?, 1)?;
-    ensure!(alone.stdout == b"1" && printed(&alone).contains("no quorum"), "{}", printed(&alone));
+    ensure!(alone.stdout == BUSY && printed(&alone).contains("no quorum"), "{}", printed(&alone));
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! The options of `cman run`, and `cman lock list`.
+//! Tests the options of `cman run`, which runs a command under a cluster-wide lock, and the output
+//! of `cman lock list`.
 
 use super::{
     Background, NOT_OBTAINED, cman, ends_with, requests, run, succeeds, wait_for_requests,
@@ -17,6 +18,8 @@ fn a_try_and_a_timeout_do_not_run_the_command() -> Result<()> {
     let mut cluster = with_locks(3)?;
     let mut holder = Background::start(&cluster, run(&cluster, 1, "job", "echo holds; read x")?)?;
     holder.wait_for(&cluster, "holds")?;
+
+    // Runs a job that must not get its lock, and returns its standard error.
     let missed = |cluster: &_, node, options| -> Result<String> {
         let output = ends_with(&mut run(cluster, node, options, "echo ran")?, NOT_OBTAINED)?;
         ensure!(output.stdout.is_empty(), "{}", printed(&output));
@@ -29,13 +32,16 @@ fn a_try_and_a_timeout_do_not_run_the_command() -> Result<()> {
     ensure!(begun.elapsed() >= Duration::from_millis(500));
     succeeds(&mut run(&cluster, 2, "other --try", "true")?)?;
 
+    // Once the holder has finished, a try succeeds.
     holder.type_in("\n")?;
     holder.ends_with(&cluster, 0)?;
     succeeds(&mut run(&cluster, 2, "job --try", "true")?)?;
 
+    // A missing quorum is reported even without `--verbose`.
     cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
-    cluster
-        .wait_until("n3 has no quorum", TIMEOUT, |it| Ok(!it.node(3)?.status()?.quorum.quorate))?;
+    cluster.wait_until("n3 has no quorum", TIMEOUT, |cluster| {
+        Ok(!cluster.node(3)?.status()?.quorum.quorate)
+    })?;
     expect_words(&missed(&cluster, 3, "job --try")?, &["no quorum"])
 }
 
@@ -45,6 +51,8 @@ fn a_short_job_keeps_its_lock_for_the_given_time() -> Result<()> {
     let job = "echo done; exit 3";
     let mut first = Background::start(&cluster, run(&cluster, 1, "job --try --hold-for 1h", job)?)?;
     first.wait_for(&cluster, "done")?;
+
+    // The job has ended, but its lock is held until a signal cuts the hour short.
     ends_with(&mut run(&cluster, 2, "job --timeout 3", "true")?, NOT_OBTAINED)?;
     first.signal(Signal::TERM)?;
     first.ends_with(&cluster, 3)?;
@@ -64,8 +72,10 @@ fn the_list_has_the_holder_and_then_the_waiters() -> Result<()> {
     holder.wait_for(&cluster, "\n")?;
     let mut waiter = Background::start(&cluster, run(&cluster, 3, "größe", "true")?)?;
     wait_for_requests(&cluster, 2)?;
+
     let listed = requests(&cluster, 1)?;
-    let (first, second) = (&listed[0], &listed[1]);
+    let first = &listed[0];
+    let second = &listed[1];
     ensure!(holder.output() == format!("holds {}\n", first["token"]), "{first}");
     ensure!(first["lock"] == "größe" && first["state"] == "holds" && first["node_id"] == 2);
     ensure!(first["note"] == format!("sh, process {}", holder.child.id()), "{first}");
@@ -73,6 +83,8 @@ fn the_list_has_the_holder_and_then_the_waiters() -> Result<()> {
         second["token"].is_null() && second["waits_because"] == "n2 holds the lock",
         "{second}"
     );
+
+    // The columns stay aligned, although the name has characters of several bytes.
     let table = succeeds(&mut cman(&cluster, 1, "lock list")?)?;
     expect_words(
         &table,
@@ -85,7 +97,7 @@ fn the_list_has_the_holder_and_then_the_waiters() -> Result<()> {
 }
 
 #[test]
-fn bad_words_are_refused() -> Result<()> {
+fn invalid_arguments_are_refused() -> Result<()> {
     let cluster = with_locks(1)?;
     let long = "x".repeat(129);
     for (options, words) in [
