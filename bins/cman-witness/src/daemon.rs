@@ -1,4 +1,9 @@
-//! The requests to the daemon.
+//! The requests that `cman-witness` sends to the cluster daemon of its own node.
+//!
+//! The witness is a log on shared storage that breaks ties between two halves of a cluster. To
+//! vote, this program needs the configuration and the current members from the daemon. It also
+//! exchanges *reports* on its state with the same program on the other nodes, and the daemons carry
+//! these.
 
 use crate::Result;
 use cman_client::{
@@ -24,7 +29,8 @@ use std::{
 
 const PROGRAM: &str = "cman-witness";
 
-/// A connection to one daemon. Only a sole vote outlasts it.
+/// A connection to the local daemon. The witness's vote for this node ends when the connection
+/// closes, unless the log names only this node (a *sole vote*).
 pub(crate) struct Daemon {
     pub(crate) requests: RequestConnection,
     pub(crate) run_dir: PathBuf,
@@ -64,7 +70,8 @@ impl Daemon {
         Ok(status.links.iter().map(|link| link.address).collect())
     }
 
-    /// The ring of the installed view.
+    /// Identifies the *ring* that this node is in: the series of consecutive views (agreed lists of
+    /// members) that have the current members.
     pub(crate) fn installed_ring(&self) -> Result<Option<ViewName>> {
         let request = Request::Corosync(CorosyncRequest::RingGet);
         let Reply::Ring(ring) = self.requests.request(request)? else {
@@ -98,7 +105,7 @@ impl Daemon {
         Ok((!fenced.nodes.is_empty()).then_some(fenced))
     }
 
-    /// Shows the state of this node to all nodes.
+    /// Publishes the report of this node to all nodes.
     pub(crate) fn report(&self, report: &Report) -> Result<()> {
         let value = KeyValue { kind: Kind::Binary.number(), bytes: report.encode() };
         self.execute(CorosyncRequest::KeySet { key: device_key::extra_info(self.node), value })
@@ -109,17 +116,23 @@ impl Daemon {
         Ok(Report::decode(&self.requests.device_of(node)?.extra_info, id))
     }
 
-    /// Calls `wake` for each new ring or ballot, and when the connection has ended.
+    /// Starts a thread that calls `wake` whenever new members are proposed or installed, and a last
+    /// time when the connection has ended.
     pub(crate) fn watch(&self, wake: impl Fn() + Send + 'static) -> Result<()> {
         let ticket = self.requests.ticket()?;
         let events = EventConnection::open(&self.run_dir, Socket::Admin, PROGRAM, ticket)?;
-        let (nodes, votes, changes) = (true, true, true);
-        self.execute(CorosyncRequest::TrackQuorum { nodes, votes, current: false, changes })?;
+        self.execute(CorosyncRequest::TrackQuorum {
+            nodes: true,
+            votes: true,
+            current: false,
+            changes: true,
+        })?;
+
         thread::Builder::new().spawn(move || {
             while let Ok(event) = events.take() {
                 match event {
                     Some(_) => wake(),
-                    // After a signal the loop begins again.
+                    // If a signal interrupts the wait, the loop simply tries again.
                     None => _ = poll(&mut [PollFd::new(&events, PollFlags::IN)], None),
                 }
             }

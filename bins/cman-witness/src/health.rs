@@ -1,4 +1,19 @@
-//! What is wrong, in words for the operator.
+//! Tracks the health of the witness on this node, and explains its problems to the operator.
+//!
+//! The witness is a log of numbered records in a *store* (a bucket, a shared directory or a shared
+//! disk). Its last record names the nodes that have the deciding vote. The [`Voter`] reads and
+//! writes that log, and its [`Standing`] says whether this node has the vote, or why not. This file
+//! combines the standing with recent errors, response times, test writes (*probes*) and pings. The
+//! result is a [`Report`], which is published to all nodes.
+//!
+//! Three special cases also travel in the report:
+//!
+//! - A vote is *sole* if the last record names only this node. It then stays valid without the
+//!   store.
+//! - Only a node that the last record names may write the next one. If that node has lost the
+//!   store, another member *offers* to write for it, and the named node *consents* (W-18).
+//! - A node that was paused may learn from the log that the others have counted it as fenced
+//!   (W-22).
 
 use crate::{log, network::Finding, probe::Probes};
 use cman_config::{StoreKind, WitnessConfig};
@@ -12,7 +27,7 @@ use std::{
     time::Duration,
 };
 
-/// The delay is the median of so many requests.
+/// The reported delay is the median response time of this many recent requests.
 const DELAYS_MAX: usize = 15;
 /// Each report is a message to all nodes, so a new delay alone is reported only this often.
 const DELAY_INTERVAL: Duration = Duration::from_secs(30);
@@ -23,13 +38,16 @@ const PING_ALARM_DELAY: Duration = Duration::from_secs(5);
 /// The names of the nodes.
 pub(crate) type Names = BTreeMap<NodeId, String>;
 
-/// What one session has seen of the store.
+/// Recent observations of the store and the network, and the last report that was made of them.
 pub(crate) struct Health {
     url: String,
     is_disk: bool,
+    /// The `poll` setting of the witness, from which its timeouts are derived.
     poll: Duration,
+    /// The response times of recent requests, newest first.
     delays: VecDeque<Duration>,
-    /// The last error, and how many requests have succeeded since. It is forgotten after some.
+    /// The last error, and how many requests have succeeded since. It is forgotten after more than
+    /// [`DELAYS_MAX`] successes.
     error: Option<(Problem, usize)>,
     pub(crate) probes: Probes,
     /// Whether this node uses other keys than those of the configuration.
@@ -38,6 +56,7 @@ pub(crate) struct Health {
     voted_at: Instant,
     /// What is wrong with the ping, and since when.
     ping_problem: Option<(String, Instant)>,
+    /// Whether this node is delaying its write because its own network is faulty.
     is_yielding: bool,
     reported: Report,
     reported_at: Option<Instant>,
@@ -61,24 +80,28 @@ impl Health {
         }
     }
 
-    /// A request took this long, or has failed.
+    /// Records the response time of a request to the store, or its error.
     pub(crate) fn on_answer(&mut self, answer: Result<Duration, &Problem>) {
         match answer {
             Ok(took) => {
                 self.delays.push_front(took);
                 self.delays.truncate(DELAYS_MAX);
-                self.error.take_if(|(_, successes)| {
+                if let Some((_, successes)) = &mut self.error {
                     *successes += 1;
-                    *successes > DELAYS_MAX
-                });
+                    if *successes > DELAYS_MAX {
+                        self.error = None;
+                    }
+                }
             }
             Err(error) => self.error = Some((error.clone(), 0)),
         }
     }
 
-    /// The witness has other keys or times, so earlier errors say nothing.
+    /// Forgets earlier errors and probes, because the keys or timeouts of the witness have changed.
     pub(crate) fn on_new_settings(&mut self, now: Instant, witness: &WitnessConfig) {
-        (self.poll, self.error, self.probes) = (witness.poll, None, Probes::default());
+        self.poll = witness.poll;
+        self.error = None;
+        self.probes = Probes::default();
         self.voted_at = now;
     }
 
@@ -87,16 +110,18 @@ impl Health {
         self.ping_problem = finding.ping_problem.map(|text| (text, since));
     }
 
-    /// The offer of the voter (W-18), once the named member has had time to write by itself.
-    pub(crate) fn lasting_offer(&self, now: Instant, voter: &Voter) -> Option<u64> {
-        voter.offer(now).filter(|_| now >= self.voted_at + self.poll)
+    /// The number of the record after which this node offers to write for a named member (W-18).
+    /// The offer is held back for one poll period, so that the member can first write by itself.
+    pub(crate) fn due_offer(&self, now: Instant, voter: &Voter) -> Option<u64> {
+        let offer = voter.offer(now)?;
+        (now >= self.voted_at + self.poll).then_some(offer)
     }
 
     fn delay(&self) -> Option<Duration> {
         median(self.delays.iter().copied().collect())
     }
 
-    /// What is wrong, and what to do.
+    /// Tells the operator what is wrong and what to do. Returns `None` if there is no problem.
     pub(crate) fn explain(
         &self,
         now: Instant,
@@ -130,7 +155,7 @@ impl Health {
             Standing::Behind(members) => ProblemKind::Behind.with(format!(
                 "the cluster went on with {}, so this node may be out of date, and is waiting \
                  for the others",
-                listed(members, names)
+                list_names(members, names)
             )),
             Standing::Defers(time) => ProblemKind::Behind.with(format!(
                 "this node has started alone while long timeouts apply, so it lets the other \
@@ -148,23 +173,25 @@ impl Health {
         })
     }
 
-    /// Requests have no success. The last error may show a more exact reason than `what`.
-    fn failure(&self, kind: ProblemKind, what: &str) -> Problem {
+    /// Explains why requests are failing. `kind` and `symptom` describe the failure in general, and
+    /// are replaced if the last error shows a more specific cause.
+    fn failure(&self, kind: ProblemKind, symptom: &str) -> Problem {
         let url = &self.url;
-        let Some((error, _)) = &self.error else { return kind.with(format!("{url} {what}")) };
-        let what = match error.kind {
+        let Some((error, _)) = &self.error else { return kind.with(format!("{url} {symptom}")) };
+        let symptom = match error.kind {
             ProblemKind::Denied => "refuses the keys",
             ProblemKind::Untrusted => "is not trusted",
             ProblemKind::Unusable if !self.is_disk => "has wrong settings",
             ProblemKind::Unusable | ProblemKind::Lost | ProblemKind::NotExclusive => {
                 return error.kind.with(format!("{url} cannot be used: {error}"));
             }
-            _ => return kind.with(format!("{url} {what}: {error}")),
+            _ => return kind.with(format!("{url} {symptom}: {error}")),
         };
-        error.kind.with(format!("{url} {what}: {error}; see `cman help witness keys`"))
+        error.kind.with(format!("{url} {symptom}: {error}; see `cman help witness keys`"))
     }
 
-    /// What threatens the next takeover. The text lacks its subject, which is the store.
+    /// A problem that threatens the next takeover, although this node has the vote now. The caller
+    /// puts the URL of the store in front of its text.
     fn risk(&self, now: Instant) -> Option<Problem> {
         let delay = self.delay().map(|read| if self.is_disk { delay_of_disk(read) } else { read });
         let is_slow = delay.is_some_and(|delay| !leaves_no_gap(self.poll, delay));
@@ -178,7 +205,8 @@ impl Health {
             .or_else(|| is_slow.then(|| ProblemKind::Slow.with(slow)))
     }
 
-    /// The report for all nodes, if they should get a new one. Changes also go to the log.
+    /// Returns a new report if something has changed, or if the reported delay is due for an
+    /// update. Changes also go to the log.
     pub(crate) fn new_report(
         &mut self,
         now: Instant,
@@ -195,58 +223,67 @@ impl Health {
         if standing == Standing::Votes || is_yielding {
             self.voted_at = now;
         }
-        // Each change of the members passes through states that are problems only if they last.
-        let lasts = now >= self.voted_at + self.poll;
-        let is_settled = lasts || matches!(standing, Standing::Votes | Standing::Lost(_));
-        let before = &self.reported;
-        let problem =
-            if is_settled { self.explain(now, &standing, names) } else { before.problem.clone() };
-        // The search for the end of the log passes through old records.
-        let record = voter.last().filter(|_| standing != Standing::Unconfirmed);
-        let record =
-            record.map(|(number, it)| (number, it.members.clone())).or(before.record.clone());
-        let (is_sole, mark) = (voter.is_sole(), self.probes.mark());
-        // An offer makes the partner give up its sole vote, so this node must be able to use it.
-        let offer = self.lasting_offer(now, voter).filter(|_| self.probes.can_write());
-        let consent = voter.consent();
-        let fenced = if standing == Standing::Unconfirmed {
-            before.fenced.clone()
-        } else {
-            voter.own_fencing().cloned()
-        };
-        let is_same = (&problem, &record, is_sole, mark)
-            == (&before.problem, &before.record, before.is_sole, before.mark)
-            && (offer, consent) == (before.offer, before.consent)
-            && fenced == before.fenced;
-        if is_same && self.reported_at.is_some_and(|at| now < at + DELAY_INTERVAL) {
+
+        let mut report = self.updated_report(now, voter, &standing, names);
+        let is_recent = self.reported_at.is_some_and(|at| now < at + DELAY_INTERVAL);
+        if report == self.reported && is_recent {
             return None;
         }
-        if let Some((number, members)) = record.as_ref().filter(|_| record != before.record) {
-            log(&format!("record {number} names {}", listed(members, names)));
-        }
-        if problem != before.problem {
-            log(problem.as_ref().map_or("the problem has ended", |it| &it.text));
-        }
-        if is_sole && !before.is_sole {
-            log("no other node can get the vote, so this one keeps it without the store");
-        }
-        if consent.is_some() && before.consent.is_none() {
-            log("this node cannot write to the store, so it lets another member write the record");
-        }
-        let delay = self.delay();
-        self.reported = Report {
-            problem,
-            is_sole,
-            record,
-            mark,
-            offer,
-            consent,
-            fenced,
-            delay,
-            ..before.clone()
-        };
+
+        log_changes(&self.reported, &report, names);
+        report.delay = self.delay();
+        self.reported = report.clone();
         self.reported_at = Some(now);
-        Some(self.reported.clone())
+        Some(report)
+    }
+
+    /// A copy of the last report, with everything but the delay brought up to date.
+    fn updated_report(
+        &self,
+        now: Instant,
+        voter: &Voter,
+        standing: &Standing,
+        names: &Names,
+    ) -> Report {
+        let mut report = self.reported.clone();
+
+        // Each change of the members passes through states that are problems only if they last.
+        let has_lasted = now >= self.voted_at + self.poll;
+        if has_lasted || matches!(standing, Standing::Votes | Standing::Lost(_)) {
+            report.problem = self.explain(now, standing, names);
+        }
+
+        // An unconfirmed voter may still be searching for the end of the log, among old records.
+        if *standing != Standing::Unconfirmed {
+            if let Some((number, record)) = voter.last() {
+                report.record = Some((number, record.members.clone()));
+            }
+            report.fenced = voter.own_fencing().cloned();
+        }
+
+        report.is_sole = voter.is_sole();
+        report.mark = self.probes.mark();
+        // An offer makes the partner give up its sole vote, so this node must be able to write.
+        report.offer = if self.probes.can_write() { self.due_offer(now, voter) } else { None };
+        report.consent = voter.consent();
+        report
+    }
+}
+
+fn log_changes(old: &Report, new: &Report, names: &Names) {
+    if new.record != old.record
+        && let Some((number, members)) = &new.record
+    {
+        log(&format!("record {number} names {}", list_names(members, names)));
+    }
+    if new.problem != old.problem {
+        log(new.problem.as_ref().map_or("the problem has ended", |problem| &problem.text));
+    }
+    if new.is_sole && !old.is_sole {
+        log("no other node can get the vote, so this one keeps it without the store");
+    }
+    if new.consent.is_some() && old.consent.is_none() {
+        log("this node cannot write to the store, so it lets another member write the record");
     }
 }
 
@@ -255,7 +292,7 @@ pub(crate) fn median(mut times: Vec<Duration>) -> Option<Duration> {
     times.get(times.len() / 2).copied()
 }
 
-fn listed(nodes: &NodeSet, names: &Names) -> String {
+fn list_names(nodes: &NodeSet, names: &Names) -> String {
     let name = |node| names.get(&node).cloned().unwrap_or_else(|| format!("node {node}"));
     nodes.iter().map(name).collect::<Vec<_>>().join(", ")
 }

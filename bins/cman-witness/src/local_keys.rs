@@ -1,17 +1,23 @@
-//! New keys that one node uses before it has quorum (W-13). Only a node with quorum can change the
-//! configuration, and it may need the new keys to get that quorum.
+//! Lets one node use new access keys for the witness's bucket before they are in the configuration.
+//!
+//! Only a node with quorum can change the configuration. But if the old keys have stopped working,
+//! the node may need the witness's vote, and so the new keys, to get that quorum. The operator can
+//! therefore store the keys in a file on this node. They apply until the configured keys change
+//! (W-13).
 
 use cman_client::ipc::paths::WITNESS_KEYS;
 use cman_config::{Credentials, WitnessConfig};
 use cman_io::replace_file;
 use std::{fs, io, path::Path};
 
-/// The file has the id of the witness, the configured keys and the new ones, each on a line.
+/// The first two lines of the file: the id of the witness, and the configured keys that are being
+/// overridden. The new keys follow on the third line.
 fn heading(configured: &WitnessConfig) -> String {
-    format!("{}\n{}\n", configured.id, configured.credentials.as_ref().map_or("", |it| &it.0))
+    let keys = configured.credentials.as_ref().map_or("", |credentials| &credentials.0);
+    format!("{}\n{keys}\n", configured.id)
 }
 
-/// The programs of this node use `new` for as long as the configuration has these keys.
+/// Makes this node use the keys `new`, for as long as the configuration keeps its present keys.
 pub(crate) fn store(
     run_dir: &Path,
     configured: &WitnessConfig,
@@ -24,9 +30,11 @@ pub(crate) fn store(
     )
 }
 
-/// The witness with the keys that this node uses. Deletes keys that the configuration has outdated.
+/// Returns the settings of the witness, with the local keys if there are any. Deletes the file if
+/// the configuration has got another witness or other keys since it was written.
 pub(crate) fn apply(run_dir: &Path, configured: &WitnessConfig) -> WitnessConfig {
-    let (path, mut witness) = (run_dir.join(WITNESS_KEYS), configured.clone());
+    let path = run_dir.join(WITNESS_KEYS);
+    let mut witness = configured.clone();
     let Ok(text) = fs::read_to_string(&path) else { return witness };
     match text.strip_prefix(&heading(configured)) {
         Some(new) => witness.credentials = Some(Credentials(new.to_owned())),

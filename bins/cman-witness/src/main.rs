@@ -1,18 +1,22 @@
-//! `cman-witness`, which gives this node the deciding vote while a log on shared storage names its
-//! members. It is a program of its own, so that a hanging mount and the libraries for clouds stay
-//! out of the daemon.
+//! `cman-witness` breaks the tie when a cluster splits into two equal halves.
+//!
+//! The *witness* is a log of numbered records in a *store* that all nodes can reach: a bucket, a
+//! shared directory or a shared disk. After a split, both halves try to create the next record, and
+//! only one can succeed. This program runs on each node, and gives the node an extra vote while the
+//! last record names the node's current members. It is separate from the cluster daemon, so that a
+//! hanging mount and the client libraries of cloud providers cannot affect the daemon.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`main_loop`] | follows the configuration of each daemon that runs |
+//! | [`main_loop`] | connects to the daemon, and follows its configuration |
 //! | [`session`] | connects `cman_witness_log::Voter` with the store and the daemon |
-//! | [`health`] | what is wrong, in words for the operator |
-//! | [`probe`] | writes as a takeover would, once a minute |
+//! | [`health`] | explains problems to the operator |
+//! | [`probe`] | tests once a minute that the store accepts writes |
 //! | [`network`] | watches the carrier and the address to ping |
 //! | [`ping`] | sends one echo request |
 //! | [`prepare`] | makes the settings of a witness from options and files |
 //! | [`close`] | ends the log of a witness that was removed |
-//! | [`trial`] | races for objects, before the witness gets a vote |
+//! | [`trial`] | tests a new store with concurrent writes, before the witness gets a vote |
 //! | [`daemon`] | the requests to the daemon |
 //! | [`store`] | directories, buckets and disks |
 //! | [`local_keys`] | new keys of a bucket, which one node uses before it has quorum |
@@ -78,7 +82,7 @@ fn main() -> ExitCode {
     if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Never waits: a log that is stuck must not cost the vote.
+/// Logs a line without blocking, so that a stuck log cannot make the vote expire.
 fn log(text: &str) {
     background_log::write(format!("cman-witness: {text}"));
 }

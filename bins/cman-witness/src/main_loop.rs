@@ -1,4 +1,10 @@
-//! Follows the configuration of each daemon that runs.
+//! The main loop of `cman-witness`: connects to the local cluster daemon, and follows its
+//! configuration.
+//!
+//! The witness is a log on shared storage that breaks ties between two halves of a cluster. The
+//! program is idle while the configuration has no witness. A newly added witness is first on
+//! *trial*: the nodes test its storage together, and it has no vote yet. After that, a [`Session`]
+//! does the voting. The loop starts over whenever the daemon restarts or the witness is replaced.
 
 use crate::{
     Result,
@@ -19,20 +25,23 @@ const CONNECT_PAUSE: Duration = Duration::from_millis(250);
 /// How often a program without work looks for a new configuration.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The witness in the configuration in force.
+/// A cache of the configuration that the daemon is using. It is empty until the first question.
 #[derive(Default)]
 pub(crate) struct InForce {
     id: Option<ConfigId>,
     pub(crate) witness: Option<WitnessConfig>,
     pub(crate) names: Names,
     pub(crate) level: Option<FeatureLevel>,
+    /// How long a member may be silent before it counts as dead.
     pub(crate) token: Duration,
     pub(crate) parsed: Option<Parsed>,
 }
 
 impl InForce {
-    /// The question of the node. With one, `witness` is that of its configuration.
-    pub(crate) fn ask(&mut self, daemon: &Daemon) -> Result<Option<Question>> {
+    /// Fetches the daemon's *question*, which says for which members it wants the witness's vote,
+    /// and updates the cache to the configuration of that question. Returns `None` if the daemon
+    /// has no question, or if its configuration changed between the two requests.
+    pub(crate) fn fetch_question(&mut self, daemon: &Daemon) -> Result<Option<Question>> {
         let Some(question) = daemon.requests.witness_question()? else { return Ok(None) };
         if self.id != Some(question.config) {
             let parsed = daemon.configuration()?;
@@ -53,50 +62,62 @@ impl InForce {
         Ok(Some(question))
     }
 
-    /// Returns when the witness has other settings.
+    /// Blocks until the settings of the witness differ from the cached ones.
     fn wait_for_change(&mut self, daemon: &Daemon) -> Result<()> {
         let before = self.witness.clone();
-        while self.ask(daemon).map(|_| self.witness == before)? {
+        loop {
+            self.fetch_question(daemon)?;
+            if self.witness != before {
+                return Ok(());
+            }
             thread::sleep(IDLE_INTERVAL);
         }
-        Ok(())
     }
 }
 
 /// Runs until a signal ends the process.
 pub(crate) fn run(run_dir: &Path) -> ! {
-    let mut logged = String::new();
+    let mut last_error = String::new();
     loop {
         if let Err(error) = serve(run_dir) {
             let text = error.to_string();
-            // A daemon ends or is of an earlier release, which is no fault of the witness.
-            let is_usual = error.downcast_ref::<Error>().is_some_and(|error| {
+            // It is not worth logging that the daemon has stopped, or is too old to support a
+            // witness.
+            let is_expected = error.downcast_ref::<Error>().is_some_and(|error| {
                 error.is_not_running()
                     || matches!(error, Error::Closed | Error::NotListening { .. })
                     || error.code() == Some(ErrorCode::Unsupported)
             });
-            if !is_usual && text != logged {
+            if !is_expected && text != last_error {
                 log(&text);
             }
-            logged = text;
+            last_error = text;
         }
         thread::sleep(CONNECT_PAUSE);
     }
 }
 
-/// Serves one witness. The end of the connection unregisters it.
+/// Waits until a witness is configured, and serves it until it changes. Returning closes the
+/// connection to the daemon, which unregisters the witness.
 fn serve(run_dir: &Path) -> Result<()> {
-    let (daemon, mut in_force) = (Daemon::connect(run_dir)?, InForce::default());
+    let daemon = Daemon::connect(run_dir)?;
+    let mut in_force = InForce::default();
     in_force.wait_for_change(&daemon)?;
     let Some(witness) = in_force.witness.clone() else { return Ok(()) };
     daemon.requests.register_witness()?;
-    let Some(nodes) = &witness.trial else {
-        // W-11: only a sole vote is there before this program has reported one.
+
+    let Some(trial_nodes) = &witness.trial else {
+        // If the daemon has a vote already, an earlier run of this program has left it. Only a
+        // *sole* vote, for a record that names this node alone, outlives its program (W-11).
         let is_sole = daemon.requests.device_of(daemon.node)?.has_vote;
         return Session::new(&daemon, witness, is_sole).run(&mut in_force);
     };
-    let tried = nodes.contains(daemon.node).then(|| trial::together(&daemon, &witness, nodes));
-    if let Some(error) = tried.and_then(Result::err).filter(|it| !it.is::<Abandoned>()) {
+
+    // If another node has abandoned the trial, the reason is for that node to report.
+    if trial_nodes.contains(daemon.node)
+        && let Err(error) = trial::together(&daemon, &witness, trial_nodes)
+        && !error.is::<Abandoned>()
+    {
         let problem = ProblemKind::Unusable.with(error.to_string());
         log(&problem.text);
         daemon.report(&Report { id: witness.id, problem: Some(problem), ..Report::default() })?;

@@ -1,4 +1,8 @@
-//! Watches the network of this node, so that the healthy side wins a tie (W-17).
+//! Checks that this node has a carrier, and that a configured address answers its pings.
+//!
+//! When a cluster splits into equal halves, the first half that writes to the witness (a log on
+//! shared storage) wins. A node whose own network is faulty delays that write, so that the half
+//! which clients can still reach wins the tie (W-17).
 //!
 //! The checks have a thread of their own: listing the interfaces blocks while a driver hangs, and
 //! that must not delay a vote.
@@ -19,8 +23,9 @@ use std::{
     time::Duration,
 };
 
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// One lost ping means nothing. So many in a row are a fault.
+/// One lost ping means nothing. This many in a row are a fault.
 const MISSED_PINGS_MIN: u32 = 2;
 
 /// What to check.
@@ -29,7 +34,8 @@ pub(crate) struct Targets {
     /// The addresses of this node on its cluster links, the first link first.
     pub(crate) links: Vec<IpAddr>,
     pub(crate) ping: Option<IpAddr>,
-    /// The token timeout. A fault has to be known before it ends.
+    /// How long a member may be silent before it counts as dead. The tie is decided after that
+    /// time, so a fault has to be detected within it.
     pub(crate) token: Duration,
 }
 
@@ -41,7 +47,7 @@ pub(crate) struct Finding {
     pub(crate) ping_problem: Option<String>,
 }
 
-/// The thread ends soon after this is dropped.
+/// A handle to the checking thread, which ends soon after the handle is dropped.
 pub(crate) struct NetworkWatch(Arc<Lock<Targets>>);
 
 impl NetworkWatch {
@@ -50,7 +56,8 @@ impl NetworkWatch {
         let shared = Arc::<Lock<Targets>>::default();
         let weak = Arc::downgrade(&shared);
         thread::Builder::new().spawn(move || {
-            let (mut missed_pings, mut was_healthy) = (0, true);
+            let mut missed_pings = 0;
+            let mut was_healthy = true;
             while let Some(targets) = weak.upgrade().map(|targets| targets.lock().clone()) {
                 let end = clock::now() + interval(targets.token);
                 let finding = check(&targets, end, &mut missed_pings);
@@ -70,9 +77,10 @@ impl NetworkWatch {
     }
 }
 
-/// Two missed pings then end at most three quarters of the token timeout after a fault.
+/// The time between two checks. With a quarter of the token timeout, two pings have been missed at
+/// most three quarters of that timeout after a fault.
 fn interval(token: Duration) -> Duration {
-    (token / 4).clamp(Duration::from_millis(50), INTERVAL_MAX)
+    (token / 4).clamp(INTERVAL_MIN, INTERVAL_MAX)
 }
 
 fn check(targets: &Targets, deadline: Instant, missed_pings: &mut u32) -> Finding {
@@ -84,10 +92,12 @@ fn check(targets: &Targets, deadline: Instant, missed_pings: &mut u32) -> Findin
     let Some(address) = targets.ping else { return finding };
     let mut target = SocketAddr::new(address, 0);
     // An IPv6 gateway often has a link-local address, which needs an interface.
-    let first_link = targets.links.first();
-    if let Some(own) = first_link.and_then(|own| interfaces.iter().find_map(|any| any.with(*own))) {
+    if let Some(first_link) = targets.links.first()
+        && let Some(own) = interfaces.iter().find_map(|interface| interface.with(*first_link))
+    {
         target = own.scope(target);
     }
+
     match Ping::open(target) {
         Ok(ping) if ping.is_answered(deadline) => *missed_pings = 0,
         Ok(_) => *missed_pings = missed_pings.saturating_add(1),

@@ -1,4 +1,4 @@
-//! Sends one ICMP echo request, and waits for a reply.
+//! A minimal `ping` on a raw socket: sends one ICMP echo request, and waits for a reply.
 
 use cman_io::clock;
 use cman_types::Instant;

@@ -1,12 +1,19 @@
-//! Races for objects, before the witness gets a vote (W-09). Two creations in turn would prove
-//! nothing: some servers check the condition first and write later.
+//! Tests the store of a new witness, before the witness gets a vote (W-09).
+//!
+//! A witness is a log in a shared *store*. It breaks a tie because the store lets only one half of
+//! the cluster create the next record. So the trial runs *races*, in which several requests try to
+//! create the same object at the same time, and only one may win. Creating it twice in sequence
+//! would prove nothing, because some servers check the condition first and write later.
+//!
+//! The trial runs first on the operator's node [`alone`], and then on several nodes [`together`].
+//! The objects that it creates are called *samples*, to tell them from the records of the log.
 
 use crate::{
     Result,
     daemon::Daemon,
     health::median,
     probe,
-    store::{self, Store, random_name, repeat},
+    store::{self, Store, random_name, retry},
 };
 use cman_config::{Config, WitnessConfig};
 use cman_types::{NodeId, NodeSet};
@@ -22,18 +29,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The requests of one node in one race.
+/// How many requests each node sends in one race.
 const RACERS: usize = 4;
 /// How long a node waits for the others before each race.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often it looks for them. The requests of a race begin within about this time.
+/// How often it checks whether they have caught up. The requests of a race begin within about this
+/// time.
 const STEP_INTERVAL: Duration = Duration::from_millis(1);
+/// The interval before the first race, when the other nodes may not have begun the trial yet.
+const FIRST_STEP_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The contents of samples. Nodes of other releases write the same.
 const RACE: &[u8] = b"race\n";
 const NOTE: &[u8] = b"note\n";
 
-/// Another node does not go on. It reports the reason, or `cman witness add` names it as silent.
+/// The error when another node has stopped taking part. That node reports the reason itself, or
+/// else `cman witness add` tells the operator that it is silent.
 #[derive(Debug)]
 pub(crate) struct Abandoned;
 
@@ -46,12 +57,12 @@ impl fmt::Display for Abandoned {
 impl Error for Abandoned {}
 
 /// A store, and how long its reads took.
-struct Tried {
+struct StoreUnderTest {
     store: Arc<dyn Store>,
     delays: Vec<Duration>,
 }
 
-impl Tried {
+impl StoreUnderTest {
     fn new(witness: &WitnessConfig, node: NodeId) -> Result<Self> {
         let store = store::open(witness, node, DELAY_MAX)?;
         store.examine()?;
@@ -59,12 +70,12 @@ impl Tried {
     }
 
     fn has_log(&self) -> Result<bool> {
-        let first = repeat(|| self.store.ask(&Request::Read(1)))?;
+        let first = retry(|| self.store.ask(&Request::Read(1)))?;
         Ok(matches!(first, Answer::Found(_) | Answer::Later(..)))
     }
 
     fn exists(&mut self, name: &str, content: &[u8]) -> Result<bool> {
-        Ok(repeat(|| {
+        Ok(retry(|| {
             let start = Instant::now();
             let is_found = self.store.has_sample(name, content)?;
             self.delays.push(start.elapsed());
@@ -74,13 +85,15 @@ impl Tried {
 
     /// Makes sure that the object exists.
     fn put(&self, name: &str, content: &[u8]) -> Result<()> {
-        Ok(repeat(|| self.store.create_sample(name, content)).map(drop)?)
+        Ok(retry(|| self.store.create_sample(name, content)).map(drop)?)
     }
 
-    /// How many of several requests at one instant have created the object.
+    /// Sends several simultaneous requests to create the object, and returns how many have
+    /// succeeded.
     fn race(&self, name: &str) -> io::Result<u8> {
         // A node that is short of processes may be unable to start all racers. So the barrier is
-        // made last, for those that did start. Each waits until it exists, and then at it.
+        // made last, for those that did start. Each racer first waits for the barrier to be made,
+        // and then waits at the barrier.
         let start = OnceLock::<Barrier>::new();
         let run = || {
             start.wait().wait();
@@ -105,68 +118,81 @@ impl Tried {
     }
 }
 
-/// Tests the store from this node, and returns its delay and its warning. It begins a log for the
-/// cluster `new_for`; without one the log must be there.
+/// Tests the store from this node, and returns its median read time and its warning, if it has one.
+///
+/// With `new_log_for`, this also begins a log for that cluster. Otherwise the log must exist.
 pub(crate) fn alone(
     witness: &WitnessConfig,
     node: NodeId,
-    new_for: Option<&Config>,
+    new_log_for: Option<&Config>,
 ) -> Result<(Duration, Option<Problem>)> {
-    let mut tried = Tried::new(witness, node)?;
+    let mut tested = StoreUnderTest::new(witness, node)?;
     let first_record = |config: &Config| {
         Record::first(config.nodes.iter().map(|node| node.id).collect()).encode(&witness.id, 1)
     };
-    if let Some(config) = new_for {
-        tried.store.begin(&config.cluster_name.to_string(), &first_record(config))?;
-    } else if !tried.has_log()? {
+    if let Some(config) = new_log_for {
+        tested.store.begin(&config.cluster_name.to_string(), &first_record(config))?;
+    } else if !tested.has_log()? {
         return Err("the log of the present witness is not there; run `cman witness remove` \
                     first, to begin a new one. If a node is dead, replace it before that, with \
                     `cman node replace --force`"
             .into());
     }
+
+    // A single write comes first, because a race would not show why writes fail.
     let run = random_name()?;
-    // A race would not show why a write fails.
     let single = format!("trial-{run}");
-    tried.put(&single, probe::CONTENT)?;
-    tried.discard(&[single]);
+    tested.put(&single, probe::CONTENT)?;
+    tested.discard(&[single]);
+
     let names: Vec<String> = (0..RACES).map(|race| format!("trial-{run}-{race}")).collect();
     let mut wins = Vec::new();
     for name in &names {
-        tried.exists(name, RACE)?;
-        wins.push(tried.race(name)?);
+        // This read only measures the delay.
+        tested.exists(name, RACE)?;
+        wins.push(tested.race(name)?);
     }
-    tried.discard(&names);
+    tested.discard(&names);
     judge([&*wins].into_iter()).map_err(|unfit| unfit.to_string())?;
-    if let Some(config) = new_for {
-        repeat(|| tried.store.ask(&Request::Create(1, first_record(config))))?;
+
+    if let Some(config) = new_log_for {
+        retry(|| tested.store.ask(&Request::Create(1, first_record(config))))?;
     }
-    Ok((median(tried.delays).unwrap_or_default(), tried.store.warning()))
+    Ok((median(tested.delays).unwrap_or_default(), tested.store.warning()))
 }
 
-/// Races against the other `nodes`, and reports the wins. In each step one node also creates a
-/// note, which the others have just found absent, and must find in the next step.
+/// Races against the other `nodes`, and publishes how many requests of this node have won each
+/// race.
+///
+/// It also checks that no cache hides one node's writes from another. Before each race, all nodes
+/// read a *note* that does not exist yet. Then one of them creates it, and all must find it at
+/// once.
 pub(crate) fn together(daemon: &Daemon, witness: &WitnessConfig, nodes: &NodeSet) -> Result<()> {
-    let mut tried = Tried::new(witness, daemon.node)?;
+    let mut tested = StoreUnderTest::new(witness, daemon.node)?;
     let not_shared = "the nodes do not share this store";
-    if !tried.has_log()? {
+    if !tested.has_log()? {
         return Err(format!("it does not find what another node has written: {not_shared}").into());
     }
+
     let mut report = Report { id: witness.id.clone(), ..Report::default() };
-    let (mut wins, mut own_objects) = (Vec::new(), Vec::new());
-    step(daemon, &mut report, nodes)?;
-    for (race, leader) in
-        nodes.iter().collect::<Vec<_>>().into_iter().cycle().take(RACES).enumerate()
-    {
-        let (object, note) = (format!("trial-race-{race}"), format!("trial-note-{race}"));
-        tried.exists(&note, NOTE)?;
-        step(daemon, &mut report, nodes)?;
-        wins.push(tried.race(&object)?);
+    let mut wins = Vec::new();
+    let mut own_objects = Vec::new();
+    wait_for_all(daemon, &mut report, nodes)?;
+    let leaders: Vec<_> = nodes.iter().collect();
+    for (race, leader) in leaders.into_iter().cycle().take(RACES).enumerate() {
+        let object = format!("trial-race-{race}");
+        let note = format!("trial-note-{race}");
+        tested.exists(&note, NOTE)?;
+        wait_for_all(daemon, &mut report, nodes)?;
+
+        wins.push(tested.race(&object)?);
         if leader == daemon.node {
-            tried.put(&note, NOTE)?;
+            tested.put(&note, NOTE)?;
             own_objects.extend([object, note.clone()]);
         }
-        step(daemon, &mut report, nodes)?;
-        if !tried.exists(&note, NOTE)? {
+        wait_for_all(daemon, &mut report, nodes)?;
+
+        if !tested.exists(&note, NOTE)? {
             return Err(format!(
                 "it does not find at once what another node has written: {not_shared}, or a cache \
                  or a replica is between them"
@@ -174,13 +200,15 @@ pub(crate) fn together(daemon: &Daemon, witness: &WitnessConfig, nodes: &NodeSet
             .into());
         }
     }
-    step(daemon, &mut report, nodes)?;
-    tried.discard(&own_objects);
-    daemon.report(&Report { wins: Some(wins), delay: median(tried.delays), ..report })
+
+    wait_for_all(daemon, &mut report, nodes)?;
+    tested.discard(&own_objects);
+    daemon.report(&Report { wins: Some(wins), delay: median(tested.delays), ..report })
 }
 
-/// Returns when all nodes have come as far as this one.
-fn step(daemon: &Daemon, report: &mut Report, nodes: &NodeSet) -> Result<()> {
+/// A barrier across the nodes: publishes that this node has completed another step, and waits until
+/// all `nodes` have done so. Gives up if one reports a problem, or if the configuration changes.
+fn wait_for_all(daemon: &Daemon, report: &mut Report, nodes: &NodeSet) -> Result<()> {
     report.steps += 1;
     daemon.report(report)?;
     let end = Instant::now() + STEP_TIMEOUT;
@@ -191,12 +219,14 @@ fn step(daemon: &Daemon, report: &mut Report, nodes: &NodeSet) -> Result<()> {
             if other.steps >= report.steps {
                 break;
             }
-            let is_over =
-                daemon.requests.witness_question()?.is_some_and(|it| Some(it.config) != config);
-            if other.problem.is_some() || is_over || Instant::now() >= end {
+            let has_config_changed = daemon
+                .requests
+                .witness_question()?
+                .is_some_and(|question| Some(question.config) != config);
+            if other.problem.is_some() || has_config_changed || Instant::now() >= end {
                 return Err(Abandoned.into());
             }
-            thread::sleep(if report.steps == 1 { STEP_INTERVAL * 50 } else { STEP_INTERVAL });
+            thread::sleep(if report.steps == 1 { FIRST_STEP_INTERVAL } else { STEP_INTERVAL });
         }
     }
     Ok(())

@@ -1,5 +1,9 @@
-//! Remembers the addresses of servers. A name server may die together with the other node, and the
-//! C library then waits longer for it than a vote lasts.
+//! A DNS resolver for the HTTP client that remembers the addresses of each server.
+//!
+//! When its partner dies, a node needs the witness's bucket within seconds to keep quorum. But the
+//! name server may have died together with the partner, and the C library would wait far longer
+//! than that for it. So a connection uses the last known addresses, and they are refreshed in the
+//! background.
 
 use super::stored_addresses;
 use cman_io::watchdog::reset_test::state_dir;
@@ -13,7 +17,8 @@ use std::{
 };
 use tokio::task::spawn_blocking;
 
-/// One for the process, so that the addresses outlast a change of the keys.
+/// The resolver that the whole process shares, so that the addresses survive when new access keys
+/// require a new HTTP client.
 pub(super) static SYSTEM: LazyLock<Addresses> = LazyLock::new(|| {
     Addresses::new(state_dir(), |host| Ok((host, 0).to_socket_addrs()?.collect()))
 });
@@ -44,7 +49,8 @@ impl Addresses {
         self.hosts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A look-up goes on when its request has timed out, so a later request gets the result.
+    /// The addresses of a host. This waits for a look-up only if none are known. The look-up
+    /// continues if the caller times out, so that a later caller gets its result.
     async fn of(self, name: String) -> Found {
         let (known, was_refreshing) = {
             let mut hosts = self.hosts();
@@ -117,10 +123,13 @@ mod tests {
         let addresses = Addresses::new(state_dir.path().into(), move |_| {
             asked.lock().unwrap().recv().map_err(io::Error::other)?
         });
+
+        // Returns the addresses if they are available without waiting.
         let connect = || {
             let found = async { timeout(Duration::ZERO, addresses.clone().of("nas".into())).await };
             runtime.block_on(found).ok().map(Result::unwrap)
         };
+        // Lets the name server answer the pending look-up, and waits until that has taken effect.
         let answer = |found| {
             answers.send(found).unwrap();
             let end = Instant::now() + Duration::from_secs(60);
@@ -130,9 +139,13 @@ mod tests {
             }
         };
         let at = |last| vec![SocketAddr::from(([127, 0, 0, last], 0))];
+
+        // Only the first connection has to wait.
         assert_eq!(connect(), None);
         answer(Ok(at(1)));
         assert_eq!((connect(), connect()), (Some(at(1)), Some(at(1))));
+
+        // A failed look-up keeps the old address, and a successful one replaces it.
         answer(Err(io::ErrorKind::TimedOut.into()));
         assert_eq!(connect(), Some(at(1)));
         answer(Ok(at(2)));

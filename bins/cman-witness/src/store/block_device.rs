@@ -1,4 +1,9 @@
-//! Whether a block device of this node can be a witness (DW-08, DW-09).
+//! Checks whether a block device of this node can hold the witness (DW-08, DW-09).
+//!
+//! The witness is a log on a shared disk that breaks ties between two halves of a cluster. That
+//! works only if all nodes see the same bytes, and can still reach them after a split. So nothing
+//! on a node may mirror or cache the device, and fencing must not cut a node off from it. The
+//! layers below a device are read from sysfs.
 
 use cman_io::direct_disk::device_number;
 use cman_witness_log::{Problem, ProblemKind};
@@ -90,8 +95,8 @@ pub(super) fn check_shared(number: u64) -> Result<(), Problem> {
 pub(super) fn check_unfenced(number: u64, fenced_disks: &[String]) -> Result<(), Problem> {
     let own = stack_of(number);
     let overlaps = |disk: &&String| {
-        let other = device_number(Path::new(disk));
-        other.is_ok_and(|it| it == number || stack_of(it).iter().any(|it| own.contains(it)))
+        let Ok(other) = device_number(Path::new(disk)) else { return false };
+        other == number || stack_of(other).iter().any(|device| own.contains(device))
     };
     let Some(disk) = fenced_disks.iter().find(overlaps) else { return Ok(()) };
     Err(ProblemKind::Unusable.with(format!(
@@ -105,7 +110,7 @@ mod tests {
     use super::*;
     use std::os::unix::fs::symlink;
 
-    /// Each device has its files in sysfs, and the devices below it.
+    /// A mock sysfs. Each device has a name, one file with its content, and the devices below it.
     const DEVICES: [(&str, (&str, &str), &[&str]); 11] = [
         ("sda", ("size", ""), &[]),
         ("sdb", ("size", ""), &[]),
@@ -133,16 +138,20 @@ mod tests {
                 symlink(sysfs.path().join(slave), directory.join("slaves").join(slave)).unwrap();
             }
         }
+
         let stack = |name| Device::at(sysfs.path().join(name)).unwrap().stack();
         let obstacle = |name| stack(name).iter().find_map(Device::obstacle).unwrap_or_default();
         for name in ["sda", "sda/sda1", "dm-0", "dm-1"] {
             assert_eq!(obstacle(name), "", "{name}");
         }
+
         let refused =
             [("dm-2", "LVM"), ("dm-3", "several"), ("md0/md0p1", "RAID"), ("dm-4", "DRBD")];
         for (name, word) in refused {
             assert!(obstacle(name).contains(word), "{name}");
         }
+
+        // Two partitions of one disk have that disk in common, even if one is reached by multipath.
         assert!(stack("dm-1").contains(&stack("sda/sda1")[1]));
     }
 }

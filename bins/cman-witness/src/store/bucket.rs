@@ -1,4 +1,9 @@
-//! A bucket of S3, Azure or Google, through `object_store`.
+//! Keeps the witness in a bucket of S3, Azure or Google Cloud Storage, through `object_store`.
+//!
+//! The witness is a log that breaks ties between two halves of a cluster. Each record is an object
+//! that is created with a conditional write, so only one node can create it. A node keeps the
+//! witness's vote by confirming that the next record does not exist. Errors are shown to operators
+//! on all nodes, so their texts must not contain keys.
 
 use super::{http::Connector, objects::Objects};
 use cman_config::{StoreKind, WitnessConfig};
@@ -19,7 +24,8 @@ use tokio::runtime::{self, Handle};
 /// One thread serves the connections of all requests, and notices when a server closes one.
 static RUNTIME: LazyLock<Result<Handle, String>> = LazyLock::new(|| {
     let start = || {
-        // tokio panics if it has no thread for resolving names, and the machine has none to spare.
+        // tokio resolves names in a blocking thread, and panics if it has none and cannot start
+        // one. So one is started now, and kept for ever.
         let mut builder = runtime::Builder::new_current_thread();
         let runtime = builder.enable_all().thread_keep_alive(Duration::MAX).build()?;
         drop(runtime.spawn_blocking(|| ()));
@@ -37,6 +43,7 @@ pub(super) struct Bucket {
     client: Box<dyn ObjectStore>,
     runtime: Handle,
     prefix: Path,
+    /// The strings to remove from error messages.
     secrets: Vec<String>,
     expires_at: Option<Timestamp>,
 }
@@ -51,7 +58,8 @@ impl Bucket {
         let connector = Connector::new(witness.endpoint.as_deref(), &keys, timeout)?;
         let client =
             client(witness, &keys, connector).map_err(|error| explain(&error, &secrets).text)?;
-        let prefix = Path::parse(format!("{}/{id}", location.path)).map_err(|it| it.to_string())?;
+        let prefix =
+            Path::parse(format!("{}/{id}", location.path)).map_err(|error| error.to_string())?;
         Ok(Self {
             client,
             runtime: RUNTIME.clone()?,
@@ -71,34 +79,43 @@ fn client(
     keys: &Keys,
     connector: Connector,
 ) -> Result<Box<dyn ObjectStore>, Error> {
-    let (bucket, endpoint) = (&witness.location.bucket, witness.endpoint.as_deref());
-    let endpoint = endpoint.map(|it| it.trim_end_matches('/'));
-    // After a repetition, the success of the first attempt would look like that of another node.
+    let bucket = &witness.location.bucket;
+    let endpoint = witness.endpoint.as_deref().map(|url| url.trim_end_matches('/'));
+    // If a creation succeeded but its answer was lost, a retry would fail as if another node had
+    // created the object.
     let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
     let key = |name| keys.get(name).unwrap_or_default();
+
     Ok(match witness.location.kind {
         StoreKind::Azure => {
             let builder = MicrosoftAzureBuilder::new().with_container_name(bucket);
             let builder = builder.with_account(key(credentials::ACCOUNT));
-            let builder = match keys.get(credentials::ACCOUNT_KEY) {
+            let mut builder = match keys.get(credentials::ACCOUNT_KEY) {
                 Some(key) => builder.with_access_key(key),
                 None => builder.with_config(AzureConfigKey::SasKey, key(credentials::SAS)),
             };
-            let builder = endpoint.iter().fold(builder, |it, &url| it.with_endpoint(url.into()));
+            if let Some(url) = endpoint {
+                builder = builder.with_endpoint(url.into());
+            }
             Box::new(builder.with_http_connector(connector).with_retry(retry).build()?)
         }
         StoreKind::Google => {
             let builder = GoogleCloudStorageBuilder::new().with_bucket_name(bucket);
-            let builder = builder.with_service_account_key(key(credentials::SERVICE_ACCOUNT));
-            let builder = endpoint.iter().fold(builder, |it, url| it.with_base_url(url));
+            let mut builder = builder.with_service_account_key(key(credentials::SERVICE_ACCOUNT));
+            if let Some(url) = endpoint {
+                builder = builder.with_base_url(url);
+            }
             Box::new(builder.with_http_connector(connector).with_retry(retry).build()?)
         }
         StoreKind::S3 | StoreKind::Directory | StoreKind::Disk => {
             let builder = AmazonS3Builder::new().with_bucket_name(bucket);
             let builder = builder.with_access_key_id(key(credentials::KEY_ID));
             let builder = builder.with_secret_access_key(key(credentials::SECRET_KEY));
-            let builder = builder.with_region(keys.get(credentials::REGION).unwrap_or("us-east-1"));
-            let builder = endpoint.iter().fold(builder, |it, &url| it.with_endpoint(url));
+            let mut builder =
+                builder.with_region(keys.get(credentials::REGION).unwrap_or("us-east-1"));
+            if let Some(url) = endpoint {
+                builder = builder.with_endpoint(url);
+            }
             Box::new(builder.with_http_connector(connector).with_retry(retry).build()?)
         }
     })
@@ -118,13 +135,15 @@ fn status_and_code(cause: &str) -> Option<(&str, Option<&str>)> {
     Some((status, code.map(|(code, _)| code)))
 }
 
-/// W-03: a proxy answers 404 for its own reasons, which must not confirm a vote.
+/// Whether the store itself says that the object does not exist. A bare 404 is not enough: it may
+/// come from a proxy, and must not renew the vote (W-03).
 fn is_absent(error: &Error) -> bool {
     matches!(error, Error::NotFound { .. })
         && matches!(status_and_code(&cause(error)), Some((_, Some("NoSuchKey" | "BlobNotFound"))))
 }
 
-/// The body of an answer may repeat the keys, so only its code is kept.
+/// Describes an error for the operator. The body of an answer may repeat the keys, so only its
+/// error code is kept.
 fn explain(error: &Error, secrets: &[String]) -> Problem {
     let cause = cause(error);
     let text = match status_and_code(&cause) {
@@ -152,7 +171,7 @@ impl Objects for Bucket {
     fn read(&self, name: &str) -> Result<Option<Vec<u8>>, Problem> {
         let read = async {
             let object = self.client.get(&self.path(name)).await?;
-            // Whatever that is, it is no record.
+            // An object this large is not a record. It is not downloaded, and reads as damaged.
             if object.meta.size > RECORD_BYTES_MAX as u64 {
                 return Ok(Vec::new());
             }

@@ -1,4 +1,7 @@
-//! Checks the certificate of a server by those of `--ca` and those of the system.
+//! Verifies the TLS certificate of the server that has the witness's bucket.
+//!
+//! The certificates of the system are trusted, and so are those that the operator has given with
+//! `--ca`. The latter are stored in the cluster's configuration, together with the access keys.
 
 use data_encoding::BASE64;
 use rustls::{
@@ -19,23 +22,27 @@ use std::{
 /// A new connection reads the certificates of the system again if they are older than this.
 const SYSTEM_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// The certificates in a file, as the credentials hold them. A private key stays behind. `None` if
-/// the file has none, or a damaged one.
+/// Encodes the certificates of a PEM or DER file for the configuration, in Base64 and separated by
+/// commas. A private key in the file is left out. Returns `None` if the file has no certificate, or
+/// a damaged one.
 pub(crate) fn encode(file: &[u8]) -> Option<String> {
     let (text, ..) = encoding_rs::UTF_8.decode(file);
     let text = text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
     let mut all: Vec<_> =
         CertificateDer::pem_slice_iter(text.as_bytes()).map(Result::ok).collect::<Option<_>>()?;
     if all.is_empty() {
+        // The file is not PEM, so it may be DER.
         all.push(file.into());
     }
+
     let (_, damaged) = RootCertStore::empty().add_parsable_certificates(all.clone());
-    (damaged == 0).then(|| all.iter().map(|it| BASE64.encode(it)).collect::<Vec<_>>().join(","))
+    (damaged == 0).then(|| all.iter().map(|der| BASE64.encode(der)).collect::<Vec<_>>().join(","))
 }
 
 /// Trusts the system, and the certificates that [`encode`] has returned.
 pub(super) fn tls_config(encoded: &str) -> Result<ClientConfig, Error> {
-    let given = encoded.split_terminator(',').filter_map(|it| BASE64.decode(it.as_bytes()).ok());
+    let given =
+        encoded.split_terminator(',').filter_map(|text| BASE64.decode(text.as_bytes()).ok());
     let provider = aws_lc_rs::default_provider();
     let verifier = Verifier {
         given: given.map(CertificateDer::from).collect(),
@@ -82,14 +89,16 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let mut trusted = self.trusted.lock().unwrap_or_else(PoisonError::into_inner);
-        trusted.take_if(|it| it.read_at.elapsed() > SYSTEM_AGE_MAX);
+        trusted.take_if(|trusted| trusted.read_at.elapsed() > SYSTEM_AGE_MAX);
         let Trusted { certificates, roots, .. } =
             trusted.get_or_insert_with(|| Trusted::read(&self.given));
-        // A self-signed certificate often calls itself an authority, or lacks the name. If it is
-        // trusted, its key could sign one with any name and date, so those prove nothing.
-        if !certificates.iter().any(|it| it == certificate) {
-            let (parsed, algorithms) =
-                (ParsedCertificate::try_from(certificate)?, self.algorithms.all);
+
+        // A certificate that is itself trusted is accepted without further checks. Self-signed ones
+        // often fail them, because they call themselves an authority or lack the server's name. And
+        // the checks would prove nothing: its key could sign a certificate with any name and date.
+        if !certificates.iter().any(|trusted| trusted == certificate) {
+            let parsed = ParsedCertificate::try_from(certificate)?;
+            let algorithms = self.algorithms.all;
             verify_server_cert_signed_by_trust_anchor(&parsed, roots, chain, now, algorithms)?;
             verify_server_name(&parsed, name)?;
         }

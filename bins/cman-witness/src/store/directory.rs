@@ -1,7 +1,11 @@
-//! A directory that all nodes have mounted. A record is written under another name, and `link`
-//! makes it visible: that fails if the name exists, also on NFS.
+//! Keeps the witness in a directory that all nodes have mounted.
 //!
-//! The directory may belong to another user, so paths are pinned before anything is changed.
+//! The witness is a log that breaks ties between two halves of a cluster, so only one node may
+//! succeed in creating each record. A record is first written to a draft file, and then hard-linked
+//! to its real name. That fails if the name exists, even on NFS.
+//!
+//! The directory may belong to another user, who could swap a part of its path for a symbolic link.
+//! So paths are opened as [`Pinned`] before anything is changed.
 
 use super::{mount, objects::Objects, random_name};
 use cman_config::WitnessConfig;
@@ -18,20 +22,21 @@ use std::{
 const DRAFTS: &str = "drafts";
 
 pub(super) struct Directory {
-    /// The directory of the URL.
-    named: PathBuf,
+    /// The directory that the URL of the witness names.
+    configured: PathBuf,
     /// The directory of this witness within it.
     own: PathBuf,
 }
 
 impl Directory {
     pub(super) fn new(witness: &WitnessConfig) -> Self {
-        let named = PathBuf::from(witness.location.local_path());
-        Self { own: named.join(&witness.id), named }
+        let configured = PathBuf::from(witness.location.local_path());
+        Self { own: configured.join(&witness.id), configured }
     }
 
-    /// Clients of NFS and SMB remember that a name was absent. The first asks its server again when
-    /// the directory has changed, and the second when it lists the directory.
+    /// Reads a file as the server has it now. NFS and SMB clients cache that a name was absent. NFS
+    /// asks the server again once it sees that the directory has changed, which `statx` forces. SMB
+    /// does so when the directory is listed.
     fn look_up(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         statx(CWD, &self.own, AtFlags::STATX_FORCE_SYNC, StatxFlags::BASIC_STATS)?;
         let read = || cman_io::regular_file::read(&self.own.join(name), RECORD_BYTES_MAX as u64);
@@ -47,6 +52,7 @@ impl Directory {
         Ok(None)
     }
 
+    /// Writes `content` to `draft`, and links that to `name`. Returns `false` if the name exists.
     fn link(&self, draft: &Path, name: &str, content: &[u8]) -> io::Result<bool> {
         let draft = Pinned::in_parent(draft)?;
         let own = Pinned::open(&self.own)?;
@@ -77,17 +83,19 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 impl Objects for Directory {
-    /// The directory above the named one must exist: it is probably a mount point.
+    /// Creates the directories. The parent of the configured one must exist: it is probably a mount
+    /// point, and creating it would hide that nothing is mounted.
     fn begin(&self) -> Result<(), Problem> {
-        [&self.named, &self.own, &self.own.join(DRAFTS)].into_iter().try_for_each(|path| {
-            match Pinned::in_parent(path).and_then(|path| fs::create_dir(path.path())) {
-                Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-                    Err(ProblemKind::NoWrites
-                        .with(format!("cannot create {}: {error}", path.display())))
-                }
-                _ => Ok(()),
+        for path in [&self.configured, &self.own, &self.own.join(DRAFTS)] {
+            let created = Pinned::in_parent(path).and_then(|pinned| fs::create_dir(pinned.path()));
+            if let Err(error) = created
+                && error.kind() != ErrorKind::AlreadyExists
+            {
+                let text = format!("cannot create {}: {error}", path.display());
+                return Err(ProblemKind::NoWrites.with(text));
             }
-        })
+        }
+        Ok(())
     }
 
     fn read(&self, name: &str) -> Result<Option<Vec<u8>>, Problem> {
@@ -117,11 +125,14 @@ mod tests {
     #[test]
     fn an_object_is_created_once_and_only_where_the_log_is() {
         let top = tempfile::tempdir().unwrap();
-        let named = top.path().join("mount/alpha");
-        let store = Directory { own: named.join("a1"), named };
+        let configured = top.path().join("mount/alpha");
+        let store = Directory { own: configured.join("a1"), configured };
+
+        // The mount point is missing.
         assert!(store.begin().unwrap_err().text.contains("cannot create"));
         assert!(store.read("x").unwrap_err().text.contains("mounted"));
         assert!(store.create("x", b"1").unwrap_err().text.contains("mounted"));
+
         fs::create_dir(top.path().join("mount")).unwrap();
         store.begin().unwrap();
         assert_eq!(store.read("x"), Ok(None));

@@ -1,6 +1,17 @@
-//! A disk that all nodes share: carries out what `cman_witness_log::disk::Client` decides.
+//! Keeps the witness on a disk that all nodes share.
+//!
+//! The witness is a log that breaks ties between two halves of a cluster, so only one node may
+//! succeed in creating each record. A plain disk cannot create something exclusively. So each node
+//! writes only to its own *slot* and reads all slots, and a consensus protocol decides who has
+//! created a record. [`Client`] implements that protocol without I/O, and this file does its reads
+//! and writes.
+//!
+//! The disk has two areas with slots. One holds the log. The *scratch* area holds a second log for
+//! test writes, whose last record lists the names of the latest test objects (*samples*). The
+//! record number in a node's scratch slot is its *mark*. Nodes report their marks to each other
+//! over the network, to check that they really see the same disk.
 
-use super::{Store, block_device, repeat};
+use super::{Store, block_device, retry};
 use cman_config::{DISK_SLOTS_MAX, WitnessConfig};
 use cman_io::{
     clock,
@@ -30,16 +41,19 @@ const SAMPLES_MAX: usize = 2 * SLOTS;
 pub(super) struct Disk {
     path: PathBuf,
     layout: Layout,
+    /// The slot of this node.
     slot: usize,
+    /// The node to which each slot belongs.
     owners: Vec<NodeId>,
     /// The slots that lack the mark which their node has reported, with that mark.
     unseen_marks: Mutex<BTreeMap<usize, u64>>,
+    /// The disks from which fencing cuts a node off. The witness must not be on one of them.
     fenced_disks: Vec<String>,
-    user: Mutex<User>,
+    exclusive: Mutex<Exclusive>,
 }
 
-/// What one request at a time may use.
-struct User {
+/// The state that only one request at a time may use.
+struct Exclusive {
     /// It stays open, because udev examines a disk each time that a writer closes it.
     device: Option<DirectDisk>,
     log: Client,
@@ -58,23 +72,24 @@ impl Disk {
             owners: witness.slots.clone(),
             unseen_marks: Mutex::default(),
             fenced_disks: witness.fenced_disks.clone(),
-            user: Mutex::new(User { device: None, log: client.clone(), scratch: client }),
+            exclusive: Mutex::new(Exclusive { device: None, log: client.clone(), scratch: client }),
         })
     }
 
-    /// DW-01: runs `work` while no other thread or process of this node uses the disk.
+    /// Runs `work` while no other thread or process of this node uses the disk. Otherwise a delayed
+    /// write could overwrite a newer state of the slot (DW-01).
     fn with_device<T>(
         &self,
-        work: impl FnOnce(&mut DirectDisk, &mut User) -> io::Result<T>,
+        work: impl FnOnce(&mut DirectDisk, &mut Exclusive) -> io::Result<T>,
     ) -> Result<T, Problem> {
-        let mut user = self.user.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut exclusive = self.exclusive.lock().unwrap_or_else(PoisonError::into_inner);
         let attempt = || {
             // After an error, and after a new login to the storage, the device is opened again.
             let number = device_number(&self.path)?;
-            let open = user.device.take().filter(|device| device.number() == number);
+            let open = exclusive.device.take().filter(|device| device.number() == number);
             let mut device = open.map_or_else(|| DirectDisk::open(&self.path), Ok)?;
-            let result = device.locked(|device| work(device, &mut user))??;
-            user.device = Some(device);
+            let result = device.locked(|device| work(device, &mut exclusive))??;
+            exclusive.device = Some(device);
             Ok(result)
         };
         attempt().map_err(|error| self.explain(&error))
@@ -89,10 +104,11 @@ impl Disk {
     }
 
     fn serve(&self, area: Area, request: Request) -> Result<Answer, Problem> {
-        let answer = self.with_device(|device, user| {
-            let client = if area == Area::Log { &mut user.log } else { &mut user.scratch };
+        let answer = self.with_device(|device, exclusive| {
+            let client =
+                if area == Area::Log { &mut exclusive.log } else { &mut exclusive.scratch };
             client.begin(request);
-            self.finish(area, client, device)
+            self.run_client(area, client, device)
         });
         match answer? {
             Ok(answer) => Ok(answer),
@@ -107,7 +123,8 @@ impl Disk {
         }
     }
 
-    fn finish(
+    /// Reads the slots and does what the client decides, until it has the answer to its request.
+    fn run_client(
         &self,
         area: Area,
         client: &mut Client,
@@ -127,17 +144,20 @@ impl Disk {
                     let [random, ..] = getrandom::u32().unwrap_or_default().to_le_bytes();
                     thread::sleep(pause_after_conflict(step_time, random));
                 }
-                Step::Store(copies, state) => copies.into_iter().try_for_each(|copy| {
-                    let block = self.layout.copy(area, self.slot, copy, &state);
-                    let (offset, bytes) = block.ok_or_else(too_long)?;
-                    device.write(offset, &bytes)
-                })?,
+                Step::Store(copies, state) => {
+                    for copy in copies {
+                        let block = self.layout.copy(area, self.slot, copy, &state);
+                        let (offset, bytes) = block.ok_or_else(too_long)?;
+                        device.write(offset, &bytes)?;
+                    }
+                }
             }
         }
     }
 
     /// The number of the last record of the scratch area, and the samples that it lists.
     fn samples(&self) -> Result<(u64, Vec<String>), Problem> {
+        // A disk answers a read of any earlier record with its last one.
         let Answer::Later(number, text) = self.serve(Area::Scratch, Request::Read(0))? else {
             return Err(ProblemKind::Lost.with("data that was written to the disk is missing"));
         };
@@ -148,7 +168,7 @@ impl Disk {
         self.unseen_marks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// DW-10
+    /// Fails while the mark of another node is missing from the disk (DW-10).
     fn check_marks(&self) -> Result<(), Problem> {
         if self.unseen_marks().is_empty() {
             return Ok(());
@@ -159,6 +179,7 @@ impl Disk {
         ))
     }
 
+    /// Explains that the disk is not formatted because it already holds something.
     fn refusal(&self, occupant: Occupant) -> Problem {
         let what = match occupant {
             Occupant::Data(offset) => format!("it has data at byte {offset}"),
@@ -185,7 +206,7 @@ impl Store for Disk {
     fn examine(&self) -> Result<(), Problem> {
         let number = device_number(&self.path).map_err(|error| self.explain(&error))?;
         // Nodes that are containers on one kernel may hold the device for this test at once.
-        repeat(|| block_device::check_unused(&self.path))?;
+        retry(|| block_device::check_unused(&self.path))?;
         block_device::check_shared(number)?;
         block_device::check_unfenced(number, &self.fenced_disks)?;
         let size = self.with_device(|device, _| device.size())?;
@@ -213,26 +234,32 @@ impl Store for Disk {
         self.serve(Area::Log, request.clone())
     }
 
-    /// A mark stays unseen when its node leaves: the split that follows is the danger.
+    /// A missing mark is remembered after its node has left the cluster, because that is exactly
+    /// when two separate disks would give the vote to both halves.
     fn compare_marks(&self, marks: &[(NodeId, u64)]) -> Result<Option<u64>, Problem> {
         let bytes = self.with_device(|device, _| device.read_start(Area::Scratch.look_bytes()))?;
         let Ok(slots) = self.layout.look(Area::Scratch, &bytes) else { return Ok(None) };
         let mark_in = |slot: usize| Some(slots.get(slot)?.state()?.number);
+
         let mut unseen = self.unseen_marks();
         for (node, mark) in marks {
-            unseen.extend(self.owners.iter().position(|it| it == node).map(|slot| (slot, *mark)));
+            if let Some(slot) = self.owners.iter().position(|owner| owner == node) {
+                unseen.insert(slot, *mark);
+            }
         }
         unseen.retain(|slot, mark| mark_in(*slot) < Some(*mark));
         Ok(mark_in(self.slot))
     }
 
-    /// The checksum of a block takes the place of the content.
+    /// A disk stores only the names of samples. The checksums of its blocks detect corruption.
     fn has_sample(&self, name: &str, _content: &[u8]) -> Result<bool, Problem> {
-        Ok(self.samples()?.1.iter().any(|sample| sample == name))
+        let (_, samples) = self.samples()?;
+        Ok(samples.iter().any(|sample| sample == name))
     }
 
     fn create_sample(&self, name: &str, _content: &[u8]) -> Result<bool, Problem> {
-        // Each failure means that another node has created a sample.
+        // An attempt fails if another node has just created a sample, and so taken the record
+        // number.
         for _ in 0..SAMPLES_MAX {
             let (number, mut samples) = self.samples()?;
             if samples.iter().any(|sample| sample == name) {
@@ -249,14 +276,15 @@ impl Store for Disk {
         Err(ProblemKind::NoWrites.with("the disk does not keep what is written to it"))
     }
 
-    /// Later samples replace it.
+    /// There is nothing to delete, because later samples push the name out of the list.
     fn discard(&self, _name: &str) -> bool {
         true
     }
 
     fn warning(&self) -> Option<Problem> {
         let number = device_number(&self.path).ok()?;
-        let problem = (self.check_marks())
+        let problem = self
+            .check_marks()
             .and_then(|()| block_device::check_shared(number))
             .and_then(|()| block_device::check_unfenced(number, &self.fenced_disks))
             .err()?;

@@ -1,4 +1,4 @@
-//! The connections to the server of a bucket.
+//! Builds the HTTP client that connects to the server with the witness's bucket.
 
 use super::{addresses, certificates};
 use cman_formats::credentials::{CERTIFICATES, Keys, PROXY};
@@ -9,7 +9,7 @@ use object_store::{
 use reqwest::{Client, Proxy, Url};
 use std::time::Duration;
 
-/// Gives `object_store` a client with our addresses and certificates.
+/// Gives `object_store` a client that uses this crate's DNS cache and certificate verifier.
 #[derive(Debug)]
 pub(super) struct Connector(Client);
 
@@ -22,12 +22,13 @@ impl Connector {
         // `object_store` panics for a URL that does not parse.
         let endpoint = endpoint.map(Url::parse).transpose();
         let endpoint = endpoint.map_err(|error| format!("the endpoint cannot be used: {error}"))?;
+
         let tls = certificates::tls_config(keys.get(CERTIFICATES).unwrap_or_default());
         let mut builder = Client::builder()
             .user_agent(concat!("cman-witness/", env!("CARGO_PKG_VERSION")))
             // Each request has a connection of its own, so one that hangs delays no other.
             .http1_only()
-            .https_only(endpoint.is_none_or(|it| it.scheme() != "http"))
+            .https_only(endpoint.is_none_or(|url| url.scheme() != "http"))
             .timeout(timeout)
             .connect_timeout(timeout)
             .dns_resolver(addresses::SYSTEM.clone())

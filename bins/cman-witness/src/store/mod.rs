@@ -1,4 +1,8 @@
-//! Directories, buckets and disks. All calls block, and only those of a bucket have a time limit.
+//! The shared storage that holds the witness: a directory, a bucket or a disk.
+//!
+//! The witness is a log of numbered records. It can break a tie between two halves of a cluster
+//! because a [`Store`] lets only one node create each record. All calls block, and only those of a
+//! bucket have a time limit.
 //!
 //! | module | content |
 //! |---|---|
@@ -31,18 +35,21 @@ use data_encoding::HEXLOWER;
 use objects::ObjectLog;
 use std::{sync::Arc, time::Duration};
 
-/// How often [`repeat`] sends a request in all.
+/// How many times [`retry`] sends a request, including the first.
 const ATTEMPTS_MAX: usize = 5;
 
-/// The log of one witness, and the *samples* with which the trial and the probes test its store.
+/// Access to the log of one witness. A store also holds *samples*, which are throwaway objects for
+/// testing it.
 pub(crate) trait Store: Send + Sync {
-    /// Refuses a store whose unfitness this node can see without a request.
+    /// Runs the checks that need no access to the log, such as whether a disk is large enough.
     fn examine(&self) -> Result<(), Problem>;
 
-    /// Makes the place for a new log. A disk cannot lack a record, so it gets the first one now.
+    /// Prepares the store for a new log. A formatted disk always holds a record, so a disk gets
+    /// `first_record` now. Other stores ignore it, and the caller creates it later.
     fn begin(&self, cluster: &str, first_record: &[u8]) -> Result<(), Problem>;
 
-    /// After an error a record may exist, or appear later.
+    /// Reads or creates a record. A creation that returns an error may have succeeded all the same,
+    /// or may still take effect later.
     fn ask(&self, request: &Request) -> Result<Answer, Problem>;
 
     /// Whether a sample exists with this content.
@@ -52,8 +59,10 @@ pub(crate) trait Store: Send + Sync {
     /// did.
     fn create_sample(&self, name: &str, content: &[u8]) -> Result<bool, Problem>;
 
-    /// Looks for the marks that these members have reported, and returns that of this node. While
-    /// one is missing, a disk answers no request, and warns (DW-10). Other stores have no marks.
+    /// Checks that all nodes use the same disk (DW-10). A *mark* is the number of a node's latest
+    /// test write. This looks for the marks that other members have reported, and returns the mark
+    /// of this node. While one is missing, a disk refuses access to the log, and has a warning.
+    /// Other stores have no marks.
     fn compare_marks(&self, _marks: &[(NodeId, u64)]) -> Result<Option<u64>, Problem> {
         Ok(None)
     }
@@ -61,8 +70,8 @@ pub(crate) trait Store: Send + Sync {
     /// Deletes a sample if that is permitted, and returns whether it was.
     fn discard(&self, name: &str) -> bool;
 
-    /// What will go wrong later although requests succeed now. The text lacks its subject, which is
-    /// the store.
+    /// What will go wrong later although requests succeed now. The caller puts the URL of the
+    /// store in front of the text.
     fn warning(&self) -> Option<Problem>;
 }
 
@@ -76,14 +85,24 @@ pub(crate) fn open(
         StoreKind::Directory => Arc::new(ObjectLog(directory::Directory::new(witness))),
         StoreKind::Disk => Arc::new(disk::Disk::new(witness, node)?),
         _ => Arc::new(ObjectLog(
-            bucket::Bucket::new(witness, timeout).map_err(|it| ProblemKind::Unusable.with(it))?,
+            bucket::Bucket::new(witness, timeout).map_err(|why| ProblemKind::Unusable.with(why))?,
         )),
     })
 }
 
-/// Returns the first success, or the last error.
-pub(crate) fn repeat<T>(mut request: impl FnMut() -> Result<T, Problem>) -> Result<T, Problem> {
-    (1..ATTEMPTS_MAX).find_map(|_| request().ok()).map_or_else(request, Ok)
+/// The time limit for a request to a bucket: three poll periods of the witness.
+pub(crate) fn timeout(witness: &WitnessConfig) -> Duration {
+    witness.poll * 3
+}
+
+/// Repeats a request that fails. Returns the first success, or the last error.
+pub(crate) fn retry<T>(mut request: impl FnMut() -> Result<T, Problem>) -> Result<T, Problem> {
+    for _ in 1..ATTEMPTS_MAX {
+        if let Ok(answer) = request() {
+            return Ok(answer);
+        }
+    }
+    request()
 }
 
 /// A name that nobody else chooses.

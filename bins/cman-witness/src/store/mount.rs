@@ -1,5 +1,8 @@
-//! Whether a dead node can block a shared directory. A server that has let a client cache the
-//! directory recalls that right before the next change, and waits long for a client that is dead.
+//! Warns about NFS and SMB mounts on which a dead node can delay a takeover.
+//!
+//! To take over, a node creates a file in the witness's shared directory. If the server has allowed
+//! another client to cache that directory (an NFS delegation or an SMB lease), it first recalls
+//! that permission. If that client is the node that has just died, the server waits for minutes.
 
 use cman_service::mount_table::{self, has_option};
 use cman_witness_log::{Problem, ProblemKind};
@@ -13,7 +16,7 @@ pub(super) fn warning(directory: &Path) -> Option<Problem> {
     let device = fs::metadata(directory).ok()?.dev();
     let device = format!("{}:{}", major(device), minor(device));
     let mounts = fs::read("/proc/self/mountinfo").ok()?;
-    let nfs_delegates = fs::read(NFS_DELEGATIONS).is_ok_and(|it| it.starts_with(b"Y"));
+    let nfs_delegates = fs::read(NFS_DELEGATIONS).is_ok_and(|value| value.starts_with(b"Y"));
     let remedy = remedy(&mounts, &device, nfs_delegates)?;
     Some(ProblemKind::MayBlock.with(format!(
         "is on a mount on which a dead node can block the takeover for minutes; on all nodes, \
@@ -21,6 +24,8 @@ pub(super) fn warning(directory: &Path) -> Option<Problem> {
     )))
 }
 
+/// Tells the operator how to turn that caching off, if the mount of `device` (`major:minor`) has
+/// it.
 fn remedy(mounts: &[u8], device: &str, nfs_delegates: bool) -> Option<&'static str> {
     let line = mount_table::parse(mounts).into_iter().find(|line| line.number == device)?;
     let has = |option| has_option(&line.file_system_options, option);

@@ -1,11 +1,16 @@
-//! A store that keeps each record as an object of its own (W-01).
+//! The part that directories and buckets have in common as stores of the witness.
+//!
+//! The witness is a log of numbered records that breaks ties between two halves of a cluster. These
+//! two kinds of store keep each record as an object of its own (W-01). They implement [`Objects`],
+//! and [`ObjectLog`] builds the log on top of that. *Samples*, which only test the store, are
+//! objects too.
 
 use super::Store;
 use cman_witness_log::{Answer, Problem, Record, Request};
 
 /// The objects of one witness.
 pub(super) trait Objects: Send + Sync {
-    /// Makes the place for the objects.
+    /// Prepares the store for a new log, for example by creating directories.
     fn begin(&self) -> Result<(), Problem>;
 
     /// The content of an object, as the server has it now.

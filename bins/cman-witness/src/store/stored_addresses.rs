@@ -1,5 +1,8 @@
-//! Keeps the addresses of a server in the state directory. After a power cut, the name server may
-//! be a service of this very cluster, which cannot start until the witness has voted (CF-17).
+//! Saves the IP addresses of the server with the witness's bucket, for use after a reboot.
+//!
+//! After a power cut, the name server may be a service of this very cluster. It cannot start
+//! without quorum, and quorum may need the vote of the witness, whose server could then not be
+//! found (CF-17).
 
 use cman_client::ipc::paths::WITNESS_ADDRESSES;
 use cman_io::{regular_file, replace_file};
