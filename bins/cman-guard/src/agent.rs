@@ -1,5 +1,9 @@
-//! `fence_cman`: this program as a fence agent. It switches nothing off. It waits until the guard
-//! of a lost node has certainly stopped its programs, or reset its machine.
+//! `fence_cman`, the fence agent that this program becomes when it is run under that name.
+//!
+//! Other fence agents switch a machine off. This one only waits. The *guard* (`cman-guard`) of each
+//! node has *promised* a time: that long after the node has lost quorum, its protected programs
+//! have stopped, or its watchdog has reset it. So once this node has had quorum without the victim
+//! for long enough, the victim counts as fenced.
 
 use cman_client::{
     Connection, Socket, environment,
@@ -18,7 +22,7 @@ use cman_tool_support::{
 use cman_types::{Epoch, Instant, NodeId};
 use std::{ffi::OsString, process::ExitCode, thread::sleep, time::Duration};
 
-/// The name by which this program is an agent.
+/// The name under which this program acts as the agent.
 pub(crate) const NAME: &str = cman_config::GUARD_AGENT;
 /// How often the daemon is asked.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -31,11 +35,11 @@ const METADATA: Metadata = Metadata {
     unfences: false,
 };
 
-/// Does what the caller wants. The exit status is that of fence agents.
+/// Runs the requested action. The exit status follows the conventions for fence agents.
 pub(crate) fn main(arguments: &[OsString]) -> ExitCode {
     let result = match Options::read(NAME, arguments) {
         Ok(options) => act(&options),
-        Err(error) => arguments::usage(&error).map_err(Failure::of).and_then(answer),
+        Err(error) => arguments::usage(&error).map_err(Failure::of).and_then(print_and_succeed),
     };
     result.unwrap_or_else(|failure| {
         message(&format!("{NAME}: {failure}"));
@@ -43,7 +47,7 @@ pub(crate) fn main(arguments: &[OsString]) -> ExitCode {
     })
 }
 
-fn answer(text: String) -> Result<ExitCode, Failure> {
+fn print_and_succeed(text: String) -> Result<ExitCode, Failure> {
     print(text).map(|()| ExitCode::SUCCESS).map_err(Failure::of)
 }
 
@@ -51,18 +55,19 @@ fn act(options: &Options) -> Result<ExitCode, Failure> {
     let run_dir = options.run_dir.clone().unwrap_or_else(environment::run_dir);
     let daemon = || Connection::open(&run_dir, Socket::Admin, NAME);
     match options.action {
-        Action::Metadata => return answer(METADATA.to_xml()),
+        Action::Metadata => return print_and_succeed(METADATA.to_xml()),
         Action::List => {
-            return answer(
-                daemon()?.nodes()?.nodes.into_iter().map(|it| it.name + ",\n").collect(),
+            return print_and_succeed(
+                daemon()?.nodes()?.nodes.into_iter().map(|node| node.name + ",\n").collect(),
             );
         }
         Action::Monitor | Action::ValidateAll => drop(daemon()?),
         // A machine starts by itself after a reset.
         Action::On => {}
         Action::Status => {
-            // A node that is no member may still run.
-            if Victim::find(daemon()?, options)?.observe()?.1.standing == Standing::Fenced {
+            // Only a fenced node counts as off. One that is merely absent may still be running.
+            let (_, state) = Victim::find(daemon()?, options)?.observe()?;
+            if state.standing == Standing::Fenced {
                 return Ok(IS_OFF.into());
             }
         }
@@ -81,11 +86,13 @@ struct Victim {
 
 impl Victim {
     fn find(mut daemon: Connection, options: &Options) -> Result<Self, Failure> {
-        let (name, nodes) = (options.node()?, daemon.nodes()?.nodes);
+        let name = options.node()?;
+        let nodes = daemon.nodes()?.nodes;
         let by_id = || nodes.iter().find(|node| node.id.get().to_string() == name);
         let node = nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name)).or_else(by_id);
         let node =
             node.ok_or_else(|| Failure::of(format!("there is no node {}", name.escape_debug())))?;
+
         let timeout = Duration::from_secs(options.timeout.unwrap_or(METADATA.timeout_seconds));
         Ok(Self {
             daemon,
@@ -99,7 +106,8 @@ impl Victim {
         Failure::of(format!("{} {what}", self.name))
     }
 
-    /// What all members know about the node.
+    /// Waits until the members have synchronized their state of fencing. Returns that state, and
+    /// the entry of the victim in it.
     fn observe(&mut self) -> Result<(FencingStatus, NodeFencing), Failure> {
         while clock::now() < self.gives_up_at {
             let status = self.daemon.fencing_status()?;
@@ -112,7 +120,8 @@ impl Victim {
         Err(self.failure("may still run: this node did not have quorum without it for long enough"))
     }
 
-    fn promise(&self, state: &NodeFencing) -> Result<Duration, Failure> {
+    /// The time that the victim's guard has promised. Fails if there is no such promise.
+    fn promised_time(&self, state: &NodeFencing) -> Result<Duration, Failure> {
         state.guard_ms.map(|ms| Duration::from_millis(ms.into())).ok_or_else(|| {
             self.failure(
                 "had no cman-guard running with the current settings, as far as this node knows",
@@ -126,27 +135,33 @@ impl Victim {
                 "two nodes alone cannot rely on a guard: each would consider the other one dead";
             return Err(Failure::of(why));
         }
+
         let lost = self.remove()?;
         if lost.standing == Standing::Fenced {
             return Ok(());
         }
-        let promised = self.promise(&lost)?;
+
+        let promised = self.promised_time(&lost)?;
         let mut wait = ResetWait::default();
-        // `fence_node` has the claim if it is the caller, and then reports the result itself.
-        let mut has_claim = self.daemon.start_fencing(self.id, false).is_ok();
+        // Only the program with the *claim* records a fencing. If the caller is `fence_node`, it
+        // has the claim already, and reports the result itself.
+        let mut has_claim = self.claim();
         loop {
-            let (status, now) = self.observe()?;
-            if now.period != lost.period {
+            let (status, current) = self.observe()?;
+            // The period changes if the victim has joined again, however briefly.
+            if current.period != lost.period {
                 return Err(self.failure("has returned"));
             }
-            self.promise(&now)?;
+            // The promise must still stand.
+            self.promised_time(&current)?;
             wait.observe(clock::now(), Epoch(status.epoch), status.quorate);
             if wait.remaining(promised).is_zero() {
                 break;
             }
-            has_claim = has_claim && self.daemon.start_fencing(self.id, false).is_ok();
+            has_claim = has_claim && self.claim();
             sleep(INTERVAL);
         }
+
         if has_claim
             && let Err(error) =
                 self.daemon.record_fencing_of(self.id, lost.period, clock::wall().as_secs(), NAME)
@@ -156,14 +171,21 @@ impl Victim {
         Ok(())
     }
 
-    /// Removes a living member from the cluster, so that its lease ends. Returns its state then.
+    /// Takes or renews the exclusive right to fence the victim, and returns whether that succeeded.
+    fn claim(&mut self) -> bool {
+        let only_if_lost = false;
+        self.daemon.start_fencing(self.id, only_if_lost).is_ok()
+    }
+
+    /// If the victim is still a member, this expels it, so that it loses quorum and its guard acts.
+    /// Returns the state of the victim once it is out.
     fn remove(&mut self) -> Result<NodeFencing, Failure> {
         let (_, mut state) = self.observe()?;
         if state.standing == Standing::Member {
             if std::env::var_os(ONLY_ABSENT_ENV).is_some() {
                 return Err(self.failure("has returned"));
             }
-            self.promise(&state)?;
+            self.promised_time(&state)?;
             self.daemon.kill(self.id)?;
         }
         while state.standing == Standing::Member {

@@ -1,12 +1,16 @@
-//! `cman-guard`, which stops the protected programs of a machine that has lost its quorum, and
-//! resets the machine if something remains. So the others know when it has certainly stopped.
+//! `cman-guard` fences its own machine, so that a cluster needs no power switches.
+//!
+//! Before other nodes take over the work of a node that is cut off, they must be sure that this
+//! work has stopped. So when its node loses quorum, the guard stops the *protected programs* that
+//! the configuration names. If any remain, or if the guard itself hangs, the watchdog resets the
+//! machine. The guard *promises* the other nodes a time within which one or the other happens.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`watch`] | renews the watchdog and stops programs, as `cman_quorum::guard` decides |
-//! | [`reporter`] | talks to the daemon: the configuration in force, and the promise |
+//! | [`reporter`] | gets the configuration from the daemon, and sends it the promise |
 //! | [`programs`] | finds and ends the protected programs |
-//! | [`units`] | starts their services again |
+//! | [`units`] | starts their systemd services again |
 //! | [`reset_test`] | lets the watchdog fire, and reports the time |
 //! | [`agent`] | `fence_cman`: waits until the guard of another node has acted |
 #![forbid(unsafe_code)]
@@ -62,13 +66,14 @@ struct Cli {
 }
 
 impl Cli {
-    /// Each file in this directory stands for a program that must not run without quorum.
-    fn marks(&self) -> PathBuf {
+    /// The directory in which other programs register work that must not run without quorum. Each
+    /// piece of work has a marker file there for as long as it runs.
+    fn markers_dir(&self) -> PathBuf {
         self.state_dir.join(paths::GUARD_MARKS_DIR)
     }
 
     /// This file exists from the start of the watchdog until its orderly end.
-    fn armed(&self) -> PathBuf {
+    fn armed_file(&self) -> PathBuf {
         self.state_dir.join(paths::GUARD_ARMED_FILE)
     }
 }
@@ -81,6 +86,7 @@ fn main() -> ExitCode {
     if Path::new(&program).file_name() == Some(agent::NAME.as_ref()) {
         return agent::main(&arguments.collect::<Vec<_>>());
     }
+
     let result = run(&Cli::parse()).inspect_err(|error| log(&error.to_string()));
     background_log::flush();
     if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -90,10 +96,18 @@ fn run(cli: &Cli) -> Result<()> {
     if cli.test_result {
         return reset_test::report();
     }
-    let config = reporter::in_force(&cli.run_dir).map_or_else(|| in_file(&cli.config), Ok)?;
+
+    let config = match reporter::config_of_daemon(&cli.run_dir) {
+        Some(config) => config,
+        None => config_in_file(&cli.config)?,
+    };
     if cli.programs {
-        let running = config.map(|config| programs::running(&config.programs, &cli.marks()));
-        return Ok(running.iter().flatten().try_for_each(|name| print(format!("{name}\n")))?);
+        if let Some(config) = config {
+            for name in programs::running(&config.programs, &cli.markers_dir()) {
+                print(format!("{name}\n"))?;
+            }
+        }
+        return Ok(());
     }
     if cli.test_reset {
         return reset_test::run(cli, &config.ok_or("the configuration has no `guard`")?);
@@ -101,13 +115,13 @@ fn run(cli: &Cli) -> Result<()> {
     watch::run(cli, config)
 }
 
-/// Never waits: a log that is stuck must not reset the machine.
+/// Logs a line without blocking, so that a stuck log cannot make the watchdog reset the machine.
 fn log(text: &str) {
     background_log::write(format!("cman-guard: {text}"));
 }
 
-/// The guard in the file, which is there without a daemon, too.
-fn in_file(path: &Path) -> Result<Option<GuardConfig>> {
+/// Reads the settings of the guard from the configuration file, for when no daemon answers.
+fn config_in_file(path: &Path) -> Result<Option<GuardConfig>> {
     let name = path.display().to_string();
     let limit = u64::try_from(FILE_SIZE_MAX).unwrap_or(u64::MAX);
     let bytes =

@@ -1,4 +1,9 @@
-//! Finds and ends the programs that must not run without quorum.
+//! Finds and stops the *protected programs*, which must not run while this node has no quorum.
+//!
+//! The configuration lists them by process name. Two other kinds of work are protected too, but
+//! cannot be killed from here: DLM lockspaces in the kernel, and whatever has put a marker file
+//! into the guard's directory. If any protected work outlasts the loss of quorum for too long, the
+//! guard lets the watchdog reset the machine. So in case of doubt, work counts as running.
 
 use crate::units;
 use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, PERMITS_DIR};
@@ -13,17 +18,25 @@ use std::{
 
 /// The lockspaces of the kernel, which file systems and shared volumes use.
 const LOCKSPACES: &str = "/sys/kernel/dlm";
-/// The kernel keeps only so many bytes of the name of a process.
+/// The kernel keeps only this many bytes of the name of a process.
 const NAME_MAX: usize = 15;
-/// A process with one of these names, and perhaps a version, also has the name of its script.
+/// A process of one of these interpreters also matches the name of its script. The name of the
+/// interpreter may end in a version, as in `python3.12`.
 const INTERPRETERS: [&str; 8] = ["sh", "bash", "dash", "python", "perl", "ruby", "node", "php"];
+
+// The numbers of fields in `/proc/PID/stat`, as in proc(5). The state is the first after the name.
+const STAT_STATE: usize = 3;
+const STAT_PARENT: usize = 4;
+const STAT_THREADS: usize = 20;
+const STAT_START: usize = 22;
 
 /// A process that has not ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Process {
     pid: i32,
     parent: i32,
-    /// In ticks since the boot. It tells a process from a later one with the same number.
+    /// The start time, in ticks since boot. It tells this process from a later one with the same
+    /// pid.
     start: u64,
     name: String,
     script: Option<String>,
@@ -36,24 +49,28 @@ impl Process {
             Some(String::from_utf8_lossy(&bytes).into_owned())
         };
         let mut process = Self::parse(pid, &read("stat")?)?;
-        let program = process.name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.');
+        let program = process.name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
         if INTERPRETERS.contains(&program) {
             process.script = read("cmdline").as_deref().and_then(script_in).map(str::to_owned);
         }
         Some(process)
     }
 
-    /// The name stands in parentheses, and may contain any character.
+    /// Parses `/proc/PID/stat`, in which the name is in parentheses and may contain any character.
+    /// Returns `None` for a process that has ended.
     fn parse(pid: i32, stat: &str) -> Option<Self> {
         let (name, fields) = stat.split_once('(')?.1.rsplit_once(')')?;
-        let field = |number: usize| fields.split_whitespace().nth(number - 3);
-        // A process looks like a zombie as soon as its first thread has ended.
-        let has_ended = matches!(field(3)?, "Z" | "X") && matches!(field(20)?, "0" | "1");
-        let (parent, start) = (field(4)?.parse().ok()?, field(22)?.parse().ok()?);
+        let field = |number: usize| fields.split_whitespace().nth(number - STAT_STATE);
+        // A process looks like a zombie as soon as its first thread has ended, although other
+        // threads may still be writing.
+        let has_ended =
+            matches!(field(STAT_STATE)?, "Z" | "X") && matches!(field(STAT_THREADS)?, "0" | "1");
+        let parent = field(STAT_PARENT)?.parse().ok()?;
+        let start = field(STAT_START)?.parse().ok()?;
         (!has_ended).then(|| Self { pid, parent, start, name: name.to_owned(), script: None })
     }
 
-    /// `None` if they cannot be listed.
+    /// All processes except the guard itself, or `None` if they cannot be listed.
     fn all() -> Option<Vec<Self>> {
         let entries = fs::read_dir("/proc").ok()?.flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -65,7 +82,9 @@ impl Process {
         name.bytes().take(NAME_MAX).eq(self.name.bytes()) || self.script.as_deref() == Some(name)
     }
 
-    fn belongs_to_service(&self) -> bool {
+    /// Whether the process belongs to a *cluster service*, one that cman moves between nodes. The
+    /// systemd units of such a service have a permit file while it runs here.
+    fn is_in_cluster_service(&self) -> bool {
         units::of(self.pid).is_some_and(|unit| Path::new(PERMITS_DIR).join(unit).exists())
     }
 
@@ -75,45 +94,52 @@ impl Process {
 
     fn signal(&self, signal: Signal) {
         if let Some(pid) = Pid::from_raw(self.pid) {
-            // If it does not end, the machine is reset.
+            // An error needs no handling: if the process does not end, the machine is reset.
             let _refused = kill_process(pid, signal);
         }
     }
 }
 
-/// The file name of the first argument that is no option. A command after `-c` is no script.
+/// The script that an interpreter runs: the file name of the first argument that is not an option.
+/// A command after `-c` does not count.
 fn script_in(command_line: &str) -> Option<&str> {
-    let mut arguments = command_line.split('\0').skip(1).take_while(|it| *it != "-c");
-    arguments.find(|it| !it.starts_with('-'))?.rsplit('/').next()
+    let mut arguments = command_line.split('\0').skip(1).take_while(|argument| *argument != "-c");
+    arguments.find(|argument| !argument.starts_with('-'))?.rsplit('/').next()
 }
 
-/// All that is protected and runs. If the processes cannot be listed, each name may run.
-pub(crate) fn running(names: &[String], marks: &Path) -> Vec<String> {
+/// Names all protected work that is running. `names` are the protected programs, and all of them
+/// count as running if the processes cannot be listed.
+pub(crate) fn running(names: &[String], markers_dir: &Path) -> Vec<String> {
     let all = Process::all();
     let entry = |name: &String| {
         let Some(all) = &all else { return Some(name.clone()) };
-        let mut processes = all.iter().filter(|it| it.is_named(name)).peekable();
-        processes.peek()?;
-        // The node hands its services over before it leaves, so their programs do not keep it.
-        let is_kept = processes.all(Process::belongs_to_service);
-        Some(if is_kept { format!("{GUARDED_SERVICE_PREFIX}process {name}") } else { name.clone() })
+        let matching: Vec<_> = all.iter().filter(|process| process.is_named(name)).collect();
+        if matching.is_empty() {
+            None
+        } else if matching.into_iter().all(Process::is_in_cluster_service) {
+            // A node hands its cluster services over before it leaves the cluster. The prefix shows
+            // that this program therefore need not keep the node from leaving.
+            Some(format!("{GUARDED_SERVICE_PREFIX}process {name}"))
+        } else {
+            Some(name.clone())
+        }
     };
-    names.iter().filter_map(entry).chain(others(marks)).collect()
+    names.iter().filter_map(entry).chain(other_work(markers_dir)).collect()
 }
 
-/// Those of the protected programs that were already running at this time. Processes of services
-/// are left out, because their fencing tokens tell more exactly when they began.
+/// Those of the protected programs that were already running at this time. Processes of cluster
+/// services are left out, because the fencing token of a service tells more exactly when it began.
 pub(crate) fn running_since(names: &[String], time: Instant) -> Vec<String> {
     let mut old = Process::all().unwrap_or_default();
     old.retain(|process| clock::process_start(process.start).is_some_and(|start| start < time));
     let is_running = |name: &&String| {
-        old.iter().any(|process| process.is_named(name) && !process.belongs_to_service())
+        old.iter().any(|process| process.is_named(name) && !process.is_in_cluster_service())
     };
     names.iter().filter(is_running).cloned().collect()
 }
 
-/// What is protected and is no process: the files in `marks`, and the lockspaces of the kernel.
-pub(crate) fn others(marks: &Path) -> Vec<String> {
+/// The protected work that is not a named process: marker files, and lockspaces of the kernel.
+pub(crate) fn other_work(markers_dir: &Path) -> Vec<String> {
     let names = |directory: &Path| match fs::read_dir(directory) {
         Ok(entries) => entries
             .flatten()
@@ -125,19 +151,21 @@ pub(crate) fn others(marks: &Path) -> Vec<String> {
     };
     let lockspaces =
         names(Path::new(LOCKSPACES)).into_iter().map(|name| format!("lockspace {name}"));
-    names(marks).into_iter().chain(lockspaces).collect()
+    names(markers_dir).into_iter().chain(lockspaces).collect()
 }
 
-/// Ends the protected processes with all that they have started, because a worker with another name
-/// may write, too.
+/// Stops the protected processes and all their descendants, because a worker with another name may
+/// be writing too.
 #[derive(Default, Debug)]
 pub(crate) struct Stopper {
-    /// Whether the other processes of their services of systemd count.
+    /// Whether to stop all processes of each systemd unit that contains a protected process.
     uses_units: bool,
+    /// Those units. They are started again when quorum returns.
     units: BTreeSet<String>,
+    /// The processes to stop, by pid.
     found: BTreeMap<i32, Process>,
-    /// The processes that were asked to end.
-    asked: BTreeSet<(i32, u64)>,
+    /// The pid and start time of each process that has been sent `SIGTERM`.
+    terminated: BTreeSet<(i32, u64)>,
 }
 
 impl Stopper {
@@ -145,40 +173,51 @@ impl Stopper {
         Self { uses_units, ..Self::default() }
     }
 
-    /// Looks for the processes that have to end. Returns whether there may be any.
+    /// Searches for the processes that have to end. Returns whether there may be any.
     pub(crate) fn find(&mut self, names: &[String]) -> bool {
         let Some(mut rest) = Process::all() else { return true };
-        let before = std::mem::take(&mut self.found);
+        let earlier = std::mem::take(&mut self.found);
         let is_named = |process: &Process| names.iter().any(|name| process.is_named(name));
-        let named = rest.iter().filter(|process| self.uses_units && is_named(process));
-        // A service without a protected process may be waiting for quorum before its next start.
-        let units: BTreeSet<_> = named.filter_map(|process| units::of(process.pid)).collect();
-        let mut found: Vec<_> = rest
-            .extract_if(.., |it| {
-                is_named(it)
-                    || before.get(&it.pid).is_some_and(|known| known.start == it.start)
-                    || !units.is_empty() && units::of(it.pid).is_some_and(|it| units.contains(&it))
-            })
-            .collect();
-        while !found.is_empty() {
-            self.found.extend(found.into_iter().map(|process| (process.pid, process)));
-            found = rest.extract_if(.., |it| self.found.contains_key(&it.parent)).collect();
+
+        // Only units that have a protected process now are searched. One that no longer has any may
+        // be waiting for quorum before its next start.
+        let units: BTreeSet<_> = if self.uses_units {
+            let named = rest.iter().filter(|process| is_named(process));
+            named.filter_map(|process| units::of(process.pid)).collect()
+        } else {
+            BTreeSet::new()
+        };
+        let must_end = |process: &mut Process| {
+            is_named(process)
+                || earlier.get(&process.pid).is_some_and(|known| known.start == process.start)
+                || (!units.is_empty()
+                    && units::of(process.pid).is_some_and(|unit| units.contains(&unit)))
+        };
+
+        // Add these processes, then their children, and so on.
+        let mut generation: Vec<_> = rest.extract_if(.., must_end).collect();
+        while !generation.is_empty() {
+            self.found.extend(generation.into_iter().map(|process| (process.pid, process)));
+            generation =
+                rest.extract_if(.., |child| self.found.contains_key(&child.parent)).collect();
         }
         self.units.extend(units);
         !self.found.is_empty()
     }
 
-    /// Also ends what an earlier search has found: a program may end before its workers.
+    /// Adds the processes that an earlier search has found. If a program has ended since then, its
+    /// orphaned workers could not be traced to it any more.
     pub(crate) fn adopt(&mut self, earlier: Self) {
         self.found.extend(earlier.found);
     }
 
-    /// Asks each protected program once to end. It ends its children in its own order.
+    /// Sends `SIGTERM` once to each protected program. Its children get none, so that it can stop
+    /// them in its own order.
     pub(crate) fn terminate(&mut self, names: &[String]) {
         let is_named = |process: &&Process| names.iter().any(|name| process.is_named(name));
         for process in self.found.values().filter(is_named) {
-            let is_child = self.found.get(&process.parent).is_some_and(|it| is_named(&it));
-            if !is_child && self.asked.insert((process.pid, process.start)) {
+            let is_child = self.found.get(&process.parent).is_some_and(|parent| is_named(&parent));
+            if !is_child && self.terminated.insert((process.pid, process.start)) {
                 process.signal(Signal::TERM);
             }
         }
@@ -186,7 +225,9 @@ impl Stopper {
 
     /// Kills all that was found.
     pub(crate) fn kill(&self) {
-        self.found.values().for_each(|process| process.signal(Signal::KILL));
+        for process in self.found.values() {
+            process.signal(Signal::KILL);
+        }
     }
 
     /// Whether all that was found has ended.
@@ -194,10 +235,10 @@ impl Stopper {
         !self.found.values().any(Process::runs)
     }
 
-    /// The services whose processes have ended since the last call.
+    /// The systemd units whose processes have ended since the last call.
     pub(crate) fn take_stopped_units(&mut self) -> Vec<String> {
         self.found.retain(|_, process| process.runs());
-        self.asked.clear();
+        self.terminated.clear();
         let busy: BTreeSet<_> = self.found.keys().filter_map(|pid| units::of(*pid)).collect();
         let stopped = self.units.difference(&busy).cloned().collect();
         self.units.retain(|unit| busy.contains(unit));
@@ -215,6 +256,7 @@ mod tests {
 
     #[test]
     fn the_worker_of_a_script_is_found_after_the_script_has_ended() {
+        // The script starts a worker, prints a line, and then waits for its input to end.
         let names = [format!("cman-guard-test-{}.sh", std::process::id())];
         let file = std::env::temp_dir().join(&names[0]);
         fs::write(&file, "sleep 60 &\necho\nread line\n").unwrap();
@@ -223,13 +265,17 @@ mod tests {
         let mut shell = shell.spawn().unwrap();
         shell.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
         fs::remove_file(file).unwrap();
-        let (mut earlier, mut stopper) = (Stopper::new(false), Stopper::new(false));
+
+        let mut earlier = Stopper::default();
         let has_found_script = earlier.find(&names);
-        // This closes its input.
+        // Waiting closes the input of the script, so that it ends and leaves its worker behind.
         shell.wait().unwrap();
+
+        let mut stopper = Stopper::default();
         stopper.adopt(earlier);
         let has_found_worker = stopper.find(&[]);
         stopper.kill();
+
         assert_eq!((has_found_script, has_found_worker), (true, true));
     }
 
@@ -239,9 +285,13 @@ mod tests {
             let rest = format!("3 1 1 0 -1 4194560 9 8 7 6 5 4 3 2 20 0 {threads} 0 4711 22");
             Process::parse(7, &format!("7 ({name}) {state} {rest}"))
         };
+
+        // The kernel has truncated the name, which contains a parenthesis.
         let process = parse("a_very) long_na", 'S', 1).unwrap();
         assert_eq!((process.parent, process.start), (3, 4711));
         assert!(process.is_named("a_very) long_name_indeed") && !process.is_named("a_very"));
+
+        // A zombie counts as running while it has a second thread.
         assert!(parse("db", 'Z', 2).is_some() && parse("db", 'Z', 1).is_none());
     }
 }

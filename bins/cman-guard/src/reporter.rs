@@ -1,4 +1,10 @@
-//! Talks to the daemon in a thread of its own, so that the watchdog never waits for a reply.
+//! The guard's connection to the cluster daemon. It has a thread of its own, so that the main
+//! thread, which renews the watchdog, never waits for a reply.
+//!
+//! The guard *promises* the other nodes that its protected programs end within a certain time after
+//! the node has lost quorum. They rely on that in order to take over. This thread announces and
+//! withdraws the promise, reports which programs are running, and fetches changes of the
+//! configuration.
 
 use crate::{
     Cli, log,
@@ -18,27 +24,30 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const CONNECT_PAUSE: Duration = Duration::from_millis(250);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the guard does.
+/// What the guard guarantees while its watchdog is running.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Promise {
     pub(crate) config: GuardConfig,
-    /// The longest time from the end of the lease to the end of the protected programs.
+    /// The longest time from the loss of quorum to the end of the protected programs.
     pub(crate) within: Duration,
+    /// The name of the watchdog's driver.
     pub(crate) driver: String,
 }
 
-/// What the two threads tell each other.
+/// The state that the threads of the guard share.
 #[derive(Default, Debug)]
 pub(crate) struct Shared {
-    /// The guard in the configuration in force.
+    /// The settings of the guard in the latest configuration, if it has a guard.
     pub(crate) wanted: Option<GuardConfig>,
-    /// What the members are to rely on.
+    /// Set while the watchdog is running, until the guard prepares to stop it.
     pub(crate) promise: Option<Promise>,
-    /// Whether the result of the last test permits a promise. It is false until that was read.
+    /// Whether the watchdog can be relied on, as far as `--test-reset` has shown. This is false
+    /// until the result of that test has been looked up.
     pub(crate) is_trusted: bool,
     /// Whether the promise is withdrawn because the guard is about to change its settings.
     pub(crate) is_suspended: bool,
-    /// Whether they may know of a promise.
+    /// Whether the other nodes may know of a promise. It is set before a promise is sent, and
+    /// cleared after the daemon has confirmed the withdrawal.
     pub(crate) is_announced: bool,
     /// Whether the machine is about to be reset.
     pub(crate) resets: bool,
@@ -52,28 +61,33 @@ fn connect(run_dir: &Path) -> Result<Connection, Error> {
     Connection::open_within(run_dir, Socket::Admin, "cman-guard", REPLY_TIMEOUT)
 }
 
-/// The guard in the configuration of the daemon; `None` if that does not answer.
-pub(crate) fn in_force(run_dir: &Path) -> Option<Option<GuardConfig>> {
+/// The settings of the guard in the daemon's configuration. Returns `None` if the daemon does not
+/// answer, and `Some(None)` if its configuration has no guard.
+pub(crate) fn config_of_daemon(run_dir: &Path) -> Option<Option<GuardConfig>> {
     guard_in(&connect(run_dir).ok()?.configuration().ok()?)
 }
 
+/// Returns `None` if the configuration cannot be parsed, and `Some(None)` if it has no guard.
 fn guard_in(content: &[u8]) -> Option<Option<GuardConfig>> {
     Some(cman_config::parse("cluster.conf", content).ok()?.config.guard)
 }
 
-/// Reports to each daemon that runs. Unparking the thread makes it report at once.
+/// Reports to the daemon, and reconnects whenever it restarts. Unparking the thread makes it report
+/// at once.
 pub(crate) fn run(cli: &Cli, shared: &Lock<Shared>) -> ! {
     let mut is_logged = false;
     loop {
         match connect(&cli.run_dir).and_then(|daemon| report(daemon, cli, shared)) {
-            // The next daemon is another incarnation, for which no promise holds.
+            // No daemon is running. A promise holds only for the run of the daemon that announced
+            // it.
             Err(Error::NotRunning { .. } | Error::Stale { .. }) => {
                 shared.lock().is_announced = false
             }
-            Err(error @ Error::Lease { .. }) if !std::mem::replace(&mut is_logged, true) => {
+            Err(error @ Error::Lease { .. }) if !is_logged => {
+                is_logged = true;
                 log(&format!("{error}; nothing resets this machine"));
             }
-            // The daemon has ended, or will answer the next question.
+            // The daemon has just ended or was too slow, so the next attempt will tell more.
             _ => {}
         }
         thread::park_timeout(CONNECT_PAUSE);
@@ -82,39 +96,52 @@ pub(crate) fn run(cli: &Cli, shared: &Lock<Shared>) -> ! {
 
 /// Reports until a request fails.
 fn report(mut daemon: Connection, cli: &Cli, shared: &Lock<Shared>) -> Result<(), Error> {
-    // A guard that cannot see the lease would renew the watchdog for ever.
+    // The guard learns of quorum from the daemon's *lease page* in shared memory. If it cannot open
+    // that page, it cannot notice a loss of quorum, and so must not promise anything.
     Lease::open(&cli.run_dir)?;
     let node = daemon.status()?.node;
-    let (mut content, mut announced) = (Vec::new(), None);
+
+    let mut known_content = Vec::new();
+    let mut announced = None;
     loop {
-        let new = daemon.configuration()?;
-        if let Some(wanted) = (new != content).then(|| guard_in(&new)).flatten() {
-            (shared.lock().wanted, content) = (wanted, new);
+        let content = daemon.configuration()?;
+        if content != known_content
+            && let Some(wanted) = guard_in(&content)
+        {
+            shared.lock().wanted = wanted;
+            known_content = content;
         }
+
         // A guard whose watchdog has failed its test still does its work, but promises nothing.
-        let (armed, promise, resets, is_announced) = {
-            let mut shared = shared.lock();
-            let promise =
-                shared.promise.clone().filter(|_| shared.is_trusted && !shared.is_suspended);
-            shared.is_announced |= promise.is_some();
-            (shared.promise.clone(), promise, shared.resets, shared.is_announced)
-        };
-        if let Some(Promise { config, driver, .. }) = &armed {
+        let mut state = shared.lock();
+        let armed = state.promise.clone();
+        let promise = if state.is_trusted && !state.is_suspended { armed.clone() } else { None };
+        state.is_announced |= promise.is_some();
+        let is_announced = state.is_announced;
+        let resets = state.resets;
+        drop(state);
+
+        // Search for the protected programs on behalf of the main thread, and tell the daemon which
+        // of them are running.
+        if let Some(Promise { config, driver, .. }) = armed {
             let mut search = Stopper::new(cli.service);
             search.find(&config.programs);
             shared.lock().search = Some(search);
-            let (at_ns, driver) = (clock::now().as_nanos(), driver.clone());
-            let mut programs = programs::running(&config.programs, &cli.marks());
+
+            let at_ns = clock::now().as_nanos();
+            let mut programs = programs::running(&config.programs, &cli.markers_dir());
             for name in &shared.lock().replaced {
                 programs.push(format!("{REPLACED_PROGRAM_PREFIX}{name}"));
             }
             daemon.report_guard_state(GuardState { at_ns, driver, programs, resets })?;
         }
+
         if let Some(Promise { config, within, .. }) = &promise {
             if promise != announced {
                 daemon.report_guard_with(node, *within, config.digest())?;
             }
         } else if is_announced {
+            // A time of zero withdraws the promise.
             daemon.report_guard(node, Duration::ZERO)?;
             shared.lock().is_announced = false;
         }

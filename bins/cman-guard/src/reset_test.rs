@@ -1,5 +1,9 @@
-//! Lets the watchdog fire, and reports the time. Some devices pass every check of their driver, and
-//! reset late or never.
+//! Tests that the watchdog really resets the machine, and measures how long that takes.
+//!
+//! The other nodes take over after a fixed time, trusting that the watchdog has fired by then. But
+//! some devices pass every check of their driver, and still reset late or never. So `--test-reset`
+//! starts the watchdog, never renews it, and keeps appending the elapsed time to a file. After the
+//! reboot, the last line shows when the machine was reset, and `--test-result` judges that time.
 
 use crate::{Cli, Result, log, programs, reporter::Shared};
 use cman_config::GuardConfig;
@@ -32,8 +36,9 @@ fn file() -> PathBuf {
     state_dir().join(FILE)
 }
 
-/// Tells the reporter whether the watchdog can be relied on (FR-21). It runs in a thread of its
-/// own, because the disk with the result may hang.
+/// Keeps reading the result of the last test, and tells the thread that reports to the daemon
+/// whether the other nodes may rely on the watchdog (FR-21). This runs in a thread of its own,
+/// because the disk with the result may hang.
 pub(crate) fn follow_result(shared: &Lock<Shared>, reporter: &Thread) -> ! {
     let mut logged = None;
     loop {
@@ -42,11 +47,14 @@ pub(crate) fn follow_result(shared: &Lock<Shared>, reporter: &Thread) -> ! {
             sleep(RESULT_INTERVAL);
             continue;
         };
+
         let is_trusted = failure.is_none();
         if std::mem::replace(&mut shared.lock().is_trusted, is_trusted) != is_trusted {
             reporter.unpark();
         }
-        if let Some(failure) = failure.as_ref().filter(|_| failure != logged) {
+        if failure != logged
+            && let Some(failure) = &failure
+        {
             log(&format!(
                 "in its last test {failure}, so the other nodes do not rely on this guard; repair \
                  the watchdog, and repeat `cman-guard --test-reset`"
@@ -57,15 +65,18 @@ pub(crate) fn follow_result(shared: &Lock<Shared>, reporter: &Thread) -> ! {
     }
 }
 
-/// Returns only if the machine is not reset.
+/// Runs the test. Returns only if the machine is not reset.
 pub(crate) fn run(cli: &Cli, config: &GuardConfig) -> Result<()> {
-    if let Some(program) = programs::running(&config.programs, &cli.marks()).first() {
+    if let Some(program) = programs::running(&config.programs, &cli.markers_dir()).first() {
         return Err(format!("this test resets the machine: stop {program} first").into());
     }
-    if cli.armed().exists() {
+    if cli.armed_file().exists() {
         return Err("the guard has the watchdog: run `systemctl stop cman-guard cman` first".into());
     }
-    let (path, device) = (file(), config.watchdog.display());
+
+    // The boot id will show whether the machine has rebooted since. An earlier failure is carried
+    // over, so that it stands until this test has passed.
+    let path = file();
     let has_failed_before = !matches!(last_failure(&state_dir()), Ok(None));
     let mut file =
         File::create(&path).map_err(|why| format!("cannot write {}: {why}", path.display()))?;
@@ -74,25 +85,27 @@ pub(crate) fn run(cli: &Cli, config: &GuardConfig) -> Result<()> {
         writeln!(file, "{FAILED_BEFORE}")?;
     }
     rustix::fs::sync();
+
+    // Start the watchdog, and record the earliest and the latest time at which it should fire.
+    let device = config.watchdog.display();
     let mut watchdog = Watchdog::open(&config.watchdog, config.timeout)
         .map_err(|error| format!("cannot use {device}: {error}"))?;
-    let (start, expected) = (Instant::now(), watchdog.resets_after());
+    let start = Instant::now();
+    let expected = watchdog.resets_after();
+    let earliest = Guard::gives_up_after(watchdog.timeout());
     let latest = Guard::resets_within(Duration::ZERO, expected);
-    writeln!(
-        file,
-        "{}\n{}",
-        Guard::gives_up_after(watchdog.timeout()).as_millis(),
-        latest.as_millis()
-    )?;
+    writeln!(file, "{}\n{}", earliest.as_millis(), latest.as_millis())?;
     message(&format!(
         "{device} should reset this machine within {} s. Then run `cman-guard --test-result`.",
         expected.as_secs()
     ));
+
     while start.elapsed() < expected * PATIENCE {
         file.write_all(format!("{}\n", start.elapsed().as_millis()).as_bytes())?;
         file.sync_data()?;
         sleep(INTERVAL);
     }
+
     writeln!(file, "{NO_RESET}")?;
     watchdog.disarm()?;
     report()
@@ -106,7 +119,8 @@ pub(crate) fn report() -> Result<()> {
     Ok(print(verdict(&text, &clock::boot_id()?)?)?)
 }
 
-fn verdict(text: &str, boot: &str) -> Result<String> {
+/// Judges the file that a test has written. `current_boot` is the boot id of the running system.
+fn verdict(text: &str, current_boot: &str) -> Result<String> {
     let outcome = Outcome::parse(text);
     if let Some(failure) = outcome.failure() {
         return Err(format!("{failure}: do not rely on the guard").into());
@@ -114,9 +128,10 @@ fn verdict(text: &str, boot: &str) -> Result<String> {
     let Outcome::Ran { time, earliest, latest } = outcome else {
         return Err("the last test did not begin: run it again".into());
     };
-    if text.starts_with(boot) {
+    if text.starts_with(current_boot) {
         return Err("this machine has not been reset since the test began".into());
     }
+
     let result = format!("reset this machine after {:.1} s", time.as_secs_f32());
     if time < earliest {
         let text =
@@ -132,9 +147,13 @@ mod tests {
 
     #[test]
     fn only_a_reset_on_time_passes() {
+        // The test began in boot "a", and the reset was due between 3750 and 5600 ms. `times` are
+        // the lines that followed, and `boot` is the boot in which the file is read.
         let after = |times: &str, boot| {
             verdict(&format!("a\n3750\n5600\n{times}"), boot).unwrap_or_else(|why| why.to_string())
         };
+
+        // The reset may cut the last line short, as it has here.
         assert!(
             after("0\n4900\n5", "b").starts_with("The watchdog reset this machine after 4.9 s")
         );

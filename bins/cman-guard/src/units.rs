@@ -1,28 +1,33 @@
-//! The services of systemd in which protected programs run.
+//! Deals with the systemd services in which protected programs run.
+//!
+//! The guard kills these programs when its node loses quorum. It notes their services, so that it
+//! can start them again when quorum returns.
 
 use crate::log;
 use std::{fs, process::Command, thread};
 
-/// The service of the system to which a process belongs.
+/// The system service to which a process belongs. Services of users do not count.
 pub(crate) fn of(pid: i32) -> Option<String> {
     unit_in(&fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?).map(str::to_owned)
 }
 
+/// Finds the service in the text of `/proc/PID/cgroup`. It is the first component of the path that
+/// is not a slice, in the unified hierarchy (`0::`) or in systemd's own one of cgroup v1.
 fn unit_in(control_groups: &str) -> Option<&str> {
-    let of_systemd =
-        control_groups.lines().filter(|it| it.starts_with("0::") || it.contains("systemd:"));
-    let mut groups =
-        of_systemd.filter_map(|it| it.split('/').skip(1).find(|it| !it.ends_with(".slice")));
+    let mut groups = control_groups
+        .lines()
+        .filter(|line| line.starts_with("0::") || line.contains("systemd:"))
+        .filter_map(|line| line.split('/').skip(1).find(|name| !name.ends_with(".slice")));
     groups.find(|name| name.ends_with(".service") && !name.starts_with("user@"))
 }
 
-/// Starts those of these services that a boot would start, and does not wait for that. Others may
-/// belong to a resource manager, which has moved them meanwhile.
+/// Starts these services in the background, if they are enabled. A service that is not enabled may
+/// belong to a resource manager, which may have moved it to another node in the meantime.
 pub(crate) fn start_again(units: Vec<String>) {
     for unit in units {
         let start = move || {
             let systemctl = |verb| Command::new("systemctl").args([verb, "--", &unit]).output();
-            if systemctl("is-enabled").is_ok_and(|it| it.stdout.starts_with(b"enabled")) {
+            if systemctl("is-enabled").is_ok_and(|output| output.stdout.starts_with(b"enabled")) {
                 let started = systemctl("reset-failed").and_then(|_| systemctl("start"));
                 let is_started = started.is_ok_and(|output| output.status.success());
                 log(&format!(
@@ -37,8 +42,9 @@ pub(crate) fn start_again(units: Vec<String>) {
     }
 }
 
-/// Whether systemd has stopped all services, and ends the remaining processes now.
-pub(crate) fn is_last_moment() -> bool {
+/// Whether the machine is in the last phase of its shutdown, in which systemd has stopped all
+/// services and kills the remaining processes. The kernel truncates the name `systemd-shutdown`.
+pub(crate) fn is_final_shutdown() -> bool {
     fs::read_to_string("/proc/1/comm").is_ok_and(|name| name.starts_with("systemd-shutdow"))
 }
 

@@ -1,4 +1,11 @@
-//! Renews the watchdog and stops the protected programs, as [`Guard`] decides.
+//! The main loop of the guard: renews the watchdog, and stops the protected programs if this node
+//! loses quorum. If they do not stop in time, it lets the watchdog reset the machine. [`Guard`]
+//! makes these decisions, and this file carries them out.
+//!
+//! The guard *promises* the other nodes a time within which all this happens, and they take over
+//! after that time. So before it stops the watchdog or changes its timeout, it must withdraw the
+//! promise. A second thread, the *reporter*, passes the promise and its withdrawal to the cluster
+//! daemon.
 
 use crate::{
     Cli, Result, log,
@@ -42,29 +49,37 @@ const RECONFIGURE_PAUSE: Duration = Duration::from_secs(10);
 /// A reset that is this late will not come.
 const RESET_DELAY_MAX: Duration = Duration::from_secs(30);
 
-/// What lasts as long as the process.
+/// The state that lasts as long as the process, while watchdogs may come and go.
 struct Process<'a> {
     cli: &'a Cli,
     shared: Arc<Lock<Shared>>,
     reporter: Thread,
-    /// Whether a signal has arrived.
-    end: Arc<AtomicBool>,
+    /// Whether a signal has asked the guard to end.
+    is_signalled: Arc<AtomicBool>,
 }
 
 /// Guards the machine whenever the configuration has a `guard`, until a signal arrives.
 pub(crate) fn run(cli: &Cli, wanted: Option<GuardConfig>) -> Result<()> {
-    let end = Arc::new(AtomicBool::new(false));
+    let is_signalled = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM, SIGHUP] {
-        while_blocked(|| flag::register(signal, Arc::clone(&end)))?;
+        while_blocked(|| flag::register(signal, Arc::clone(&is_signalled)))?;
     }
+
     let shared = Arc::<Lock<Shared>>::default();
     shared.lock().wanted = wanted;
-    let (its_cli, its_shared) = (cli.clone(), Arc::clone(&shared));
-    let reporter = thread::Builder::new().spawn(move || reporter::run(&its_cli, &its_shared))?;
-    let (its_shared, its_reporter) = (Arc::clone(&shared), reporter.thread().clone());
-    thread::Builder::new().spawn(move || reset_test::follow_result(&its_shared, &its_reporter))?;
-    let process = Process { cli, shared, reporter: reporter.thread().clone(), end };
-    while !process.end.load(Ordering::Relaxed) {
+    let reporter = thread::Builder::new().spawn({
+        let cli = cli.clone();
+        let shared = Arc::clone(&shared);
+        move || reporter::run(&cli, &shared)
+    })?;
+    thread::Builder::new().spawn({
+        let shared = Arc::clone(&shared);
+        let reporter = reporter.thread().clone();
+        move || reset_test::follow_result(&shared, &reporter)
+    })?;
+
+    let process = Process { cli, shared, reporter: reporter.thread().clone(), is_signalled };
+    while !process.is_signalled.load(Ordering::Relaxed) {
         match process.wanted() {
             Some(config) => Watch::arm(&process, config)?.run()?,
             None if cli.service => thread::sleep(INTERVAL),
@@ -93,40 +108,47 @@ struct Watch<'a> {
     process: &'a Process<'a>,
     config: GuardConfig,
     watchdog: Watchdog,
-    /// The kernel releases it if this process dies, which tells the keeper of the coming reset.
+    /// The kernel releases this lock if the guard dies. That tells the *keeper*, the program that
+    /// runs the cluster's services, that a reset is coming.
     armed: LockFile,
+    /// Publishes when the watchdog will fire unless it is renewed again.
     deadline: DeadlineWriter,
     guard: Guard,
     stopper: Stopper,
-    /// The last search that ended while this node had quorum.
-    with_quorum: Option<Stopper>,
+    /// The reporter's last search for protected processes while this node had quorum. It knows the
+    /// workers of programs that have ended since.
+    search_with_quorum: Option<Stopper>,
+    /// The shared memory in which the daemon shows until when this node has quorum (its *lease*).
     page: Option<LeaseReader>,
-    /// The last notice that this node was counted as fenced. The protected programs are compared
-    /// with each one only once.
+    /// The last notice that this node was counted as fenced. The protected programs are checked
+    /// only once for each notice.
     notice: Option<FencedNotice>,
     /// Whether the promise is withdrawn, so that the watchdog stops as soon as that is safe.
     is_ending: bool,
     /// The earliest time for the next attempt to change the settings.
     reconfigure_from: Instant,
     /// The last line in the log, which is not repeated.
-    said: String,
+    last_logged: String,
 }
 
 impl<'a> Watch<'a> {
     fn arm(process: &'a Process<'a>, config: GuardConfig) -> Result<Self> {
-        // Opening the device would renew it, while the others rely on the reset.
-        let path = process.cli.armed();
+        // If an earlier guard has died, the other nodes rely on the reset that follows. Opening the
+        // device again would renew the watchdog, and so prevent that reset.
+        let path = process.cli.armed_file();
         if path.exists() {
             let why =
                 "a guard runs, or did not end in order, so that its watchdog resets this machine";
             return Err(why.into());
         }
-        let marks = process.cli.marks();
-        fs::create_dir_all(&marks)
-            .map_err(|error| format!("cannot create {}: {error}", marks.display()))?;
+
+        let markers_dir = process.cli.markers_dir();
+        fs::create_dir_all(&markers_dir)
+            .map_err(|error| format!("cannot create {}: {error}", markers_dir.display()))?;
         let directory = &process.cli.state_dir;
         let deadline = DeadlineWriter::create(directory)
             .map_err(|error| format!("cannot write to {}: {error}", directory.display()))?;
+
         let armed = LockFile::acquire(&path)?;
         let watchdog = match Watchdog::open(&config.watchdog, config.timeout) {
             Ok(watchdog) => watchdog,
@@ -137,11 +159,14 @@ impl<'a> Watch<'a> {
                 return Err(why.into());
             }
         };
+
+        // Neither swapping nor a busy processor may delay a renewal.
         for result in [sched::lock_memory(), sched::make_thread_realtime()] {
             if let Err(error) = result {
                 log(&format!("warning: {error}"));
             }
         }
+
         let mut watch = Self {
             process,
             guard: Guard::new(clock::now(), config.stop_time, watchdog.timeout()),
@@ -150,56 +175,61 @@ impl<'a> Watch<'a> {
             watchdog,
             armed,
             deadline,
-            with_quorum: None,
+            search_with_quorum: None,
             page: None,
-            // Nobody has relied on this guard for an earlier fencing.
+            // A notice that exists already counts as handled: that fencing did not rely on this
+            // guard.
             notice: replacement::read_notice(&process.cli.run_dir),
             is_ending: false,
             reconfigure_from: Instant::ZERO,
-            said: String::new(),
+            last_logged: String::new(),
         };
         watch.promise();
         Ok(watch)
     }
 
-    fn say(&mut self, text: impl Into<String>) {
+    fn log_once(&mut self, text: impl Into<String>) {
         let text = text.into();
-        if text != self.said {
+        if text != self.last_logged {
             log(&text);
-            self.said = text;
+            self.last_logged = text;
         }
     }
 
-    /// Tells the members what this guard does.
+    /// Logs the promise that follows from the current settings, and has the reporter announce it.
     fn promise(&mut self) {
         let within = Guard::resets_within(self.config.stop_time, self.watchdog.resets_after());
-        self.say(format!(
+        self.log_once(format!(
             "{} resets this machine at most {:.2} s after it has lost its quorum",
             self.config.watchdog.display(),
             within.as_secs_f32()
         ));
-        let (config, driver) = (self.config.clone(), self.watchdog.driver().to_owned());
-        self.process.tell_reporter(|it| it.promise = Some(Promise { config, within, driver }));
+        let config = self.config.clone();
+        let driver = self.watchdog.driver().to_owned();
+        self.process
+            .tell_reporter(|shared| shared.promise = Some(Promise { config, within, driver }));
     }
 
     fn run(mut self) -> Result<()> {
         loop {
-            let is_calm = self.act()? && self.is_quorate() && !self.is_ending;
+            let is_renewed = self.act()?;
+            let is_calm = is_renewed && self.is_quorate() && !self.is_ending;
             if self.is_quorate() {
                 units::start_again(self.stopper.take_stopped_units());
             }
-            self.follow();
+            self.follow_configuration();
+
             // The others rely on this guard until they have received its withdrawal. Quorum after
             // the reply proves that they have.
             if self.is_ending && !self.process.shared.lock().is_announced && self.is_safe() {
                 if !self.watchdog.can_be_stopped() {
                     self.watchdog.set_timeout(SHUTDOWN_TIMEOUT)?;
                 }
-                // A device that is busy gets the next tick.
+                // If the device is busy, the next iteration tries again.
                 if self.watchdog.disarm().is_ok() {
                     log("the watchdog is given up: nothing resets this machine");
                     deadline::remove(&self.process.cli.state_dir)?;
-                    let path = self.process.cli.armed();
+                    let path = self.process.cli.armed_file();
                     let failed = |error| format!("cannot remove {}: {error}", path.display());
                     return Ok(self.armed.discard().map_err(failed)?);
                 }
@@ -211,38 +241,42 @@ impl<'a> Watch<'a> {
     /// Carries out one decision. Returns whether the watchdog was renewed.
     fn act(&mut self) -> Result<bool> {
         self.kill_replaced_work();
+
         let search = self.process.shared.lock().search.take();
         let now = clock::now();
-        let (quorate_at, marks) = (self.last_quorum(now), self.process.cli.marks());
+        let quorate_at = self.last_quorum(now);
+        let markers_dir = self.process.cli.markers_dir();
         if quorate_at == now {
-            self.with_quorum = search.or(self.with_quorum.take());
+            self.search_with_quorum = search.or(self.search_with_quorum.take());
         }
-        let remains = || {
-            self.stopper.adopt(self.with_quorum.take().unwrap_or_default());
-            self.stopper.find(&self.config.programs) || !programs::others(&marks).is_empty()
+        let work_remains = || {
+            self.stopper.adopt(self.search_with_quorum.take().unwrap_or_default());
+            self.stopper.find(&self.config.programs)
+                || !programs::other_work(&markers_dir).is_empty()
         };
-        let decision = self.guard.decide(now, quorate_at, remains);
+        let decision = self.guard.decide(now, quorate_at, work_remains);
+
         let renewal = decision.renews().then(|| self.watchdog.renew());
         let is_renewed = matches!(renewal, Some(Ok(())));
         if is_renewed {
             self.deadline.publish(clock::now() + self.watchdog.resets_after());
         }
+
         match decision {
             Decision::Renew => {}
             Decision::RenewAndWarn => {
                 let seconds = self.config.stop_time.as_secs();
-                self.said.clear();
-                self.say(format!("no quorum: programs have {seconds} s to stop"));
+                self.last_logged.clear();
+                self.log_once(format!("no quorum: programs have {seconds} s to stop"));
             }
             Decision::Terminate => {
-                self.say("programs run without quorum: the guard stops them");
+                self.log_once("programs run without quorum: the guard stops them");
                 self.stopper.terminate(&self.config.programs);
             }
             Decision::Kill => self.stopper.kill(),
             Decision::RenewAndKill => {
-                self.say("the programs have stopped, and may start again with quorum");
-                self.stopper.find(&self.config.programs);
-                self.stopper.kill();
+                self.log_once("the programs have stopped, and may start again with quorum");
+                self.kill_programs();
             }
             Decision::Reset => {
                 self.wait_for_reset();
@@ -250,13 +284,15 @@ impl<'a> Watch<'a> {
             }
         }
         if let Some(Err(error)) = &renewal {
-            self.say(format!("cannot renew the watchdog, trying again: {error}"));
+            self.log_once(format!("cannot renew the watchdog, trying again: {error}"));
         }
         Ok(is_renewed)
     }
 
-    /// If the other nodes have counted this one as fenced, and work from before that is still
-    /// running, this kills the protected programs, and makes the reset certain (FR-22).
+    /// A virtual machine that was paused may wake up after the other nodes have counted it as
+    /// fenced, and have *replaced* its work. The daemon then leaves a notice. If work from before
+    /// that fencing is still running, this kills the protected programs, and makes the reset
+    /// certain (FR-22).
     fn kill_replaced_work(&mut self) {
         let run_dir = &self.process.cli.run_dir;
         let Some(notice) = replacement::read_notice(run_dir) else { return };
@@ -266,14 +302,15 @@ impl<'a> Watch<'a> {
         } else {
             Vec::new()
         };
-        // The keeper waits for the reset while it has such a service, however old the notice is.
+        // The keeper waits for the reset while it has a replaced service. So services are checked
+        // however old the notice is.
         let has_service =
             replacement::service_runs(run_dir).iter().any(|run| run.is_replaced(notice));
         if programs.is_empty() && !has_service {
             return;
         }
 
-        self.say("protected work is still running, although this node was counted as fenced");
+        self.log_once("protected work is still running, although this node was counted as fenced");
         self.kill_programs();
         self.process.tell_reporter(|shared| shared.replaced.extend(programs));
         self.guard.on_replaced();
@@ -284,10 +321,12 @@ impl<'a> Watch<'a> {
         self.stopper.kill();
     }
 
-    /// Returns only if the watchdog does not work. An earlier end of this process would renew it.
+    /// Returns only if the watchdog does not work. The process must not exit before that, because
+    /// closing the device would renew the watchdog.
     fn wait_for_reset(&mut self) {
         self.process.tell_reporter(|shared| shared.resets = true);
-        let left = programs::running(&self.config.programs, &self.process.cli.marks()).join(", ");
+        let left =
+            programs::running(&self.config.programs, &self.process.cli.markers_dir()).join(", ");
         log(&format!("protected work has not stopped in time: this machine is reset ({left})"));
 
         // If the clock has jumped after a pause, the notice arrives only after this decision.
@@ -302,10 +341,11 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Follows the configuration and signals, while no other node counts the time of this guard.
-    fn follow(&mut self) {
-        let is_signalled = self.process.end.load(Ordering::Relaxed);
-        let wanted = self.process.wanted().filter(|_| !is_signalled);
+    /// Begins to change the settings or to stop the watchdog, if the configuration or a signal asks
+    /// for that. This waits for a time at which no other node depends on the guard.
+    fn follow_configuration(&mut self) {
+        let is_signalled = self.process.is_signalled.load(Ordering::Relaxed);
+        let wanted = if is_signalled { None } else { self.process.wanted() };
         if wanted.as_ref() == Some(&self.config) {
             // The change may have been reverted while this guard was preparing for it.
             self.process.shared.lock().is_suspended = false;
@@ -314,24 +354,31 @@ impl<'a> Watch<'a> {
         if self.is_ending || !self.is_safe() {
             return;
         }
-        if let Some(device) = wanted.as_ref().map(|it| &it.watchdog).filter(|it| !it.exists()) {
-            return self.say(format!("{} does not exist: the old settings stay", device.display()));
+        if let Some(GuardConfig { watchdog: device, .. }) = &wanted
+            && !device.exists()
+        {
+            self.log_once(format!("{} does not exist: the old settings stay", device.display()));
+            return;
         }
+
+        // To switch to another device, this watch ends, and a new one is armed.
         match wanted.filter(|wanted| wanted.watchdog == self.config.watchdog) {
             Some(config) => self.reconfigure(config),
-            None if self.watchdog.can_be_stopped() || units::is_last_moment() => {
+            None if self.watchdog.can_be_stopped() || units::is_final_shutdown() => {
                 self.is_ending = true;
                 self.process.tell_reporter(|shared| shared.promise = None);
             }
             None => {
-                self.process.end.store(false, Ordering::Relaxed);
-                self.say(
+                self.process.is_signalled.store(false, Ordering::Relaxed);
+                self.log_once(
                     "the watchdog cannot be stopped (nowayout): the guard goes on until a reboot",
                 );
             }
         }
     }
 
+    /// Applies new settings to the same device.
+    ///
     /// A node that has missed the new configuration still counts on the old promise. So the old
     /// settings stay until the other nodes have stored its withdrawal (FR-09).
     fn reconfigure(&mut self, config: GuardConfig) {
@@ -342,6 +389,7 @@ impl<'a> Watch<'a> {
         if self.process.shared.lock().is_announced || !self.is_safe() {
             return;
         }
+
         match self.watchdog.set_timeout(config.timeout) {
             Ok(()) => {
                 self.guard.set_times(config.stop_time, self.watchdog.timeout());
@@ -350,7 +398,7 @@ impl<'a> Watch<'a> {
             }
             Err(error) => {
                 self.reconfigure_from = clock::now() + RECONFIGURE_PAUSE;
-                self.say(format!("cannot follow the new configuration: {error}"));
+                self.log_once(format!("cannot follow the new configuration: {error}"));
             }
         }
         self.process.tell_reporter(|shared| shared.is_suspended = false);
@@ -360,16 +408,18 @@ impl<'a> Watch<'a> {
         self.page.as_ref().is_some_and(LeaseReader::is_quorate)
     }
 
-    /// Whether nothing runs here that the others wait for.
+    /// Whether no other node can be waiting for this guard to stop something: either this node has
+    /// quorum, or no protected work is running.
     fn is_safe(&self) -> bool {
-        let running = || programs::running(&self.config.programs, &self.process.cli.marks());
+        let running = || programs::running(&self.config.programs, &self.process.cli.markers_dir());
         self.is_quorate() || (self.stopper.is_done() && running().is_empty())
     }
 
-    /// `now` if this node has quorum, otherwise a moment within its last lease.
+    /// When this node last had quorum: `now` if it has it, and otherwise a moment within its last
+    /// lease.
     fn last_quorum(&mut self, now: Instant) -> Instant {
         if !self.is_quorate() {
-            // The run directory may be a new one.
+            // The run directory may have been created anew, with another page.
             self.page = LeaseReader::open(&self.process.cli.run_dir).ok().or(self.page.take());
         }
         match &self.page {
