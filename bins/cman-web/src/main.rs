@@ -1,4 +1,5 @@
-//! `cman-web`: a page that shows the whole cluster, and changes nothing.
+//! `cman-web` serves a read-only status page for the whole cluster, with the data of the cluster
+//! daemon on its own node.
 //!
 //! | module | content |
 //! |---|---|
@@ -6,7 +7,7 @@
 //! | [`node_details`] | what the page shows of each node beside the overview |
 //! | [`server`] | HTTP: the files of the page and its data |
 //! | [`snapshot`] | what the daemon knows, read once for all open pages |
-//! | [`timeline`] | past views and quorum |
+//! | [`timeline`] | past changes of the members and of quorum |
 #![forbid(unsafe_code)]
 
 mod access;
@@ -66,12 +67,13 @@ fn run(cli: Cli) -> Result<(), String> {
             .map_err(|error| format!("cannot read {}: {error}", file.display()))
     });
     let access = Access::new(cli.listen, password.transpose()?.as_deref())?;
+
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
     runtime.block_on(async {
-        let no_port = |error| format!("cannot listen on {}: {error}", cli.listen);
-        let listener = TcpListener::bind(cli.listen).await.map_err(no_port)?;
-        let address = listener.local_addr().map_err(no_port)?;
+        let cannot_listen = |error| format!("cannot listen on {}: {error}", cli.listen);
+        let listener = TcpListener::bind(cli.listen).await.map_err(cannot_listen)?;
+        let address = listener.local_addr().map_err(cannot_listen)?;
         let _lost = writeln!(io::stdout(), "The page is at http://{address}/");
         server::serve(listener, Arc::new(access), Arc::new(Reader::new(cli.run_dir))).await;
         Ok(())

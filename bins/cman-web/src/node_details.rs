@@ -1,4 +1,5 @@
-//! What the page shows of each node beside the overview.
+//! Collects the details that the status page shows for each node, in addition to the [`Overview`]
+//! of the cluster: its addresses, votes and release, and a few words on its fencing.
 
 use cman_client::{
     Connection,
@@ -22,7 +23,7 @@ pub(crate) struct Details {
     votes: u32,
     release: Option<String>,
     fencing: Option<&'static str>,
-    /// The time within which its guard stops its programs.
+    /// If the node runs `cman-guard`: how soon after a loss of quorum its programs have stopped.
     guard_ms: Option<u32>,
 }
 
@@ -33,30 +34,39 @@ pub(crate) fn read(daemon: &mut Connection, overview: &Overview) -> BTreeMap<u32
     let open = daemon.open_fencings().unwrap_or_default();
     let details = |node: &NodeStatus| {
         let fencing = status.as_ref().and_then(|status| status.of(node.id));
-        let words = |it: &NodeFencing| match it.standing {
-            Standing::Member if it.is_fenced_member => Some("fenced, but runs"),
-            // A node that is alone cannot tell whether others could fence it.
-            Standing::Member if overview.diagnosis.redundancy.members.len() < 2 => None,
-            Standing::Member => {
-                overview.has_codes.then(|| readiness(&overview.diagnosis.redundancy, node.id))
-            }
-            _ => progress(
-                it,
-                open.iter().find(|open| open.node == node.id),
-                overview.status.quorum.quorate,
-            ),
-        };
         let announced = overview.releases.iter().find(|known| known.node == node.id);
         let own = (node.id == overview.status.node).then_some(&overview.status.daemon.release);
         Details {
             addresses: node.addresses.clone(),
             votes: node.votes,
             release: announced.map(|known| &known.release).or(own).cloned(),
-            fencing: fencing.and_then(words),
+            fencing: fencing.and_then(|fencing| fencing_text(fencing, &open, overview)),
             guard_ms: fencing.and_then(|fencing| fencing.guard_ms),
         }
     };
     overview.nodes.iter().map(|node| (node.id.get(), details(node))).collect()
+}
+
+/// Says whether a member could be fenced, or how far the fencing of an absent node has got. `open`
+/// lists the fencings that have not been completed.
+fn fencing_text(
+    fencing: &NodeFencing,
+    open: &[OpenFencing],
+    overview: &Overview,
+) -> Option<&'static str> {
+    let redundancy = &overview.diagnosis.redundancy;
+    match fencing.standing {
+        Standing::Member if fencing.is_fenced_member => Some("fenced, but runs"),
+        // A node that is alone cannot tell whether others could fence it.
+        Standing::Member if redundancy.members.len() < 2 => None,
+        // An older daemon, whose problems have no codes, does not supply these facts.
+        Standing::Member if !overview.has_codes => None,
+        Standing::Member => Some(readiness(redundancy, fencing.node)),
+        _ => {
+            let open = open.iter().find(|open| open.node == fencing.node);
+            progress(fencing, open, overview.status.quorum.quorate)
+        }
+    }
 }
 
 /// Whether the others would fence a member after its failure.
@@ -70,18 +80,22 @@ fn readiness(facts: &Redundancy, node: NodeId) -> &'static str {
     }
 }
 
-/// The fencing of an absent node. Those that a part without quorum has lost are probably healthy.
+/// How far the fencing of an absent node has got. Without quorum, this node does not call others
+/// "not fenced": it is probably the one that is cut off, and they are healthy.
 fn progress(
     fencing: &NodeFencing,
     open: Option<&OpenFencing>,
     quorate: bool,
 ) -> Option<&'static str> {
     Some(match (fencing.standing, open) {
-        // FR-14
+        // A program has claimed the fencing of a node that is not among the open fencings. It is
+        // waiting for the watchdog of that node to fire (FR-14).
         (_, None) if fencing.is_claimed => "waits for its watchdog",
         (Standing::Left, _) => "left cleanly",
         (Standing::Fenced, _) => "fenced",
-        (_, Some(it)) if it.state == FencingState::Failed || !it.problem.is_empty() => "failed",
+        (_, Some(open)) if open.state == FencingState::Failed || !open.problem.is_empty() => {
+            "failed"
+        }
         _ if fencing.is_claimed => "running",
         _ if !quorate => return None,
         _ => "not fenced",
@@ -92,9 +106,10 @@ fn progress(
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_node_without_quorum_does_not_call_the_others_unfenced() {
-        let lost = NodeFencing {
+    const QUORATE: bool = true;
+
+    fn lost_node() -> NodeFencing {
+        NodeFencing {
             node: NodeId::new(1).unwrap(),
             standing: Standing::Lost,
             period: 1,
@@ -104,15 +119,30 @@ mod tests {
             is_restarting: false,
             is_awaited: true,
             guard_ms: None,
+        }
+    }
+
+    #[test]
+    fn a_node_without_quorum_does_not_call_the_others_unfenced() {
+        assert_eq!(progress(&lost_node(), None, QUORATE), Some("not fenced"));
+        assert_eq!(progress(&lost_node(), None, !QUORATE), None);
+    }
+
+    #[test]
+    fn a_claimed_fencing_waits_runs_or_has_failed() {
+        let claimed = NodeFencing { is_claimed: true, ..lost_node() };
+        assert_eq!(progress(&claimed, None, QUORATE), Some("waits for its watchdog"));
+
+        let mut open = OpenFencing {
+            node: claimed.node,
+            state: FencingState::Running,
+            by: None,
+            problem: String::new(),
+            guard_ms: None,
         };
-        assert_eq!(progress(&lost, None, true), Some("not fenced"));
-        assert_eq!(progress(&lost, None, false), None);
-        let claimed = NodeFencing { is_claimed: true, ..lost };
-        assert_eq!(progress(&claimed, None, true), Some("waits for its watchdog"));
-        let (node, state, problem) = (lost.node, FencingState::Running, String::new());
-        let mut open = OpenFencing { node, state, by: None, problem, guard_ms: None };
-        assert_eq!(progress(&claimed, Some(&open), true), Some("running"));
+        assert_eq!(progress(&claimed, Some(&open), QUORATE), Some("running"));
+
         open.problem = "of the last attempt".to_owned();
-        assert_eq!(progress(&claimed, Some(&open), true), Some("failed"));
+        assert_eq!(progress(&claimed, Some(&open), QUORATE), Some("failed"));
     }
 }

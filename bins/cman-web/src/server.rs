@@ -1,4 +1,5 @@
-//! HTTP: the files of the page and its data.
+//! The HTTP server of the status page. It serves three static files, and the JSON documents that
+//! the page's script polls.
 
 use crate::{access::Access, snapshot::Reader};
 use hyper::{
@@ -15,15 +16,16 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-/// A further connection takes the place of the oldest one, so that idle clients block no page.
+/// When this many connections are open, a new one evicts the oldest, so that idle clients cannot
+/// lock others out.
 pub(crate) const CONNECTIONS_MAX: usize = 64;
-/// No connection loses its place earlier. A burst of requests is answered within this time.
+/// A connection is not evicted before it is this old, which is long enough to answer a request.
 const CONNECTION_TIME_MIN: Duration = Duration::from_millis(250);
 /// A connection carries one request, and ends after this time.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(20);
 /// The longest head of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
-/// Without free file descriptors, the next attempt is made after this time.
+/// The pause after `accept` has failed, for example for lack of file descriptors.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 const HTML: &str = "text/html; charset=utf-8";
@@ -32,7 +34,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// The browser runs and loads only the files of this page.
+/// Every response has these headers. They let the browser run and load only the files of this page.
 const HEADERS: [(&str, &str); 6] = [
     (
         "content-security-policy",
@@ -54,6 +56,7 @@ pub(crate) async fn serve(listener: TcpListener, access: Arc<Access>, reader: Ar
             sleep(RETRY_PAUSE).await;
             continue;
         };
+
         open.retain(|(_, task)| !task.is_finished());
         if open.len() >= CONNECTIONS_MAX
             && let Some((since, mut oldest)) = open.pop_front()
@@ -63,13 +66,15 @@ pub(crate) async fn serve(listener: TcpListener, access: Arc<Access>, reader: Ar
             // Its file descriptor is free only after this.
             let _aborted = oldest.await;
         }
+
         let task = tokio::spawn(answer(stream, Arc::clone(&access), Arc::clone(&reader)));
         open.push_back((Instant::now(), task));
     }
 }
 
 async fn answer(stream: TcpStream, access: Arc<Access>, reader: Arc<Reader>) {
-    let (access, reader) = (&access, &reader);
+    let access = &access;
+    let reader = &reader;
     let answer = service_fn(|request| async move {
         Ok::<_, Infallible>(respond(&request, access, reader).await)
     });
@@ -91,7 +96,7 @@ pub(crate) async fn respond<B>(
     if ![Method::GET, Method::HEAD].contains(request.method()) {
         return refusal(StatusCode::METHOD_NOT_ALLOWED);
     }
-    let (kind, body) = match request.uri().path() {
+    let (content_type, body) = match request.uri().path() {
         "/" => (HTML, include_str!("page/page.html").to_owned()),
         "/page.css" => (CSS, include_str!("page/page.css").to_owned()),
         "/page.js" => (SCRIPT, include_str!("page/page.js").to_owned()),
@@ -100,7 +105,7 @@ pub(crate) async fn respond<B>(
         "/history" => (JSON, reader.latest().await.history.clone()),
         _ => return refusal(StatusCode::NOT_FOUND),
     };
-    response(StatusCode::OK, kind, body)
+    response(StatusCode::OK, content_type, body)
 }
 
 fn refusal(status: StatusCode) -> Response<String> {
@@ -112,16 +117,16 @@ fn refusal(status: StatusCode) -> Response<String> {
     };
     let mut response = response(status, TEXT, format!("{text}\n"));
     if status == StatusCode::UNAUTHORIZED {
-        let question = HeaderValue::from_static("Basic realm=\"cman\", charset=\"UTF-8\"");
-        response.headers_mut().insert(WWW_AUTHENTICATE, question);
+        let challenge = HeaderValue::from_static("Basic realm=\"cman\", charset=\"UTF-8\"");
+        response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
     }
     response
 }
 
-fn response(status: StatusCode, kind: &'static str, body: String) -> Response<String> {
+fn response(status: StatusCode, content_type: &'static str, body: String) -> Response<String> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
-    for (name, value) in HEADERS.into_iter().chain([("content-type", kind)]) {
+    for (name, value) in HEADERS.into_iter().chain([("content-type", content_type)]) {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     response

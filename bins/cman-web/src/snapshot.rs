@@ -1,5 +1,8 @@
-//! What the daemon knows. However many pages are open, it is read once in [`AGE_MAX`], and not at
-//! all without a page.
+//! Reads the state of the cluster from the local daemon, and turns it into the JSON for the status
+//! page.
+//!
+//! Each open page polls several times a second. The result is cached for [`AGE_MAX`], so many pages
+//! cost the daemon no more than one. While no page is open, the daemon is not asked at all.
 
 use crate::{node_details, timeline};
 use cman_client::{Connection, Error, ipc::NetworkPath};
@@ -19,7 +22,7 @@ use std::{
 };
 use tokio::sync::Mutex;
 
-/// Together with the pause of the page, a change is visible within a second.
+/// With the polling interval of the page added to this, a change is visible within a second.
 const AGE_MAX: Duration = Duration::from_millis(400);
 /// After this time the page reports that the daemon does not answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,15 +30,15 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The data of the page, as JSON.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshot {
-    /// The state, or why there is none.
+    /// The present state as a [`Now`], or the reason why it could not be read.
     pub(crate) now: String,
-    /// Past views and quorum. The page requests it again only after a change.
+    /// Past changes of the members and of quorum. The page requests it again only after a change.
     pub(crate) past: String,
-    /// The periods of each service, by its name. They are requested together with the past.
+    /// When and where each service has run, by its name. The page requests this along with `past`.
     pub(crate) history: String,
 }
 
-/// Reads for all pages.
+/// The source of snapshots, which all connections share.
 #[derive(Debug)]
 pub(crate) struct Reader {
     run_dir: PathBuf,
@@ -72,10 +75,10 @@ impl Reader {
 
 impl Cache {
     fn read(&mut self, run_dir: &Path) -> Snapshot {
-        // The daemon may have restarted since the last time.
-        let known = self.daemon.take().and_then(|daemon| read(daemon).ok());
+        // Try the existing connection first. It fails if the daemon has restarted.
+        let reused = self.daemon.take().and_then(|daemon| read(daemon).ok());
         let connect = || Connection::open_to_read(run_dir, "cman-web", REPLY_TIMEOUT);
-        match known.map_or_else(|| connect().and_then(read), Ok) {
+        match reused.map_or_else(|| connect().and_then(read), Ok) {
             Ok((daemon, snapshot)) => {
                 self.daemon = Some(daemon);
                 snapshot
@@ -93,6 +96,7 @@ impl Cache {
 struct Now<'a> {
     /// As `cman status --json`.
     overview: Json<'a>,
+    /// The heading of the page, which says whether the cluster is doing its job.
     verdict: &'static str,
     explanation: String,
     /// The problems below the heading.
@@ -102,7 +106,8 @@ struct Now<'a> {
     /// The page shows the times of this machine, as the texts of the overview do.
     utc_offset_s: i32,
     changed_at_ms: Option<u64>,
-    /// Changes with each new event. It is a text, because JavaScript would round the number.
+    /// Changes whenever the page should fetch `past` and `history` again. It is a string, because
+    /// JavaScript would round the number.
     revision: Option<String>,
     paths: Vec<MeasuredPath>,
 }
@@ -118,7 +123,9 @@ struct MeasuredPath {
 
 fn read(mut daemon: Connection) -> Result<(Connection, Snapshot), Error> {
     let overview = Overview::read(&mut daemon)?;
-    let (verdict, past) = (overview.verdict(), timeline::changes(&overview.events));
+    let verdict = overview.verdict();
+    let past = timeline::changes(&overview.events);
+
     let path = |&NetworkPath { node, link, up, loss, latency_us, .. }| MeasuredPath {
         node: node.get(),
         link,
@@ -130,14 +137,19 @@ fn read(mut daemon: Connection) -> Result<(Connection, Snapshot), Error> {
         overview: Json::new(&overview),
         verdict: verdict.title(),
         explanation: verdict.explanation(),
-        troubles: verdict.troubles().map(|it| ProblemJson::new(it, &overview.nodes)).collect(),
+        troubles: verdict
+            .troubles()
+            .map(|problem| ProblemJson::new(problem, &overview.nodes))
+            .collect(),
         node: overview.status.node.get(),
         details: node_details::read(&mut daemon, &overview),
         utc_offset_s: Zoned::now().offset().seconds(),
         changed_at_ms: past.last().map(|change| change.at_ms),
         revision: overview.events.last().map(|event| {
-            // Records arrive from other nodes without an event.
-            let times = overview.outages.iter().map(|it| it.since ^ it.until.unwrap_or(0));
+            // Records of outages may arrive from other nodes without an event, so their times are
+            // mixed in too.
+            let times =
+                overview.outages.iter().map(|outage| outage.since ^ outage.until.unwrap_or(0));
             times.fold(event.at, u64::wrapping_add).to_string()
         }),
         paths: overview.paths.iter().map(path).collect(),
@@ -146,7 +158,11 @@ fn read(mut daemon: Connection) -> Result<(Connection, Snapshot), Error> {
         .iter()
         .map(|history| (history.service.clone(), history.json(&overview.nodes)))
         .collect();
-    let [now, past, history] =
-        [json!(now), json!(past), json!(history)].map(|json| json.to_string());
-    Ok((daemon, Snapshot { now, past, history }))
+
+    let snapshot = Snapshot {
+        now: json!(now).to_string(),
+        past: json!(past).to_string(),
+        history: json!(history).to_string(),
+    };
+    Ok((daemon, snapshot))
 }

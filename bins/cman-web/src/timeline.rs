@@ -1,8 +1,11 @@
-//! Past views and quorum, as far as this node has recorded them.
+//! Derives the timeline of the status page from the events that the local daemon has recorded: when
+//! nodes joined or left, and when quorum was gained or lost.
 
 use cman_client::ipc::{Event, EventMessage};
 use serde::Serialize;
 use std::collections::BTreeSet;
+
+const NANOS_PER_MILLI: u64 = 1_000_000;
 
 /// A moment at which members or quorum changed.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -28,13 +31,14 @@ pub(crate) fn changes(events: &[EventMessage]) -> Vec<Change> {
         };
         if (quorate, &members) != (new_quorate, &new_members) {
             changes.push(Change {
-                at_ms: message.at / 1_000_000,
+                at_ms: message.at / NANOS_PER_MILLI,
                 quorate: new_quorate,
                 joined: new_members.difference(&members).copied().collect(),
                 left: members.difference(&new_members).copied().collect(),
             });
         }
-        (quorate, members) = (new_quorate, new_members);
+        quorate = new_quorate;
+        members = new_members;
     }
     changes
 }
@@ -73,6 +77,7 @@ mod tests {
             monotonic_ns: 0,
             event,
         });
+
         let change = |at_ms, quorate, joined: &[u32], left: &[u32]| Change {
             at_ms,
             quorate,

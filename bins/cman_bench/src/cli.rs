@@ -1,4 +1,4 @@
-//! The command line.
+//! The command line of `cman_bench`, which sends or receives the messages of a process group.
 
 use clap::{Args, Parser, Subcommand};
 use cman_client::{
@@ -9,7 +9,7 @@ use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 
 /// The longest accepted time, about 30 years, which the system clock can represent.
 const TIME_MAX: Duration = Duration::from_secs(1_000_000_000);
-/// The highest accepted rate, in messages per second.
+/// The accepted rates, in messages per second.
 const RATES: RangeInclusive<f64> = 0.001..=1e9;
 
 /// Measures the throughput and latency of ordered messages.

@@ -1,4 +1,7 @@
-//! Percentiles of latencies in constant memory.
+//! Computes percentiles of latencies in constant memory.
+//!
+//! Latencies are counted in a log-linear histogram, as in `HdrHistogram`: each power of two of
+//! nanoseconds is divided into [`STEPS`] buckets of equal width.
 
 use std::time::Duration;
 
@@ -23,7 +26,6 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// Adds a latency.
     pub(crate) fn add(&mut self, latency: Duration) {
         let nanoseconds = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
         if let Some(count) = self.counts.get_mut(bucket(nanoseconds)) {
@@ -32,8 +34,8 @@ impl Latencies {
         }
     }
 
-    /// The latency in microseconds that `per_mille` of the messages do not exceed; `None` without
-    /// messages.
+    /// The latency in microseconds that `permille` thousandths of the messages do not exceed;
+    /// `None` without messages.
     pub(crate) fn permille_us(&self, permille: u64) -> Option<f64> {
         let wanted = (self.total * permille).div_ceil(1000).max(1);
         let mut seen = 0;
@@ -41,11 +43,13 @@ impl Latencies {
             seen += count;
             seen >= wanted
         })?;
-        Some(Duration::from_nanos(upper(bucket)).as_secs_f64() * 1e6)
+        Some(Duration::from_nanos(largest_in(bucket)).as_secs_f64() * 1e6)
     }
 }
 
-/// Small values are their own index; of larger values the highest bits count.
+/// The index of the bucket for a value. Values below `2 * STEPS` have a bucket each. A larger one
+/// is shifted right until it is in `STEPS..2 * STEPS`, and each bit of shift adds `STEPS` to the
+/// index.
 fn bucket(value: u64) -> usize {
     let shift = (u64::BITS - value.leading_zeros()).saturating_sub(STEP_BITS + 1);
     let step = value >> shift;
@@ -53,7 +57,7 @@ fn bucket(value: u64) -> usize {
 }
 
 /// The largest value of a bucket.
-fn upper(bucket: usize) -> u64 {
+fn largest_in(bucket: usize) -> u64 {
     let bucket = u64::try_from(bucket).unwrap_or(u64::MAX);
     let steps = u64::from(STEPS);
     let shift = (bucket / steps).saturating_sub(1);
@@ -71,14 +75,17 @@ mod tests {
     #[test]
     fn a_value_lies_in_its_bucket_and_buckets_are_narrow() {
         let mut last = 0;
-        for value in (0..1000).chain((10..63).flat_map(|b| [(1 << b) - 1, 1 << b, (1 << b) + 7])) {
-            let (at, top) = (bucket(value), upper(bucket(value)));
-            assert!(at >= last, "{value}");
+        let near_powers_of_two =
+            (10..63).flat_map(|bit| [(1 << bit) - 1, 1 << bit, (1 << bit) + 7]);
+        for value in (0..1000).chain(near_powers_of_two) {
+            let index = bucket(value);
+            let top = largest_in(index);
+            assert!(index >= last, "{value}");
             assert!(
                 value <= top && top - value <= value / 32,
                 "{value} is in a bucket up to {top}"
             );
-            last = at;
+            last = index;
         }
         assert!(bucket(u64::MAX) < Latencies::default().counts.len());
     }
@@ -87,6 +94,7 @@ mod tests {
     fn percentiles_count_from_below() {
         let mut latencies = Latencies::default();
         assert_eq!(latencies.permille_us(500), None);
+
         for micros in 1..=1000 {
             latencies.add(Duration::from_micros(micros));
         }

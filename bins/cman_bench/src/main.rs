@@ -1,5 +1,8 @@
-//! `cman_bench`: sends messages to a group, or receives them, and prints how many, how fast, and in
-//! which order. It is a client as any other.
+//! `cman_bench` measures the throughput and latency of a cluster's ordered messages.
+//!
+//! It joins a process group as an ordinary client of the daemon, and sends or receives messages. It
+//! also prints a hash of all that it has received, so that the runs on several nodes can be
+//! compared.
 //!
 //! | module | what |
 //! |---|---|
@@ -7,7 +10,7 @@
 //! | [`member`] | a member of the group, and what it sees |
 //! | [`send`], [`receive`] | the two verbs |
 //! | [`stamp`] | when and where a message was sent, in the message |
-//! | [`order_hash`] | a number for a history |
+//! | [`order_hash`] | the hash of what was received, and in which order |
 //! | [`latency`] | percentiles |
 //! | [`report`] | what is printed |
 #![forbid(unsafe_code)]

@@ -1,4 +1,9 @@
-//! A member of the group, and the history that it receives.
+//! The benchmark's membership in a process group.
+//!
+//! All members of a group receive the same messages and membership changes in the same order,
+//! including the messages that they sent themselves. That sequence is the *history*. The benchmark
+//! counts and hashes it from the moment at which the group has the number of members that the user
+//! asked for.
 
 use crate::{Failure, cli::Common, order_hash::OrderHash};
 use cman_client::{
@@ -13,8 +18,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The pause before a join is repeated that is not possible yet.
-const AGAIN_AFTER: Duration = Duration::from_millis(20);
+/// The pause before the next attempt to join, if the daemon is busy.
+const JOIN_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// A member of one group.
 #[derive(Debug)]
@@ -41,8 +46,9 @@ impl Member {
             if !error.is_busy() || Instant::now() >= deadline {
                 return Err(error.into());
             }
-            thread::sleep(AGAIN_AFTER);
+            thread::sleep(JOIN_RETRY_PAUSE);
         }
+
         let mut member = Self {
             groups,
             group: common.group.clone(),
@@ -67,13 +73,13 @@ impl Member {
 
     /// Sends a message to the group. Returns false if received messages must be processed first.
     pub(crate) fn send(&mut self, payload: &[u8], safe: bool) -> Result<bool, Failure> {
-        done(self.groups.send(&self.group, payload, safe))
+        is_accepted(self.groups.send(&self.group, payload, safe))
     }
 
     /// Passes buffered messages to the daemon. Returns false if received messages must be processed
     /// first.
     pub(crate) fn flush(&mut self) -> Result<bool, Failure> {
-        done(self.groups.flush())
+        is_accepted(self.groups.flush())
     }
 
     /// The number of own messages that have not come back.
@@ -129,8 +135,8 @@ impl Member {
     }
 }
 
-/// Returns whether the action succeeded. Otherwise received messages must be processed first.
-fn done(result: Result<(), Error>) -> Result<bool, Failure> {
+/// Turns the error which says that received messages must be processed first into `Ok(false)`.
+fn is_accepted(result: Result<(), Error>) -> Result<bool, Failure> {
     match result {
         Ok(()) => Ok(true),
         Err(Error::Unread) => Ok(false),

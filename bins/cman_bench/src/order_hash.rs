@@ -1,5 +1,6 @@
-//! A hash of the received history. Two members have the same hash exactly when they received the
-//! same messages and membership changes in the same order.
+//! A hash of the *history* that a member of a process group has received: its messages and
+//! membership changes, in order. The cluster promises all members the same history, and comparing
+//! their hashes checks that. The hash is fast, and not cryptographic.
 //!
 //! The history begins with the first change at which the group has enough members, and ends with
 //! the last message. Later changes do not count, because members end at different times.
@@ -11,7 +12,7 @@ use cman_client::{
 
 /// A multiplier with well distributed bits: the golden ratio.
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
-/// The words before a message and before a change.
+/// The tags that are hashed before a message and before a change.
 const MESSAGE: u64 = 1;
 const CHANGE: u64 = 2;
 
@@ -78,16 +79,20 @@ impl OrderHash {
 /// Hashes bytes. It uses four independent chains, so that the processor can work on them in
 /// parallel and hashing does not disturb the measurement.
 pub(crate) fn of_bytes(bytes: &[u8]) -> u64 {
-    let (words, rest) = bytes.as_chunks();
-    let (rows, single) = words.as_chunks();
+    let (words, tail_bytes) = bytes.as_chunks::<8>();
+    let (rows, tail_words) = words.as_chunks::<4>();
     let length = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-    let chains = rows.iter().fold([1, 2, 3, 4], |[a, b, c, d], [e, f, g, h]: &[_; 4]| {
+
+    // Each row of four words feeds one word into each chain.
+    let chains = rows.iter().fold([1, 2, 3, 4], |[a, b, c, d], [e, f, g, h]| {
         [mix_word(a, e), mix_word(b, f), mix_word(c, g), mix_word(d, h)]
     });
+
+    // Then the chains are merged, and what did not fill a row is added, padded with zeros.
     let state = chains.into_iter().fold(length, mix);
-    let state = single.iter().fold(state, mix_word);
+    let state = tail_words.iter().fold(state, mix_word);
     let mut last = [0; 8];
-    for (to, from) in last.iter_mut().zip(rest) {
+    for (to, from) in last.iter_mut().zip(tail_bytes) {
         *to = *from;
     }
     mix_word(state, &last)
@@ -109,32 +114,38 @@ mod tests {
     use cman_client::groups::GroupName;
     use cman_types::{Incarnation, NodeId};
 
-    fn message(node: u32, incarnation: u64, number: u64, payload: &'static str) -> GroupMessage {
-        GroupMessage {
+    /// An entry of a history.
+    enum Entry {
+        Message(GroupMessage),
+        Change(GroupConfig),
+    }
+
+    fn message(node: u32, incarnation: u64, number: u64, payload: &'static str) -> Entry {
+        Entry::Message(GroupMessage {
             group: GroupName::new(b"g").unwrap(),
             sender: Process { node: NodeId::new(node).unwrap(), pid: 9 },
             incarnation: Incarnation(incarnation),
             number,
             payload: payload.into(),
-        }
+        })
     }
 
-    fn change(pid: u32, reason: Reason) -> GroupConfig {
+    fn change(pid: u32, reason: Reason) -> Entry {
         let process = Process { node: NodeId::new(1).unwrap(), pid };
-        GroupConfig {
+        Entry::Change(GroupConfig {
             group: GroupName::new(b"g").unwrap(),
             members: vec![process],
             left: vec![],
             joined: vec![(process, reason)],
-        }
+        })
     }
 
-    fn of(history: &[Result<GroupMessage, GroupConfig>]) -> String {
+    fn hash_of(history: &[Entry]) -> String {
         let mut hash = OrderHash::default();
-        for event in history {
-            match event {
-                Ok(message) => hash.message(message),
-                Err(config) => hash.change(config),
+        for entry in history {
+            match entry {
+                Entry::Message(message) => hash.message(message),
+                Entry::Change(config) => hash.change(config),
             }
         }
         hash.text()
@@ -142,33 +153,30 @@ mod tests {
 
     #[test]
     fn every_part_of_a_history_and_its_order_count() {
-        let m =
-            |node, incarnation, number, payload| Ok(message(node, incarnation, number, payload));
-        let c = |pid, reason| Err(change(pid, reason));
         let histories = [
             vec![],
-            vec![m(1, 1, 1, "a")],
-            vec![m(2, 1, 1, "a")],
-            vec![m(1, 2, 1, "a")],
-            vec![m(1, 1, 2, "a")],
-            vec![m(1, 1, 1, "b")],
-            vec![m(1, 1, 1, "a\0")],
-            vec![m(1, 1, 1, "a"), m(2, 1, 1, "b")],
-            vec![m(2, 1, 1, "b"), m(1, 1, 1, "a")],
-            vec![c(1, Reason::Join), m(1, 1, 1, "a")],
-            vec![c(2, Reason::Join), m(1, 1, 1, "a")],
-            vec![c(1, Reason::NodeUp), m(1, 1, 1, "a")],
-            vec![m(1, 1, 1, "a"), c(1, Reason::Join), m(1, 1, 2, "a")],
-            vec![c(1, Reason::Join), m(1, 1, 1, "a"), m(1, 1, 2, "a")],
+            vec![message(1, 1, 1, "a")],
+            vec![message(2, 1, 1, "a")],
+            vec![message(1, 2, 1, "a")],
+            vec![message(1, 1, 2, "a")],
+            vec![message(1, 1, 1, "b")],
+            vec![message(1, 1, 1, "a\0")],
+            vec![message(1, 1, 1, "a"), message(2, 1, 1, "b")],
+            vec![message(2, 1, 1, "b"), message(1, 1, 1, "a")],
+            vec![change(1, Reason::Join), message(1, 1, 1, "a")],
+            vec![change(2, Reason::Join), message(1, 1, 1, "a")],
+            vec![change(1, Reason::NodeUp), message(1, 1, 1, "a")],
+            vec![message(1, 1, 1, "a"), change(1, Reason::Join), message(1, 1, 2, "a")],
+            vec![change(1, Reason::Join), message(1, 1, 1, "a"), message(1, 1, 2, "a")],
         ];
-        let hashes: std::collections::BTreeSet<_> = histories.iter().map(|h| of(h)).collect();
+        let hashes: std::collections::BTreeSet<_> =
+            histories.iter().map(|history| hash_of(history)).collect();
         assert_eq!(hashes.len(), histories.len());
     }
 
     #[test]
     fn changes_after_the_last_message_do_not_count() {
-        let first = message(1, 1, 1, "a");
-        let ended = of(&[Ok(first.clone()), Err(change(1, Reason::Join))]);
-        assert_eq!(of(&[Ok(first)]), ended);
+        let with_change = hash_of(&[message(1, 1, 1, "a"), change(1, Reason::Join)]);
+        assert_eq!(hash_of(&[message(1, 1, 1, "a")]), with_change);
     }
 }

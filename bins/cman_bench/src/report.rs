@@ -1,4 +1,4 @@
-//! The result.
+//! Accumulates the throughput and latency of a benchmark run, and defines the JSON that is printed.
 
 use crate::{latency::Latencies, member::Member, stamp::Clock};
 use serde::Serialize;
@@ -11,15 +11,17 @@ pub(crate) struct Report {
     pub(crate) sent: Option<u64>,
     /// Messages received by this process from all senders.
     pub(crate) delivered: u64,
-    /// The time between the first and the last message of `per_second`.
+    /// The measured time, to which the rates refer. It ends with the last measured message.
     pub(crate) seconds: f64,
     /// Messages per second: delivered own messages, or all received messages.
     pub(crate) per_second: f64,
     /// Payload per second in units of 10^6 bytes.
     pub(crate) megabytes_per_second: f64,
+    /// Equal for members that have received the same messages in the same order.
     pub(crate) order_hash: String,
     /// Membership changes of the group, from the first counted one on.
     pub(crate) changes: u64,
+    /// Percentiles of the latency, in microseconds. Only messages from this machine count.
     pub(crate) p50_us: Option<f64>,
     pub(crate) p99_us: Option<f64>,
     pub(crate) p999_us: Option<f64>,
@@ -40,7 +42,8 @@ pub(crate) struct Measurement {
 
 impl Measurement {
     pub(crate) fn new(first: Option<Instant>) -> Self {
-        let (clock, last) = (Clock::here(), first.unwrap_or_else(Instant::now));
+        let clock = Clock::here();
+        let last = first.unwrap_or_else(Instant::now);
         Self { messages: 0, bytes: 0, clock, latencies: Latencies::default(), first, last }
     }
 
@@ -55,7 +58,7 @@ impl Measurement {
         }
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "figures for people")]
+    #[expect(clippy::cast_precision_loss, reason = "rates need not be exact")]
     pub(crate) fn report(&self, sent: Option<u64>, member: &Member) -> Report {
         let seconds = self.first.map_or(0.0, |first| (self.last - first).as_secs_f64());
         let rate = |amount: u64| if seconds > 0.0 { amount as f64 / seconds } else { 0.0 };

@@ -1,4 +1,9 @@
-//! Sends messages.
+//! The verb `send`: joins a process group, and sends messages as fast as possible or at a fixed
+//! rate.
+//!
+//! The group delivers each message to its sender too, once the message has its place in the total
+//! order. The benchmark measures these returning messages. Until a message has returned, it is
+//! *unconfirmed*.
 
 use crate::{
     Failure,
@@ -28,6 +33,7 @@ pub(crate) fn run(run_dir: &Path, options: &Send) -> Result<Report, Failure> {
             sender.receive_until_due()?;
         }
     }
+
     sender.flush()?;
     while sender.member.unconfirmed() > 0 {
         sender.wait(options.common.patience)?;
@@ -44,11 +50,12 @@ struct Sender<'a> {
     clock: Clock,
     payload: Vec<u8>,
     sent: u64,
-    /// Own messages from the start on; with `--stay` all messages, from the first one on.
+    /// Normally this measures the sender's own messages, from the start of the run. With `--stay`,
+    /// it measures the messages of all members, from the first one that arrives.
     measured: Measurement,
     began: Instant,
     /// The start of the wait for the next own message.
-    awaited: Instant,
+    waiting_since: Instant,
 }
 
 impl<'a> Sender<'a> {
@@ -62,7 +69,7 @@ impl<'a> Sender<'a> {
             sent: 0,
             measured: Measurement::new(options.stay.is_none().then_some(now)),
             began: now,
-            awaited: now,
+            waiting_since: now,
         }
     }
 
@@ -84,7 +91,7 @@ impl<'a> Sender<'a> {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "rates and times are positive, and a part of a message is none"
+        reason = "rates and times are positive, and only whole messages are sent"
     )]
     fn due_by_now(&self, rate: f64) -> u64 {
         (self.began.elapsed().as_secs_f64() * rate) as u64 + 1
@@ -93,7 +100,7 @@ impl<'a> Sender<'a> {
     fn send(&mut self, count: u64) -> Result<(), Failure> {
         for _ in 0..count {
             if self.member.unconfirmed() == 0 {
-                self.awaited = Instant::now();
+                self.waiting_since = Instant::now();
             }
             self.clock.stamp(&mut self.payload);
             while !self.member.send(&self.payload, self.options.safe)? {
@@ -114,22 +121,27 @@ impl<'a> Sender<'a> {
     /// Processes all received messages.
     fn receive(&mut self) -> Result<(), Failure> {
         while let Some(message) = self.member.next(Some(Duration::ZERO))? {
-            self.take(&message);
+            self.measure(&message);
         }
         Ok(())
     }
 
     /// Processes the next message and waits at most `time`. Fails when own messages are missing for
-    /// longer than the timeout.
+    /// longer than `--patience`.
     fn wait(&mut self, time: Duration) -> Result<(), Failure> {
         let patience = self.options.common.patience;
-        let (missing, changes) = (self.member.unconfirmed(), self.member.changes);
-        let silence = if missing == 0 { Duration::ZERO } else { self.awaited.elapsed() };
+        let missing = self.member.unconfirmed();
+        let changes_before = self.member.changes;
+        let silence = if missing == 0 { Duration::ZERO } else { self.waiting_since.elapsed() };
         let left = patience.saturating_sub(silence);
+
         if let Some(message) = self.member.next(Some(left.min(time)))? {
-            self.take(&message);
-        // Messages may follow a membership change.
-        } else if left.is_zero() && changes == self.member.changes {
+            self.measure(&message);
+            return Ok(());
+        }
+
+        // If a membership change arrived instead, messages may be queued right behind it.
+        if left.is_zero() && changes_before == self.member.changes {
             return Err(Failure::of(format!(
                 "{missing} of {} messages have not come back, and nothing came for {}",
                 self.sent,
@@ -163,11 +175,11 @@ impl<'a> Sender<'a> {
         }
     }
 
-    fn take(&mut self, message: &GroupMessage) {
+    fn measure(&mut self, message: &GroupMessage) {
         if self.options.stay.is_none() && !self.member.is_own(message) {
             return;
         }
         self.measured.add(&message.payload);
-        self.awaited = self.measured.last;
+        self.waiting_since = self.measured.last;
     }
 }

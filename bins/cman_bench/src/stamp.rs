@@ -1,5 +1,7 @@
-//! The time stamp at the start of a message: the machine's monotonic clock, and an id that
-//! distinguishes the clocks of machines.
+//! The time stamp at the start of each message, from which the benchmark computes its latency.
+//!
+//! A stamp has the sender's monotonic time. That means nothing on another machine, so the stamp
+//! also has an id of the clock, and receivers ignore the stamps of other clocks.
 
 use rustix::time::{ClockId, clock_gettime};
 use std::{fs, time::Duration};
@@ -34,8 +36,10 @@ impl Clock {
         let (time, rest) = message.split_first_chunk()?;
         let (boot, _) = rest.split_first_chunk()?;
         let sent = u64::from_le_bytes(*time);
-        let here = u64::from_le_bytes(*boot) == self.boot;
-        here.then(|| now().checked_sub(sent).map(Duration::from_nanos))?
+        if u64::from_le_bytes(*boot) != self.boot {
+            return None;
+        }
+        now().checked_sub(sent).map(Duration::from_nanos)
     }
 }
 
@@ -51,11 +55,14 @@ mod tests {
 
     #[test]
     fn the_age_is_known_on_the_same_machine_only() {
-        let (here, elsewhere) = (Clock { boot: 1 }, Clock { boot: 2 });
+        let here = Clock { boot: 1 };
+        let elsewhere = Clock { boot: 2 };
         let mut message = [0; 20];
         here.stamp(&mut message);
         assert!(here.age(&message).is_some_and(|age| age < Duration::from_secs(10)));
         assert_eq!(elsewhere.age(&message), None);
+
+        // A message that is shorter than a stamp has no age, and is not changed.
         assert_eq!(here.age(&message[..15]), None);
         let mut short = [7; 15];
         here.stamp(&mut short);
