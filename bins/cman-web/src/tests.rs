@@ -1,4 +1,5 @@
-//! The answers of the server, with a daemon whose names and reasons contain markup.
+//! Tests the web server against a fake daemon. The names and reasons that this daemon reports
+//! contain HTML markup, which must never be interpreted.
 
 use crate::{
     access::Access,
@@ -8,7 +9,7 @@ use crate::{
 use cman_client::{
     fake_daemon::{self, FakeDaemon},
     ipc::{
-        Message, NetworkPathsReply, NodeStatus, NodesReply, Reply, Request as Question,
+        Message, NetworkPathsReply, NodeStatus, NodesReply, Reply, Request as DaemonRequest,
         StatusReply, nodes::NodeState, status::QuorumStatus,
     },
 };
@@ -49,34 +50,35 @@ fn node() -> NodeStatus {
     NodeStatus { state: NodeState::Dead, left_reason, ..fake_daemon::member_node(id(), MARKUP) }
 }
 
-struct Site {
+/// The parts of a web server, connected to a fake daemon.
+struct WebServer {
     access: Access,
     reader: Reader,
-    readings: Arc<AtomicUsize>,
+    status_requests: Arc<AtomicUsize>,
     _daemon: FakeDaemon,
     _run_dir: tempfile::TempDir,
 }
 
-impl Site {
+impl WebServer {
     fn new() -> Self {
         let run_dir = tempfile::tempdir().unwrap();
-        let readings = Arc::<AtomicUsize>::default();
-        let counted = Arc::clone(&readings);
-        let daemon = FakeDaemon::start(run_dir.path(), move |question| {
-            vec![Message::Reply(match question {
-                Question::Status => {
+        let status_requests = Arc::<AtomicUsize>::default();
+        let counted = Arc::clone(&status_requests);
+        let daemon = FakeDaemon::start(run_dir.path(), move |request| {
+            vec![Message::Reply(match request {
+                DaemonRequest::Status => {
                     counted.fetch_add(1, Ordering::Relaxed);
                     Reply::Status(Box::new(status()))
                 }
-                Question::Nodes => Reply::Nodes(NodesReply { nodes: vec![node()] }),
-                Question::NetworkPaths => Reply::NetworkPaths(NetworkPathsReply::default()),
+                DaemonRequest::Nodes => Reply::Nodes(NodesReply { nodes: vec![node()] }),
+                DaemonRequest::NetworkPaths => Reply::NetworkPaths(NetworkPathsReply::default()),
                 _ => Reply::Done,
             })]
         });
         Self {
             access: Access::new("127.0.0.1:0".parse().unwrap(), None).unwrap(),
             reader: Reader::new(run_dir.path().to_owned()),
-            readings,
+            status_requests,
             _daemon: daemon.unwrap(),
             _run_dir: run_dir,
         }
@@ -90,7 +92,7 @@ impl Site {
 
 #[tokio::test]
 async fn the_page_can_only_be_read() {
-    let site = Site::new();
+    let server = WebServer::new();
     for (method, path, status) in [
         ("GET", "/", 200),
         ("HEAD", "/page.js", 200),
@@ -100,26 +102,31 @@ async fn the_page_can_only_be_read() {
         ("GET", "/../../etc/passwd", 404),
         ("GET", "/page.js/", 404),
     ] {
-        let answer = site.answer(method, path).await;
+        let answer = server.answer(method, path).await;
         assert_eq!(answer.status(), status, "{method} {path}");
         let policy = answer.headers()["content-security-policy"].to_str().unwrap();
         assert!(policy.starts_with("default-src 'none';") && !policy.contains("unsafe"));
     }
+
+    // A request for a foreign host name may be a DNS rebinding attack.
     let foreign = Request::get("/now").header("host", "example.com").body(()).unwrap();
-    assert_eq!(respond(&foreign, &site.access, &site.reader).await.status(), 421);
+    assert_eq!(respond(&foreign, &server.access, &server.reader).await.status(), 421);
 }
 
 #[tokio::test]
 async fn markup_in_names_and_reasons_stays_text() {
-    let answer = Site::new().answer("GET", "/now").await;
+    let answer = WebServer::new().answer("GET", "/now").await;
     assert_eq!(answer.headers()["content-type"], "application/json");
     assert_eq!(answer.headers()["x-content-type-options"], "nosniff");
+
     let now: Value = serde_json::from_str(answer.body()).unwrap();
     let overview = &now["overview"];
     assert_eq!(overview["nodes"][0]["name"], MARKUP);
     assert_eq!(overview["nodes"][0]["reason"], MARKUP);
     assert_eq!(overview["troubles"][0], format!("{MARKUP}. This needs your attention"));
     assert_eq!((&now["verdict"], &now["details"]["1"]["votes"]), (&"NO QUORUM".into(), &1.into()));
+
+    // The script uses nothing that would interpret a string as markup or code.
     let script = include_str!("page/page.js");
     for interpreter in ["HTML", "document.write", "eval(", "Function("] {
         assert!(!script.contains(interpreter), "{interpreter} may interpret what programs chose");
@@ -128,30 +135,34 @@ async fn markup_in_names_and_reasons_stays_text() {
 
 #[tokio::test]
 async fn many_pages_cost_the_daemon_as_much_as_one() {
-    let site = Site::new();
+    let server = WebServer::new();
     let pages = tokio::join!(
-        site.answer("GET", "/now"),
-        site.answer("GET", "/now"),
-        site.answer("GET", "/past"),
+        server.answer("GET", "/now"),
+        server.answer("GET", "/now"),
+        server.answer("GET", "/past"),
     );
     assert_eq!(pages.0.body(), pages.1.body());
     assert_eq!(pages.2.body(), "[]");
-    assert_eq!(site.readings.load(Ordering::Relaxed), 1);
+    assert_eq!(server.status_requests.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test]
 async fn idle_connections_block_no_page() {
-    let site = Site::new();
+    let server = WebServer::new();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(serve(listener, Arc::new(site.access), Arc::new(site.reader)));
+    tokio::spawn(serve(listener, Arc::new(server.access), Arc::new(server.reader)));
     let clients = spawn_blocking(move || {
         let send = |text: &str| {
             let mut stream = TcpStream::connect(address).unwrap();
             stream.write_all(text.as_bytes()).unwrap();
             stream
         };
+
+        // Fill the server with clients that send nothing, or only a part of a request.
         let _idle: Vec<_> = (0..CONNECTIONS_MAX).map(|_| [send(""), send("GET /")]).collect();
+
+        // Complete requests are answered all the same, even more of them than fit at once.
         let request = || send("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n");
         let burst: Vec<_> = (0..2 * CONNECTIONS_MAX).map(|_| request()).collect();
         for mut stream in burst {

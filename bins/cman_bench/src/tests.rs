@@ -1,4 +1,4 @@
-//! Both verbs against a fake daemon.
+//! Runs the verbs `send` and `receive` of the benchmark against fake daemons.
 
 use crate::{
     Failure,
@@ -38,17 +38,21 @@ fn with_daemon(
     run(dir.path(), options)
 }
 
-fn with_alone(options: &str) -> Result<Report, Failure> {
+/// Runs against a daemon that is alone in its cluster, and returns each message to its sender.
+fn run_alone(options: &str) -> Result<Report, Failure> {
     with_daemon(single_node(std::process::id()), options)
 }
 
-/// A daemon that reports three messages to a member at once.
-fn with_three(options: &str) -> Result<Report, Failure> {
+/// Runs against a daemon that delivers three messages of another node right after the join.
+fn run_with_three_messages(options: &str) -> Result<Report, Failure> {
     let alone = single_node(std::process::id());
     let answer = move |request| {
         let is_join = matches!(request, Request::GroupJoin { .. });
         let mut answers = alone(request);
-        for number in (1..=3).filter(|_| is_join) {
+        if !is_join {
+            return answers;
+        }
+        for number in 1..=3 {
             answers.push(Message::Group(GroupEvent::Message(GroupMessage {
                 group: GroupName::new(b"g").unwrap(),
                 sender: Process { node: NodeId::new(2).unwrap(), pid: 7 },
@@ -62,8 +66,8 @@ fn with_three(options: &str) -> Result<Report, Failure> {
     with_daemon(answer, options)
 }
 
-/// A daemon that stops as soon as a message is sent.
-fn with_stopped(options: &str) -> Result<Report, Failure> {
+/// Runs against a daemon that hangs as soon as a message is sent.
+fn run_with_hanging_daemon(options: &str) -> Result<Report, Failure> {
     let alone = single_node(std::process::id());
     let answer = move |request| match request {
         Request::GroupSend { .. } => loop {
@@ -76,7 +80,7 @@ fn with_stopped(options: &str) -> Result<Report, Failure> {
 
 #[test]
 fn own_messages_return_and_are_measured() {
-    let report = with_alone("send --group g --size 64 --count 1000").unwrap();
+    let report = run_alone("send --group g --size 64 --count 1000").unwrap();
     assert_eq!((report.sent, report.delivered, report.changes), (Some(1000), 1000, 1));
     assert!(report.per_second > 0.0 && report.p50_us <= report.p999_us, "{report:?}");
     assert!(report.p50_us.is_some());
@@ -86,14 +90,14 @@ fn own_messages_return_and_are_measured() {
 
 #[test]
 fn staying_member_counts_messages_of_others() {
-    let report = with_three("send --group g --size 16 --count 2 --stay 0.1").unwrap();
+    let report = run_with_three_messages("send --group g --size 16 --count 2 --stay 0.1").unwrap();
     assert_eq!((report.sent, report.delivered), (Some(2), 5));
     assert!((report.per_second * report.seconds - 5.0).abs() < 1e-6, "{report:?}");
 }
 
 #[test]
 fn a_rate_is_kept() {
-    let report = with_alone("send --group g --size 4 --count 21 --rate 100").unwrap();
+    let report = run_alone("send --group g --size 4 --count 21 --rate 100").unwrap();
     assert_eq!(report.sent, Some(21));
     assert!(report.seconds >= 0.2, "{report:?}");
     assert_eq!(report.p50_us, None, "there was no room for a stamp");
@@ -101,22 +105,22 @@ fn a_rate_is_kept() {
 
 #[test]
 fn sending_ends_after_a_time() {
-    let report = with_alone("send --group g --size 0 --seconds 0.1 --rate 50").unwrap();
+    let report = run_alone("send --group g --size 0 --seconds 0.1 --rate 50").unwrap();
     assert!((4..=6).contains(&report.delivered), "{report:?}");
 }
 
 #[test]
 fn pauses_between_messages_may_be_longer_than_the_patience() {
     let options = "send --group g --size 4 --count 2 --rate 0.7 --patience 1";
-    assert_eq!(with_alone(options).unwrap().sent, Some(2));
+    assert_eq!(run_alone(options).unwrap().sent, Some(2));
 }
 
 #[test]
 fn nothing_is_waited_for_behind_the_last_message() {
     let began = Instant::now();
-    let report = with_alone("send --group g --size 4 --count 1 --rate 0.01").unwrap();
+    let report = run_alone("send --group g --size 4 --count 1 --rate 0.01").unwrap();
     assert_eq!(report.sent, Some(1));
-    let report = with_alone("send --group g --size 4 --seconds 0.1 --rate 0.01").unwrap();
+    let report = run_alone("send --group g --size 4 --seconds 0.1 --rate 0.01").unwrap();
     assert_eq!(report.sent, Some(1));
     assert!(began.elapsed() < Duration::from_secs(50), "{:?}", began.elapsed());
 }
@@ -124,39 +128,52 @@ fn nothing_is_waited_for_behind_the_last_message() {
 #[test]
 fn sending_ends_in_time_also_at_a_rate_that_is_never_reached() {
     let began = Instant::now();
-    with_alone("send --group g --size 4 --seconds 1 --rate 1e9").unwrap();
+    run_alone("send --group g --size 4 --seconds 1 --rate 1e9").unwrap();
     assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
 }
 
 #[test]
 fn wait_for_a_stopped_daemon_is_limited() {
+    // The large messages fill the socket, so that sending blocks.
     let options = "send --group g --size 100000 --count 100 --patience 1";
-    let failure = with_stopped(options).unwrap_err().to_string();
+    let failure = run_with_hanging_daemon(options).unwrap_err().to_string();
     assert!(failure.starts_with("The cluster daemon gave no answer for 1 s."), "{failure}");
+
+    // The small ones are sent, but never come back.
     let options = "send --group g --size 4 --seconds 3600 --rate 20 --patience 1";
-    let failure = with_stopped(options).unwrap_err().to_string();
+    let failure = run_with_hanging_daemon(options).unwrap_err().to_string();
     assert!(failure.ends_with("have not come back, and nothing came for 1 s"), "{failure}");
 }
 
 #[test]
 fn a_receiver_counts_and_then_ends() {
-    let two = with_three("receive --group g --count 2").unwrap();
+    let two = run_with_three_messages("receive --group g --count 2").unwrap();
     assert_eq!((two.sent, two.delivered), (None, 2));
-    let three = with_three("receive --group g --seconds 0.1").unwrap();
+
+    let three = run_with_three_messages("receive --group g --seconds 0.1").unwrap();
     assert_eq!(three.delivered, 3);
     assert_ne!(two.order_hash, three.order_hash);
-    let again = with_three("receive --group g --count 3").unwrap();
+
+    let again = run_with_three_messages("receive --group g --count 3").unwrap();
     assert_eq!(three.order_hash, again.order_hash);
 }
 
 #[test]
 fn missing_messages_are_a_failure_with_their_number() {
     let options = "receive --group g --count 4 --patience 0.5";
-    let failure = with_three(options).unwrap_err().to_string();
+    let failure = run_with_three_messages(options).unwrap_err().to_string();
     assert!(failure == "3 messages came, and then none for 500 ms", "{failure}");
+}
+
+#[test]
+fn missing_members_are_a_failure() {
     let options = "receive --group g --count 1 --members 2 --patience 0.5";
-    let failure = with_alone(options).unwrap_err().to_string();
+    let failure = run_alone(options).unwrap_err().to_string();
     assert_eq!(failure, "fewer than 2 members were in the group for 500 ms");
+}
+
+#[test]
+fn a_missing_daemon_is_a_failure_with_advice() {
     let dir = tempfile::tempdir().unwrap();
     let failure = run(dir.path(), "receive --group g --count 1").unwrap_err().to_string();
     assert!(failure.contains("not running") && failure.contains("cman start"), "{failure}");
@@ -186,9 +203,12 @@ fn wrong_options_are_refused() {
 #[test]
 fn the_largest_numbers_that_are_taken_can_be_used() {
     let longest = "--patience 1e9 --stay 0";
-    let report = with_alone(&format!("send --group g --size 0 --count 9 --rate 1e9 {longest}"));
+    let report = run_alone(&format!("send --group g --size 0 --count 9 --rate 1e9 {longest}"));
     assert_eq!(report.unwrap().sent, Some(9));
-    let report = with_alone(&format!("send --group g --size 0 --count 1 --rate 0.001 {longest}"));
+    let report = run_alone(&format!("send --group g --size 0 --count 1 --rate 0.001 {longest}"));
     assert_eq!(report.unwrap().sent, Some(1));
-    assert_eq!(with_three("receive --group g --patience 1e9 --count 3").unwrap().delivered, 3);
+    assert_eq!(
+        run_with_three_messages("receive --group g --patience 1e9 --count 3").unwrap().delivered,
+        3
+    );
 }

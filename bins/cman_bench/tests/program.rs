@@ -33,10 +33,12 @@ fn wrong_usage_is_1_and_help_is_0() {
 #[test]
 fn advice_for_a_refusal_has_its_own_line() {
     let dir = tempfile::tempdir().unwrap();
-    let (text, advice) = ("it is in the group already".to_owned(), "leave it first".to_owned());
+    let text = "it is in the group already".to_owned();
+    let advice = "leave it first".to_owned();
     let refusal = Reply::Error(ErrorReply { code: ErrorCode::Exists, text, advice });
     let answer = move |_| vec![Message::Reply(refusal.clone())];
     let _daemon = FakeDaemon::start(dir.path(), answer).unwrap();
+
     let (code, out, err) = run(dir.path(), "receive --group g --count 1").unwrap();
     assert_eq!((code, out.as_str()), (Some(1), ""));
     assert_eq!(err, "cman_bench: it is in the group already\nleave it first\n");

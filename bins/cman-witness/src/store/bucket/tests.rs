@@ -1,3 +1,4 @@
+//! Tests the client for buckets against a mock HTTP server with scripted answers.
 use super::*;
 use crate::probe;
 use crate::store::objects::ObjectLog;
@@ -23,8 +24,10 @@ fn serve(answers: Vec<(&'static str, &'static str)>) -> (String, JoinHandle<Stri
         let mut reader = BufReader::new(&client);
         let lines = reader.by_ref().lines().map(Result::unwrap);
         let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-        let sent = head.iter().find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
-        io::copy(&mut reader.take(sent.unwrap_or(0)), &mut io::sink()).unwrap();
+        let body_length =
+            head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        io::copy(&mut reader.take(body_length.unwrap_or(0)), &mut io::sink()).unwrap();
+
         let answer = format!(
             "HTTP/1.1 {status}\r\nETag: \"1\"\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n\
              Content-Length: {}\r\nConnection: close\r\n\r\n{body}",
@@ -40,11 +43,10 @@ fn open(url: &str, endpoint: &str, settings: &[(&str, &str)]) -> Result<Bucket, 
     let location = Location::parse(url)?;
     let settings = settings.iter().map(|&(name, value)| (name.into(), value.into())).collect();
     let credentials = Keys::new(location.kind, settings)?.encode().ok();
-    let (endpoint, id) = (Some(endpoint.to_owned()), "a1".into());
     let witness = WitnessConfig {
         location,
-        endpoint,
-        id,
+        endpoint: Some(endpoint.to_owned()),
+        id: "a1".into(),
         credentials,
         poll: TIMEOUT,
         ping: None,
@@ -56,16 +58,18 @@ fn open(url: &str, endpoint: &str, settings: &[(&str, &str)]) -> Result<Bucket, 
 }
 
 #[test]
-fn google_gets_the_condition_and_no_request_twice() {
+fn writes_to_google_are_conditional_and_never_retried() {
     let account = r#"{"private_key":"","private_key_id":"","client_email":"",
                       "disable_oauth":true}"#;
     let (url, server) =
         serve(vec![("200 OK", ""), ("412 Failed", ""), ("503 Busy", ""), NO_SUCH_KEY]);
     let bucket =
         open("gs://bucket/alpha", &url, &[(credentials::SERVICE_ACCOUNT, account)]).unwrap();
+
     assert_eq!((bucket.create("x", b""), bucket.create("x", b"")), (Ok(true), Ok(false)));
     assert!(bucket.create("x", b"").unwrap_err().text.contains("503"));
     assert_eq!(bucket.read("x"), Ok(None));
+
     let requests = server.join().unwrap();
     assert_eq!(requests.matches("x-goog-if-generation-match: 0").count(), 3, "{requests}");
     assert!(requests.contains("GET /bucket/alpha%2Fa1%2Fx "), "{requests}");
@@ -75,7 +79,9 @@ fn google_gets_the_condition_and_no_request_twice() {
 #[test]
 fn only_the_store_itself_reports_an_absent_object() {
     let others = ["", "404 page not found", "<Error><Code>NoSuchBucket</Code></Error>"];
-    let (url, _) = serve([&[NO_SUCH_KEY][..], &others.map(|it| ("404 Absent", it))].concat());
+    let mut answers = vec![NO_SUCH_KEY];
+    answers.extend(others.map(|body| ("404 Absent", body)));
+    let (url, _) = serve(answers);
     let bucket = open("s3://bucket", &url, &S3_KEYS).unwrap();
     assert_eq!(bucket.read("x"), Ok(None));
     for body in others {
@@ -89,19 +95,22 @@ fn a_token_that_may_only_create_passes_the_probe_until_it_is_about_to_expire() {
     let content = std::str::from_utf8(probe::CONTENT).unwrap();
     let denied = ("403 Forbidden", "<Error><Code>UnauthorizedBlobOverwrite</Code></Error>");
     for (days, warning) in [(100, None), (1, Some(ProblemKind::KeysExpire))] {
+        // A probe creates an object, reads it, tries to create it again, and deletes it.
         let (url, _) = serve(vec![("201 Created", ""), ("200 OK", content), denied, denied]);
         let end = Timestamp::now() + SignedDuration::from_hours(days * 24);
         let token = format!("sp=rcl&se={end}&sig=x");
         let keys = [(credentials::ACCOUNT, "a"), (credentials::SAS, &token)];
+
         let outcome =
             probe::run(&ObjectLog(open("az://bucket", &url, &keys).unwrap()), TIMEOUT, &[]);
-        assert_eq!((outcome.failure, outcome.warning.map(|it| it.kind)), (None, warning));
+        assert_eq!((outcome.failure, outcome.warning.map(|problem| problem.kind)), (None, warning));
     }
 }
 
 #[test]
 fn requests_go_through_the_configured_proxy() {
-    let ((url, _), (proxy, server)) = (serve(Vec::new()), serve(vec![NO_SUCH_KEY]));
+    let (url, _) = serve(Vec::new());
+    let (proxy, server) = serve(vec![NO_SUCH_KEY]);
     let keys = [S3_KEYS[0], S3_KEYS[1], (credentials::PROXY, &proxy)];
     assert_eq!(open("s3://bucket", &url, &keys).unwrap().read("x"), Ok(None));
     assert!(server.join().unwrap().starts_with(&format!("GET {url}/bucket/a1/x ")));
@@ -110,7 +119,9 @@ fn requests_go_through_the_configured_proxy() {
 #[test]
 fn a_malformed_endpoint_is_an_error() {
     for endpoint in ["http://127.0.0.1:90000", "http://[::1", "http://127.0.0.256"] {
-        assert!(open("s3://bucket", endpoint, &S3_KEYS).is_err_and(|it| it.contains("endpoint")));
+        assert!(
+            open("s3://bucket", endpoint, &S3_KEYS).is_err_and(|error| error.contains("endpoint"))
+        );
     }
 }
 
