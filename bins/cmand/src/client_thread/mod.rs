@@ -436,7 +436,8 @@ impl ClientThread {
             return self.refuse_at_limit(stream, &peer, protocol, limit);
         }
 
-        let (stopping, context) = (self.stopping.subscribe(), self.context.clone());
+        let stopping = self.stopping.subscribe();
+        let context = self.context.clone();
         self.clients.spawn(async move {
             match protocol {
                 ClientProtocol::Current => connection::serve(stream, peer, context, stopping).await,

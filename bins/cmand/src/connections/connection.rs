@@ -1,4 +1,12 @@
-//! The connection of one client: its requests, and their replies.
+//! Serves the connection of one client: reads its requests, and sends their replies.
+//!
+//! Most requests have a reply, and are handled one at a time. *One-way* requests, such as messages
+//! to other nodes, have none, and are passed on in batches. A client receives its events either on
+//! the same connection or on a second one.
+//!
+//! Requests about process groups, ports, barriers and locks go to the *node*, which is the state
+//! machine of the cluster protocol. It runs on another thread, the *engine*, and knows the client
+//! as a *session*. Other requests go to [`handlers`].
 
 use super::{
     handshake::{self, Role},
@@ -42,8 +50,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// If more than this is queued, the next reply waits until the client has read the last one. Small,
-/// because chunks of the flight recorder are large.
+/// If more than this is queued, the next reply waits until the client has read the last one. This
+/// keeps a long series of large replies, such as a recording, from filling the queue.
 const PENDING_REPLY_BYTES_MAX: usize = 128 << 10;
 /// If more than this is queued, messages of a client that expects no replies are not read: the
 /// client must first read the events that it caused.
@@ -55,8 +63,8 @@ const EVENT_WRITE_TIMEOUT: Duration = Duration::from_millis(10);
 /// Bytes that are still read after a client has disconnected: more than a socket holds.
 const DRAIN_BYTES_MAX: usize = 8 << 20;
 
-/// How often, and at which interval, the engine is queried until its state belongs to the view that
-/// was published last.
+/// How often, and at which interval, the engine is queried until its state belongs to the view
+/// (agreed list of members) that was last published to clients.
 const STATUS_TRIES: u32 = 5;
 const STATUS_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -75,12 +83,15 @@ pub(crate) async fn serve(
     let signals = CloseSignals { queues: [replies.clone(), replies.clone()], stopping };
     let slots = context.clients.large_messages.for_party(peer.party());
     let mut reader = RequestReader::new(reader, signals, &slots);
+
     let role = handshake::greet(&mut reader, &replies, &context).await;
     if let Ok(Role::Events(events)) = &role {
-        // A connection for events writes the queue of the connection for requests.
+        // This is the client's second connection. It writes the queue of events that was created
+        // with the first.
         replies = events.clone();
         reader.signals.queues.fill(events.clone());
     }
+
     let connection = async {
         let end = match role {
             Ok(Role::Events(_)) => reader.read_message().await.err().unwrap_or_else(|| {
@@ -116,25 +127,26 @@ pub(crate) async fn serve(
 struct ClientConnection {
     reader: RequestReader,
     peer: Peer,
-    /// Whether group messages have no replies and wait for capacity.
+    /// Whether messages to groups are one-way requests, which wait while the node is full.
     streaming: bool,
     replies: Arc<ClientQueue>,
     /// The same queue as `replies`, or that of a second connection.
     events: Arc<ClientQueue>,
-    /// How much was written when the client last did not read its events in time.
-    written_in_vain: Option<u64>,
+    /// Set if the last wait for the client to read its events has timed out. It is the number of
+    /// bytes that had been written by then.
+    stalled_at: Option<u64>,
     /// Opened with the first request to the node.
     session: Option<NodeSession>,
-    /// The client is the program of a quorum device that votes for rings.
+    /// Whether the client reports the votes of a quorum device through corosync's interface.
     polls_device: bool,
-    /// The client has registered the witness.
+    /// Whether the client has registered as the witness, a quorum device on shared storage.
     has_witness: bool,
     /// A message that arrived while the client waited for a reply.
     next: Option<Message>,
     /// The write position at the end of the last reply.
     replies_end: u64,
     traffic: Arc<Traffic>,
-    /// The name of its statistics in the key map, if it has any.
+    /// The name under which corosync's key-value interface shows this client's statistics, if any.
     statistics: Option<String>,
     context: Arc<Context>,
 }
@@ -144,7 +156,7 @@ impl Drop for ClientConnection {
         self.context.clients.sessions.on_disconnect();
         self.context.events.on_disconnect(self.events.id());
         self.context.key_map.disconnect(self.events.id(), self.statistics.as_deref());
-        // The queue for replies is closed after the last message.
+        // `serve` closes the queue for replies, because it may still have to send an error.
         if !Arc::ptr_eq(&self.events, &self.replies) {
             self.events.close();
         }
@@ -154,7 +166,8 @@ impl Drop for ClientConnection {
 impl ClientConnection {
     fn new(reader: RequestReader, peer: Peer, streaming: bool, context: Arc<Context>) -> Self {
         context.clients.sessions.on_connect();
-        let ([replies, events], traffic) = (reader.signals.queues.clone(), Arc::default());
+        let [replies, events] = reader.signals.queues.clone();
+        let traffic = Arc::default();
         Self {
             statistics: context.key_map.connect(replies.program(), peer.pid, &traffic),
             reader,
@@ -162,7 +175,7 @@ impl ClientConnection {
             streaming,
             replies,
             events,
-            written_in_vain: None,
+            stalled_at: None,
             session: None,
             polls_device: false,
             has_witness: false,
@@ -179,7 +192,8 @@ impl ClientConnection {
             self.drain_one_way();
         }
         if self.polls_device {
-            // Its server may give the votes to another part of the cluster at once.
+            // The device's server may give its votes to another partition as soon as this client is
+            // gone, so they must stop counting here.
             quorum_device::withdraw_votes(&self.context).await;
         }
         if self.has_witness {
@@ -188,8 +202,8 @@ impl ClientConnection {
         end
     }
 
-    /// PT-13: one-way requests that a client sent before it disconnected are handled, even if they
-    /// were not read because of backpressure. Requests that need a reply are dropped.
+    /// Handles the one-way requests that a client sent before it disconnected, including those that
+    /// were not read yet because of backpressure. Requests that need a reply are dropped (PT-13).
     fn drain_one_way(&mut self) {
         if self.peer.access == Access::Monitor {
             return;
@@ -234,7 +248,8 @@ impl ClientConnection {
                 session.flush();
                 let may_read = async {
                     events.quota().requests_allowed().await;
-                    // A client with another connection for events may not read while it sends.
+                    // Wait for the client to read its events only if they share this connection. A
+                    // client with a second connection may be unable to read while it sends.
                     if *streaming && Arc::ptr_eq(replies, events) {
                         events.drained_to(PENDING_EVENT_BYTES_MAX).await;
                     }
@@ -261,6 +276,8 @@ impl ClientConnection {
                 Request::Keeper(_) => true,
                 request => self.streaming && matches!(request, Request::GroupSend { .. }),
             };
+
+            // A request that may lack permission takes the normal path, which can refuse it.
             if !is_one_way || !self.peer.has(request.permission()) {
                 return Ok(Some(Message::Request(request)));
             }
@@ -269,6 +286,7 @@ impl ClientConnection {
             if let Request::Classic(request) = &request {
                 debug::log_request(self.events.program(), request);
             }
+
             match NodeRequestKind::of(request) {
                 Ok(kind) => self.session().send_one_way(kind),
                 Err(Request::Classic(ClassicRequest::ShutdownReply { agree })) => {
@@ -311,15 +329,8 @@ impl ClientConnection {
             request => match NodeRequestKind::of(request) {
                 Ok(kind) => {
                     let reply = self.session().request(kind);
-                    match self.reader.wait(reply).await? {
-                        Reply::LockList(whole) if self.peer.has(Permission::Secrets) => {
-                            locks::split_list(whole)
-                        }
-                        Reply::LockList(whole) => {
-                            locks::split_list(locks::without_questions(whole))
-                        }
-                        reply => group_list::split_reply(reply),
-                    }
+                    let reply = self.reader.wait(reply).await?;
+                    self.prepare_lists(reply)
                 }
                 Err(request) => handlers::handle_request(&self.context, request).await,
             },
@@ -330,6 +341,16 @@ impl ClientConnection {
         Ok(())
     }
 
+    /// Splits a long list into several replies, and removes what this client may not see.
+    fn prepare_lists(&self, reply: Reply) -> Vec<Reply> {
+        match reply {
+            Reply::LockList(list) if self.peer.has(Permission::Secrets) => locks::split_list(list),
+            Reply::LockList(list) => locks::split_list(locks::without_questions(list)),
+            reply => group_list::split_reply(reply),
+        }
+    }
+
+    /// Handles a request of the libraries that emulate corosync's.
     async fn handle_corosync(&mut self, request: CorosyncRequest) -> Result<Reply, CloseReason> {
         if request == CorosyncRequest::CloseSession {
             let Some(mut session) = self.session.take() else { return Ok(Reply::Done) };
@@ -338,6 +359,7 @@ impl ClientConnection {
             drop(session);
             return self.reader.wait(reply).await;
         }
+
         self.polls_device |= matches!(
             request,
             CorosyncRequest::PollDevice { .. } | CorosyncRequest::PollDeviceDated { .. }
@@ -345,17 +367,20 @@ impl ClientConnection {
         let registers = request == CorosyncRequest::WitnessRegister;
         let reply = corosync::handle(&self.context, &self.events, request).await;
         self.has_witness |= registers && matches!(reply, Ok(Reply::Done));
-        // The client may look for an event of its request as soon as it has the reply. If it does
-        // not read, earlier events wait for it, and only the first reply waits for them.
-        if self.written_in_vain != Some(self.events.quota().written_total()) {
+
+        // The client may expect the events of its request to be readable as soon as it has the
+        // reply, so wait briefly until they are written. If such a wait has timed out and the
+        // client has read nothing since, waiting again would only delay each reply.
+        if self.stalled_at != Some(self.events.quota().written_total()) {
             let written = timeout(EVENT_WRITE_TIMEOUT, self.events.drained_to(0));
             let written = self.reader.wait(written).await?;
-            self.written_in_vain = written.err().map(|_| self.events.quota().written_total());
+            self.stalled_at = written.err().map(|_| self.events.quota().written_total());
         }
         Ok(reply.unwrap_or_else(Reply::from))
     }
 
-    /// Later requests arrive in memory that the client shares. The reply has the descriptor.
+    /// Creates a queue in shared memory for all later requests, and passes its descriptor to the
+    /// client with the reply.
     async fn share_memory(&mut self) -> Result<(), CloseReason> {
         let (queue, descriptor) = match QueueReader::create() {
             Ok(created) => created,
@@ -364,7 +389,7 @@ impl ClientConnection {
                 return self.send_reply(error_reply(ErrorCode::Failed, text, "")).await;
             }
         };
-        // Bypasses the queue of replies, which has to be empty for this.
+        // The reply is written directly to the socket, so earlier replies must have been written.
         self.reader.wait(self.replies.drained_to(0)).await?;
         let reply = encode(&Message::Reply(Reply::Done)).map_err(io::Error::other)?;
         passed_fds::send(self.reader.socket(), &reply, descriptor)?;
@@ -372,6 +397,7 @@ impl ClientConnection {
         Ok(())
     }
 
+    /// Handles a request of the `libcman` interface.
     async fn handle_classic(&mut self, request: ClassicRequest) -> Result<Reply, CloseReason> {
         debug::log_request(self.events.program(), &request);
         let is_barrier_wait = matches!(request, ClassicRequest::BarrierWait { .. });
@@ -382,17 +408,19 @@ impl ClientConnection {
                 self.wait_for(reply).await
             }
             Err(request) => {
-                let (context, events) = (self.context.clone(), self.events.clone());
+                let context = self.context.clone();
+                let events = self.events.clone();
                 let reply = self.wait_for(classic::handle(&context, &events, request)).await?;
                 Ok(reply.unwrap_or_else(Reply::from))
             }
         }
     }
 
-    /// PT-16: waits until the client sends another request, because the other nodes may never
-    /// arrive at the barrier.
+    /// Waits until the other nodes have arrived at the barrier. That may never happen, so the wait
+    /// also ends when the client sends another request (PT-16).
     async fn wait_at_barrier(&mut self, kind: NodeRequestKind) -> Result<Reply, CloseReason> {
-        // G-18: closing a separate session ends only this wait.
+        // The wait gets a session of its own. Dropping that cancels the wait, and nothing else of
+        // the client's (G-18).
         let mut session =
             NodeSession::open(&self.context.clients.sessions, &self.events, self.streaming);
         let reply = self.wait_until_next_request(pin!(session.request(kind))).await?;
@@ -400,8 +428,8 @@ impl ClientConnection {
         Ok(reply.unwrap_or_else(|| error_reply(ErrorCode::TimedOut, text, "")))
     }
 
-    /// PT-16: waits for a reply that may take any time. One-way requests are handled meanwhile, and
-    /// a disconnect is detected. Other requests wait.
+    /// Waits for a reply that may take any time. One-way requests are handled meanwhile, and
+    /// a disconnect is detected. Other requests wait (PT-16).
     async fn wait_for<T>(&mut self, answer: impl Future<Output = T>) -> Result<T, CloseReason> {
         let mut answer = pin!(answer);
         match self.wait_until_next_request(answer.as_mut()).await? {
@@ -410,21 +438,29 @@ impl ClientConnection {
         }
     }
 
-    /// Does the same, but returns `None` when the client sends a request that needs a reply.
+    /// Like [`Self::wait_for`], but returns `None` when the client sends a request that needs a
+    /// reply.
     async fn wait_until_next_request<T>(
         &mut self,
         answer: Pin<&mut impl Future<Output = T>>,
     ) -> Result<Option<T>, CloseReason> {
-        self.session.iter_mut().for_each(NodeSession::flush);
+        self.flush_session();
         tokio::select! {
             biased;
             answer = answer => return Ok(Some(answer)),
             next = self.next_message() => self.next = Some(next?),
         }
-        self.session.iter_mut().for_each(NodeSession::flush);
+        self.flush_session();
         Ok(None)
     }
 
+    fn flush_session(&mut self) {
+        if let Some(session) = &mut self.session {
+            session.flush();
+        }
+    }
+
+    /// Opens the session on first use. A client with a session is told when the daemon ends.
     fn session(&mut self) -> &mut NodeSession {
         let Self { session, events, streaming, context, .. } = self;
         session.get_or_insert_with(|| {
@@ -435,15 +471,14 @@ impl ClientConnection {
 
     /// Sends the current state and subscribes to all later events, without a gap between them.
     async fn subscribe(&mut self) -> Result<(), CloseReason> {
-        let now = self.current_status().await;
+        let snapshot = self.current_status().await;
         self.send_reply(Reply::Done).await?;
-        let good = self.context.lease_is_valid();
-        let present = self
-            .context
-            .events
-            .membership_log()
-            .current_state(good, now.as_ref().map(|now| &now.status));
-        for event in present {
+
+        // There is no `await` from here on, so no event can be published in between.
+        let has_lease = self.context.lease_is_valid();
+        let status = snapshot.as_ref().map(|snapshot| &snapshot.status);
+        let current_state = self.context.events.membership_log().current_state(has_lease, status);
+        for event in current_state {
             self.events.send(&Message::Event(event));
         }
         for topic in [Topic::Cluster, Topic::End] {
@@ -453,12 +488,12 @@ impl ClientConnection {
     }
 
     /// The state of the node in the view that was published last. `None` if the engine does not
-    /// reply: the client then receives the numbers of the last event.
+    /// reply: the client then receives the votes of the last event.
     async fn current_status(&self) -> Option<Snapshot> {
         for _ in 0..STATUS_TRIES {
-            let now = self.context.engine.status().await.ok()?;
-            if self.context.events.membership_log().matches_last_view(&now.status) {
-                return Some(now);
+            let snapshot = self.context.engine.status().await.ok()?;
+            if self.context.events.membership_log().matches_last_view(&snapshot.status) {
+                return Some(snapshot);
             }
             // The next view has not reached the client thread yet.
             sleep(STATUS_RETRY_INTERVAL).await;

@@ -1,4 +1,8 @@
 //! The beginning of a connection: the greeting of a client, or its rejection.
+//!
+//! In its greeting, a client says what the connection is for. It may use one connection for
+//! everything, or a second one for its events. In the latter case the daemon gives it a random
+//! *ticket* on the first connection, which it presents on the second.
 
 use super::request_reader::{CloseReason, READ_BYTES, RequestReader};
 use crate::{
@@ -29,8 +33,8 @@ pub(super) const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) enum Role {
     /// Receives the events of another connection.
     Events(Arc<ClientQueue>),
-    /// Sends requests. `events` receives its events. With `streaming`, group messages have no
-    /// replies and wait for capacity.
+    /// Sends requests. `events` receives its events. With `streaming`, messages to process groups
+    /// get no reply, and wait if the daemon cannot take them yet.
     Requests { events: Arc<ClientQueue>, streaming: bool },
 }
 
@@ -40,13 +44,14 @@ pub(super) async fn greet(
     replies: &Arc<ClientQueue>,
     context: &Context,
 ) -> Result<Role, CloseReason> {
-    let message = timeout(HANDSHAKE_TIMEOUT, reader.read_message()).await;
-    let Message::Hello(hello) =
-        message.map_err(|_| CloseReason::HandshakeTimeout(HANDSHAKE_TIMEOUT))??
-    else {
+    let message = timeout(HANDSHAKE_TIMEOUT, reader.read_message())
+        .await
+        .map_err(|_| CloseReason::HandshakeTimeout(HANDSHAKE_TIMEOUT))??;
+    let Message::Hello(hello) = message else {
         let what = "the first message must be a greeting";
         return Err(CloseReason::ProtocolViolation(what.to_owned()));
     };
+
     let refuse = |code, text: String, advice| {
         replies.send(&Message::Reply(error_reply(code, &text, advice)));
         CloseReason::Refused(text)
@@ -62,6 +67,7 @@ pub(super) async fn greet(
     };
     replies.set_program(&hello.program);
     tracing::debug!("client {} uses protocol version {version}", replies.program());
+
     let sessions = &context.clients.sessions;
     let streaming = matches!(hello.channel, Channel::Stream | Channel::StreamedCalls);
     let (role, ticket) = match hello.channel {
@@ -69,7 +75,8 @@ pub(super) async fn greet(
             (Role::Requests { events: replies.clone(), streaming }, None)
         }
         Channel::Calls | Channel::StreamedCalls => {
-            let (events, ticket) = (sessions.new_queue(replies.quota().party()), random_ticket()?);
+            let events = sessions.new_queue(replies.quota().party());
+            let ticket = random_ticket()?;
             events.set_program(&hello.program);
             sessions.register_ticket(ticket, &events);
             (Role::Requests { events, streaming }, Some(ticket))
@@ -87,10 +94,12 @@ pub(super) async fn greet(
             return Err(refuse(ErrorCode::Unsupported, text, UPDATE_ADVICE));
         }
     };
+
     let session = Some(Session { node: context.startup.own_node.id, ticket });
     let release = env!("CARGO_PKG_VERSION").to_owned();
     let welcome = Message::Welcome(Welcome { version, pid: std::process::id(), release, session });
     match &role {
+        // Events may have been queued before this connection was opened.
         Role::Events(events) => events.send_first(&welcome),
         Role::Requests { .. } => replies.send(&welcome),
     }

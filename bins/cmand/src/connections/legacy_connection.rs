@@ -1,9 +1,9 @@
 //! The connection of a client that uses the old C library, which has its own protocol.
 //!
-//! CL-11: a translator sits between the client and an ordinary connection, which uses a socket pair
-//! inside this process. So only the translator knows both protocols, and the limits of an ordinary
-//! connection apply. The translator buffers little: it stops reading from one side while the other
-//! does not read.
+//! A translator sits between the client and an ordinary connection, which uses a socket pair
+//! inside this process (CL-11). So only the translator knows both protocols, and the limits of an
+//! ordinary connection apply. The translator buffers little: it stops reading from one side while
+//! the other does not read.
 
 use super::connection;
 use crate::{
@@ -53,9 +53,11 @@ pub(crate) async fn serve(
         Ok(pair) => pair,
         Err(error) => return tracing::debug!("cannot serve a client: {error}"),
     };
+
     let translator = run_bridge(client, daemon, peer.access, &context);
     let connection = connection::serve(internal, peer, context.clone(), stopping);
-    let (mut translator, mut connection) = (pin!(translator), pin!(connection));
+    let mut translator = pin!(translator);
+    let mut connection = pin!(connection);
     tokio::select! {
         () = &mut translator => connection.await,
         // A client that does not read in time is disconnected.
@@ -73,6 +75,7 @@ async fn run_bridge(client: UnixStream, daemon: UnixStream, access: Access, cont
     // client when its queue is full, instead of blocking it for ever.
     let channel = Channel::CallsAndEvents;
     let hello = Message::Hello(Hello { channel, ..Hello::from_program(&program_name(&client)) });
+
     let bridge = async {
         let mut bridge = LegacyBridge {
             translator: LegacyTranslator::new(socket_kind, context.startup.own_node.id),
@@ -106,10 +109,11 @@ struct LegacyBridge {
     translator: LegacyTranslator,
     /// Data of the client that is not translated yet.
     from_client: BytesMut,
+    /// Data of the daemon that is not translated yet.
     replies: Decoder,
     to_client: BytesMut,
     to_daemon: BytesMut,
-    /// A request that is repeated at this time.
+    /// A request that the translator wants to be sent again at this time.
     delayed_request: Option<(Instant, Request)>,
     client_is_gone: bool,
     daemon_is_gone: bool,
@@ -122,12 +126,14 @@ impl LegacyBridge {
         mut daemon: UnixStream,
         is_quorate: impl Fn() -> bool,
     ) -> Result<(), BridgeError> {
-        let (mut client, mut daemon) = (client.split(), daemon.split());
+        let mut client = client.split();
+        let mut daemon = daemon.split();
         loop {
             self.translate(&is_quorate)?;
             // Requests that the client sent before it disconnected are still handled.
-            let nothing_left = self.to_daemon.is_empty() && self.client_is_gone;
-            if nothing_left || (self.to_client.is_empty() && self.daemon_is_gone) {
+            let is_client_done = self.client_is_gone && self.to_daemon.is_empty();
+            let is_daemon_done = self.daemon_is_gone && self.to_client.is_empty();
+            if is_client_done || is_daemon_done {
                 return Ok(());
             }
             self.move_bytes(&mut client, &mut daemon).await;

@@ -1,4 +1,8 @@
 //! Reads the messages of a client, and detects the end of its connection.
+//!
+//! Messages arrive on the client's socket, or in a queue in shared memory if the client has asked
+//! for one. To limit the memory for unfinished messages, the rest of a large message is read only
+//! while the client holds one of the *slots* that all clients share.
 
 use super::read_pace::ReadPace;
 use crate::clients::queue::{
@@ -12,7 +16,8 @@ use rustix::net::{RecvFlags, recv};
 use std::{io, os::fd::AsFd, sync::Arc};
 use tokio::{io::AsyncReadExt, sync::watch};
 
-/// Bytes read at once. Only messages to groups and ports are large or many.
+/// Bytes read at once. Most requests are small and rare. Only messages for other nodes, sent to
+/// process groups or ports, are large or frequent.
 pub(super) const READ_BYTES: usize = 512;
 /// Bytes read at once from a client that sends such messages.
 pub(super) const READ_BYTES_GROUPS: usize = 64 << 10;
@@ -59,7 +64,7 @@ impl CloseSignals {
 
 pub(super) struct RequestReader {
     reader: ClientReader,
-    /// Where requests arrive, if not on the socket.
+    /// The queue in shared memory, if requests arrive there instead of on the socket.
     shared: Option<QueueReader>,
     decoder: Decoder,
     /// Bytes to read at once.
@@ -77,16 +82,24 @@ impl RequestReader {
         signals: CloseSignals,
         slots: &LargeMessageSlots,
     ) -> Self {
-        let (decoder, slots, pace) = (Decoder::new(), slots.clone(), ReadPace::default());
-        let (read_bytes, shared, slot) = (READ_BYTES, None, None);
-        Self { reader, shared, decoder, read_bytes, signals, slots, slot, pace }
+        Self {
+            reader,
+            shared: None,
+            decoder: Decoder::new(),
+            read_bytes: READ_BYTES,
+            signals,
+            slots: slots.clone(),
+            slot: None,
+            pace: ReadPace::default(),
+        }
     }
 
     pub(super) fn socket(&self) -> impl AsFd {
         &self.reader
     }
 
-    /// All later requests arrive in this queue. The socket only wakes this side.
+    /// All later requests arrive in this queue. The client then writes to the socket only to wake
+    /// the daemon.
     pub(super) fn read_from(&mut self, shared: QueueReader) {
         self.shared = Some(shared);
         self.read_bytes = READ_BYTES_GROUPS;
@@ -123,12 +136,14 @@ impl RequestReader {
                     }
                 }
             }
+
             let read = async {
                 match shared {
                     Some(shared) => read_shared(reader, shared, decoder, *read_bytes).await,
                     None => reader.read_buf(decoder.buffer(*read_bytes)).await,
                 }
             };
+            // A client that takes too long must give up its slot when others need it.
             let Some(slot) = slot else { return Ok(read.await?) };
             tokio::select! {
                 length = read => Ok(length?),
@@ -138,6 +153,7 @@ impl RequestReader {
                 }
             }
         };
+
         let length = tokio::select! {
             length = arrives => length?,
             end = signals.reason() => return Err(end),
@@ -173,7 +189,8 @@ impl RequestReader {
         }
     }
 
-    /// Does the same, and also detects that the client disconnects while it has unread data.
+    /// Like [`Self::wait`], but also ends when the client disconnects, even if some of its data has
+    /// not been read yet.
     pub(super) async fn wait_without_reading<T>(
         &mut self,
         future: impl Future<Output = T>,
@@ -202,6 +219,7 @@ async fn read_shared(
         if length > 0 {
             return Ok(length);
         }
+        // `wait` asks the client for a wake-up, and returns false if data has arrived meanwhile.
         if shared.wait() && socket.read(&mut [0; READ_BYTES]).await? == 0 {
             return take_shared(shared, decoder, bytes_max);
         }

@@ -1,4 +1,7 @@
 //! Logs who has asked for a change of the cluster, and who was refused.
+//!
+//! Any local client can cause such lines, so they are rate-limited. Each *subject*, such as a user,
+//! has its own limit, so that a flood from one cannot hide the lines about another.
 
 use super::peer::Peer;
 use crate::log::rate_limit::RateLimitedLog;
@@ -76,15 +79,18 @@ fn kind(request: &Request) -> u16 {
 
 /// What the request asks for, if it changes the cluster.
 fn change(request: &Request) -> Option<String> {
-    // Commands send their orders to the keepers of services as lock requests (KP-16).
+    // The programs that run services are called keepers. The command line tool sends them questions
+    // and orders in the form of requests for specially named locks (KP-16).
     if let Request::Keeper(KeeperRequest::Acquire { terms, .. }) = request
         && terms.name.as_str().starts_with(inquiry::PREFIX)
     {
         return match Question::from_requests(&[terms])? {
-            Question::Restart(service) => Some(format!("restart the service {}", shown(&service))),
-            Question::Retry(service) => Some(format!("retry the service {}", shown(&service))),
+            Question::Restart(service) => {
+                Some(format!("restart the service {}", sanitized(&service)))
+            }
+            Question::Retry(service) => Some(format!("retry the service {}", sanitized(&service))),
             Question::AcceptLoss(service, node) => {
-                Some(format!("start {} with outdated data on node {node}", shown(&service)))
+                Some(format!("start {} with outdated data on node {node}", sanitized(&service)))
             }
             _ => None,
         };
@@ -93,7 +99,8 @@ fn change(request: &Request) -> Option<String> {
     if request.permission().changes_cluster() { Some(describe(request)) } else { None }
 }
 
-/// What a request asks for, as a verb phrase. It never contains a value, which could be a secret.
+/// What a request asks for, as a verb phrase. It never contains the value of a key, which could be
+/// a secret.
 fn describe(request: &Request) -> String {
     match request {
         Request::Kill { node } | Request::Corosync(CorosyncRequest::KillBecause { node, .. }) => {
@@ -104,7 +111,7 @@ fn describe(request: &Request) -> String {
         }
         Request::RemoveSilent => "remove the silent members".to_owned(),
         Request::LockMove { name, .. } => format!("move the lock {name}"),
-        Request::ClearOverlap { name } => format!("clear the overlap of {}", shown(name)),
+        Request::ClearOverlap { name } => format!("clear the overlap of {}", sanitized(name)),
         Request::Configuration => "read the whole configuration".to_owned(),
         Request::Recorder => "read the recording for a report".to_owned(),
         Request::GroupJoin { group, .. } => format!("join the group {group}"),
@@ -115,7 +122,7 @@ fn describe(request: &Request) -> String {
             CorosyncRequest::KeySet { key, .. }
             | CorosyncRequest::KeyDelete { key }
             | CorosyncRequest::KeyAdd { key, .. },
-        ) => format!("change the key {}", shown(key)),
+        ) => format!("change the key {}", sanitized(key)),
         Request::Classic(classic) => describe_classic(classic).unwrap_or_else(|| by_kind(request)),
         other => by_kind(other),
     }
@@ -152,7 +159,7 @@ fn by_kind(request: &Request) -> String {
 }
 
 /// A name that a client has chosen, made safe for one line of the log.
-fn shown(name: &str) -> String {
+fn sanitized(name: &str) -> String {
     let shortened: String = name.chars().take(NAME_LENGTH_MAX).collect();
     one_line(&shortened)
 }

@@ -1,11 +1,15 @@
-//! How many clients may connect.
+//! Limits how many clients may connect, so that the daemon does not run out of file descriptors.
+//!
+//! Each connection takes a *place*. Some places are reserved, so that no client can lock out a more
+//! important one: users other than root get at most half of them, and the last ones are only for
+//! the admin socket.
 
 use crate::clients::queue::party::Party;
 use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeMap;
 
-/// The limit with enough descriptors. A program with a thousand handles has two thousand
-/// connections.
+/// The limit if there are enough descriptors. It is high because each handle of a client library
+/// may use two connections, and a program may have a thousand handles.
 const CLIENTS_MAX: u64 = 4096;
 /// Descriptors for each client: one to read, one to write, and one to wait for room when the client
 /// reads slowly.
@@ -51,7 +55,7 @@ impl ClientLimits {
     }
 }
 
-/// The place of a client.
+/// What one connection takes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Place {
     pub(crate) user: u32,
@@ -74,10 +78,7 @@ impl Places {
         Self { limits, taken_by_root: 0, taken_by_users: BTreeMap::new() }
     }
 
-    /// Takes a place.
-    ///
-    /// # Errors
-    /// The limit that the client would exceed.
+    /// Takes a place, or returns the limit that the client would exceed.
     pub(crate) fn take(&mut self, place: Place, is_admin_socket: bool) -> Result<(), usize> {
         let by_users: usize = self.taken_by_users.values().sum();
         let limit = if is_admin_socket { self.limits.all } else { self.limits.public };
@@ -119,6 +120,10 @@ mod tests {
 
     const ROOT: Place = Place { user: 0, party: Party::Root, size: 1 };
 
+    /// Values of `is_admin_socket`.
+    const ADMIN_SOCKET: bool = true;
+    const OTHER_SOCKET: bool = false;
+
     const fn of_user(user: u32) -> Place {
         Place { user, party: Party::Users, size: 1 }
     }
@@ -136,27 +141,27 @@ mod tests {
     fn all_users_together_leave_half_of_the_places_to_root() {
         let mut places = usual_places();
         let by_users: usize =
-            (1..100).map(|user| take_all(&mut places, of_user(user), false)).sum();
+            (1..100).map(|user| take_all(&mut places, of_user(user), OTHER_SOCKET)).sum();
         assert_eq!(by_users, 2048);
-        assert_eq!(take_all(&mut places, ROOT, false), 1536);
-        assert_eq!(take_all(&mut places, ROOT, true), 512, "these are for the admin socket");
+        assert_eq!(take_all(&mut places, ROOT, OTHER_SOCKET), 1536);
+        assert_eq!(take_all(&mut places, ROOT, ADMIN_SOCKET), 512);
     }
 
     #[test]
     fn a_user_who_leaks_connections_does_not_lock_out_other_users() {
         let mut places = usual_places();
-        assert_eq!(take_all(&mut places, of_user(1), false), 1920);
-        assert_eq!(take_all(&mut places, of_user(2), false), SMALL_USER_PLACES_MAX);
-        assert_eq!(places.take(of_user(3), false), Ok(()));
+        assert_eq!(take_all(&mut places, of_user(1), OTHER_SOCKET), 1920);
+        assert_eq!(take_all(&mut places, of_user(2), OTHER_SOCKET), SMALL_USER_PLACES_MAX);
+        assert_eq!(places.take(of_user(3), OTHER_SOCKET), Ok(()));
     }
 
     #[test]
     fn a_freed_place_can_be_taken_again() {
         for place in [ROOT, of_user(1)] {
             let mut places = usual_places();
-            take_all(&mut places, place, false);
+            take_all(&mut places, place, OTHER_SOCKET);
             places.free(place);
-            assert_eq!(take_all(&mut places, place, false), 1);
+            assert_eq!(take_all(&mut places, place, OTHER_SOCKET), 1);
         }
     }
 
@@ -168,7 +173,10 @@ mod tests {
             assert!(taken <= descriptors - DESCRIPTORS_RESERVED.min(descriptors / 2));
             assert_eq!(all > public, all >= 8, "administrators have places of their own");
         }
+
         let all = |descriptors| ClientLimits::with_descriptors(descriptors).all;
-        assert_eq!((all(64), all(DESCRIPTORS_WANTED), all(u64::MAX)), (10, 4096, 4096));
+        assert_eq!(all(64), 10);
+        assert_eq!(all(DESCRIPTORS_WANTED), 4096);
+        assert_eq!(all(u64::MAX), 4096);
     }
 }

@@ -1,4 +1,5 @@
-//! The sockets for clients.
+//! The Unix sockets on which the daemon accepts clients. The socket that a client uses determines
+//! its rights and its protocol.
 
 use cman_ipc::paths::{
     ADMIN_SOCKET, OLD_ADMIN_SOCKET, OLD_CLIENT_SOCKET, PUBLIC_SOCKET, STATUS_SOCKET, USERS_SOCKET,
@@ -8,13 +9,13 @@ use cman_ipc::paths::{
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientSocket {
     pub(crate) name: &'static str,
-    /// Who may connect.
+    /// The file mode, which decides who may connect.
     pub(crate) mode: u32,
     pub(crate) access: Access,
     pub(crate) protocol: ClientProtocol,
 }
 
-/// All of them (CL-12).
+/// The last two are for programs that include the old C library (CL-12).
 pub(crate) const CLIENT_SOCKETS: [ClientSocket; 6] = [
     ClientSocket::new(PUBLIC_SOCKET, 0o660, Access::Public, ClientProtocol::Current),
     ClientSocket::new(ADMIN_SOCKET, 0o600, Access::Admin, ClientProtocol::Current),
@@ -36,7 +37,8 @@ impl ClientSocket {
 pub(crate) enum Access {
     Admin,
     Public,
-    /// The socket for corosync's libraries, on which the daemon admits users by its key map.
+    /// The socket for corosync's libraries, which anybody can open. The daemon itself checks that
+    /// the user or group is admitted, by the `uidgid` keys that corosync also uses.
     User,
     /// Only queries about the state of the cluster.
     Monitor,
@@ -50,7 +52,8 @@ pub(crate) enum ClientProtocol {
 }
 
 impl ClientProtocol {
-    /// How many clients this one counts as. A translated connection uses twice as many descriptors.
+    /// How many clients this one counts as. A legacy connection is translated through an internal
+    /// socket pair, and so uses twice as many descriptors.
     pub(crate) const fn slots(self) -> usize {
         match self {
             Self::Current => 1,

@@ -1,4 +1,5 @@
-//! Who a client is, and what it may do.
+//! Who a client is, and what it may do. Its rights follow from its user, and from the socket to
+//! which it has connected.
 
 use super::{client_sockets::Access, pacemaker_account::PacemakerAccount};
 use crate::clients::queue::party::Party;
@@ -39,13 +40,14 @@ impl Peer {
         Self { access, user: ROOT, group: ROOT, pid: 0 }
     }
 
-    /// Whether the key map has to admit this client. Like corosync, the daemon admits the user root
-    /// and the group root without that.
+    /// Whether this client may connect only if a `uidgid` key admits it. Like corosync, the daemon
+    /// admits the user root and the group root without that.
     pub(crate) fn needs_admission(&self) -> bool {
         self.access == Access::User && self.user != ROOT && self.group != ROOT
     }
 
-    /// Like [`Self::has`], but this also recognizes Pacemaker's user, which needs the name service.
+    /// Like [`Self::has`], but this also recognizes Pacemaker's user, who may join Pacemaker's
+    /// process groups. That needs a lookup in the name service.
     pub(crate) async fn may_send(&self, request: &Request, pacemaker: &PacemakerAccount) -> bool {
         match request.permission() {
             permission if self.has(permission) => true,

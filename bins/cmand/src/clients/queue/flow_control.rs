@@ -1,4 +1,11 @@
-//! Limits the memory for requests from and events to one client. Both threads update the counters.
+//! Limits the memory for the requests from a client, and for the events that wait for it.
+//!
+//! A client with too many pending requests is not read for a while. A client with too many unread
+//! events is disconnected. The memory for events is shared by all clients, and is counted
+//! separately for two *parties*: root, and all other users.
+//!
+//! The counters are atomic, because the thread that serves the clients and the thread that runs the
+//! cluster protocol both update them.
 
 use super::party::Party;
 use bytes::Bytes;
@@ -8,7 +15,7 @@ use std::sync::{
 };
 use tokio::sync::Notify;
 
-/// If more bytes of requests wait for the node, the client's socket is not read.
+/// If more bytes of requests wait for the cluster protocol, the client's socket is not read.
 pub(crate) const REQUEST_BYTES_MAX: usize = 1 << 20;
 /// The socket is read again when no more than this is left.
 const REQUEST_BYTES_LOW: usize = REQUEST_BYTES_MAX / 2;
@@ -97,7 +104,7 @@ pub(crate) struct ClientQuota {
     requests_low: Notify,
     /// Bytes written to the client since it connected.
     written_total: AtomicU64,
-    /// The client does not read although it has had the time.
+    /// Whether the client has stopped reading.
     stalled: AtomicBool,
 }
 
@@ -141,10 +148,8 @@ impl ClientQuota {
     /// Thresholds, 1998).
     fn event_bytes_max(&self) -> usize {
         let stalled = self.stalled.load(Ordering::Relaxed);
-        self.memory.free().clamp(
-            CLIENT_BYTES_MIN,
-            if stalled { STALLED_CLIENT_BYTES_MAX } else { ALL_CLIENTS_BYTES_MAX },
-        )
+        let bytes_max = if stalled { STALLED_CLIENT_BYTES_MAX } else { ALL_CLIENTS_BYTES_MAX };
+        self.memory.free().clamp(CLIENT_BYTES_MIN, bytes_max)
     }
 
     pub(crate) fn set_stalled(&self, stalled: bool) {
@@ -187,12 +192,14 @@ mod tests {
         let quota = Arc::new(ClientQuota::default());
         quota.reserve_requests(REQUEST_BYTES_MAX);
         quota.requests_allowed().await;
+
         quota.reserve_requests(1);
         let waiting = tokio::spawn({
             let quota = quota.clone();
             async move { quota.requests_allowed().await }
         });
         tokio::task::yield_now().await;
+
         quota.release_requests(10);
         assert!(!waiting.is_finished(), "it continues when little is left, not after each release");
         quota.release_requests(REQUEST_BYTES_MAX - 20);
@@ -203,12 +210,15 @@ mod tests {
     fn stalled_clients_share_the_memory() {
         let memory = Arc::default();
         let quotas: Vec<_> = (0..100).map(|_| ClientQuota::new(&memory)).collect();
+
+        // Queue events for all clients, until each has reached its limit.
         let mut waiting = Vec::new();
         let mut open: Vec<_> = quotas.iter().collect();
         while !open.is_empty() {
             open.retain(|quota| quota.reserve_events(8 << 10));
             waiting.extend(open.iter().map(|_| memory.track(Bytes::from(vec![0; 8 << 10]))));
         }
+
         assert!(memory.free() > 1 << 20, "other clients still have memory");
         let least = ALL_CLIENTS_BYTES_MAX / 200;
         assert!(quotas.iter().all(|quota| quota.queued_bytes() > least), "each has its share");
@@ -244,12 +254,12 @@ mod tests {
         quota.set_stalled(true);
         assert!(quota.reserve_events(STALLED_CLIENT_BYTES_MAX + 1));
         assert!(!quota.reserve_events(1));
+
+        // Several events together must stay within the limit.
         quota.release_events(STALLED_CLIENT_BYTES_MAX + 2);
-        assert!(
-            quota.reserve_events(1)
-                && quota.reserve_events(STALLED_CLIENT_BYTES_MAX - 1)
-                && !quota.reserve_events(1)
-        );
+        assert!(quota.reserve_events(1));
+        assert!(quota.reserve_events(STALLED_CLIENT_BYTES_MAX - 1));
+        assert!(!quota.reserve_events(1));
     }
 
     #[test]
@@ -259,6 +269,6 @@ mod tests {
         quota.set_stalled(true);
         assert!(!quota.reserve_events(1));
         quota.on_written(1);
-        assert!(quota.reserve_events(1), "it goes on");
+        assert!(quota.reserve_events(1), "the client reads again");
     }
 }

@@ -1,4 +1,8 @@
 //! Limits the memory for large messages that clients are still sending.
+//!
+//! A message is buffered until it is complete, so clients could use up all memory with unfinished
+//! ones. A client therefore needs one of a fixed number of *slots* before the daemon reads the rest
+//! of a large message.
 
 use super::party::Party;
 use std::{sync::Arc, time::Duration};
@@ -99,11 +103,13 @@ mod tests {
         let first = slots.take().await;
         let day = Duration::from_secs(86_400);
         assert!(timeout(day, slots.wait_reclaim(&first)).await.is_err(), "others are free");
+
         let mut others = Vec::new();
         while slots.free() > 0 {
             others.push(slots.take().await);
         }
         assert!(timeout(POLL_INTERVAL, slots.wait_reclaim(&first)).await.is_ok());
+
         let last = others.pop().unwrap();
         assert!(timeout(SLOT_TIME_MIN / 2, slots.wait_reclaim(&last)).await.is_err(), "too young");
     }

@@ -1,9 +1,13 @@
 //! The bounded send queue of one client: replies and events in order, written with few system
 //! calls.
 //!
-//! The client thread writes the queue to the client's socket. While the queue is empty, the engine
-//! thread may write an event itself, so that a single message does not wait for another thread to
-//! wake up.
+//! Normally the *client thread*, which serves all clients, writes the queue to the socket. While
+//! the queue is empty, the *engine thread*, which runs the cluster protocol, may write an event
+//! itself, so that a single message does not wait for another thread to wake up.
+//!
+//! Each encoded message is a *frame*. Small frames are copied together into *chunks*, and a large
+//! payload is a chunk of its own that all its recipients share. A client whose queue exceeds its
+//! limit is disconnected.
 
 pub(crate) mod chunks;
 pub(crate) mod error_replies;
@@ -66,8 +70,8 @@ pub(crate) struct ClientQueue {
     /// The name that the client reported.
     program: OnceLock<String>,
     queue: Lock<Queue>,
-    /// The client's socket, set when the writer starts. It closes with the connection, whoever
-    /// still has this queue.
+    /// The client's socket, set when the writer starts. The reference is weak, so that the socket
+    /// closes with the connection even if this queue lives longer.
     socket: OnceLock<Weak<OwnedFd>>,
     /// Notified when data is queued.
     ready: Notify,
@@ -85,9 +89,10 @@ struct Queue {
     chunks: VecDeque<Chunk>,
     /// The latest frames, not in a chunk yet.
     tail: BytesMut,
-    /// Set while data is taken out of the queue and may not be written yet.
+    /// Set while the writer has taken data out of the queue, and may not have written it yet.
     writing: bool,
-    /// A client with a session may read slowly.
+    /// Whether the client uses groups, ports, barriers or locks. It may then have much more data
+    /// waiting.
     has_session: bool,
 }
 
@@ -95,8 +100,14 @@ struct Queue {
 #[derive(Debug)]
 struct Chunk {
     bytes: Bytes,
-    /// The next chunk continues the same frame.
-    continues: bool,
+    end: ChunkEnd,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ChunkEnd {
+    BetweenFrames,
+    /// The next chunk may continue the same frame, so the writer must take both together.
+    WithinFrame,
 }
 
 impl ClientQueue {
@@ -158,7 +169,9 @@ impl ClientQueue {
         if let Ok(frame) = encode(message) {
             self.push_with(|queue| {
                 let len = frame.len();
-                queue.chunks.push_front(Chunk { bytes: frame.into(), continues: false });
+                queue
+                    .chunks
+                    .push_front(Chunk { bytes: frame.into(), end: ChunkEnd::BetweenFrames });
                 len
             });
         }
@@ -170,7 +183,7 @@ impl ClientQueue {
         self.push_with(|queue| queue.append_message(message))
     }
 
-    /// Queues an encoded frame in the same way.
+    /// Like [`Self::push_group_message`], for a frame that is already encoded.
     pub(crate) fn push_shared(&self, frame: &Bytes) -> bool {
         self.push_with(|queue| {
             queue.append_shared(frame);
@@ -189,14 +202,19 @@ impl ClientQueue {
         let Some(frame) = encode_frame(message) else { return };
         let mut queue = self.queue.lock();
         let is_next = queue.is_empty() && !queue.writing && self.state() == ConnectionState::Open;
-        let socket = self.socket.get().and_then(Weak::upgrade).filter(|_| is_next);
-        // The next writer reports errors of the socket.
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-        let Some(written) = socket.and_then(|socket| net::send(&socket, &frame, flags).ok()) else {
+        let written = match self.socket.get().and_then(Weak::upgrade) {
+            Some(socket) if is_next => net::send(&socket, &frame, flags).ok(),
+            _ => None,
+        };
+        // After an error, the frame is queued too. The writer then meets the error, and reports it.
+        let Some(written) = written else {
             drop(queue);
             return self.push(&frame);
         };
-        let _few = self.quota.reserve_events(frame.len());
+
+        // The queue is empty, and a single frame is always allowed.
+        let _fits = self.quota.reserve_events(frame.len());
         self.quota.on_written(written);
         self.written.notify_one();
         if written < frame.len() {
@@ -205,7 +223,8 @@ impl ClientQueue {
         }
     }
 
-    /// `put` returns the number of bytes that it has queued.
+    /// Adds data with `put`, which returns the number of bytes. Returns false if that has exceeded
+    /// the limit, and the client was disconnected. Does nothing if the connection is not open.
     fn push_with(&self, put: impl FnOnce(&mut Queue) -> usize) -> bool {
         if self.state() != ConnectionState::Open {
             return true;
@@ -224,7 +243,7 @@ impl ClientQueue {
         fits
     }
 
-    /// Applies the limits for clients with a session, which may read slowly.
+    /// Applies the higher limits for clients that use groups, ports, barriers or locks.
     pub(crate) fn use_session_limits(&self) {
         self.queue.lock().has_session = true;
     }
@@ -253,6 +272,7 @@ impl ClientQueue {
         self.set_state(ConnectionState::Overflowed);
     }
 
+    /// Changes the state, unless the connection is already closing or has overflowed.
     fn set_state(&self, to: ConnectionState) {
         self.state.send_if_modified(|state| {
             let open = *state == ConnectionState::Open;
@@ -303,10 +323,8 @@ impl ClientQueue {
         }
     }
 
-    /// Writes queued data until the connection is closing and the queue is empty.
-    ///
-    /// # Errors
-    /// The socket cannot be written to, or the client does not read in time.
+    /// Writes queued data until the connection is closing and the queue is empty. Fails if the
+    /// socket cannot be written to, or a closing client does not read in time.
     pub(crate) async fn run_writer(&self, writer: ClientWriter) -> io::Result<()> {
         let _only_once = self.socket.set(Arc::downgrade(writer.socket()));
         loop {
@@ -335,6 +353,8 @@ impl ClientQueue {
             };
             self.quota.on_written(written);
             self.written.notify_one();
+
+            // Remove the written bytes from the chunks.
             for chunk in rest {
                 let taken = written.min(chunk.len());
                 drop(chunk.split_to(taken));
@@ -381,7 +401,7 @@ impl Queue {
     fn append(&mut self, frames: &[u8]) {
         self.tail.extend_from_slice(frames);
         if self.tail.len() >= CHUNK_BYTES {
-            self.end_chunk(false);
+            self.end_chunk(ChunkEnd::BetweenFrames);
         }
     }
 
@@ -398,35 +418,38 @@ impl Queue {
         if bytes.len() < SHARED_PAYLOAD_BYTES_MIN {
             self.append(bytes);
         } else {
-            self.end_chunk(true);
-            self.chunks.push_back(Chunk { bytes: bytes.clone(), continues: false });
+            // The tail may end with the head of this frame.
+            self.end_chunk(ChunkEnd::WithinFrame);
+            self.chunks.push_back(Chunk { bytes: bytes.clone(), end: ChunkEnd::BetweenFrames });
         }
     }
 
-    fn end_chunk(&mut self, continues: bool) {
+    /// Turns the tail into a chunk.
+    fn end_chunk(&mut self, end: ChunkEnd) {
         if !self.tail.is_empty() {
             let bytes = self.memory.track(self.tail.split().freeze());
-            self.chunks.push_back(Chunk { bytes, continues });
+            self.chunks.push_back(Chunk { bytes, end });
         }
     }
 
     /// Takes some complete frames from the front.
     fn take(&mut self) -> Vec<Bytes> {
         if self.chunks.is_empty() && !self.tail.is_empty() {
-            self.end_chunk(false);
+            self.end_chunk(ChunkEnd::BetweenFrames);
         }
-        let mut written = Vec::with_capacity(self.chunks.len().min(WRITE_CHUNKS) + 1);
+
+        let mut taken = Vec::with_capacity(self.chunks.len().min(WRITE_CHUNKS) + 1);
         if !self.partial_frame.is_empty() {
-            written.push(std::mem::take(&mut self.partial_frame));
+            taken.push(std::mem::take(&mut self.partial_frame));
         }
-        let mut continues = false;
-        while written.len() < WRITE_CHUNKS || continues {
+        let mut is_within_frame = false;
+        while taken.len() < WRITE_CHUNKS || is_within_frame {
             let Some(chunk) = self.chunks.pop_front() else { break };
-            continues = chunk.continues;
-            written.push(chunk.bytes);
+            is_within_frame = chunk.end == ChunkEnd::WithinFrame;
+            taken.push(chunk.bytes);
         }
-        self.writing = !written.is_empty();
-        written
+        self.writing = !taken.is_empty();
+        taken
     }
 
     /// Drops everything except a frame that is partly written. Returns the number of bytes.
@@ -467,7 +490,8 @@ mod tests {
     }
 
     async fn read(client: &mut UnixStream, count: usize) -> Vec<Message> {
-        let (mut decoder, mut messages) = (Decoder::new(), vec![]);
+        let mut decoder = Decoder::new();
+        let mut messages = vec![];
         while messages.len() < count {
             client.read_buf(decoder.buffer(1 << 16)).await.unwrap();
             while let Some(message) = decoder.next_message().unwrap() {
@@ -481,13 +505,17 @@ mod tests {
     async fn direct_write_never_overtakes_queued_messages() {
         let (queue, mut client) = open().await;
         queue.send_now(&message(1, 10));
-        assert!(queue.is_idle(), "it is in the socket");
+        assert!(queue.is_idle(), "the message went directly into the socket");
+
+        // Message 3 has to wait behind message 2.
         queue.send(&message(2, 10));
         queue.send_now(&message(3, 10));
         assert!(!queue.is_idle());
         assert_eq!(read(&mut client, 3).await, [1, 2, 3].map(|number| message(number, 10)));
         yield_now().await;
         assert!(queue.is_idle());
+
+        // Nothing is written after the close.
         queue.close();
         queue.send_now(&message(4, 10));
         assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
@@ -496,6 +524,8 @@ mod tests {
     #[tokio::test(flavor = "current_thread")]
     async fn partly_written_message_is_queued() {
         let (queue, mut client) = open().await;
+
+        // Write directly until a message does not fit into the socket, and then add another.
         let mut sent = vec![];
         while queue.is_idle() {
             sent.push(message(u64::try_from(sent.len()).unwrap(), 100_000));
@@ -503,7 +533,8 @@ mod tests {
         }
         queue.send_now(&message(9999, 1));
         sent.push(message(9999, 1));
-        assert!(read(&mut client, sent.len()).await == sent, "whole and in order");
+
+        assert!(read(&mut client, sent.len()).await == sent, "complete and in order");
         yield_now().await;
         assert_eq!(queue.quota().queued_bytes(), 0);
     }

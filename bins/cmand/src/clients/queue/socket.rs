@@ -15,18 +15,16 @@ use tokio::{
     net::{UnixStream, unix::pipe},
 };
 
-/// The reading half. A socket of the runtime would be watched in both directions, but its pipe type
-/// is watched in one and accepts any descriptor.
+/// The reading half. Tokio watches a `UnixStream` in both directions. Its pipe type is watched in
+/// only one, and accepts any descriptor.
 pub(crate) type ClientReader = pipe::Receiver;
 
 /// The writing half. Dropping it signals the end of the stream to the client.
 #[derive(Debug)]
 pub(crate) struct ClientWriter(Arc<OwnedFd>);
 
-/// Splits a connection into its halves. Must be called within a runtime.
-///
-/// # Errors
-/// The process has no free descriptors.
+/// Splits a connection into its halves. Must be called within a runtime, and needs a free
+/// descriptor.
 pub(crate) fn split(stream: UnixStream) -> io::Result<(ClientReader, ClientWriter)> {
     let socket = OwnedFd::from(stream.into_std()?);
     let writer = ClientWriter(Arc::new(socket.try_clone()?));
@@ -34,9 +32,6 @@ pub(crate) fn split(stream: UnixStream) -> io::Result<(ClientReader, ClientWrite
 }
 
 /// Waits until the client closes its end, even if data that it sent before is unread.
-///
-/// # Errors
-/// The runtime has ended.
 pub(crate) async fn peer_closed(reader: &ClientReader) -> io::Result<()> {
     // Wait for `PRIORITY`: the protocol has no urgent data, so only the close of the peer wakes us.
     // `READABLE` would also fire for requests that must not be read yet.
@@ -49,19 +44,15 @@ impl ClientWriter {
         &self.0
     }
 
-    /// Writes as much as fits. Returns the number of bytes.
-    ///
-    /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] if the socket is full: see [`Self::writable`].
+    /// Writes as much as fits. Returns the number of bytes, or [`io::ErrorKind::WouldBlock`] if the
+    /// socket is full.
     pub(crate) fn try_write(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         Ok(sendmsg(&self.0, slices, &mut SendAncillaryBuffer::default(), flags)?)
     }
 
-    /// Waits until the socket has room or the client has disconnected.
-    ///
-    /// # Errors
-    /// The process has no free descriptors.
+    /// Waits until the socket has room or the client has disconnected. This needs a free
+    /// descriptor.
     pub(crate) async fn writable(&self) -> io::Result<()> {
         pipe::Sender::from_owned_fd_unchecked(self.0.try_clone()?)?.writable().await
     }
