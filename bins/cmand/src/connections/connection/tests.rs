@@ -1,4 +1,5 @@
-//! Tests of client connections without a node.
+//! Tests of client connections over real sockets. The *engine*, which is the thread that runs the
+//! cluster protocol, is replaced by a stub.
 
 mod groups;
 mod ports;
@@ -55,10 +56,12 @@ impl Harness {
         let config = parsed.config.clone();
         let own_node = config.nodes[0].clone();
         let dir = tempfile::tempdir().unwrap();
-        let (commands, questions) = command_queue::bounded(8);
-        thread::spawn(move || answer_all(&questions, status.as_ref()));
+
+        let (commands, received_commands) = command_queue::bounded(8);
+        thread::spawn(move || answer_all(&received_commands, status.as_ref()));
         let waker = Waker::new().unwrap();
         let inbox = Inbox::new(waker.clone());
+
         let plain = Config { encryption: false, ..config.clone() };
         let context = Context {
             engine: EngineHandle { commands, waker, control: Arc::default() },
@@ -101,6 +104,7 @@ impl Harness {
         Client { stream: ours, decoder: Decoder::new() }
     }
 
+    /// Connects a client, and completes the handshake.
     async fn welcome(&self, access: Access) -> Client {
         let mut client = self.client(access);
         client.send(&Message::Hello(Hello::from_program("test"))).await;
@@ -108,6 +112,7 @@ impl Harness {
         client
     }
 
+    /// Publishes an event with this text to all subscribers.
     fn publish(&self, text: &str) {
         let event = Event::Shutdown(ShutdownEvent { text: text.to_owned() });
         let message = Message::Event(EventMessage { at: 1, monotonic_ns: 2, event });
@@ -139,9 +144,13 @@ fn startup_info(config: Config, own_node: NodeConfig) -> StartupInfo {
     }
 }
 
-fn answer_all(questions: &CommandReceiver<EngineCommand>, status: Option<&cman_node::Status>) {
-    while questions.has_senders() {
-        let Some(command) = questions.take() else {
+/// The stub of the engine. Runs until the harness and all connections are gone.
+fn answer_all(
+    received_commands: &CommandReceiver<EngineCommand>,
+    status: Option<&cman_node::Status>,
+) {
+    while received_commands.has_senders() {
+        let Some(command) = received_commands.take() else {
             thread::sleep(Duration::from_millis(1));
             continue;
         };
@@ -233,6 +242,8 @@ async fn protocol_violation_is_answered_and_closes_the_connection() {
     let harness = Harness::new();
     let status = encode(&Message::Request(Request::Status)).unwrap();
     let hello = encode(&Message::Hello(Hello::from_program("test"))).unwrap();
+
+    // Random bytes, a request without a greeting, and a second greeting.
     for garbage in [b"\xff".repeat(64), status, [hello.as_slice(), &hello].concat()] {
         let mut client = harness.client(Access::Admin);
         client.stream.write_all(&garbage).await.unwrap();
@@ -241,7 +252,9 @@ async fn protocol_violation_is_answered_and_closes_the_connection() {
             received = client.receive().await;
         }
         match received {
-            Some(Message::Reply(Reply::Error(e))) => assert_eq!(e.code, ErrorCode::Malformed),
+            Some(Message::Reply(Reply::Error(error))) => {
+                assert_eq!(error.code, ErrorCode::Malformed)
+            }
             other => panic!("{other:?}"),
         }
         assert_eq!(client.receive().await, None);
@@ -266,6 +279,7 @@ async fn changes_require_the_admin_socket() {
     assert_eq!(code(&reader.request(kill.clone()).await), ErrorCode::NotPermitted);
     let mut admin = harness.welcome(Access::Admin).await;
     assert_eq!(admin.request(kill).await, Reply::Done);
+
     let leave = Request::Leave { remove: false, force: false };
     assert_eq!(code(&reader.request(leave.clone()).await), ErrorCode::NotPermitted);
     assert_eq!(admin.request(leave).await, Reply::Done);
@@ -283,20 +297,25 @@ async fn request_after_the_engine_has_ended_returns_an_error() {
 async fn subscriber_receives_reply_then_current_state_then_all_events() {
     let harness = Harness::new();
     let text = "2 of 2 votes".to_owned();
-    let yes = cman_node::Event::Quorum { quorate: true, votes: 2, expected: 2, needed: 2, text };
-    harness.context.events.membership_log().record(1, Instant::from_nanos(2), &yes);
+    let quorum_gained =
+        cman_node::Event::Quorum { quorate: true, votes: 2, expected: 2, needed: 2, text };
+    harness.context.events.membership_log().record(1, Instant::from_nanos(2), &quorum_gained);
     let mut client = harness.welcome(Access::Public).await;
     assert_eq!(client.request(Request::Subscribe).await, Reply::Done);
+
+    // The last event reported quorum. But this node has no valid lease, which is its time-limited
+    // confirmation of quorum, so the current state says that quorum is lost.
     let text = "the other members have not confirmed this node's quorum in time".to_owned();
     let quorum = QuorumEvent { quorate: false, votes: 2, expected_votes: 2, needed: 2, text };
-    // The lease has expired, so the reported quorum is lost.
     let event = Event::Quorum(quorum);
     let present = Message::Event(EventMessage { at: 1, monotonic_ns: 2, event });
     assert_eq!(client.receive().await, Some(present));
+
     harness.publish("first");
     harness.publish("second");
     assert_eq!(client.receive_text().await, "first");
     assert_eq!(client.receive_text().await, "second");
+
     harness.publish("last");
     harness.stopping.send_replace(true);
     assert_eq!(client.receive_text().await, "last", "events before the end still arrive");
@@ -308,16 +327,21 @@ async fn subscriber_receives_the_votes_of_a_view_that_is_being_published() {
     // The engine is in view 6 with 3 votes, but the event of that view is still on its way.
     let harness = Harness::with_status(Some(status(6, 3)));
     let text = "2 of 3 votes".to_owned();
-    let yes = cman_node::Event::Quorum { quorate: true, votes: 2, expected: 3, needed: 2, text };
+    let quorum_gained =
+        cman_node::Event::Quorum { quorate: true, votes: 2, expected: 3, needed: 2, text };
     harness.context.events.membership_log().record(1, Instant::ZERO, &view_of_one(5));
-    harness.context.events.membership_log().record(1, Instant::ZERO, &yes);
+    harness.context.events.membership_log().record(1, Instant::ZERO, &quorum_gained);
     let mut client = harness.welcome(Access::Public).await;
+
+    // That event arrives while the subscription waits for it.
     let context = harness.context.clone();
     tokio::spawn(async move {
         sleep(STATUS_RETRY_INTERVAL / 2).await;
         context.events.membership_log().record(2, Instant::ZERO, &view_of_one(6));
     });
     assert_eq!(client.request(Request::Subscribe).await, Reply::Done);
+
+    // The current state has the number of the new view, and its votes.
     let mut received = Vec::new();
     for _ in 0..2 {
         match client.receive().await {
@@ -338,12 +362,14 @@ async fn recent_events_are_sent_before_the_reply() {
     let harness = Harness::new();
     let mut client = harness.welcome(Access::Public).await;
     assert_eq!(client.request(Request::PastEvents).await, Reply::Done, "nothing has happened");
+
     let long_text = |number| "x".repeat(10_000) + &format!("{number}");
     // More than may be queued for a client at once.
     for number in 0..30 {
         let event = Event::Shutdown(ShutdownEvent { text: long_text(number) });
         harness.context.events.publish_now(event);
     }
+
     client.send(&Message::Request(Request::PastEvents)).await;
     for number in 0..30 {
         assert_eq!(client.receive_text().await, long_text(number));
@@ -359,12 +385,14 @@ async fn only_the_slow_subscriber_is_disconnected() {
     for client in [&mut slow, &mut quick] {
         assert_eq!(client.request(Request::Subscribe).await, Reply::Done);
     }
+
     // More than the queue and the buffer of the socket hold.
     let long = "x".repeat(10_000);
     for _ in 0..2000 {
         harness.publish(&long);
         assert_eq!(quick.receive_text().await.len(), long.len());
     }
+
     let mut received = 0;
     while slow.receive().await.is_some() {
         received += 1;
@@ -376,21 +404,21 @@ async fn only_the_slow_subscriber_is_disconnected() {
 #[tokio::test(flavor = "current_thread")]
 async fn rejected_client_receives_the_reason_even_if_it_sends_late() {
     let (ours, theirs) = UnixStream::pair().unwrap();
-    let turning = tokio::spawn(reject(theirs, busy()));
+    let rejection = tokio::spawn(reject(theirs, busy()));
     let mut client = Client { stream: ours, decoder: Decoder::new() };
     sleep(Duration::from_millis(100)).await;
     client.send(&Message::Hello(Hello::from_program("test"))).await;
     assert_eq!(client.receive_error().await, ErrorCode::Busy);
     assert_eq!(client.receive().await, None);
     drop(client);
-    turning.await.unwrap();
+    rejection.await.unwrap();
 }
 
 #[tokio::test(flavor = "current_thread")]
 async fn rejected_client_that_does_not_close_is_disconnected() {
     let (ours, theirs) = UnixStream::pair().unwrap();
     let hung_up = timeout(REJECT_TIMEOUT * 5, reject(theirs, busy())).await;
-    assert!(hung_up.is_ok(), "it waits for a silent client");
+    assert!(hung_up.is_ok(), "the wait for a silent client is limited");
     drop(ours);
 }
 
@@ -412,6 +440,7 @@ async fn a_monitor_reads_the_state_and_nothing_else() {
     let mut monitor = harness.welcome(Access::Monitor).await;
     assert!(matches!(monitor.request(Request::Status).await, Reply::Status(_)));
     assert_eq!(monitor.request(Request::Subscribe).await, Reply::Done);
+
     let mut monitor = harness.welcome(Access::Monitor).await;
     let refused = [
         Request::Logs,

@@ -1,26 +1,36 @@
-//! Tests of group messages over both kinds of connections, with a single node that can be at
-//! capacity.
+//! Tests of messages to process groups, from the client's socket to a fake *node* and back. The
+//! node stands for the cluster protocol, and the test can make it *full*, so that it accepts no
+//! messages.
+//!
+//! A client either uses one *stream* connection, on which messages get no reply, or one connection
+//! for *calls* and a second one for events. The second presents a *ticket* that was issued on the
+//! first.
 
 use super::*;
 use crate::engine::requests::dispatcher::RequestDispatcher;
 use cman_ipc::reply::GroupListChunk;
 use cman_ipc::{GroupConfig, GroupEvent, GroupMessage, GroupRefused};
 use cman_node::Refused;
-use cman_replicated::{ClientRequest, GroupError, GroupRequest, Session as Id};
+use cman_replicated::{ClientRequest, GroupError, GroupRequest, Session};
 use cman_types::{GroupName, Incarnation, Instant, Process, group::Reason};
 use std::sync::atomic::{AtomicBool, Ordering};
+
+/// A write or a request that takes this long counts as blocked.
+pub(super) const BLOCKED_AFTER: Duration = Duration::from_millis(300);
 
 /// Controls the node, and shows what happened to it.
 #[derive(Debug, Default)]
 pub(super) struct Switches {
     pub(super) full: AtomicBool,
+    /// Set by the node when a client has disconnected.
     closed: AtomicBool,
+    /// Ends the thread of the node.
     ended: AtomicBool,
 }
 
 /// Replaces the node of the engine thread.
 pub(super) trait TestNode: Send + 'static {
-    fn execute(&mut self, id: Id, kind: &NodeRequestKind) -> Result<Reply, Refused>;
+    fn execute(&mut self, id: Session, kind: &NodeRequestKind) -> Result<Reply, Refused>;
 
     /// Passes on the new events.
     fn deliver(&mut self, dispatcher: &mut RequestDispatcher);
@@ -29,11 +39,11 @@ pub(super) trait TestNode: Send + 'static {
 /// A node with one process in one group.
 struct Alone {
     switches: Arc<Switches>,
-    outputs: Vec<(Id, GroupEvent)>,
+    outputs: Vec<(Session, GroupEvent)>,
 }
 
 impl TestNode for Alone {
-    fn execute(&mut self, id: Id, kind: &NodeRequestKind) -> Result<Reply, Refused> {
+    fn execute(&mut self, id: Session, kind: &NodeRequestKind) -> Result<Reply, Refused> {
         match kind {
             NodeRequestKind::Service(ClientRequest::Group(request)) => {
                 let event = self.handle_request(request.clone())?;
@@ -42,7 +52,7 @@ impl TestNode for Alone {
             NodeRequestKind::Close => self.switches.closed.store(true, Ordering::Relaxed),
             NodeRequestKind::Flush => {}
             NodeRequestKind::ListGroups => {
-                let members: Vec<Process> = (0..MANY).map(process).collect();
+                let members: Vec<Process> = (0..LARGE_GROUP_MEMBERS).map(process).collect();
                 let groups = [(&chat(), members.as_slice()), (&other(), members.as_slice())];
                 return Ok(group_list::list_reply(groups.into_iter()));
             }
@@ -74,8 +84,13 @@ impl Alone {
                 Err(Refused::Client(GroupError::NotJoined { group }.into()))
             }
             GroupRequest::Send { group, payload, .. } => {
-                let (sender, incarnation) = (process(9), Incarnation(1));
-                let message = GroupMessage { group, sender, incarnation, number: 1, payload };
+                let message = GroupMessage {
+                    group,
+                    sender: process(9),
+                    incarnation: Incarnation(1),
+                    number: 1,
+                    payload,
+                };
                 Ok(GroupEvent::Message(message))
             }
             other => panic!("{other:?}"),
@@ -87,8 +102,8 @@ fn process(pid: u32) -> Process {
     Process { node: NodeId::new(1).unwrap(), pid }
 }
 
-/// Members of a group that fills a chunk of a long reply.
-const MANY: u32 = 10_000;
+/// A group of this size fills a whole chunk of the list of groups.
+const LARGE_GROUP_MEMBERS: u32 = 10_000;
 
 fn other() -> GroupName {
     GroupName::new(b"other").unwrap()
@@ -102,7 +117,8 @@ fn send(group: GroupName, len: usize) -> Request {
     Request::GroupSend { group, payload: vec![7; len].into(), safe: false }
 }
 
-/// A harness with a thread that replaces the engine, and a task that replaces the service.
+/// A harness with a thread that runs the fake node, and a task that delivers its events to the
+/// clients.
 pub(super) struct GroupHarness {
     pub(super) harness: Harness,
     pub(super) switches: Arc<Switches>,
@@ -125,10 +141,11 @@ impl GroupHarness {
         let outbox = Outbox::default();
         let mut dispatcher = RequestDispatcher::new(harness.inbox.clone(), outbox.clone());
         let mut node = node(switches.clone());
-        let decided = switches.clone();
+
+        let node_switches = switches.clone();
         thread::spawn(move || {
-            while !decided.ended.load(Ordering::Relaxed) {
-                if !decided.full.load(Ordering::Relaxed) {
+            while !node_switches.ended.load(Ordering::Relaxed) {
+                if !node_switches.full.load(Ordering::Relaxed) {
                     dispatcher.capacity_available();
                 }
                 dispatcher.dispatch(Instant::ZERO, |id, kind| node.execute(id, kind));
@@ -137,6 +154,7 @@ impl GroupHarness {
                 thread::sleep(Duration::from_micros(100));
             }
         });
+
         let sessions = harness.context.clients.sessions.clone();
         tokio::spawn(async move {
             loop {
@@ -177,9 +195,9 @@ impl GroupHarness {
         (calls, events)
     }
 
-    async fn until(&self, what: impl Fn(&Switches) -> bool) {
+    async fn wait_until(&self, condition: impl Fn(&Switches) -> bool) {
         for _ in 0..20_000 {
-            if what(&self.switches) {
+            if condition(&self.switches) {
                 return;
             }
             sleep(Duration::from_millis(1)).await;
@@ -189,6 +207,25 @@ impl GroupHarness {
 }
 
 impl Client {
+    /// Writes `message` again and again, until the daemon stops reading. Returns the number of
+    /// complete messages, and how many bytes of the next one were written. Fails if that number
+    /// reaches `limit`.
+    pub(super) async fn write_until_blocked(
+        &mut self,
+        message: &[u8],
+        limit: usize,
+    ) -> (usize, usize) {
+        let mut complete = 0;
+        let mut offset = 0;
+        while let Ok(length) = timeout(BLOCKED_AFTER, self.stream.write(&message[offset..])).await {
+            offset += length.unwrap();
+            complete += offset / message.len();
+            offset %= message.len();
+            assert!(complete < limit, "the daemon reads too much while the node is full");
+        }
+        (complete, offset)
+    }
+
     async fn receive_event(&mut self) -> GroupEvent {
         match self.receive().await {
             Some(Message::Group(event)) => event,
@@ -196,6 +233,7 @@ impl Client {
         }
     }
 
+    /// Receives a group message, and returns the length of its payload.
     async fn receive_payload(&mut self) -> usize {
         match self.receive_event().await {
             GroupEvent::Message(message) => message.payload.len(),
@@ -213,6 +251,8 @@ async fn stream_messages_return_in_order_without_replies() {
         client.send(&Message::Request(send(chat(), len))).await;
         assert_eq!(client.receive_payload().await, len);
     }
+
+    // A message to a group that the client has not joined is refused with an event.
     client.send(&Message::Request(send(GroupName::new(b"other").unwrap(), 1))).await;
     match client.receive_event().await {
         GroupEvent::Refused(GroupRefused { error, .. }) => {
@@ -220,6 +260,8 @@ async fn stream_messages_return_in_order_without_replies() {
         }
         other => panic!("{other:?}"),
     }
+
+    // Other requests still have replies.
     assert_eq!(client.request(Request::GroupFlush).await, Reply::Done);
     let members = client.request(Request::GroupMembers { group: chat() }).await;
     assert_eq!(members, Reply::GroupMembers(vec![process(9)]));
@@ -229,6 +271,8 @@ async fn stream_messages_return_in_order_without_replies() {
 async fn incomplete_large_messages_use_a_bounded_number_of_slots() {
     let harness = GroupHarness::new();
     let mut member = harness.member().await;
+
+    // Take all slots with clients that send only the beginning of a large message.
     let begun = encode(&Message::Request(send(chat(), 4 << 20))).unwrap();
     let mut unfinished = Vec::new();
     while harness.harness.context.clients.large_messages.free() > 0 {
@@ -237,8 +281,11 @@ async fn incomplete_large_messages_use_a_bounded_number_of_slots() {
         unfinished.push(client);
         sleep(Duration::from_millis(1)).await;
     }
+
     member.send(&Message::Request(send(chat(), 60_000))).await;
-    assert_eq!(member.receive_payload().await, 60_000, "messages of others still arrive");
+    assert_eq!(member.receive_payload().await, 60_000, "a smaller message needs no slot");
+
+    // A large message waits until one of those clients disconnects.
     let large = encode(&Message::Request(send(chat(), 1 << 20))).unwrap();
     {
         let mut write = pin!(member.stream.write_all(&large));
@@ -254,21 +301,20 @@ async fn incomplete_large_messages_use_a_bounded_number_of_slots() {
 async fn group_list_is_split_into_chunks() {
     let harness = GroupHarness::new();
     let (mut client, _) = harness.greet(Channel::Calls).await;
-    let mut next = client.request(Request::GroupList).await;
+    client.send(&Message::Request(Request::GroupList)).await;
+
     for (name, is_last) in [(chat(), false), (other(), true)] {
-        let Reply::GroupList(GroupListChunk { groups, last }) = next else { panic!("{next:?}") };
+        let received = client.receive().await;
+        let Some(Message::Reply(Reply::GroupList(GroupListChunk { groups, last }))) = received
+        else {
+            panic!("{received:?}")
+        };
         assert_eq!((groups.len(), last), (1, is_last));
         assert_eq!((&groups[0].group, groups[0].members.len()), (&name, 10_000));
-        next = if last {
-            client.request(Request::GroupFlush).await
-        } else {
-            match client.receive().await {
-                Some(Message::Reply(reply)) => reply,
-                other => panic!("{other:?}"),
-            }
-        };
     }
-    assert_eq!(next, Reply::Done);
+
+    // No further chunk follows.
+    assert_eq!(client.request(Request::GroupFlush).await, Reply::Done);
 }
 
 #[tokio::test(flavor = "current_thread")]
@@ -277,17 +323,11 @@ async fn stream_is_not_read_while_the_node_is_full_and_nothing_is_lost() {
     let mut client = harness.member().await;
     harness.switches.full.store(true, Ordering::Relaxed);
     let message = encode(&Message::Request(send(chat(), 100_000))).unwrap();
-    let (mut whole, mut part) = (0, 0);
-    let brief = Duration::from_millis(300);
-    while let Ok(length) = timeout(brief, client.stream.write(&message[part..])).await {
-        part += length.unwrap();
-        whole += part / message.len();
-        part %= message.len();
-        assert!(whole < 40, "it takes more than is good for it");
-    }
+    let (complete, offset) = client.write_until_blocked(&message, 40).await;
+
     harness.switches.full.store(false, Ordering::Relaxed);
-    client.stream.write_all(&message[part..]).await.unwrap();
-    for _ in 0..=whole {
+    client.stream.write_all(&message[offset..]).await.unwrap();
+    for _ in 0..=complete {
         assert_eq!(client.receive_payload().await, 100_000);
     }
 }
@@ -298,8 +338,12 @@ async fn calls_and_events_use_separate_connections() {
     let (mut calls, mut events) = harness.pair().await;
     assert_eq!(calls.request(send(chat(), 5)).await, Reply::Done);
     assert_eq!(events.receive_payload().await, 5);
+
+    // A call fails instead of waiting while the node is full.
     harness.switches.full.store(true, Ordering::Relaxed);
     assert_eq!(code(&calls.request(send(chat(), 5)).await), ErrorCode::Busy);
+
+    // The events of a subscription use the second connection too.
     assert_eq!(calls.request(Request::Subscribe).await, Reply::Done);
     harness.harness.publish("later");
     assert_eq!(events.receive_text().await, "later");
@@ -329,6 +373,8 @@ async fn ticket_is_valid_once() {
     let (_calls, ticket) = harness.greet(Channel::Calls).await;
     let ticket = ticket.unwrap();
     let _events = harness.greet(Channel::Events(ticket)).await;
+
+    // A used ticket, an unknown ticket, and an unknown kind of connection.
     for channel in [Channel::Events(ticket), Channel::Events(Ticket(7)), Channel::Other(99)] {
         let mut client = harness.harness.client(Access::Public);
         client.send(&Message::Hello(Hello { channel, ..Hello::from_program("test") })).await;
@@ -349,7 +395,7 @@ async fn closing_either_connection_closes_the_other_and_the_session() {
         let (mut kept, dropped) = if keep_events { (events, calls) } else { (calls, events) };
         drop(dropped);
         assert_eq!(kept.receive().await, None);
-        harness.until(|switches| switches.closed.load(Ordering::Relaxed)).await;
+        harness.wait_until(|switches| switches.closed.load(Ordering::Relaxed)).await;
     }
 }
 
@@ -360,7 +406,7 @@ async fn messages_of_a_dead_member_are_still_sent() {
     let mut client = harness.member().await;
     client.send(&Message::Request(send(chat(), 3))).await;
     drop(client);
-    harness.until(|switches| switches.closed.load(Ordering::Relaxed)).await;
+    harness.wait_until(|switches| switches.closed.load(Ordering::Relaxed)).await;
     let members = observer.request(Request::GroupMembers { group: chat() }).await;
     assert_eq!(members, Reply::GroupMembers(vec![process(9)]));
 }
@@ -369,6 +415,8 @@ async fn messages_of_a_dead_member_are_still_sent() {
 async fn slow_member_receives_the_reason_for_its_disconnect() {
     let harness = GroupHarness::new();
     let (mut calls, mut events) = harness.pair().await;
+
+    // The member sends to itself without reading its events, until it is disconnected.
     let mut sent = 0;
     let message = encode(&Message::Request(send(chat(), 4 << 20))).unwrap();
     while calls.stream.write_all(&message).await.is_ok() {
@@ -379,9 +427,13 @@ async fn slow_member_receives_the_reason_for_its_disconnect() {
         }
     }
     assert!((16..40).contains(&sent), "{sent} messages of 4 MiB");
+
+    // Other clients are not affected.
     let mut quick = harness.member().await;
     quick.send(&Message::Request(send(chat(), 1))).await;
     assert_eq!(quick.receive_payload().await, 1);
+
+    // The last message on its connection for events gives the reason.
     loop {
         match events.receive().await {
             Some(Message::Group(_)) => {}

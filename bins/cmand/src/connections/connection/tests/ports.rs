@@ -1,7 +1,12 @@
-//! Tests of port messages, with the services of a single node that can be at capacity.
+//! Tests of ports and barriers, from the client's socket to the real replicated state of a single
+//! node and back. The test can make the node *full*, so that it accepts no requests.
+//!
+//! A *port* is a number to which clients send messages across the cluster. They are received by the
+//! *binder*, which is the client that has bound the port. Sending is a *one-way* request, which has
+//! no reply.
 
 use super::{
-    groups::{GroupHarness, Switches, TestNode},
+    groups::{BLOCKED_AFTER, GroupHarness, Switches, TestNode},
     *,
 };
 use crate::engine::requests::dispatcher::RequestDispatcher;
@@ -11,17 +16,17 @@ use cman_ipc::{
     classic::{BarrierChange, PORT_MESSAGE_MAX},
 };
 use cman_node::Refused;
-use cman_replicated::{ClientEvent, Output, ReplicatedState, Session as Id, ViewInfo};
+use cman_replicated::{ClientEvent, Output, ReplicatedState, Session, ViewInfo};
 use cman_types::{BarrierName, Epoch, Incarnation, Instant, Member, MemberId, Salt, View, ViewId};
 use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
-/// The services of a node that is alone in its view.
+/// The replicated state of a node that is the only member.
 struct Alone {
     me: MemberId,
     services: ReplicatedState,
     switches: Arc<Switches>,
-    outputs: Vec<(Id, ClientEvent)>,
+    outputs: Vec<(Session, ClientEvent)>,
 }
 
 impl Alone {
@@ -39,7 +44,8 @@ impl Alone {
         Self { me, services, switches, outputs: Vec::new() }
     }
 
-    fn turn(&mut self) {
+    /// Delivers what the node multicasts back to itself, and collects the events for clients.
+    fn process_outputs(&mut self) {
         while let Some(out) = self.services.poll() {
             match out {
                 Output::Multicast { payload, .. } => self.services.on_deliver(self.me, payload),
@@ -61,7 +67,7 @@ impl Alone {
 }
 
 impl TestNode for Alone {
-    fn execute(&mut self, id: Id, kind: &NodeRequestKind) -> Result<Reply, Refused> {
+    fn execute(&mut self, id: Session, kind: &NodeRequestKind) -> Result<Reply, Refused> {
         match kind {
             NodeRequestKind::Service(_) if self.switches.full.load(Ordering::Relaxed) => {
                 return Err(Refused::Full);
@@ -75,12 +81,14 @@ impl TestNode for Alone {
             }
             other => panic!("{other:?}"),
         }
-        self.turn();
+        self.process_outputs();
         Ok(Reply::Done)
     }
 
     fn deliver(&mut self, dispatcher: &mut RequestDispatcher) {
-        self.outputs.drain(..).for_each(|(id, event)| dispatcher.deliver(id, event));
+        for (id, event) in self.outputs.drain(..) {
+            dispatcher.deliver(id, event);
+        }
     }
 }
 
@@ -123,15 +131,17 @@ async fn binder(harness: &GroupHarness, port: u8) -> (Client, Client) {
     (calls, notices)
 }
 
-/// PT-03, PT-07: a binder receives its own messages to all nodes. Each message names the port of
-/// its sender.
+/// A binder also receives its own messages to all nodes. Each message names the port of its sender,
+/// or 0 if the sender has none (PT-03, PT-07).
 #[tokio::test(flavor = "current_thread")]
 async fn binder_receives_messages_to_its_port() {
     let harness = GroupHarness::with(Alone::new);
     let (mut calls, mut notices) = binder(&harness, 11).await;
     let (mut other, _other_notices) = pair(&harness).await;
+
     calls.send(&send(11, "of its own")).await;
     assert_eq!(notices.receive().await, received(11, "of its own"));
+
     other.send(&send(12, "to nobody")).await;
     other.send(&send(11, "of one without a port")).await;
     assert_eq!(notices.receive().await, received(0, "of one without a port"));
@@ -139,7 +149,7 @@ async fn binder_receives_messages_to_its_port() {
     assert_eq!(other.request(is_bound(11)).await, Reply::Is(true));
 }
 
-/// PT-03, G-18: a port has one binder at a time, and a binder one port.
+/// A port has one binder at a time, and a binder one port (PT-03, G-18).
 #[tokio::test(flavor = "current_thread")]
 async fn port_is_free_after_its_binder_disconnected() {
     let harness = GroupHarness::with(Alone::new);
@@ -150,6 +160,7 @@ async fn port_is_free_after_its_binder_disconnected() {
     for port in [11, 12] {
         assert_eq!(code(&first.request(bind(port)).await), ErrorCode::Exists);
     }
+
     drop((first, notices));
     while second.request(is_bound(11)).await == Reply::Is(true) {
         sleep(Duration::from_millis(1)).await;
@@ -161,7 +172,7 @@ async fn port_is_free_after_its_binder_disconnected() {
     assert_eq!(second_notices.receive().await, received(11, "mine"));
 }
 
-/// PT-07
+/// A message must not be too long, or go to port 0, which belongs to the daemon (PT-07).
 #[tokio::test(flavor = "current_thread")]
 async fn invalid_port_message_closes_the_connection() {
     let harness = GroupHarness::with(Alone::new);
@@ -171,41 +182,40 @@ async fn invalid_port_message_closes_the_connection() {
         assert_eq!(calls.receive_error().await, ErrorCode::Malformed);
         assert_eq!(calls.receive().await, None);
     }
+
+    // The largest valid message arrives.
     let (mut calls, mut notices) = binder(&harness, 11).await;
     calls.send(&send(11, vec![7; PORT_MESSAGE_MAX])).await;
     assert_eq!(notices.receive().await, received(11, vec![7; PORT_MESSAGE_MAX]));
 }
 
-/// PT-13: binds and messages are not refused at capacity. Instead, the client's socket is not read.
+/// Binds and messages are not refused while the node is full. Instead, the client's socket is not
+/// read (PT-13).
 #[tokio::test(flavor = "current_thread")]
 async fn sender_waits_for_capacity_and_nothing_is_lost() {
     let harness = GroupHarness::with(Alone::new);
     let (mut calls, mut notices) = binder(&harness, 11).await;
     harness.switches.full.store(true, Ordering::Relaxed);
     let message = encode(&send(11, vec![7; 1000])).unwrap();
-    let (mut whole, mut part) = (0, 0);
-    let brief = Duration::from_millis(300);
-    while let Ok(length) = timeout(brief, calls.stream.write(&message[part..])).await {
-        part += length.unwrap();
-        whole += part / message.len();
-        part %= message.len();
-        assert!(whole < 4000, "it takes more than is good for it");
-    }
+    let (complete, offset) = calls.write_until_blocked(&message, 4000).await;
+
     let (mut other, mut other_notices) = pair(&harness).await;
-    assert_eq!(other.request(is_bound(11)).await, Reply::Is(true), "others are not held up");
+    assert_eq!(other.request(is_bound(11)).await, Reply::Is(true), "a query needs no room");
     other.send(&Message::Request(bind(12))).await;
-    assert!(timeout(brief, other.receive()).await.is_err(), "it waits, too");
+    assert!(timeout(BLOCKED_AFTER, other.receive()).await.is_err(), "a bind waits too");
+
+    // Everything continues when the node has room again.
     harness.switches.full.store(false, Ordering::Relaxed);
-    calls.stream.write_all(&message[part..]).await.unwrap();
-    for _ in 0..=whole {
+    calls.stream.write_all(&message[offset..]).await.unwrap();
+    for _ in 0..=complete {
         assert_eq!(notices.receive().await, received(11, vec![7; 1000]));
     }
     assert_eq!(other.receive().await, Some(Message::Reply(Reply::Done)));
     assert!(matches!(other_notices.receive().await, Some(Message::Notice(_))));
 }
 
-/// PT-13: a message that was read from a client is sent, even if the client disconnects before the
-/// node has capacity.
+/// Each message that a client has written completely is sent, even if the client disconnects before
+/// the node has room for it (PT-13).
 #[tokio::test(flavor = "current_thread")]
 async fn messages_sent_before_a_disconnect_are_not_lost() {
     let harness = GroupHarness::with(Alone::new);
@@ -213,27 +223,25 @@ async fn messages_sent_before_a_disconnect_are_not_lost() {
     let (mut sender, sender_notices) = pair(&harness).await;
     harness.switches.full.store(true, Ordering::Relaxed);
     let message = encode(&send(11, vec![7; 1000])).unwrap();
-    let (mut whole, mut part) = (0, 0);
-    let brief = Duration::from_millis(300);
-    while let Ok(length) = timeout(brief, sender.stream.write(&message[part..])).await {
-        part += length.unwrap();
-        whole += part / message.len();
-        part %= message.len();
-    }
+    let (complete, _) = sender.write_until_blocked(&message, usize::MAX).await;
+
     drop((sender_notices, sender));
-    sleep(brief).await;
+    sleep(BLOCKED_AFTER).await;
+
     harness.switches.full.store(false, Ordering::Relaxed);
-    for number in 0..whole {
-        assert_eq!(notices.receive().await, received(0, vec![7; 1000]), "{number} of {whole}");
+    for number in 0..complete {
+        assert_eq!(notices.receive().await, received(0, vec![7; 1000]), "{number} of {complete}");
     }
 }
 
-/// PT-14
+/// A binder that does not read is disconnected when its queue is full (PT-14).
 #[tokio::test(flavor = "current_thread")]
 async fn only_the_slow_binder_is_disconnected() {
     let harness = GroupHarness::with(Alone::new);
     let (mut calls, mut notices) = binder(&harness, 11).await;
     let (mut sender, mut sender_notices) = binder(&harness, 12).await;
+
+    // Send to port 11 until its binder, which reads nothing, has lost it.
     let message = encode(&send(11, vec![7; PORT_MESSAGE_MAX])).unwrap().repeat(100);
     let mut sent = 0;
     while sender.request(is_bound(11)).await == Reply::Is(true) {
@@ -241,16 +249,20 @@ async fn only_the_slow_binder_is_disconnected() {
         sent += 100;
     }
     assert!((30_000..100_000).contains(&sent), "{sent} messages");
+
+    // Its connections end, after some of the messages and an error.
     assert_eq!(calls.receive().await, None);
     while let Some(message) = notices.receive().await {
         let is_last = matches!(message, Message::Reply(Reply::Error(_)));
         assert!(is_last || Some(message) == received(12, vec![7; PORT_MESSAGE_MAX]));
     }
+
     sender.send(&send(12, "still there")).await;
     assert_eq!(sender_notices.receive().await, received(12, "still there"));
 }
 
-/// A connection that can wait for a long call, and the client's end.
+/// Returns a connection that the test drives itself, and the client's end. The test simulates a
+/// *long call*, whose reply may take any time, with [`ClientConnection::wait_for`].
 fn long_call(harness: &GroupHarness) -> (ClientConnection, Client) {
     let (ours, theirs) = UnixStream::pair().unwrap();
     let (reader, _) = socket::split(theirs).unwrap();
@@ -259,22 +271,27 @@ fn long_call(harness: &GroupHarness) -> (ClientConnection, Client) {
     let signals = CloseSignals { queues: [queue.clone(), queue], stopping };
     let reader = RequestReader::new(reader, signals, &Default::default());
     let context = harness.harness.context.clone();
-    let connection = ClientConnection::new(reader, Peer::root(Access::Public), false, context);
+    let streaming = false;
+    let connection = ClientConnection::new(reader, Peer::root(Access::Public), streaming, context);
     (connection, Client { stream: ours, decoder: Decoder::new() })
 }
 
-/// PT-16
+/// One-way requests are handled during a long call, but only up to the next request that needs a
+/// reply (PT-16).
 #[tokio::test(flavor = "current_thread")]
 async fn one_way_requests_are_handled_while_a_call_waits() {
     let harness = GroupHarness::with(Alone::new);
     let (mut calls, mut notices) = binder(&harness, 11).await;
     let (mut connection, mut client) = long_call(&harness);
     let (answer, waited_for) = oneshot::channel();
+
     let exchange = async {
         client.send(&send(11, "one")).await;
         client.send(&send(11, "two")).await;
         assert_eq!(notices.receive().await, received(0, "one"));
         assert_eq!(notices.receive().await, received(0, "two"));
+
+        // The message behind this query is held back, so that of another client overtakes it.
         client.send(&Message::Request(is_bound(11))).await;
         client.send(&send(11, "after the question")).await;
         calls.send(&send(11, "of another")).await;
@@ -283,6 +300,8 @@ async fn one_way_requests_are_handled_while_a_call_waits() {
     };
     let (answered, ()) = tokio::join!(connection.wait_for(waited_for), exchange);
     assert_eq!(answered.unwrap().unwrap(), Reply::Done);
+
+    // After the call, the query is handled, and then the message behind it.
     let next = connection.next_message().await.unwrap();
     assert_eq!(next, Message::Request(is_bound(11)));
     client.send(&Message::Request(is_bound(12))).await;
@@ -291,8 +310,8 @@ async fn one_way_requests_are_handled_while_a_call_waits() {
     assert_eq!(notices.receive().await, received(0, "after the question"));
 }
 
-/// PT-16: the waiting thread of a program has ended, and the program continues to use the
-/// connection.
+/// A thread of a program may be cancelled while it waits at a barrier, and the program may then
+/// continue to use the connection (PT-16).
 #[tokio::test(flavor = "current_thread")]
 async fn another_request_ends_the_wait_at_a_barrier() {
     let harness = GroupHarness::with(Alone::new);
@@ -300,6 +319,8 @@ async fn another_request_ends_the_wait_at_a_barrier() {
     let name = BarrierName::new(b"b").unwrap();
     let register = ClassicRequest::BarrierRegister { name: name.clone(), flags: 0, nodes: 2 };
     assert_eq!(calls.request(Request::Classic(register)).await, Reply::Done);
+
+    // The first reply ends the wait, and the second answers the new request.
     for _ in 0..3 {
         let wait = ClassicRequest::BarrierWait { name: name.clone() };
         calls.send(&Message::Request(Request::Classic(wait))).await;
@@ -307,13 +328,14 @@ async fn another_request_ends_the_wait_at_a_barrier() {
         assert_eq!(error.code, ErrorCode::TimedOut);
         assert_eq!(calls.receive().await, Some(Message::Reply(Reply::Is(false))));
     }
+
     let change = BarrierChange::Nodes(1);
     let change = ClassicRequest::BarrierChange { name, change };
-    // This change is refused once a node has arrived at the barrier, so no node waits there.
+    // This change would be refused if the node still counted as waiting at the barrier.
     assert_eq!(calls.request(Request::Classic(change)).await, Reply::Done);
 }
 
-/// PT-16: neither a disconnected client nor a long call keeps the daemon from continuing.
+/// A call that is never answered ends when its client disconnects, or the daemon stops (PT-16).
 #[tokio::test(flavor = "current_thread")]
 async fn long_call_ends_with_its_client_and_with_the_daemon() {
     let harness = GroupHarness::with(Alone::new);
@@ -322,19 +344,20 @@ async fn long_call_ends_with_its_client_and_with_the_daemon() {
     drop(client);
     let end = connection.wait_for(waited_for).await;
     assert!(matches!(end, Err(CloseReason::Closed)), "{end:?}");
+
     let (_answer, waited_for) = oneshot::channel::<Reply>();
     let (mut connection, mut client) = long_call(&harness);
     client.send(&Message::Request(is_bound(11))).await;
-    let end_it = async {
+    let stop_daemon = async {
         sleep(Duration::from_millis(50)).await;
         harness.harness.stopping.send_replace(true);
     };
-    let (end, ()) = tokio::join!(connection.wait_for(waited_for), end_it);
+    let (end, ()) = tokio::join!(connection.wait_for(waited_for), stop_daemon);
     assert!(matches!(end, Err(CloseReason::DaemonStopping)), "{end:?}");
 }
 
-/// PT-16: the same if the client has sent another request, which waits. PT-13: one-way requests are
-/// still handled.
+/// The disconnect is noticed even while the socket is not read because another request is waiting
+/// (PT-16). One-way requests behind that request are still handled (PT-13).
 #[tokio::test(flavor = "current_thread")]
 async fn long_call_ends_with_its_client_despite_unread_requests() {
     let harness = GroupHarness::with(Alone::new);
@@ -343,13 +366,16 @@ async fn long_call_ends_with_its_client_despite_unread_requests() {
     let (mut connection, mut client) = long_call(&harness);
     client.send(&Message::Request(is_bound(11))).await;
     client.send(&send(11, "last word")).await;
+
     let leave = async {
         sleep(Duration::from_millis(50)).await;
         drop(client);
     };
     let both = async { tokio::join!(connection.wait_for(waited_for), leave) };
-    let (end, ()) = timeout(Duration::from_secs(10), both).await.expect("it holds its place");
+    let (end, ()) =
+        timeout(Duration::from_secs(10), both).await.expect("the disconnect ends the call");
     assert!(matches!(end, Err(CloseReason::Closed)), "{end:?}");
+
     connection.drain_one_way();
     drop(connection);
     assert_eq!(notices.receive().await, received(0, "last word"));

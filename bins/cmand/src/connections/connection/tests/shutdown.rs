@@ -1,7 +1,15 @@
-//! Tests of requests to leave, with a client that votes.
+//! Tests of requests to shut the daemon down. Clients that have asked for notifications vote on
+//! such a request. One objection stops it, unless the request says to shut down `anyway`.
 
 use super::*;
 use cman_ipc::Notice;
+
+/// Values of `anyway`.
+const FORCED: bool = true;
+const UNFORCED: bool = false;
+/// Values of `agree`.
+const AGREES: bool = true;
+const OBJECTS: bool = false;
 
 fn shutdown(anyway: bool) -> Request {
     Request::Classic(ClassicRequest::Shutdown { anyway, remove: false })
@@ -29,28 +37,31 @@ async fn wait_for_end_of_vote(harness: &Harness) {
             sleep(Duration::from_millis(1)).await;
         }
     };
-    timeout(Duration::from_secs(4), ended).await.expect("it ends before its deadline");
+    timeout(Duration::from_secs(4), ended).await.expect("the vote ends before its deadline");
 }
 
 #[tokio::test(flavor = "current_thread")]
 async fn objection_is_the_reply() {
     let harness = Harness::new();
-    let (mut requester, mut voter) = open_vote(&harness, false).await;
-    assert_eq!(code(&voter.request(shutdown(true)).await), ErrorCode::Already);
-    answer(&mut voter, false).await;
+    let (mut requester, mut voter) = open_vote(&harness, UNFORCED).await;
+    assert_eq!(code(&voter.request(shutdown(FORCED)).await), ErrorCode::Already);
+
+    answer(&mut voter, OBJECTS).await;
     let Some(Message::Reply(Reply::Error(error))) = requester.receive().await else { panic!() };
     assert_eq!(error.text, "this node stays in the cluster: test objects");
-    assert!(harness.context.events.shutdown.decide_to_leave(), "it was not leaving");
+    assert!(harness.context.events.shutdown.decide_to_leave(), "the node had not decided to leave");
 }
 
 #[tokio::test(flavor = "current_thread")]
 async fn successful_or_forced_request_is_answered_when_the_daemon_ends() {
-    for (anyway, agree) in [(false, true), (true, false)] {
+    for (anyway, agree) in [(UNFORCED, AGREES), (FORCED, OBJECTS)] {
         let harness = Harness::new();
         let (mut requester, mut voter) = open_vote(&harness, anyway).await;
         answer(&mut voter, agree).await;
         wait_for_end_of_vote(&harness).await;
-        assert_eq!(code(&voter.request(shutdown(true)).await), ErrorCode::Already);
+        assert_eq!(code(&voter.request(shutdown(FORCED)).await), ErrorCode::Already);
+
+        // The daemon ends, with a reply that the test can recognize.
         harness.context.events.shutdown.set_last_reply(Reply::Is(true));
         harness.stopping.send_replace(true);
         assert_eq!(requester.receive().await, Some(Message::Reply(Reply::Is(true))));
@@ -60,8 +71,8 @@ async fn successful_or_forced_request_is_answered_when_the_daemon_ends() {
 #[tokio::test(flavor = "current_thread")]
 async fn vote_is_cancelled_when_the_requester_disconnects() {
     let harness = Harness::new();
-    let (requester, _voter) = open_vote(&harness, true).await;
+    let (requester, _voter) = open_vote(&harness, FORCED).await;
     drop(requester);
     wait_for_end_of_vote(&harness).await;
-    assert!(harness.context.events.shutdown.decide_to_leave(), "it was not leaving");
+    assert!(harness.context.events.shutdown.decide_to_leave(), "the node had not decided to leave");
 }
