@@ -1,4 +1,5 @@
-//! C structures as bytes: each field at its offset, in the byte order of this machine.
+//! Reads and writes C structures as bytes, without `unsafe` code. The caller gives the offset of
+//! each field, and numbers have the byte order of this machine.
 
 use crate::errno::Errno;
 
@@ -15,7 +16,9 @@ impl StructWriter {
     /// Writes a field at an offset. Bytes beyond the end are dropped.
     pub(crate) fn put(mut self, at: usize, field: &[u8]) -> Self {
         let places = self.0.iter_mut().skip(at);
-        places.zip(field).for_each(|(place, byte)| *place = *byte);
+        for (place, byte) in places.zip(field) {
+            *place = *byte;
+        }
         self
     }
 

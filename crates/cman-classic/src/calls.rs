@@ -1,4 +1,8 @@
-//! The functions of the C library with their arguments, converted into requests to the daemon.
+//! Converts calls of the C library `libcman` into requests to the daemon.
+//!
+//! Each function here stands for the C function that its comment names, and checks the arguments as
+//! that function does. libcman(3) describes what the calls mean. Node ids are `int`s, in which 0
+//! may stand for the local node or for all nodes.
 
 use crate::{
     constants::{
@@ -23,7 +27,7 @@ pub struct ClassicCall {
 }
 
 impl ClassicCall {
-    /// A call that only reads.
+    /// A call that is safe to repeat, such as one that only reads.
     #[must_use]
     pub const fn query(request: Request) -> Self {
         Self { kind: CallKind::Query, request }
@@ -43,7 +47,7 @@ impl ClassicCall {
 /// `cman_set_expected_votes`.
 ///
 /// # Errors
-/// Fails without votes.
+/// Fails unless `votes` is positive.
 pub fn set_expected_votes(votes: i32) -> Result<ClassicCall, Errno> {
     let votes = positive(votes)?;
     Ok(ClassicCall::classic(CallKind::Other, ClassicRequest::SetExpectedVotes { votes }))
@@ -52,10 +56,10 @@ pub fn set_expected_votes(votes: i32) -> Result<ClassicCall, Errno> {
 /// `cman_set_votes`. Node 0 is the local node.
 ///
 /// # Errors
-/// Fails without votes or for an impossible node id.
+/// Fails unless `votes` is positive, and for a negative node id.
 pub fn set_votes(votes: i32, node: i32) -> Result<ClassicCall, Errno> {
     let votes = positive(votes)?;
-    let node = some_or_own(node)?;
+    let node = node_id_or_local(node)?;
     Ok(ClassicCall::classic(CallKind::Votes, ClassicRequest::SetVotes { node, votes }))
 }
 
@@ -74,9 +78,9 @@ pub fn set_version([major, minor, patch, config]: [u32; 4]) -> Result<ClassicCal
 /// `cman_kill_node`.
 ///
 /// # Errors
-/// Fails for an impossible node id.
+/// Fails for an invalid node id.
 pub fn kill_node(node: i32) -> Result<ClassicCall, Errno> {
-    Ok(ClassicCall { kind: CallKind::Kill, request: Request::Kill { node: real(node)? } })
+    Ok(ClassicCall { kind: CallKind::Kill, request: Request::Kill { node: node_id(node)? } })
 }
 
 /// `cman_leave_cluster`.
@@ -104,18 +108,19 @@ pub const fn reply_to_shutdown(agree: bool) -> ClassicCall {
 /// `cman_node_fenced`.
 ///
 /// # Errors
-/// Fails for an impossible node id or a name that is too long.
+/// Fails for an invalid node id or a name that is too long.
 pub fn node_fenced(node: i32, at: u64, agent: &[u8]) -> Result<ClassicCall, Errno> {
-    let (node, agent) = (real(node)?, at_most(agent, AGENT_NAME_MAX)?);
+    let node = node_id(node)?;
+    let agent = bytes_up_to(agent, AGENT_NAME_MAX)?;
     Ok(ClassicCall::classic(CallKind::Fence, ClassicRequest::FenceSet { node, at, agent }))
 }
 
 /// `cman_get_fenceinfo`.
 ///
 /// # Errors
-/// Fails for an impossible node id.
+/// Fails for an invalid node id.
 pub fn fencing(node: i32) -> Result<ClassicCall, Errno> {
-    Ok(ClassicCall::classic(CallKind::Fence, ClassicRequest::FenceGet { node: real(node)? }))
+    Ok(ClassicCall::classic(CallKind::Fence, ClassicRequest::FenceGet { node: node_id(node)? }))
 }
 
 /// `cman_set_dirty`.
@@ -157,36 +162,37 @@ pub fn bind(port: u8) -> Result<ClassicCall, Errno> {
 /// reply.
 ///
 /// # Errors
-/// Fails when the message is too long, without a port, or for an impossible node id.
+/// Fails when the message is too long, without a port, or for an invalid node id.
 pub fn send_data(
     payload: &[u8],
     port: u8,
     node: i32,
     own: Option<u8>,
 ) -> Result<ClassicCall, Errno> {
-    let payload = at_most(payload, PORT_MESSAGE_MAX)?;
+    let payload = bytes_up_to(payload, PORT_MESSAGE_MAX)?;
     let port = if port == 0 { own.ok_or(Errno::INVAL)? } else { port };
-    let to = if node == NODEID_ALL { None } else { Some(real(node)?) };
+    let to = if node == NODEID_ALL { None } else { Some(node_id(node)?) };
     Ok(ClassicCall::classic(CallKind::Other, ClassicRequest::PortSend { to, port, payload }))
 }
 
 /// `cman_is_listening`. `EBUSY` is returned and not retried: programs wait for this answer.
 ///
 /// # Errors
-/// Fails for an impossible node id.
+/// Fails for an invalid node id.
 pub fn is_listening(node: i32, port: u8) -> Result<ClassicCall, Errno> {
-    let node = some_or_own(node)?;
+    let node = node_id_or_local(node)?;
     Ok(ClassicCall::classic(CallKind::Other, ClassicRequest::PortIsBound { node, port }))
 }
 
 /// `cman_barrier_register`.
 ///
 /// # Errors
-/// Fails for an impossible name or number of nodes.
+/// Fails for an invalid name or number of nodes.
 pub fn barrier_register(name: &[u8], flags: i32, nodes: i32) -> Result<ClassicCall, Errno> {
     // The original ignores this flag here: a node arrives only when a client waits or enables it.
     let flags = flags.cast_unsigned() & !barrier_flags::ENABLED;
-    let (name, nodes) = (barrier(name)?, not_negative(nodes)?);
+    let name = barrier_name(name)?;
+    let nodes = not_negative(nodes)?;
     Ok(ClassicCall::classic(
         CallKind::Barrier,
         ClassicRequest::BarrierRegister { name, flags, nodes },
@@ -196,9 +202,9 @@ pub fn barrier_register(name: &[u8], flags: i32, nodes: i32) -> Result<ClassicCa
 /// `cman_barrier_change`.
 ///
 /// # Errors
-/// Fails for an impossible name, attribute or value.
+/// Fails for an invalid name, attribute or value.
 pub fn barrier_change(name: &[u8], what: i32, argument: i32) -> Result<ClassicCall, Errno> {
-    let name = barrier(name)?;
+    let name = barrier_name(name)?;
     let change = match what {
         attribute::AUTODELETE => BarrierChange::Autodelete(argument != 0),
         attribute::ENABLED if argument != 0 => BarrierChange::Enable,
@@ -217,22 +223,22 @@ pub fn barrier_change(name: &[u8], what: i32, argument: i32) -> Result<ClassicCa
 /// `cman_barrier_wait`.
 ///
 /// # Errors
-/// Fails for an impossible name.
+/// Fails for an invalid name.
 pub fn barrier_wait(name: &[u8]) -> Result<ClassicCall, Errno> {
     Ok(ClassicCall::classic(
         CallKind::Barrier,
-        ClassicRequest::BarrierWait { name: barrier(name)? },
+        ClassicRequest::BarrierWait { name: barrier_name(name)? },
     ))
 }
 
 /// `cman_barrier_delete`.
 ///
 /// # Errors
-/// Fails for an impossible name.
+/// Fails for an invalid name.
 pub fn barrier_delete(name: &[u8]) -> Result<ClassicCall, Errno> {
     Ok(ClassicCall::classic(
         CallKind::Barrier,
-        ClassicRequest::BarrierDelete { name: barrier(name)? },
+        ClassicRequest::BarrierDelete { name: barrier_name(name)? },
     ))
 }
 
@@ -241,7 +247,8 @@ pub fn barrier_delete(name: &[u8]) -> Result<ClassicCall, Errno> {
 /// # Errors
 /// Fails when the name is too long or the votes are negative.
 pub fn register_device(name: &[u8], votes: i32) -> Result<ClassicCall, Errno> {
-    let (name, votes) = (at_most(name, NODENAME_MAX)?, not_negative(votes)?);
+    let name = bytes_up_to(name, NODENAME_MAX)?;
+    let votes = not_negative(votes)?;
     Ok(ClassicCall::classic(CallKind::Device, ClassicRequest::DeviceRegister { name, votes }))
 }
 
@@ -250,7 +257,8 @@ pub fn register_device(name: &[u8], votes: i32) -> Result<ClassicCall, Errno> {
 /// # Errors
 /// Fails when the name is too long or the votes are negative.
 pub fn update_device(name: &[u8], votes: i32) -> Result<ClassicCall, Errno> {
-    let (name, votes) = (at_most(name, NODENAME_MAX)?, not_negative(votes)?);
+    let name = bytes_up_to(name, NODENAME_MAX)?;
+    let votes = not_negative(votes)?;
     Ok(ClassicCall::classic(CallKind::Device, ClassicRequest::DeviceUpdate { name, votes }))
 }
 
@@ -266,13 +274,13 @@ pub const fn poll_device(available: bool) -> ClassicCall {
     ClassicCall::classic(CallKind::Device, ClassicRequest::DevicePoll { available })
 }
 
-/// A node id that stands for one node.
-pub(crate) fn real(node: i32) -> Result<NodeId, Errno> {
+/// Converts the id of one particular node, which must be positive.
+pub(crate) fn node_id(node: i32) -> Result<NodeId, Errno> {
     u32::try_from(node).ok().and_then(NodeId::new).ok_or(Errno::INVAL)
 }
 
 /// A node id, or `None` for the local node.
-fn some_or_own(node: i32) -> Result<Option<NodeId>, Errno> {
+fn node_id_or_local(node: i32) -> Result<Option<NodeId>, Errno> {
     u32::try_from(node).map(NodeId::new).map_err(|_| Errno::NOENT)
 }
 
@@ -284,10 +292,10 @@ fn not_negative(number: i32) -> Result<u32, Errno> {
     u32::try_from(number).map_err(|_| Errno::INVAL)
 }
 
-fn barrier(name: &[u8]) -> Result<BarrierName, Errno> {
+fn barrier_name(name: &[u8]) -> Result<BarrierName, Errno> {
     BarrierName::new(name).map_err(|_| Errno::INVAL)
 }
 
-fn at_most(bytes: &[u8], max: usize) -> Result<Bytes, Errno> {
+fn bytes_up_to(bytes: &[u8], max: usize) -> Result<Bytes, Errno> {
     if bytes.len() > max { Err(Errno::INVAL) } else { Ok(Bytes::copy_from_slice(bytes)) }
 }

@@ -1,4 +1,8 @@
-//! Structures about the cluster and the daemon. The old library passes them to programs unchanged.
+//! Builds the C structures in which `libcman` tells programs about the cluster and the local
+//! daemon.
+//!
+//! The first argument of each [`StructWriter`] call is the offset of a field. Programs receive
+//! these bytes unchanged, so the layouts must match `libcman.h`.
 
 use crate::{
     address::{STORAGE, sockaddr_bytes},
@@ -24,7 +28,8 @@ pub fn version(reply: &VersionReply) -> Vec<u8> {
     record.unsigned(8, patch).unsigned(12, config).into_bytes()
 }
 
-/// `cman_cluster_t`. The generation is 0 before this node is in a view.
+/// `cman_cluster_t`. Its generation is the number of the current list of members (the *view*), or 0
+/// before this node has one.
 #[must_use]
 pub fn cluster(status: &StatusReply) -> Vec<u8> {
     let generation = status.view.as_ref().map_or(0, |view| low_half(view.epoch.0));
@@ -38,9 +43,13 @@ pub fn cluster(status: &StatusReply) -> Vec<u8> {
 #[must_use]
 pub fn extra_info(status: &StatusReply, room: usize) -> Vec<u8> {
     let addresses = addresses(&status.links);
-    let fit = ADDRESSES_AT.saturating_add(addresses.len()) <= room;
-    let (networks, addresses) =
-        if fit { (status.links.len(), addresses) } else { (0, vec![0; size_of::<u32>()]) };
+    let do_addresses_fit = ADDRESSES_AT.saturating_add(addresses.len()) <= room;
+    let (networks, addresses) = if do_addresses_fit {
+        (status.links.len(), addresses)
+    } else {
+        (0, vec![0; size_of::<u32>()])
+    };
+
     let members = status.view.as_ref().map_or(0, |view| view.members.len());
     StructWriter::new(ADDRESSES_AT + addresses.len())
         .int(0, state(status.state))

@@ -1,4 +1,4 @@
-//! Flags and numbers of the classic interface, as C programs know them.
+//! The flags and numbers that C programs use with `libcman`. Their values are fixed by its API.
 
 /// The longest name of a node or quorum device, in bytes.
 pub const NODENAME_MAX: usize = 255;

@@ -1,4 +1,5 @@
-//! Converts the daemon's errors into error numbers, and decides which requests are retried.
+//! Converts the daemon's errors into the `errno` values that programs expect from `libcman`, and
+//! decides which requests are retried.
 
 use cman_ipc::ErrorCode;
 use core::time::Duration;
@@ -45,7 +46,8 @@ impl Errno {
     }
 }
 
-/// The kind of a call, as far as the same error has different numbers.
+/// The kind of a call. The original library reports the same error with different numbers,
+/// depending on the call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallKind {
     /// A call about barriers.
@@ -91,13 +93,13 @@ impl CallKind {
         }
     }
 
-    /// Returns what the C function returns for an error. The original returns ESRCH as a positive
-    /// number when a node fails that a barrier waits for, and programs check for it. It also
-    /// accepts other votes for a node that is down, without effect: the node joins with its own
-    /// votes.
+    /// Returns what the C function returns for an error. As in the original library, two errors
+    /// count as success:
     ///
-    /// # Errors
-    /// Returns the error itself in all other cases.
+    /// - If a node fails while a barrier waits for it, the result is `ESRCH` as a positive number,
+    ///   and programs check for that.
+    /// - Changing the votes of a node that is down succeeds without effect, because the node will
+    ///   join with its own votes.
     pub fn returned(self, errno: Errno) -> Result<i32, Errno> {
         match (self, errno) {
             (Self::Barrier, Errno::SRCH) => Ok(errno.0),

@@ -1,4 +1,7 @@
-//! The frames of the old library's sockets: a header, followed by a C structure (CL-01).
+//! The framing of the protocol that the original `libcman` (the *old library*) speaks on its
+//! sockets.
+//!
+//! Each message has this header, followed by a C structure (CL-01):
 //!
 //! | bytes | content |
 //! |---|---|
@@ -12,6 +15,7 @@ use crate::{
     c_struct::{StructReader, StructWriter},
     nodes::number,
     notice::event,
+    opcode::DATA,
 };
 use bytes::{Buf, Bytes, BytesMut};
 use cman_ipc::{Notice, notice::ViewNotice};
@@ -23,14 +27,14 @@ const MAGIC: u32 = 0x434d_414e;
 pub(crate) const VERSION: u32 = 0x1000_0003;
 /// Set in the command of a reply, and of messages that the daemon delivers.
 const REPLY: u32 = 0x4000_0000;
-/// A message to a port, in both directions.
-pub(crate) const DATA: u32 = 0x100;
+/// The command of an event for the program's callback.
 const EVENT: u32 = 0x102;
+/// The command of a *configuration change*, which is the old library's term for new members.
 const CONFCHG: u32 = 0x103;
 
 /// Length of the header in bytes.
 const HEADER_LEN: usize = 20;
-/// CL-02: the longest structure that a client sends, in bytes.
+/// The longest structure that a client may send, in bytes (CL-02).
 const BODY_MAX: usize = 1500;
 
 /// Length of an event in bytes.
@@ -101,16 +105,19 @@ impl Decoder {
         else {
             return Ok(None);
         };
+
         let end = usize::try_from(len).unwrap_or(usize::MAX);
         let Some(body_len) = end.checked_sub(HEADER_LEN) else {
             return Err(ProtocolError::Length(len));
         };
         if body_len > BODY_MAX {
-            let here = end.min(self.bytes.len());
-            self.bytes.advance(here);
-            self.skip = end - here;
+            // The message is discarded: what has arrived now, and the rest as it comes.
+            let arrived = end.min(self.bytes.len());
+            self.bytes.advance(arrived);
+            self.skip = end - arrived;
             return Ok(Some(LegacyMessage { command, version, body: None }));
         }
+
         if self.bytes.len() < end {
             return Ok(None);
         }
@@ -124,11 +131,13 @@ pub(crate) fn reply(command: u32, status: i32, data: &[u8]) -> Vec<u8> {
     message(command | REPLY, &[&status.to_ne_bytes(), data])
 }
 
-/// CL-07: encodes an event that the client did not request.
+/// Encodes a notification of the daemon for the client (CL-07). Returns `None` if the old library
+/// has nothing like it.
 pub(crate) fn notice(notice: &Notice) -> Option<Vec<u8>> {
     match notice {
         Notice::PortMessage { node, port, payload } => {
-            let (node, port) = (number(*node).to_ne_bytes(), u32::from(*port).to_ne_bytes());
+            let node = number(*node).to_ne_bytes();
+            let port = u32::from(*port).to_ne_bytes();
             Some(message(DATA | REPLY, &[&node, &port, payload]))
         }
         Notice::View(ViewNotice { members, left, joined }) => {
@@ -153,6 +162,8 @@ fn message(command: u32, parts: &[&[u8]]) -> Vec<u8> {
         .unsigned(12, command);
     let mut bytes = header.into_bytes();
     bytes.reserve(len.saturating_sub(HEADER_LEN));
-    parts.iter().for_each(|part| bytes.extend_from_slice(part));
+    for part in parts {
+        bytes.extend_from_slice(part);
+    }
     bytes
 }

@@ -1,8 +1,9 @@
-//! The classic interface of the C library, translated into the messages of [`cman_ipc`].
+//! Translates the API of `libcman`, the C library of the original cman, into the messages of this
+//! daemon ([`cman_ipc`]). This API is called the *classic interface*.
 //!
-//! Programs use it in two ways: through our C library, or through the original one, which may be
-//! linked into them and has its own protocol and sockets. Each call means the same in both; this
-//! crate defines what. It does no I/O.
+//! Programs use it either through our replacement of that library, or through a copy of the
+//! original one (the *old library*), which has its own protocol and sockets. Each call must mean
+//! the same in both cases, so both use this crate. It does no I/O.
 //!
 //! | module | content |
 //! |---|---|
@@ -25,6 +26,7 @@ pub mod errno;
 pub mod frame;
 pub mod nodes;
 pub mod notice;
+mod opcode;
 #[cfg(test)]
 mod tests;
 pub mod translator;

@@ -1,9 +1,14 @@
-//! Structures about nodes. For programs the quorum device is one of the nodes.
+//! Converts the daemon's list of nodes into what programs get from `libcman`.
+//!
+//! In that API, the quorum device (a voter that is not a node) appears as one more node. The
+//! `write` functions build the C structures for the sockets of the original library. The first
+//! argument of each [`StructWriter`] call is the offset of a field, as listed in
+//! `docs/spec/classic.md`.
 
 use crate::{
     address::{STORAGE, sockaddr_bytes},
     c_struct::StructWriter,
-    calls::real,
+    calls::node_id,
     cluster::{counted, low_half, shortened},
     constants::{AGENT_ROOM, NODEID_QDISK, NODEID_US, NODENAME_MAX, left, state},
     errno::{CallKind, Errno},
@@ -37,7 +42,7 @@ pub struct Node {
     pub state: i32,
     /// The current votes.
     pub votes: u32,
-    /// The view with which the node became a member.
+    /// The number of the membership change with which the node became a member.
     pub incarnation: u32,
     /// The time when the node became a member: seconds since 1970 and microseconds.
     pub joined_at: (i64, i64),
@@ -71,8 +76,8 @@ impl Nodes {
         reply: NodesReply,
         device: Option<DeviceStatus>,
     ) -> Result<Self, Errno> {
-        let been = reply.nodes.iter().any(|node| node.id == own && node.joined_epoch != 0);
-        if been { Ok(Self { own, nodes: reply.nodes, device }) } else { Err(Errno::NOENT) }
+        let has_joined = reply.nodes.iter().any(|node| node.id == own && node.joined_epoch != 0);
+        if has_joined { Ok(Self { own, nodes: reply.nodes, device }) } else { Err(Errno::NOENT) }
     }
 
     /// The number of nodes, with the device.
@@ -95,11 +100,11 @@ impl Nodes {
             return self.device.as_ref().map(as_node).ok_or(Errno::NOENT);
         }
         let id = if id == NODEID_US { number(self.own) } else { id };
-        let is_it = |node: &&NodeStatus| match name {
+        let is_wanted = |node: &&NodeStatus| match name {
             [] => number(node.id) == id,
             name => node.name.as_bytes() == name,
         };
-        self.nodes.iter().find(is_it).map(|status| self.node(status)).ok_or(Errno::NOENT)
+        self.nodes.iter().find(is_wanted).map(|status| self.node(status)).ok_or(Errno::NOENT)
     }
 
     /// `cman_node_extra_t`.
@@ -107,7 +112,7 @@ impl Nodes {
     /// # Errors
     /// Fails when there is no such node.
     pub fn extra(&self, id: i32, expected_votes: u32) -> Result<Vec<u8>, Errno> {
-        let id = if id == NODEID_US { self.own } else { real(id)? };
+        let id = if id == NODEID_US { self.own } else { node_id(id)? };
         let status = self.nodes.iter().find(|node| node.id == id).ok_or(Errno::INVAL)?;
         let node = self.node(status);
         Ok(StructWriter::new(NODE_EXTRA_SIZE)
@@ -124,7 +129,7 @@ impl Nodes {
     /// # Errors
     /// Fails when there is no such node.
     pub fn addresses(&self, id: i32) -> Result<Vec<IpAddr>, Errno> {
-        let id = real(id)?;
+        let id = node_id(id)?;
         let node = self.nodes.iter().find(|node| node.id == id).ok_or(Errno::INVAL)?;
         let member = node.state == NodeState::Member;
         Ok(if member { node.addresses.clone() } else { Vec::new() })
@@ -143,7 +148,7 @@ impl Nodes {
             },
             votes: status.votes,
             incarnation: low_half(status.joined_epoch),
-            joined_at: time(status.joined_at.unwrap_or(0)),
+            joined_at: timeval(status.joined_at.unwrap_or(0)),
             is_own: status.id == self.own,
         }
     }
@@ -187,7 +192,7 @@ fn left_reason(word: &str) -> i32 {
 }
 
 /// Converts nanoseconds since 1970 into the fields of `struct timeval`.
-fn time(nanos: u64) -> (i64, i64) {
+fn timeval(nanos: u64) -> (i64, i64) {
     let seconds = nanos / 1_000_000_000;
     let micros = nanos % 1_000_000_000 / 1_000;
     (i64::try_from(seconds).unwrap_or(i64::MAX), i64::try_from(micros).unwrap_or(0))
@@ -198,6 +203,10 @@ const NODE_EXTRA_SIZE: usize = 20;
 
 /// The size of a node on the socket.
 pub(crate) const NODE_SIZE: usize = 440;
+/// The size of the quorum device on the socket.
+const DEVICE_SIZE: usize = 264;
+/// The size of a fencing record on the socket.
+const FENCING_SIZE: usize = 272;
 
 impl Node {
     /// The structure on the socket.
@@ -233,14 +242,15 @@ pub(crate) fn write_addresses(addresses: &[IpAddr]) -> Vec<u8> {
 
 /// The structure of the quorum device on the socket. Its state is 1 or 0, not a state of nodes.
 pub(crate) fn write_device(device: &DeviceStatus) -> Vec<u8> {
-    let record = StructWriter::new(264).text(0, NODENAME_MAX, &device.name);
+    let record = StructWriter::new(DEVICE_SIZE).text(0, NODENAME_MAX, &device.name);
     record.int(256, device.alive.into()).int(260, counted(device.votes)).into_bytes()
 }
 
 /// The structure of a fencing record on the socket.
 pub(crate) fn write_fencing(node: i32, status: &FenceStatus) -> Vec<u8> {
     let flags = if status.fenced { FENCED } else { 0 };
-    let record = StructWriter::new(272).int(0, node).int(4, flags).put(8, &status.at.to_ne_bytes());
+    let record =
+        StructWriter::new(FENCING_SIZE).int(0, node).int(4, flags).put(8, &status.at.to_ne_bytes());
     record.text(16, AGENT_ROOM, &status.agent).into_bytes()
 }
 

@@ -1,4 +1,4 @@
-//! Events for programs.
+//! Converts the daemon's notices into the events that `libcman` passes to a program's callback.
 
 use crate::{
     constants::{reason, shutdown},
@@ -7,7 +7,7 @@ use crate::{
 use cman_ipc::Notice;
 
 /// Converts a notice into the reason and argument of an event. `None` for messages and
-/// configuration changes, which are no events.
+/// new lists of members, which have callbacks of their own.
 #[must_use]
 pub fn event(notice: &Notice) -> Option<(i32, i32)> {
     Some(match notice {

@@ -1,4 +1,6 @@
-//! Translates between a client of the old library and the daemon, which uses [`cman_ipc`].
+//! Translates between the daemon, which uses [`cman_ipc`], and a program that contains the original
+//! `libcman` (the *old library*), which has a protocol of its own. This is a state machine without
+//! I/O.
 //!
 //! The owner of the two connections passes on what arrives and executes the results of
 //! [`LegacyTranslator::poll`]. Commands are answered in order; commands without a reply are passed
@@ -14,7 +16,7 @@ use cman_types::NodeId;
 use core::time::Duration;
 use std::collections::VecDeque;
 
-/// The limit in bytes for data after a command that waits for its turn. The old library always
+/// How many bytes a client may send behind a command that is still queued. The old library always
 /// waits for its reply, so more than this is a protocol error.
 const PIPELINED_BYTES_MAX: usize = 64 << 10;
 
@@ -32,7 +34,7 @@ pub enum SocketKind {
 pub enum Output {
     /// Send this request to the daemon.
     Request(Request),
-    /// Send this request to the daemon after a pause. Nothing else has to be awaited.
+    /// Send this request to the daemon after a pause. It repeats a request that the daemon refused.
     RequestAfter(Request, Duration),
     /// Send these bytes to the client.
     ToClient(Vec<u8>),
@@ -57,7 +59,7 @@ pub struct LegacyTranslator {
 #[derive(Debug)]
 struct PendingCommand {
     command: u32,
-    /// Its call is the latest request to the daemon.
+    /// `query.call` is the request whose reply is awaited. A follow-up request takes its place.
     query: Query,
     /// The reply to the first request, while that to the second one is missing.
     first_reply: Option<Reply>,
@@ -148,6 +150,7 @@ impl LegacyTranslator {
         if command::needs_client(command) && self.socket != SocketKind::Client {
             return Err(Errno::INVAL);
         }
+
         let situation = Situation { own: self.own, quorate, port: self.port };
         match command::read(command, &body.ok_or(Errno::INVAL)?, situation)? {
             Command::Status(status) => self.answer(command, Ok((status, Vec::new()))),
@@ -165,11 +168,13 @@ impl LegacyTranslator {
     }
 
     fn handle_reply(&mut self, reply: Reply) {
-        // Without a pending command this is the daemon's reason to disconnect the client.
+        // Without a pending command, a reply only says why the daemon is disconnecting the client.
+        // The old library has no message for that.
         let Some(mut waiting) = self.waiting.take() else { return };
         let PendingCommand { command, query, first_reply } = &mut waiting;
         let kind = query.call.kind;
-        // CL-09: the request is repeated while the daemon is overloaded.
+
+        // Some requests are repeated for as long as the daemon is overloaded (CL-09).
         if let Reply::Error(error) = &reply
             && let Some(pause) = kind.retry_pause(error.code)
         {
@@ -177,17 +182,21 @@ impl LegacyTranslator {
             self.waiting = Some(waiting);
             return;
         }
+
         let answer = match (first_reply.take(), reply, query.follow_up.take()) {
+            // The reply to the follow-up request completes the command.
             (Some(first), second, _) => (query.answer)(first, Some(second)),
             (None, Reply::Error(error), _) => {
                 kind.returned(kind.errno(error.code)).map(|status| (status, Vec::new()))
             }
             (None, first, None) => (query.answer)(first, None),
             (None, first, Some(follow_up)) => {
-                (query.call, *first_reply) = (follow_up, Some(first));
+                query.call = follow_up;
+                *first_reply = Some(first);
                 return self.request(waiting);
             }
         };
+
         if let Request::Classic(ClassicRequest::PortBind { port }) = query.call.request
             && answer.is_ok()
         {

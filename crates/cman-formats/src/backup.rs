@@ -29,7 +29,8 @@ pub struct Backup {
 impl Backup {
     /// Reads a backup. It fails if the archive is damaged or lacks one of the files.
     pub fn unpack(packed: impl Read) -> io::Result<Self> {
-        // The checksum is at the end, which the reader of the entries would not reach.
+        // Everything is decompressed first. The checksum of gzip is at the very end, so it would
+        // not be verified if only the tar entries were read.
         let mut archive = Zeroizing::new(Vec::new());
         GzDecoder::new(packed).take(UNPACKED_BYTES_MAX).read_to_end(&mut archive)?;
         Ok(Self { config: file_in(&archive, CONFIG)?, key: file_in(&archive, KEY)? })

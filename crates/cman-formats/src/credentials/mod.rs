@@ -1,5 +1,8 @@
-//! The keys of a bucket: from the operator's file into the configuration, and from there to the
-//! store. No message repeats a line of the file.
+//! The access keys of a bucket in S3, Azure or Google Cloud Storage.
+//!
+//! A cluster can use a bucket as its tie-breaker (the *witness*). The operator supplies the keys in
+//! a file. They are checked, and stored as [`Keys`] in the cluster's configuration, from which each
+//! node reads them. No error message quotes the file, because its content is secret.
 //!
 //! | module | content |
 //! |---|---|
@@ -28,7 +31,7 @@ pub const ACCOUNT_KEY: &str = "account_key";
 pub const SAS: &str = "sas_token";
 /// The key of a service account of Google, as JSON.
 pub const SERVICE_ACCOUNT: &str = "service_account";
-/// When the keys expire, if their file has that apart from a token.
+/// When the keys expire, if their file says so in a field of its own.
 const EXPIRATION: &str = "expiration";
 /// The certificates of `--ca` in base64, separated by commas.
 pub const CERTIFICATES: &str = "certificates";
@@ -38,8 +41,8 @@ pub const PROXY: &str = "proxy";
 /// Values by the names above.
 pub type Settings = BTreeMap<String, String>;
 
-/// Complete settings for one kind of bucket. Without them the library would ask the metadata
-/// service of a cloud for the identity of the machine.
+/// Complete settings for one kind of bucket. They must be complete, or else the client library
+/// would fall back on the machine's own identity, from the metadata service of the cloud.
 pub struct Keys(Settings);
 
 /// Shows only the names, because the values are secret.
@@ -50,8 +53,10 @@ impl fmt::Debug for Keys {
 }
 
 impl Keys {
-    /// Checks that the settings are complete and well-formed. The error is a clause about the keys.
+    /// Checks that the settings are complete and well-formed. An error is a clause in which "they"
+    /// are the keys.
     pub fn new(kind: StoreKind, mut all: Settings) -> Result<Self, String> {
+        // Each entry lists alternatives, of which one must be present.
         let needed: &[&[&str]] = match kind {
             StoreKind::Directory | StoreKind::Disk => return Err("only a bucket has them".into()),
             StoreKind::S3 => &[&[KEY_ID], &[SECRET_KEY]],
@@ -59,17 +64,19 @@ impl Keys {
             StoreKind::Google => &[&[SERVICE_ACCOUNT]],
         };
         all.retain(|_, value| !value.is_empty());
-        if let Some(any) = needed.iter().find(|any| !any.iter().any(|it| all.contains_key(*it))) {
-            return Err(format!("they have no line `{} = ...`", any.join(" = ...` or `")));
+        let is_missing = |names: &&&[&str]| !names.iter().any(|name| all.contains_key(*name));
+        if let Some(names) = needed.iter().find(is_missing) {
+            return Err(format!("they have no line `{} = ...`", names.join(" = ...` or `")));
         }
-        // These become parts of host names and headers.
+
+        // The values become parts of host names and headers.
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        let is_unfit = |(name, value): &(&String, &String)| match name.as_str() {
+        let is_invalid = |(name, value): &(&String, &String)| match name.as_str() {
             REGION | ACCOUNT => !value.chars().all(is_plain),
             SERVICE_ACCOUNT | EXPIRATION => false,
             _ => !value.chars().all(|c| c.is_ascii_graphic()),
         };
-        match all.iter().find(is_unfit) {
+        match all.iter().find(is_invalid) {
             Some((name, _)) => Err(format!("`{name}` contains an invalid character")),
             None => Ok(Self(all)),
         }
@@ -87,8 +94,8 @@ impl Keys {
         Ok(Credentials(BASE64.encode(&serde_json::to_vec(&self.0)?)))
     }
 
-    /// The settings that stay when new keys come: those about the way to the store, which most
-    /// files of keys lack. Without new keys all stay.
+    /// The settings to keep when the operator changes the credentials. With new keys, these are
+    /// only the settings for reaching the store, which most key files lack. Otherwise all are kept.
     pub fn kept(mut self, has_new_keys: bool) -> Settings {
         let stays = [REGION, ACCOUNT, CERTIFICATES, PROXY];
         self.0.retain(|name, _| !has_new_keys || stays.contains(&name.as_str()));
@@ -97,11 +104,16 @@ impl Keys {
 
     /// When the keys expire, as far as they show it.
     pub fn expires_at(&self) -> Option<Timestamp> {
-        let token = self.get(SAS).filter(|_| self.get(ACCOUNT_KEY).is_none()).unwrap_or_default();
-        let of_token = token.split(['?', '&']).find_map(|it| it.strip_prefix("se="));
+        // A token of Azure has its expiry in the parameter `se`. It is unused if there is an
+        // account key.
+        let token = if self.get(ACCOUNT_KEY).is_none() { self.get(SAS) } else { None };
+        let of_token = token
+            .and_then(|token| token.split(['?', '&']).find_map(|part| part.strip_prefix("se=")));
+
+        // The time may be URL-encoded, and may be only a date.
         let text = of_token.or(self.get(EXPIRATION))?.to_ascii_uppercase().replace("%3A", ":");
         let time = text.parse().or_else(|_| format!("{text}T00:00Z").parse()).ok();
-        // MinIO writes the year 1970 for keys that last.
+        // MinIO writes the year 1970 for keys that never expire.
         time.filter(|&time| time > Timestamp::UNIX_EPOCH)
     }
 

@@ -1,9 +1,15 @@
-//! Finds names and values in a file of keys: in JSON, in CSV, or in lines `NAME = VALUE`.
+//! Finds names and values in a file with the access keys of a bucket.
+//!
+//! Providers and tools hand such keys out as JSON, as CSV, or as lines of `NAME = VALUE`. The
+//! operator does not have to say which, so the format is detected from the content.
 
 use serde_json::Value;
 
-/// The values of a file. Names have only small letters and digits, and lack the prefix of their
-/// cloud, so that `AWS_ACCESS_KEY_ID`, `AccessKeyId` and `Access key ID` are the same.
+const CSV_DELIMITERS: &[u8] = b",;\t|";
+
+/// The names and values of a file. Names are reduced to lowercase letters and digits, without the
+/// prefix of their cloud, so that `AWS_ACCESS_KEY_ID`, `AccessKeyId` and `Access key ID` are the
+/// same.
 #[derive(Default)]
 pub(super) struct Fields(Vec<(String, String)>);
 
@@ -15,7 +21,8 @@ impl Fields {
             Err(error) if is_json(text) => {
                 return Err(format!("the JSON has an error in line {}", error.line()));
             }
-            Err(_) => match b",;\t|".iter().find_map(|&delimiter| table(text, delimiter)) {
+            Err(_) => match CSV_DELIMITERS.iter().find_map(|&delimiter| parse_csv(text, delimiter))
+            {
                 Some(table) => return Ok(table),
                 None => fields.add_lines(text)?,
             },
@@ -23,11 +30,12 @@ impl Fields {
         Ok(fields)
     }
 
-    /// The value of the first of these names that has one.
+    /// The value of the first of these names that has one. Fails if that name has different values.
     pub(super) fn get(&self, names: &[&str]) -> Result<Option<&str>, String> {
         for name in names {
-            let wanted = plain_name(name);
-            let mut values = self.0.iter().filter(|it| it.0 == wanted).map(|it| it.1.as_str());
+            let wanted = normalize_name(name);
+            let mut values =
+                self.0.iter().filter(|(name, _)| *name == wanted).map(|(_, value)| value.as_str());
             let Some(first) = values.next() else { continue };
             if values.any(|value| value != first) {
                 return Err(format!("they have several values of `{name}`; keep only one profile"));
@@ -38,7 +46,8 @@ impl Fields {
     }
 
     fn add(&mut self, name: &str, value: &str) {
-        let (name, value) = (plain_name(name), value.trim());
+        let name = normalize_name(name);
+        let value = value.trim();
         if name == "connectionstring" {
             self.add_connection_string(value);
         } else if !value.is_empty() {
@@ -46,16 +55,26 @@ impl Fields {
         }
     }
 
+    /// Adds the parts of a connection string of Azure, which has the form `NAME=VALUE;NAME=VALUE`.
     fn add_connection_string(&mut self, text: &str) {
         let parts = text.split(';').filter_map(|part| part.split_once('='));
-        self.0.extend(parts.map(|(name, value)| (plain_name(name), value.trim().to_owned())));
+        self.0.extend(parts.map(|(name, value)| (normalize_name(name), value.trim().to_owned())));
     }
 
+    /// Adds all strings at any depth, each under the name of the innermost field that contains it.
     fn add_json(&mut self, name: &str, json: &Value) {
         match json {
             Value::String(value) => self.add(name, value),
-            Value::Array(items) => items.iter().for_each(|item| self.add_json(name, item)),
-            Value::Object(all) => all.iter().for_each(|(name, item)| self.add_json(name, item)),
+            Value::Array(items) => {
+                for item in items {
+                    self.add_json(name, item);
+                }
+            }
+            Value::Object(object) => {
+                for (name, item) in object {
+                    self.add_json(name, item);
+                }
+            }
             _ => {}
         }
     }
@@ -71,9 +90,9 @@ impl Fields {
                 .split_once(['=', ':'])
                 .ok_or_else(|| format!("line {number} is not `NAME = VALUE`"))?;
             if CONNECTION_STRING_STARTS.contains(&name) && value.contains(';') {
-                self.add_connection_string(bare(line));
+                self.add_connection_string(without_quotes_or_comment(line));
             } else {
-                self.add(name, bare(value));
+                self.add(name, without_quotes_or_comment(value));
             }
         }
         Ok(())
@@ -93,32 +112,35 @@ pub(super) fn is_json(text: &str) -> bool {
     text.trim_start().starts_with('{')
 }
 
-fn plain_name(name: &str) -> String {
+fn normalize_name(name: &str) -> String {
     let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "").to_ascii_lowercase();
-    let rest = ["aws", "azurestorage", "minio"].iter().find_map(|it| name.strip_prefix(it));
+    let rest = ["aws", "azurestorage", "minio"].iter().find_map(|cloud| name.strip_prefix(cloud));
     rest.unwrap_or(&name).to_owned()
 }
 
-/// A value without its quotes, and without a comment behind it.
-fn bare(value: &str) -> &str {
+fn without_quotes_or_comment(value: &str) -> &str {
     let value = value.trim();
-    let quoted = ['"', '\''].iter().find_map(|&it| value.strip_prefix(it)?.split_once(it));
+    let quoted = ['"', '\''].iter().find_map(|&quote| value.strip_prefix(quote)?.split_once(quote));
     let has_comment = |(_, rest): &(&str, &str)| rest.trim_start().starts_with(['#', ';']);
     let commented = value.split_once(char::is_whitespace).filter(has_comment);
     quoted.or(commented).map_or(value, |(value, _)| value)
 }
 
-/// `None` unless a row has the heading of a secret key.
-fn table(text: &str, delimiter: u8) -> Option<Fields> {
+/// Reads the text as CSV. Returns `None` unless it has a row of headings with a column for the
+/// secret key. A line with `=` or `:` is not such a row, but a `NAME = VALUE`.
+fn parse_csv(text: &str, delimiter: u8) -> Option<Fields> {
     let mut format = csv::ReaderBuilder::new();
     format.delimiter(delimiter).has_headers(false).flexible(true).comment(Some(b'#'));
     let mut rows = format.from_reader(text.as_bytes()).into_records().map_while(Result::ok);
-    let is_secret = |cell: &str| ["secretaccesskey", "secretkey"].contains(&&*plain_name(cell));
+    let is_secret = |cell: &str| ["secretaccesskey", "secretkey"].contains(&&*normalize_name(cell));
     let headings =
         rows.find(|row| !row.as_slice().contains(['=', ':']) && row.iter().any(is_secret))?;
+
     let mut fields = Fields::default();
     for row in rows {
-        headings.iter().zip(&row).for_each(|(name, value)| fields.add(name, bare(value)));
+        for (name, value) in headings.iter().zip(&row) {
+            fields.add(name, without_quotes_or_comment(value));
+        }
     }
     Some(fields)
 }
