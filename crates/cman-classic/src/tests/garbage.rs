@@ -1,4 +1,5 @@
-//! CL-01, CL-02: arbitrary bytes in arbitrary pieces.
+//! Feeds the translator for the original `libcman` with invalid, oversized and random bytes, cut
+//! into arbitrary pieces (CL-01, CL-02).
 
 use super::*;
 use crate::ProtocolError;
@@ -27,34 +28,47 @@ fn feed(socket: SocketKind, pieces: &[&[u8]]) -> (Vec<Output>, Option<ProtocolEr
 }
 
 #[test]
-fn other_languages_end_the_conversation() {
-    let short = [0x434d_414e, 0x1000_0003, 19, 5, 0].map(u32::to_ne_bytes).concat();
+fn an_invalid_header_is_a_protocol_error() {
+    let short = [MAGIC, PROTOCOL_VERSION, 19, 5, 0].map(u32::to_ne_bytes).concat();
     assert_eq!(feed(SocketKind::Client, &[&short]), (vec![], Some(ProtocolError::Length(19))));
+
     let (outputs, garbage) = feed(SocketKind::Client, &[b"GET "]);
     assert!(outputs.is_empty() && matches!(garbage, Some(ProtocolError::Magic(_))), "{garbage:?}");
 }
 
 #[test]
 fn another_version_is_refused() {
-    let mut old = command(0x5, &[]);
+    let mut old = command(opcode::IS_QUORATE, &[]);
+    // The protocol version begins at offset 4.
     old[4] = 1;
-    assert_eq!(feed(SocketKind::Client, &[&old]).0, [answer(0x5, -22, &[])]);
+    assert_eq!(feed(SocketKind::Client, &[&old]).0, [answer(opcode::IS_QUORATE, -EINVAL, &[])]);
 }
 
 #[test]
 fn long_message_is_skipped_and_the_next_one_handled() {
-    let data = |len| command(0x100, &[ints(&[0, 11]), vec![7; len]].concat());
-    let after = command(0xb, &[]);
+    let data = |len| command(opcode::DATA, &[ints(&[0, 11]), vec![7; len]].concat());
+    let after = command(opcode::IS_ACTIVE, &[]);
+
+    // A body may have 1500 bytes, of which the node and the port take 8.
     assert_eq!(feed(SocketKind::Client, &[&data(1492), &after]).0.len(), 2);
-    // The library would take an error for a message.
+
+    // Longer data is dropped without a reply, which the library would mistake for incoming data.
     for len in [1493, 100_000] {
         let bytes = [data(len), after.clone()].concat();
         for piece in [bytes.len(), 1499, 21] {
             let pieces: Vec<_> = bytes.chunks(piece).collect();
-            assert_eq!(feed(SocketKind::Client, &pieces), (vec![answer(0xb, 1, &[])], None));
+            assert_eq!(
+                feed(SocketKind::Client, &pieces),
+                (vec![answer(opcode::IS_ACTIVE, 1, &[])], None)
+            );
         }
     }
-    assert_eq!(feed(SocketKind::Client, &[&command(0x7, &[0; 1501])]).0, [answer(0x7, -22, &[])]);
+
+    // Other commands get an error.
+    assert_eq!(
+        feed(SocketKind::Client, &[&command(opcode::GET_NODES, &[0; 1501])]).0,
+        [answer(opcode::GET_NODES, -EINVAL, &[])]
+    );
 }
 
 fn socket() -> impl Strategy<Value = SocketKind> {
@@ -85,8 +99,10 @@ proptest! {
         let pieces: Vec<_> = bytes.chunks(piece).collect();
         prop_assert_eq!(&feed(socket, &pieces), &whole);
         prop_assert_eq!(whole.1, None);
-        let answered = commands.iter().filter(|(number, _)| !matches!(number, 0x100 | 0xbc));
-        let decoded_answer = whole.0.iter().filter(|output| matches!(output, Output::ToClient(_)));
-        prop_assert_eq!(decoded_answer.count(), answered.count());
+
+        let one_way = [opcode::DATA, opcode::REPLY_TO_SHUTDOWN];
+        let answered = commands.iter().filter(|(number, _)| !one_way.contains(number));
+        let answers = whole.0.iter().filter(|output| matches!(output, Output::ToClient(_)));
+        prop_assert_eq!(answers.count(), answered.count());
     }
 }

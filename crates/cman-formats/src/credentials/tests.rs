@@ -1,14 +1,17 @@
+//! Tests that the access keys of buckets are read from the files that providers and tools hand out.
 use super::{
     key_file::{KeyFile, Server},
     *,
 };
 use StoreKind::{Azure, Google, S3};
 
+/// Reads a key file, and passes the keys through their encoding for the configuration and back.
 fn read(kind: StoreKind, text: impl AsRef<[u8]>) -> Result<Keys, String> {
     let keys = Keys::new(kind, KeyFile::parse(kind, text.as_ref())?.settings)?;
     Keys::decode(kind, &keys.encode().unwrap())
 }
 
+/// The settings that are read from a key file, each as `NAME=VALUE`.
 fn keys(kind: StoreKind, text: impl AsRef<[u8]>) -> Result<Vec<String>, String> {
     Ok(read(kind, text)?.0.iter().map(|(name, value)| format!("{name}={value}")).collect())
 }
@@ -26,9 +29,10 @@ fn keys_of_s3_are_read_as_they_are_handed_out_and_other_secrets_stay_behind() {
         "Access Key: id\nSecret Key: a/#b=\n",
         "[default]\naccess_key = id\naccess_token =\nbucket_location = US\nsecret_key = a/#b=",
     ] {
-        let marked = format!("\u{feff}{text}");
-        let wide: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for bytes in [text.as_bytes(), marked.as_bytes(), &wide] {
+        // Each file is also read with a byte order mark, and in UTF-16.
+        let with_bom = format!("\u{feff}{text}");
+        let utf16: Vec<u8> = with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), with_bom.as_bytes(), &utf16] {
             let expected = ["access_key_id=id", "secret_access_key=a/#b="];
             assert_eq!(keys(S3, bytes).expect(text), expected, "{text}");
         }
@@ -46,8 +50,10 @@ fn keys_of_azure_and_google_are_read() {
     ] {
         assert_eq!(keys(Azure, text).expect(text), ["account_key=k==", "account_name=a"]);
     }
+
     let token = "BlobEndpoint=https://a.blob.core.windows.net/;SharedAccessSignature=sv=1&sig=x";
     assert_eq!(keys(Azure, token).unwrap(), ["account_name=a", "sas_token=sv=1&sig=x"]);
+
     let google = keys(Google, "{ \"private_key\": \"k\" }").unwrap();
     assert_eq!(google, ["service_account={\"private_key\":\"k\"}"]);
 }
@@ -70,7 +76,8 @@ fn a_file_names_the_server_of_its_keys() {
 
 #[test]
 fn keys_show_when_they_expire() {
-    let (azure, s3) = ("account=a\nsas_token=", "access_key=a\nsecret_key=b\nexpiration=");
+    let azure = "account=a\nsas_token=";
+    let s3 = "access_key=a\nsecret_key=b\nexpiration=";
     for (kind, text, time) in [
         (Azure, format!("{azure}?se=2030-01-02T03%3a04%3A05Z&sig=x"), "2030-01-02T03:04:05Z"),
         (Azure, format!("{azure}sv=1&se=2030-01-02"), "2030-01-02T00:00:00Z"),
@@ -83,6 +90,7 @@ fn keys_show_when_they_expire() {
 
 #[test]
 fn incomplete_keys_are_refused_without_their_text() {
+    // "hush" stands for a secret, which no error may contain.
     let id = "access_key_id=hush\n";
     for (kind, text) in [
         (S3, String::new()),
