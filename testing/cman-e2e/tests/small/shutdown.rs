@@ -1,5 +1,8 @@
-//! Leaving when clients may object, the events that they receive, a configuration that comes into
-//! force while the cluster runs, and details in the log.
+//! Tests what the daemon asks and tells its client programs.
+//!
+//! Before a node leaves the cluster, the daemon asks the clients that have subscribed to
+//! notifications, and any of them can object. Most tests here cover that. The others cover the
+//! notifications of membership and configuration changes, and the debug log.
 
 use anyhow::{Context, Result, bail, ensure};
 use cman_client::{
@@ -26,32 +29,53 @@ use std::{
 
 const TOKEN_MS: u64 = 500;
 
-/// A program that uses the cluster.
+/// What the daemon tells its clients when it asks whether the node may leave.
+#[derive(PartialEq, Eq, Debug)]
+struct ShutdownRequest {
+    /// The node leaves even if a client objects.
+    anyway: bool,
+    /// The node gives up its vote.
+    remove: bool,
+}
+
+const LEAVE: ShutdownRequest = ShutdownRequest { anyway: false, remove: false };
+const FORCED_LEAVE: ShutdownRequest = ShutdownRequest { anyway: true, remove: false };
+const REMOVAL: ShutdownRequest = ShutdownRequest { anyway: false, remove: true };
+
+/// A client of the daemon, with one connection for requests and one for notifications.
 struct Program {
-    calls: RequestConnection,
+    requests: RequestConnection,
     events: EventConnection,
 }
 
 impl Program {
     fn start(node: &Node, name: &str) -> Result<Self> {
         let run_dir = node.run_dir();
-        let calls = RequestConnection::open(&run_dir, Socket::Public, name)?;
-        let events = EventConnection::open(&run_dir, Socket::Public, name, calls.ticket()?)?;
-        Ok(Self { calls, events })
+        let requests = RequestConnection::open(&run_dir, Socket::Public, name)?;
+        let events = EventConnection::open(&run_dir, Socket::Public, name, requests.ticket()?)?;
+        Ok(Self { requests, events })
     }
 
     fn request(&self, request: ClassicRequest) -> Result<()> {
-        match self.calls.request(Request::Classic(request))? {
+        match self.requests.request(Request::Classic(request))? {
             Reply::Done => Ok(()),
             reply => bail!("{reply:?}"),
         }
     }
 
     fn reply_to_shutdown(&self, agree: bool) -> Result<()> {
-        Ok(self.calls.send(Request::Classic(ClassicRequest::ShutdownReply { agree }))?)
+        Ok(self.requests.send(Request::Classic(ClassicRequest::ShutdownReply { agree }))?)
     }
 
-    /// The next notice.
+    fn agree_to_shutdown(&self) -> Result<()> {
+        self.reply_to_shutdown(true)
+    }
+
+    fn object_to_shutdown(&self) -> Result<()> {
+        self.reply_to_shutdown(false)
+    }
+
+    /// Waits for the next notification.
     fn next_notice(&self) -> Result<Notice> {
         let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
@@ -65,11 +89,14 @@ impl Program {
         bail!("the client received nothing")
     }
 
-    /// The next request to leave. An earlier change of the configuration may still arrive first.
-    fn shutdown_request(&self) -> Result<(bool, bool)> {
+    /// Waits until the daemon asks whether the node may leave. It skips notifications of earlier
+    /// configuration changes.
+    fn shutdown_request(&self) -> Result<ShutdownRequest> {
         loop {
             match self.next_notice()? {
-                Notice::TryShutdown { anyway, remove } => return Ok((anyway, remove)),
+                Notice::TryShutdown { anyway, remove } => {
+                    return Ok(ShutdownRequest { anyway, remove });
+                }
                 Notice::Config { .. } => {}
                 other => bail!("the client received {other:?}"),
             }
@@ -77,20 +104,22 @@ impl Program {
     }
 }
 
-/// A tool that waits for the programs.
+/// Starts `cman_tool` in the background, so that the test can answer for the clients meanwhile.
 fn start_tool(node: &Node, arguments: &[&str]) -> Result<Child> {
     let mut command = node.tool_command();
     command.args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped());
     Ok(command.spawn()?)
 }
 
-fn ended(tool: Child, code: i32, words: &[&str]) -> Result<Output> {
+/// Waits for a tool, which must exit with this code and print these words.
+fn expect_exit(tool: Child, code: i32, words: &[&str]) -> Result<Output> {
     let output = tool.wait_with_output()?;
     ensure!(output.status.code() == Some(code), "{}", printed(&output));
     expect_words(&printed(&output), words)?;
     Ok(output)
 }
 
+/// Starts a cluster with these attributes in the `<cman>` element of its configuration.
 fn formed(nodes: usize, cman: &str) -> Result<Cluster> {
     let conf = Conf { cman: cman.to_owned(), ..Conf::new(nodes).token(TOKEN_MS) };
     let mut cluster = binaries::cluster(&conf)?;
@@ -101,7 +130,7 @@ fn formed(nodes: usize, cman: &str) -> Result<Cluster> {
 
 #[test]
 fn programs_are_asked_before_their_node_leaves() -> Result<()> {
-    // No vote may expire while this test runs further commands.
+    // The daemon must not give up waiting for the clients while the test runs other commands.
     let mut cluster = formed(1, "shutdown_timeout=\"60000\"")?;
     let node = cluster.node(1)?;
     let program = Program::start(node, "clvmd")?;
@@ -109,13 +138,14 @@ fn programs_are_asked_before_their_node_leaves() -> Result<()> {
 
     // One client objects, and the user learns which.
     let tool = start_tool(node, &["leave"])?;
-    ensure!(program.shutdown_request()? == (false, false), "the wrong request");
+    ensure!(program.shutdown_request()? == LEAVE, "the wrong request");
     expect_words(&node.tool_prints(&["status"])?, &["Shutdown"])?;
     refused(node.tool_command().arg("leave"), 1, &["already voting"])?;
-    program.reply_to_shutdown(false)?;
-    ended(tool, 1, &["this node stays in the cluster: clvmd objects", "cman stop --force"])?;
+    program.object_to_shutdown()?;
+    expect_exit(tool, 1, &["this node stays in the cluster: clvmd objects", "cman stop --force"])?;
 
-    // The requesting client crashes, so it misses the reply.
+    // The tool that has asked is killed. That cancels the request, so a late agreement has no
+    // effect.
     let mut tool = start_tool(node, &["leave"])?;
     program.shutdown_request()?;
     tool.kill()?;
@@ -123,19 +153,20 @@ fn programs_are_asked_before_their_node_leaves() -> Result<()> {
     cluster.wait_until("vote that ends with its asker", TIMEOUT, |cluster| {
         Ok(!cluster.node(1)?.tool_prints(&["status"])?.contains("Shutdown"))
     })?;
-    program.reply_to_shutdown(true)?;
+    program.agree_to_shutdown()?;
     let node = cluster.node(1)?;
     ensure!(node.status()?.is_formed(&[1]), "it did not stay");
 
-    // A closed connection counts as agreement, and a forced leave does not wait.
+    // With `force`, the node leaves despite an objection. A client that subscribes meanwhile is
+    // asked too, and closing its connection counts as agreement.
     let late = Program::start(node, "late")?;
     let tool = start_tool(node, &["leave", "force"])?;
-    ensure!(program.shutdown_request()? == (true, false), "the wrong request");
+    ensure!(program.shutdown_request()? == FORCED_LEAVE, "the wrong request");
     late.request(ClassicRequest::Notify { on: true })?;
-    ensure!(late.shutdown_request()? == (true, false), "a late program receives the request too");
-    program.reply_to_shutdown(false)?;
+    ensure!(late.shutdown_request()? == FORCED_LEAVE, "a late program receives the request too");
+    program.object_to_shutdown()?;
     drop(late);
-    ended(tool, 0, &[])?;
+    expect_exit(tool, 0, &[])?;
     let ended = cluster.node_mut(1)?.wait_exit(TIMEOUT)?;
     ensure!(ended.code() == Some(0), "it ended with {ended}");
     expect_words(&cluster.node(1)?.log(), &["cman_tool forced it, although clvmd objects"])
@@ -149,8 +180,8 @@ fn a_silent_program_keeps_its_node_in_the_cluster() -> Result<()> {
     program.request(ClassicRequest::Notify { on: true })?;
 
     let tool = start_tool(node, &["leave", "remove"])?;
-    ensure!(program.shutdown_request()? == (false, true), "the wrong request");
-    ended(tool, 1, &["clvmd has not answered within 1000 ms"])?;
+    ensure!(program.shutdown_request()? == REMOVAL, "the wrong request");
+    expect_exit(tool, 1, &["clvmd has not answered within 1000 ms"])?;
     ensure!(node.status()?.is_formed(&[1]), "it did not stay");
     Ok(())
 }
@@ -161,12 +192,15 @@ fn a_signal_asks_the_programs_and_the_next_one_insists() -> Result<()> {
     let node = cluster.node(1)?;
     let program = Program::start(node, "clvmd")?;
     program.request(ClassicRequest::Notify { on: true })?;
+
+    // A node is *dirty* if its programs have state that must not be merged with that of other
+    // nodes.
     let admin = RequestConnection::open(&node.run_dir(), Socket::Admin, "clvmd")?;
     ensure!(admin.request(Request::Classic(ClassicRequest::SetDirty))? == Reply::Done, "not dirty");
 
     node.signal(Signal::TERM)?;
-    ensure!(program.shutdown_request()? == (false, false), "the wrong request");
-    program.reply_to_shutdown(false)?;
+    ensure!(program.shutdown_request()? == LEAVE, "the wrong request");
+    program.object_to_shutdown()?;
     cluster.wait_until("word of who objects", TIMEOUT, |cluster| {
         Ok(cluster.node(1)?.log().contains("send SIGTERM again to leave"))
     })?;
@@ -176,7 +210,8 @@ fn a_signal_asks_the_programs_and_the_next_one_insists() -> Result<()> {
     )?;
     ensure!(cluster.node(1)?.status()?.is_formed(&[1]), "it did not stay");
 
-    // A second signal counts as well. Clients that objected still have their state.
+    // A second signal, of either kind, overrides the objection. The client still has its state, so
+    // the node stays marked as dirty.
     cluster.node(1)?.signal(Signal::INT)?;
     let ended = cluster.node_mut(1)?.wait_exit(TIMEOUT)?;
     ensure!(ended.code() == Some(0), "it ended with {ended}");
@@ -185,20 +220,23 @@ fn a_signal_asks_the_programs_and_the_next_one_insists() -> Result<()> {
 }
 
 #[test]
-fn agreeing_client_ends_with_its_node() -> Result<()> {
+fn the_node_leaves_when_its_client_agrees() -> Result<()> {
     let mut cluster = formed(1, "")?;
     let node = cluster.node(1)?;
     let program = Program::start(node, "clvmd")?;
     program.request(ClassicRequest::Notify { on: true })?;
+
     let tool = start_tool(node, &["leave", "-w", "--json"])?;
     program.shutdown_request()?;
-    program.reply_to_shutdown(true)?;
-    ended(tool, 0, &["The daemon has left the cluster and stopped."])?;
+    program.agree_to_shutdown()?;
+    expect_exit(tool, 0, &["The daemon has left the cluster and stopped."])?;
     let ended = cluster.node_mut(1)?.wait_exit(TIMEOUT)?;
     ensure!(ended.code() == Some(0), "it ended with {ended}");
     Ok(())
 }
 
+/// A client that reacts to a notification must find the state that it announces, both in the status
+/// and in the shared memory that shows the node's lease. A *view* is a membership.
 #[test]
 fn events_match_the_state() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(TOKEN_MS))?;
@@ -208,6 +246,8 @@ fn events_match_the_state() -> Result<()> {
     program.request(ClassicRequest::NotifyViews { on: true })?;
     program.request(ClassicRequest::Notify { on: true })?;
     let mut lease = Lease::open(&cluster.node(1)?.run_dir())?;
+
+    // Node 2 joins, which gives node 1 quorum.
     cluster.node_mut(2)?.start()?;
     let pair = [1, 2].map(NodeId::new).into_iter().flatten().collect::<Vec<_>>();
     let mut views = Vec::new();
@@ -228,13 +268,15 @@ fn events_match_the_state() -> Result<()> {
             other => bail!("the client received {other:?}"),
         }
     }
+
     let ViewNotice { members, left, joined } = views.pop().context("no view was reported")?;
     ensure!(members == pair, "received {members:?}");
     ensure!(left.is_empty() && joined == pair[1..], "received {joined:?}, without {left:?}");
     Ok(())
 }
 
-/// The version that a node runs.
+/// Returns the versions of the protocol and of the configuration, as `cman_tool version` prints
+/// them.
 fn version(node: &Node) -> Result<String> {
     Ok(node.tool_prints(&["version"])?.trim().to_owned())
 }
@@ -245,6 +287,7 @@ fn a_configuration_comes_into_force_while_nodes_run() -> Result<()> {
     let program = Program::start(cluster.node(2)?, "watcher")?;
     program.request(ClassicRequest::Notify { on: true })?;
     let conf = |version| Conf { version, ..Conf::new(3).token(TOKEN_MS) };
+
     cluster.node(1)?.configure(&conf(2))?;
     cluster.node(1)?.tool_prints(&["version", "-r", "2"])?;
     for number in [1, 2, 3] {
@@ -252,7 +295,7 @@ fn a_configuration_comes_into_force_while_nodes_run() -> Result<()> {
             Ok(version(cluster.node(number)?)? == "6.2.0 config 2")
         })?;
     }
-    // The switch is a view change, which is reported before it.
+    // The switch is also a change of membership, whose notifications come first.
     while program.next_notice()? != (Notice::Config { version: 2 }) {}
 
     // A file with an error changes nothing.
@@ -270,9 +313,11 @@ fn a_configuration_comes_into_force_while_nodes_run() -> Result<()> {
 }
 
 #[test]
-fn details_of_the_start_come_by_the_environment() -> Result<()> {
+fn the_environment_enables_the_debug_log_from_the_start() -> Result<()> {
     let cluster = binaries::cluster(&Conf::new(1).token(TOKEN_MS))?;
     let node = cluster.node(1)?;
+
+    // Runs a daemon with this debug mask, and returns its log.
     let log_of = |mask: &str| -> Result<String> {
         let mut command = cluster.lab().command(1, binaries::programs()?.cmand);
         command.args(["--foreground", "--name", "n1", "--config"]).arg(node.config());
@@ -285,6 +330,8 @@ fn details_of_the_start_come_by_the_environment() -> Result<()> {
         formed?;
         Ok(fs::read_to_string(node.log_file())?)
     };
+
+    // The bit 4 stands for membership.
     let detail = "quorate: true; 1 votes";
     ensure!(!log_of("0")?.contains(detail), "there are details that nobody wanted");
     expect_words(&log_of("4")?, &[detail])
@@ -297,15 +344,20 @@ fn details_are_logged_on_request() -> Result<()> {
     let words = "client cman_tool uses protocol version";
     ensure!(!node.log().contains(words), "there are details already");
     let watcher = Program::start(node, "watcher")?;
+
+    // The bits of the debug mask stand for membership, clients and the ordering of messages.
     for (mask, detail) in [("4", "quorate: true; 2 votes"), ("8", words), ("16", "view began")] {
         node.tool_prints(&["debug", "-d", mask])?;
-        // One event for each part: votes change, a client connects, a message passes the stream.
+        // This causes an event of each kind: votes change, a client connects, and a message is
+        // sent.
         node.tool_prints(&["votes", "-v", "2"])?;
         let send = ClassicRequest::PortSend { to: None, port: 9, payload: "x".into() };
-        watcher.calls.send(Request::Classic(send))?;
+        watcher.requests.send(Request::Classic(send))?;
         cluster
             .wait_until(detail, TIMEOUT, |cluster| Ok(cluster.node(1)?.log().contains(detail)))?;
     }
+
+    // The mask 0 turns the debug log off again.
     node.tool_prints(&["debug", "-d", "8"])?;
     node.tool_prints(&["debug", "-d", "0"])?;
     // Lines that were already written may still be on their way into the log.
@@ -318,7 +370,6 @@ fn details_are_logged_on_request() -> Result<()> {
     Ok(())
 }
 
-/// A configuration without a node comes into force when the programs there agree, or by force.
 #[test]
 fn programs_are_asked_before_their_node_is_removed() -> Result<()> {
     let mut cluster = formed(4, "")?;
@@ -331,9 +382,11 @@ fn programs_are_asked_before_their_node_is_removed() -> Result<()> {
         command.env("CMAN_CONFIG", node.config()).env("CMAN_RUN_DIR", node.run_dir());
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()
     };
+
+    // n3 is removed only when its client agrees.
     for agree in [false, true] {
         let command = remove(&["n3"])?;
-        ensure!(program.shutdown_request()? == (false, true), "it was asked in another way");
+        ensure!(program.shutdown_request()? == REMOVAL, "it was asked in another way");
         program.reply_to_shutdown(agree)?;
         let output = command.wait_with_output()?;
         ensure!(output.status.success() == agree, "{}", printed(&output));
@@ -344,17 +397,23 @@ fn programs_are_asked_before_their_node_is_removed() -> Result<()> {
             )?;
         }
     }
+
+    // With `--force`, n4 is removed although its client does not answer.
     let program = Program::start(cluster.node(4)?, "storage")?;
     program.request(ClassicRequest::Notify { on: true })?;
     let output = remove(&["n4", "--force"])?.wait_with_output()?;
     ensure!(output.status.success(), "{}", printed(&output));
+
+    // Even `--force` does not remove n2, because that would cost n1 its quorum.
     let program = Program::start(cluster.node(2)?, "storage")?;
     program.request(ClassicRequest::Notify { on: true })?;
     let command = remove(&["n2", "--force"])?;
     program.shutdown_request()?;
-    program.reply_to_shutdown(false)?;
+    program.object_to_shutdown()?;
     let output = command.wait_with_output()?;
     expect_words(&printed(&output), &["1 of the 2 votes", "start more nodes first"])?;
+
+    // The daemon of n3 has left cleanly, while that of n4 was killed.
     ensure!(cluster.node_mut(3)?.wait_exit(TIMEOUT)?.success(), "it failed");
     ensure!(!cluster.node_mut(4)?.wait_exit(TIMEOUT)?.success(), "it was not killed");
     Ok(())

@@ -1,4 +1,9 @@
-//! One of three nodes is dead, and a second one falls silent: the last one waits for it.
+//! Tests a node that loses quorum because another member falls silent.
+//!
+//! The silence may be a short outage, and a membership without that member would have no quorum
+//! anyway. So the node reports the loss of quorum at once, but waits for 29 s before it removes the
+//! member. The tests check that the wait spares programs a change of membership, and that
+//! it delays nothing urgent.
 
 use crate::run::{succeeds, with_locks};
 use anyhow::{Result, bail, ensure};
@@ -12,9 +17,10 @@ use cman_e2e::{
 };
 use std::time::{Duration, Instant};
 
-/// Well below the wait of 29 s.
+/// Whatever finishes within this time has not sat out the wait of 29 s.
 const WITHOUT_WAIT: Duration = Duration::from_secs(20);
 
+/// Starts three nodes and kills the third, so that quorum depends on both of the others.
 fn two_of_three() -> Result<WatchedCluster> {
     let mut watched = WatchedCluster::of(&Conf::new(3))?;
     watched.cluster.node_mut(3)?.kill()?;
@@ -22,12 +28,14 @@ fn two_of_three() -> Result<WatchedCluster> {
     Ok(watched)
 }
 
+/// Connects a client to a node, and lets it join a process group.
 fn join(watched: &WatchedCluster, node: usize, group: &GroupName) -> Result<Groups> {
     let mut member = Groups::open(&watched.cluster.node(node)?.run_dir(), "member")?;
     member.join(group)?;
     Ok(member)
 }
 
+/// Freezes the daemon of n2, and waits until n1 shows it as silent.
 fn pause_second(watched: &WatchedCluster) -> Result<()> {
     watched.cluster.node(2)?.pause()?;
     let shown = watched.cluster.wait_until("n2 is shown as silent", TIMEOUT, |cluster| {
@@ -52,15 +60,20 @@ fn changes_before_message(member: &mut Groups) -> Result<usize> {
 
 #[test]
 fn programs_lose_quorum_but_no_member_and_no_message() -> Result<()> {
-    let (watched, group) = (two_of_three()?, GroupName::new(b"dlm:controld")?);
+    let watched = two_of_three()?;
+    let group = GroupName::new(b"dlm:controld")?;
     let mut members = [join(&watched, 1, &group)?, join(&watched, 2, &group)?];
     members[0].send(&group, b"before", false)?;
-    members.iter_mut().try_for_each(|member| changes_before_message(member).map(drop))?;
+    for member in &mut members {
+        changes_before_message(member)?;
+    }
+
     let since = now_ns();
     pause_second(&watched)?;
     watched.watch.wait_inquorate(&[1], since, TIMEOUT)?;
     members[0].send(&group, b"meanwhile", false)?;
     members[0].flush()?;
+
     watched.cluster.node(2)?.resume()?;
     for member in &mut members {
         ensure!(changes_before_message(member)? == 0, "the group has changed");
@@ -91,6 +104,8 @@ fn config_explain_does_not_count_a_silent_member() -> Result<()> {
     expect_words(&String::from_utf8(output.stdout)?, &fields)
 }
 
+/// The daemon does not wait if Pacemaker's controller runs, which it recognises by the group
+/// `crmd`.
 #[test]
 fn pacemaker_gets_its_view_at_once() -> Result<()> {
     let watched = two_of_three()?;
@@ -100,7 +115,7 @@ fn pacemaker_gets_its_view_at_once() -> Result<()> {
     watched.watch.wait_view(&[1], &[1], since, WITHOUT_WAIT).map(drop)
 }
 
-/// LK-07
+/// n1 is cut off, and has lost its lock. Releasing it must not hang until the wait is over (LK-07).
 #[test]
 fn the_release_of_a_lost_lock_does_not_wait() -> Result<()> {
     let mut cluster = with_locks(3)?;

@@ -1,4 +1,8 @@
-//! Starts that fail leave nothing behind, and everything that was there.
+//! Checks that a start of the daemon that fails or is interrupted leaves no files or processes
+//! behind, and destroys nothing that was there.
+//!
+//! Without `--foreground`, `cmand` starts the daemon as a child, and waits until that reports its
+//! success. The waiting process is called the *starter* here.
 
 use crate::disk::SmallDisk;
 use anyhow::{Context, Result, ensure};
@@ -21,7 +25,7 @@ use std::{
     time::Duration,
 };
 
-/// All files below a directory, with their contents.
+/// Returns all files and directories below a directory, with their contents.
 fn tree(directory: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory)? {
@@ -38,13 +42,15 @@ fn tree(directory: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>> {
     Ok(found)
 }
 
-/// A node that could start, and a place where it makes its directories.
-struct Place {
+/// A configured node that is not running, and an empty directory `top`. The tests put the daemon's
+/// run directory at `top/a/run` and its state directory at `top/b/state`, so that it has to create
+/// their parents too.
+struct Fixture {
     cluster: Cluster,
     top: PathBuf,
 }
 
-impl Place {
+impl Fixture {
     fn new() -> Result<Self> {
         let cluster = binaries::cluster(&Conf::new(1).token(500))?;
         let top = cluster.lab().directory().join("top");
@@ -62,12 +68,14 @@ impl Place {
         Ok(command)
     }
 
-    /// A start that must fail for this reason, once in the foreground and once not.
-    fn fails(&self, more: &[&str], words: &[&str]) -> Result<()> {
-        self.fails_in(&self.top.join("a/run"), more, words)
+    /// Checks that a start with the arguments `more` fails with these words, both in the foreground
+    /// and in the background, and changes nothing below `top`.
+    fn expect_failure(&self, more: &[&str], words: &[&str]) -> Result<()> {
+        self.expect_failure_in(&self.top.join("a/run"), more, words)
     }
 
-    fn fails_in(&self, run_dir: &Path, more: &[&str], words: &[&str]) -> Result<()> {
+    /// The same with another run directory.
+    fn expect_failure_in(&self, run_dir: &Path, more: &[&str], words: &[&str]) -> Result<()> {
         let before = tree(&self.top)?;
         refused(self.command(run_dir, more)?.arg("--foreground"), 1, words)?;
         refused(&mut self.command(run_dir, more)?, 1, words)?;
@@ -79,57 +87,70 @@ impl Place {
 
 #[test]
 fn a_failed_start_leaves_nothing_behind() -> Result<()> {
-    let mut place = Place::new()?;
-    let record = place.top.join("recording");
+    let mut fixture = Fixture::new()?;
+    let record = fixture.top.join("recording");
     fs::write(&record, "an old one")?;
     let record = record.to_str().context("UTF-8")?.to_owned();
 
-    // A late failure: the sockets are open, and the incarnation is stored on disk.
-    place.fails(&["--record", &record], &["recording", "never overwritten"])?;
-    // After the directories were made.
-    place.cluster.lab().write_hosts(1, "127.0.0.1 localhost\n127.0.1.1 n1\n")?;
-    place.fails(&[], &["loopback"])?;
-    place.cluster.lab().write_hosts(1, &format!("{} n1\n", Lab::address(1)))?;
-    place.cluster.node_mut(1)?.start()?;
-    place.cluster.wait_formed(&[1], Duration::from_secs(20))?;
-    place.fails(&[], &["in use"])?;
-    place.cluster.node_mut(1)?.stop(Duration::from_secs(20))?;
-    // Before.
-    let long = place.top.join("x".repeat(100));
-    place.fails_in(&long, &[], &["107 bytes", "--run-dir"])
+    // An existing file for `--record` is noticed late, when the sockets are open and the state is
+    // stored.
+    fixture.expect_failure(&["--record", &record], &["recording", "never overwritten"])?;
+
+    // A name that resolves to loopback, and a port that is in use, are noticed after the
+    // directories have been created.
+    fixture.cluster.lab().write_hosts(1, "127.0.0.1 localhost\n127.0.1.1 n1\n")?;
+    fixture.expect_failure(&[], &["loopback"])?;
+    fixture.cluster.lab().write_hosts(1, &format!("{} n1\n", Lab::address(1)))?;
+    fixture.cluster.node_mut(1)?.start()?;
+    fixture.cluster.wait_formed(&[1], Duration::from_secs(20))?;
+    fixture.expect_failure(&[], &["in use"])?;
+    fixture.cluster.node_mut(1)?.stop(Duration::from_secs(20))?;
+
+    // A path that is too long for a socket is noticed before that.
+    let long = fixture.top.join("x".repeat(100));
+    fixture.expect_failure_in(&long, &[], &["107 bytes", "--run-dir"])
 }
 
 #[test]
 fn a_failed_start_on_a_full_disk_leaves_nothing_behind() -> Result<()> {
-    let place = Place::new()?;
-    let state = place.top.join("b");
+    let fixture = Fixture::new()?;
+    let state = fixture.top.join("b");
     fs::create_dir(&state)?;
     let disk = SmallDisk::at(&state)?;
     disk.fill()?;
-    place.fails_in(&state.join("run"), &[], &["cannot lock", "no space", "room", "--run-dir"])?;
-    let record = place.top.join("recording");
+    fixture.expect_failure_in(
+        &state.join("run"),
+        &[],
+        &["cannot lock", "no space", "room", "--run-dir"],
+    )?;
+
+    // A full state directory alone does not stop the start, so the existing recording has to.
+    let record = fixture.top.join("recording");
     fs::write(&record, "an old one")?;
     let record = record.to_str().context("UTF-8")?;
     let words = ["cannot use the state directory", "no space", "never overwritten"];
-    place.fails(&["--record", record], &words)
+    fixture.expect_failure(&["--record", record], &words)
 }
 
+/// A daemon that panics leaves a recording in its state directory. A start keeps only four of them.
 #[test]
 fn only_a_start_that_succeeds_removes_recordings_of_crashes() -> Result<()> {
-    let mut place = Place::new()?;
-    let crashes = |state: &Path| -> Result<()> {
+    let mut fixture = Fixture::new()?;
+    let write_six_recordings = |state: &Path| -> Result<()> {
         fs::create_dir_all(state)?;
         (1..=6).try_for_each(|pid| Ok(fs::write(state.join(format!("panic-{pid}.rec")), "")?))
     };
-    crashes(&place.top.join("b/state"))?;
-    let record = place.top.join("recording");
-    fs::write(&record, "an old one")?;
-    place.fails(&["--record", record.to_str().context("UTF-8")?], &["never overwritten"])?;
 
-    let state = place.cluster.node(1)?.state_dir();
-    crashes(&state)?;
-    place.cluster.node_mut(1)?.start()?;
-    place.cluster.wait_formed(&[1], TIMEOUT)?;
+    write_six_recordings(&fixture.top.join("b/state"))?;
+    let record = fixture.top.join("recording");
+    fs::write(&record, "an old one")?;
+    fixture
+        .expect_failure(&["--record", record.to_str().context("UTF-8")?], &["never overwritten"])?;
+
+    let state = fixture.cluster.node(1)?.state_dir();
+    write_six_recordings(&state)?;
+    fixture.cluster.node_mut(1)?.start()?;
+    fixture.cluster.wait_formed(&[1], TIMEOUT)?;
     let left = (1..=6).filter(|pid| state.join(format!("panic-{pid}.rec")).exists()).count();
     ensure!(left == 4, "{left} recordings of 6 are left");
     Ok(())
@@ -137,36 +158,40 @@ fn only_a_start_that_succeeds_removes_recordings_of_crashes() -> Result<()> {
 
 #[test]
 fn too_few_descriptors_are_reported() -> Result<()> {
-    let place = Place::new()?;
-    let run = place.top.join("a/run");
-    let command = place.command(&run, &["--foreground"])?;
-    let limited = |most: u32| {
+    let fixture = Fixture::new()?;
+    let run = fixture.top.join("a/run");
+    let command = fixture.command(&run, &["--foreground"])?;
+    let limited = |limit: u32| {
         let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("ulimit -n {most} && exec \"$@\""), "sh"]);
+        shell.args(["-c", &format!("ulimit -n {limit} && exec \"$@\""), "sh"]);
         shell.arg(command.get_program()).args(command.get_args());
         shell
     };
-    for most in [16, 30, 63] {
-        refused(&mut limited(most), 1, &["may open", "needs 64", "ulimit"])?;
+
+    for limit in [16, 30, 63] {
+        refused(&mut limited(limit), 1, &["may open", "needs 64", "ulimit"])?;
     }
-    ensure!(tree(&place.top)?.is_empty(), "something was left behind");
+    ensure!(tree(&fixture.top)?.is_empty(), "something was left behind");
     Ok(())
 }
 
 #[test]
 fn interrupted_start_leaves_nothing() -> Result<()> {
-    let place = Place::new()?;
-    place.cluster.lab().write_hosts(1, "127.0.0.1 localhost\n")?;
-    let mut command = place.command(&place.top.join("a/run"), &["--foreground"])?;
+    let fixture = Fixture::new()?;
+
+    // The node's name does not resolve, so the daemon keeps trying.
+    fixture.cluster.lab().write_hosts(1, "127.0.0.1 localhost\n")?;
+    let mut command = fixture.command(&fixture.top.join("a/run"), &["--foreground"])?;
     let mut waiting =
-        command.stderr(fs::File::create(place.cluster.node(1)?.log_file())?).spawn()?;
-    place
-        .cluster
-        .wait_until("waiting", TIMEOUT, |it| Ok(it.node(1)?.log().contains("trying again")))?;
+        command.stderr(fs::File::create(fixture.cluster.node(1)?.log_file())?).spawn()?;
+    fixture.cluster.wait_until("waiting", TIMEOUT, |cluster| {
+        Ok(cluster.node(1)?.log().contains("trying again"))
+    })?;
     ensure!(waiting.try_wait()?.is_none(), "it did not wait for its name");
+
     waiting.kill()?;
     waiting.wait()?;
-    ensure!(tree(&place.top)?.is_empty(), "something was left behind");
+    ensure!(tree(&fixture.top)?.is_empty(), "something was left behind");
     Ok(())
 }
 
@@ -217,7 +242,8 @@ fn has_detached(daemon: u32) -> Result<bool> {
     Ok(session_of(daemon).context("the daemon has ended")? == daemon)
 }
 
-/// Fails unless these processes end soon; sees to it that they do not outlive the test.
+/// Fails unless these processes end soon. It kills those that do not, so that none outlives the
+/// test.
 fn expect_end(pids: &[u32]) -> Result<()> {
     let left = || pids.iter().copied().filter(|pid| is_alive(*pid)).collect::<Vec<_>>();
     poll::until(Duration::from_secs(3), Interval::fixed_ms(20), || Ok(left().is_empty()))?;
@@ -229,11 +255,11 @@ fn expect_end(pids: &[u32]) -> Result<()> {
 
 #[test]
 fn start_ends_with_its_waiting_parent() -> Result<()> {
-    let place = Place::new()?;
+    let fixture = Fixture::new()?;
     // The daemon tries to resolve its name for half a minute.
-    place.cluster.lab().write_hosts(1, "127.0.0.1 localhost\n")?;
+    fixture.cluster.lab().write_hosts(1, "127.0.0.1 localhost\n")?;
 
-    let mut command = place.command(&place.top.join("a/run"), &[])?;
+    let mut command = fixture.command(&fixture.top.join("a/run"), &[])?;
     let mut starter = command.stderr(Stdio::null()).spawn()?;
     let daemon = child_of(starter.id())?;
     sleep(Duration::from_secs(1));
@@ -241,12 +267,13 @@ fn start_ends_with_its_waiting_parent() -> Result<()> {
     starter.kill()?;
     starter.wait()?;
     expect_end(&[daemon])?;
-    ensure!(tree(&place.top)?.is_empty(), "something was left behind");
+    ensure!(tree(&fixture.top)?.is_empty(), "something was left behind");
 
-    let node = place.cluster.node(1)?;
+    // The same holds for `cman_tool join`, which is the parent of the starter.
+    let node = fixture.cluster.node(1)?;
     let mut tool = node.tool_command();
     tool.args(["join", "--name", "n1", "--config"]).arg(node.config());
-    tool.arg("--keyfile").arg(node.keyfile()).arg("--state-dir").arg(place.top.join("b/state"));
+    tool.arg("--keyfile").arg(node.keyfile()).arg("--state-dir").arg(fixture.top.join("b/state"));
     let mut tool = tool.stderr(Stdio::null()).spawn()?;
     let starter = child_of(tool.id())?;
     let daemon = child_of(starter)?;
@@ -254,41 +281,45 @@ fn start_ends_with_its_waiting_parent() -> Result<()> {
     tool.kill()?;
     tool.wait()?;
     expect_end(&[starter, daemon])?;
-    ensure!(tree(&place.top)?.is_empty(), "something was left behind");
+    ensure!(tree(&fixture.top)?.is_empty(), "something was left behind");
     Ok(())
 }
 
 #[test]
 fn a_join_that_gives_up_waiting_leaves_the_daemon_to_itself() -> Result<()> {
-    let place = Place::new()?;
-    place.cluster.lab().write_hosts(1, "127.0.0.1 localhost\n")?;
-    let node = place.cluster.node(1)?;
+    let fixture = Fixture::new()?;
+    fixture.cluster.lab().write_hosts(1, "127.0.0.1 localhost\n")?;
+    let node = fixture.cluster.node(1)?;
     let mut tool = node.tool_command();
     tool.args(["join", "-t", "1", "--name", "n1", "--config"]).arg(node.config());
-    tool.arg("--keyfile").arg(node.keyfile()).arg("--state-dir").arg(place.top.join("b/state"));
+    tool.arg("--keyfile").arg(node.keyfile()).arg("--state-dir").arg(fixture.top.join("b/state"));
     refused(&mut tool, 2, &["still starting"])?;
-    // Another one would be one too many.
+
+    // The daemon is still trying to resolve its name, so a second one is refused.
     refused(&mut tool, 1, &["is already starting (pid ", "kill"])?;
-    refused(&mut place.command(&node.run_dir(), &["--foreground"])?, 1, &["already starting"])?;
-    place.cluster.lab().write_hosts(1, &format!("{} n1\n", Lab::address(1)))?;
-    place.cluster.wait_formed(&[1], TIMEOUT)?;
+    refused(&mut fixture.command(&node.run_dir(), &["--foreground"])?, 1, &["already starting"])?;
+
+    // Once the name resolves, the first daemon completes its start.
+    fixture.cluster.lab().write_hosts(1, &format!("{} n1\n", Lab::address(1)))?;
+    fixture.cluster.wait_formed(&[1], TIMEOUT)?;
     node.tool_prints(&["leave", "-w", "-t", "20"])?;
     Ok(())
 }
 
 #[test]
-fn a_start_whose_starter_is_killed_at_any_moment_is_whole_or_undone() -> Result<()> {
-    let place = Place::new()?;
-    let node = place.cluster.node(1)?;
+fn a_start_whose_starter_is_killed_is_either_complete_or_undone() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let node = fixture.cluster.node(1)?;
     let mut undone = 0;
     for after_ms in [0, 1, 2, 5, 10, 20, 40, 80, 500] {
-        let mut starter = place.command(&node.run_dir(), &[])?.stderr(Stdio::null()).spawn()?;
+        let mut starter = fixture.command(&node.run_dir(), &[])?.stderr(Stdio::null()).spawn()?;
         let daemon = child_of(starter.id())?;
         sleep(Duration::from_millis(after_ms));
         signal(daemon, Signal::STOP)?;
-        place
+        fixture
             .cluster
             .wait_until("a stopped daemon", TIMEOUT, |_| Ok(state_of(daemon) == Some('T')))?;
+
         // A daemon that has reported its success keeps running, even if the starter has not exited
         // yet. So the progress of the daemon decides what to expect, and not that of the starter.
         if has_detached(daemon)? {
@@ -305,25 +336,33 @@ fn a_start_whose_starter_is_killed_at_any_moment_is_whole_or_undone() -> Result<
         }
         cman_e2e::attempt::expect_nothing_left(&node.run_dir())?;
     }
+
+    // Both outcomes must have occurred.
     ensure!((1..9).contains(&undone), "{undone} of 9 starts were undone");
     Ok(())
 }
 
 #[test]
 fn existing_files_are_not_replaced() -> Result<()> {
-    let place = Place::new()?;
-    let run = place.top.join("a/run");
-    fs::create_dir_all(place.top.join("a"))?;
+    let fixture = Fixture::new()?;
+    let run = fixture.top.join("a/run");
+
+    // A file is in the place of the run directory.
+    fs::create_dir_all(fixture.top.join("a"))?;
     fs::write(&run, "precious")?;
-    place.fails(&[], &["it is not a directory", "--run-dir"])?;
+    fixture.expect_failure(&[], &["it is not a directory", "--run-dir"])?;
+
+    // A directory is in the place of one of the daemon's files.
     fs::remove_file(&run)?;
     fs::create_dir(&run)?;
     for name in ["cman.sock", "admin.sock", "cmand.pid", "lease", "cmand.lock"] {
         fs::create_dir(run.join(name))?;
-        place.fails(&[], &[name])?;
+        fixture.expect_failure(&[], &[name])?;
         fs::remove_dir(run.join(name))?;
     }
+
+    // A regular file is in the place of a socket.
     fs::write(run.join("admin.sock"), "precious")?;
-    fs::create_dir_all(place.top.join("b/state"))?;
-    place.fails(&[], &["admin.sock", "move it away"])
+    fs::create_dir_all(fixture.top.join("b/state"))?;
+    fixture.expect_failure(&[], &["admin.sock", "move it away"])
 }

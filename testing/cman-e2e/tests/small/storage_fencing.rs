@@ -1,7 +1,12 @@
-//! A fencing by SCSI reservations counts only if the array then keeps its victim out (FR-15).
+//! Tests fencing by SCSI reservations (FR-15).
 //!
-//! The script `storage_array.sh` plays the array, the agents and their tools. The key of each node
-//! is its number, and the victim is always n3.
+//! Each node registers a *key* with the shared disks. While a disk has a *reservation*, it accepts
+//! writes only from nodes with a key, so a node is fenced by removing its key. Without a
+//! reservation, anybody can write. A fencing must therefore count only if the victim really is
+//! locked out.
+//!
+//! The script `storage_array.sh` plays the array, the fence agents and their tools. The key of each
+//! node is its number, and the victim is always n3.
 
 use crate::automatic_fencing::Fenced;
 use anyhow::{Context, Result, ensure};
@@ -22,6 +27,7 @@ const VICTIM: usize = 3;
 const STRANGER: usize = 9;
 
 const TOKEN_MS: u64 = 1000;
+/// The type of reservation that fencing relies on.
 const FOR_REGISTRANTS: &str = "Write Exclusive, registrants only";
 
 /// Three nodes that share two disks.
@@ -53,6 +59,8 @@ impl San {
             at = array.path().display(),
             disks = DISKS.join(","),
         );
+
+        // The fixture's configuration fences each node with a power switch. Use the array instead.
         let use_array = |mut text: String| {
             let by_switch = r#"<fence><method><device name="d" action="off"/></method></fence>"#;
             for node in ALL {
@@ -86,10 +94,12 @@ impl San {
         self.array.path().join(name)
     }
 
+    /// Removes the reservation of a disk.
     fn release(&self, disk: &str) -> Result<()> {
         Ok(fs::remove_file(self.path(&format!("{disk}/type")))?)
     }
 
+    /// Registers `key` with both disks, and lets it hold a reservation of the type `kind`.
     fn hand_reservations_to(&self, key: usize, kind: &str) -> Result<()> {
         for disk in DISKS {
             fs::write(self.path(&format!("{disk}/keys/{key}")), "")?;
@@ -128,9 +138,11 @@ impl San {
         Ok(())
     }
 
-    fn wait_until_fenced(&self, on: usize) -> Result<()> {
+    /// Runs `cman wait --fenced` on a node, which waits until the node has no fencing left to wait
+    /// for.
+    fn wait_until_fenced(&self, node: usize) -> Result<()> {
         let wait = ["wait", "--fenced", "--timeout", "60"];
-        let waited = self.fenced.cluster.node(on)?.tool_prints(&wait);
+        let waited = self.fenced.cluster.node(node)?.tool_prints(&wait);
         waited.map(drop).with_context(|| self.fenced.logs())
     }
 
@@ -169,8 +181,8 @@ fn a_lost_node_is_locked_out_although_one_disk_had_no_reservation() -> Result<()
     Ok(())
 }
 
-/// In the second attempt the victim has no key any more, so the agent succeeds without a look at
-/// the reservation.
+/// In the second attempt the victim has no key any more, so the agent reports success without
+/// checking the reservation. That must not count either.
 #[test]
 fn a_fencing_does_not_count_if_the_reservation_ends_during_the_attempt() -> Result<()> {
     for agent in AGENTS {

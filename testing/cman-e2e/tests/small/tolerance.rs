@@ -1,4 +1,8 @@
-//! The tolerance for interruptions, with real daemons.
+//! Tests the *tolerance*, the longest network outage or pause of a machine that must have no effect
+//! on the cluster.
+//!
+//! The timeouts are derived from it, so a longer tolerance slows failover down. An interruption
+//! that uses up more than half of it is recorded as a *near miss* (R-268).
 
 use crate::cman::{cman, done, fresh_machines, guard};
 use anyhow::{Result, ensure};
@@ -15,6 +19,8 @@ use std::{fs, os::unix::fs::symlink, thread::sleep, time::Duration};
 
 #[test]
 fn a_new_cluster_tolerates_five_seconds_unless_it_is_told_otherwise() -> Result<()> {
+    // Feature level 4 has no such setting, so there the tolerance follows from the default
+    // timeouts.
     for (options, expected_ms) in [("", 5000), ("--tolerate 1s", 1000), ("--feature-level 4", 720)]
     {
         let cluster = fresh_machines(1)?;
@@ -22,12 +28,13 @@ fn a_new_cluster_tolerates_five_seconds_unless_it_is_told_otherwise() -> Result<
         let shown: Value = done(&cluster, 1, "config tolerate --json")?.parse()?;
         ensure!(shown["tolerance_ms"] == expected_ms, "{options}: {shown}");
     }
+
     let cluster = fresh_machines(1)?;
     let mut too_old = cman(&cluster, 1, "init alpha n1 --tolerate 5s --feature-level 4")?;
     refused(&mut too_old, 1, &["needs feature level 5"]).map(drop)
 }
 
-/// The tolerance is long, so that a busy machine cannot turn the near miss into a real one.
+/// The tolerance is long, so that a busy machine cannot stretch the pause beyond it.
 #[test]
 fn a_running_cluster_gets_a_tolerance_and_reports_a_near_miss() -> Result<()> {
     let mut cluster = binaries::cluster(&Scale::short().conf(3))?;
@@ -54,7 +61,9 @@ fn a_running_cluster_gets_a_tolerance_and_reports_a_near_miss() -> Result<()> {
     expect_words(&printed(&lowered), &["earlier, longer timeouts still slow down a failover"])
 }
 
-/// R-262, FR-09
+/// A *guard* is the program that feeds a node's watchdog, and promises the cluster that the node
+/// stops within a certain time after it has lost quorum (FR-09). On a virtual machine, the
+/// watchdog's timeout must outlast a tolerated pause, so it changes with the tolerance.
 #[test]
 fn the_watchdogs_of_virtual_machines_follow_the_tolerance() -> Result<()> {
     let cluster = &WatchedCluster::of(&Conf::new(3))?.cluster;
@@ -83,7 +92,8 @@ fn the_watchdogs_of_virtual_machines_follow_the_tolerance() -> Result<()> {
     expect_words(&run("config tolerate 10s")?, &["is now 11 s", "5 s slower"])?;
     expect_words(&run(&format!("{set_up} --timeout 50"))?, &["n1, n2, n3 are armed"])?;
 
-    // A guard that has died keeps its promise for the old timeout, like one whose driver refuses.
+    // The guard of n3 dies, so its promise still has the old timeout. The same would happen if its
+    // driver refused the new one.
     guards.pop();
     expect_words(&run("config tolerate 5s")?, &["5 s faster", "no longer counts as fencing for"])
 }

@@ -1,4 +1,8 @@
-//! `cman_tool`, every verb: text, JSON, exit codes.
+//! Tests `cman_tool`, the command that is compatible with the original cman: its text output, its
+//! JSON and its exit codes.
+//!
+//! Old scripts parse the text, so it is compared exactly, down to spaces at the ends of lines. The
+//! exit code is 1 for an error, and 2 for a timeout.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -19,7 +23,7 @@ fn json(node: &Node, arguments: &[&str]) -> Result<Value> {
     serde_json::from_str(&printed).with_context(|| format!("no JSON object: {printed}"))
 }
 
-/// The fields of an object that the interface guarantees: names and types.
+/// Checks that a JSON object has these fields with these types. A field is given as a JSON pointer.
 fn expect_types(value: &Value, types: &[(&str, &str)]) -> Result<()> {
     for (path, expected) in types {
         let found = value.pointer(path).with_context(|| format!("no {path} in {value}"))?;
@@ -50,6 +54,7 @@ fn every_verb_reports_a_missing_daemon() -> Result<()> {
         &["wait", "-t", "1"],
     ] {
         refused(node.tool_command().args(verb), 1, &["not running", "cman_tool join"])?;
+
         let mut command = node.tool_command();
         let output = bounded(command.args(verb).arg("--json"), TIMEOUT)?;
         ensure!(output.status.code() == Some(1), "{verb:?} --json: {}", output.status);
@@ -82,7 +87,7 @@ fn wrong_usage_is_exit_code_1() -> Result<()> {
     Ok(())
 }
 
-/// A `cman_tool join` for a node of the lab.
+/// Returns a `cman_tool join` command for a node.
 fn join(node: &Node) -> Command {
     let mut command = node.tool_command();
     command.args(["join", "--name", &format!("n{}", node.number())]);
@@ -97,7 +102,8 @@ fn join_respects_its_time_limit() -> Result<()> {
     let cluster = binaries::cluster(&Conf::new(3).token(500))?;
     let [one, two, three] = [cluster.node(1)?, cluster.node(2)?, cluster.node(3)?];
 
-    // Alone there is no quorum: time runs out, and the daemon stays.
+    // `-q` waits for quorum, which one node cannot get. The tool times out, but the daemon keeps
+    // running.
     let waited = std::time::Instant::now();
     refused(join(one).args(["-q", "-t", "3"]), 2, &["quorum", "n2", "n3"])?;
     ensure!(waited.elapsed() >= Duration::from_secs(3), "it gave up after {:?}", waited.elapsed());
@@ -107,7 +113,7 @@ fn join_respects_its_time_limit() -> Result<()> {
     let inquorate = one.tool_prints(&["status"])?;
     ensure!(inquorate.contains("\nQuorum: 2 Activity blocked\n"), "status is\n{inquorate}");
 
-    // The second makes it quorate, the third finds it so.
+    // The second node brings quorum, and the third joins a cluster that has it.
     for node in [two, three] {
         let output = bounded(join(node).args(["-w", "-q", "-t", "30"]), Duration::from_secs(40))?;
         ensure!(output.status.success(), "join of node {}: {}", node.number(), printed(&output));
@@ -116,7 +122,7 @@ fn join_respects_its_time_limit() -> Result<()> {
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     one.tool_prints(&["wait", "-q", "-t", "1"])?;
 
-    // And out again, one by one, each waiting until its daemon has ended.
+    // With `-w`, `leave` returns only when the daemon has exited.
     for node in [three, two, one] {
         let output = bounded(node.tool_command().args(["leave", "-w", "-t", "20"]), TIMEOUT)?;
         ensure!(output.status.success(), "leave of node {}: {}", node.number(), printed(&output));
@@ -137,7 +143,7 @@ fn impossible_join_is_explained() -> Result<()> {
 }
 
 #[test]
-fn reading_verbs() -> Result<()> {
+fn status_nodes_and_version_keep_their_formats() -> Result<()> {
     let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
     let dead = watched.ordinary()?.last().copied().unwrap_or(3);
     let alive = watched.others(&[dead]);
@@ -147,14 +153,15 @@ fn reading_verbs() -> Result<()> {
     watched.watch.wait_formed(&alive, &alive, since, TIMEOUT)?;
     let node = watched.cluster.node(alive.first().copied().unwrap_or(1))?;
 
-    status_as_promised(node)?;
-    nodes_as_promised(node, dead)?;
+    expect_status_format(node)?;
+    expect_nodes_format(node, dead)?;
     ensure!(node.tool_prints(&["version"])? == "6.2.0 config 1\n", "another version");
     let version = json(node, &["version", "--json"])?;
     expect_types(&version, &[("/config_version", "number"), ("/protocol_version", "text")])
 }
 
-fn status_as_promised(node: &Node) -> Result<()> {
+/// Checks both formats of `status`, on a node of a cluster in which two of three nodes run.
+fn expect_status_format(node: &Node) -> Result<()> {
     let status = json(node, &["status", "--json"])?;
     expect_types(
         &status,
@@ -200,11 +207,12 @@ fn status_as_promised(node: &Node) -> Result<()> {
     let left = status["quorum"]["lease_ms_left"].as_u64().unwrap_or(0);
     ensure!((1..=1000).contains(&left), "{left} ms of lease left of a token of 1000 ms");
 
-    // The classic text: every line in its place, blanks at the ends included.
+    // The text has the lines of the original tool, in the same order.
     let text = node.tool_prints(&["status"])?;
     let number = node.number();
     let generation = status["view"]["epoch"].as_u64().context("no epoch")?;
-    let (id, multicast) = (&status["cluster_id"], status["links"][0]["multicast"].as_str());
+    let id = &status["cluster_id"];
+    let multicast = status["links"][0]["multicast"].as_str();
     let multicast = multicast.context("no multicast address")?;
     let expected = format!(
         "Version: 6.2.0\nConfig Version: 1\nCluster Name: lab\nCluster Id: {id}\n\
@@ -221,7 +229,7 @@ fn status_as_promised(node: &Node) -> Result<()> {
     Ok(())
 }
 
-fn nodes_as_promised(node: &Node, dead: usize) -> Result<()> {
+fn expect_nodes_format(node: &Node, dead: usize) -> Result<()> {
     let nodes = json(node, &["nodes", "--json"])?;
     let rows = nodes["nodes"].as_array().context("no list of nodes")?;
     ensure!(rows.len() == 3, "{} nodes", rows.len());
@@ -245,17 +253,21 @@ fn nodes_as_promised(node: &Node, dead: usize) -> Result<()> {
     let mut lines = text.lines();
     ensure!(lines.next() == Some("Node  Sts   Inc   Joined               Name"), "it is\n{text}");
     for (line, number) in lines.zip(1_usize..) {
-        let sts = if number == dead { 'X' } else { 'M' };
-        ensure!(line.starts_with(&format!("{number:>4}   {sts}  ")), "line {line:?}");
-        // After the epoch, whose width varies: a date and a time, or blanks of the same width.
+        let state = if number == dead { 'X' } else { 'M' };
+        ensure!(line.starts_with(&format!("{number:>4}   {state}  ")), "line {line:?}");
+
+        // The width of the column `Inc` varies, so the line is read from its end. Before the name
+        // come three spaces and the time of the join, which is blank for a dead node.
+        let time_width = "2000-01-01 00:00:00".len();
         let (time, name) = line.rsplit_once("  ").context("no name")?;
-        let time = time.get(time.len().saturating_sub(3 + 19)..).unwrap_or_default();
+        let time = time.get(time.len().saturating_sub(3 + time_width)..).unwrap_or_default();
         ensure!(time.starts_with("   ") && (number == dead) == time.trim().is_empty(), "{line:?}");
         ensure!(name == format!("n{number}"), "the name in {line:?} is {name:?}");
     }
+
     let fields = node.tool_prints(&["nodes", "-F", "id,name,type,addr", "-n", "n1"])?;
-    let sts = if dead == 1 { 'X' } else { 'M' };
-    ensure!(fields == format!("1 n1 {sts} 10.77.0.1 \n"), "the fields are {fields:?}");
+    let state = if dead == 1 { 'X' } else { 'M' };
+    ensure!(fields == format!("1 n1 {state} 10.77.0.1 \n"), "the fields are {fields:?}");
     let addresses = node.tool_prints(&["nodes", "-a"])?;
     ensure!(addresses.contains("       Addresses: 10.77.0.1 \n"), "it is\n{addresses}");
     refused(node.tool_command().args(["nodes", "-n", "n9"]), 1, &["n9", "n1"])?;
@@ -263,7 +275,7 @@ fn nodes_as_promised(node: &Node, dead: usize) -> Result<()> {
 }
 
 #[test]
-fn kill_puts_a_node_out_for_good() -> Result<()> {
+fn kill_ends_the_daemon_of_another_node() -> Result<()> {
     let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
     let victim = watched.ordinary()?.last().copied().unwrap_or(3);
     let stayers = watched.others(&[victim]);
@@ -278,7 +290,7 @@ fn kill_puts_a_node_out_for_good() -> Result<()> {
     expect_words(&watched.cluster.node(victim)?.log(), &["removed from the cluster"])?;
     cman_e2e::attempt::expect_nothing_left(&watched.cluster.node(victim)?.run_dir())?;
 
-    // A restarted node requests its former votes.
+    // The node can rejoin after a restart.
     watched.restore(&[victim])
 }
 
@@ -288,11 +300,13 @@ fn keygen_makes_private_keys_and_spares_old_ones() -> Result<()> {
     let node = cluster.node(1)?;
     let file = cluster.lab().directory().join("new.key");
     let path = file.to_str().context("not UTF-8")?;
+
     node.tool_prints(&["keygen", "--keyfile", path])?;
     let key = fs::read(&file)?;
     ensure!(key != fs::read(node.keyfile())?, "two keys are the same");
     let mode = fs::metadata(&file)?.permissions().mode() & 0o777;
     ensure!(mode == 0o600, "the key has mode {mode:o}");
+
     refused(node.tool_command().args(["keygen", "--keyfile", path]), 1, &["never overwritten"])?;
     ensure!(fs::read(&file)? == key, "the old key was touched");
     let nowhere = ["keygen", "--keyfile", "/nowhere/at/all/key"];
@@ -307,13 +321,14 @@ fn events_are_printed_as_they_happen() -> Result<()> {
     let stayer = watched.others(&[leaver]).first().copied().unwrap_or(1);
     let mut command = watched.cluster.node(stayer)?.tool_command();
     let file = watched.cluster.lab().directory().join("events");
-    let mut text = command.arg("events").stdout(fs::File::create(&file)?).spawn()?;
+    let mut printer = command.arg("events").stdout(fs::File::create(&file)?).spawn()?;
     let wait_printed = |watched: &WatchedCluster, words: &[&str]| {
         let has_words = |_: &_| expect_words(&fs::read_to_string(&file)?, words).map(|()| true);
         watched.cluster.wait_until("printed", TIMEOUT, has_words).map(drop)
     };
     wait_printed(&watched, &["view", "members", "quorate"])?;
 
+    // A node leaves. The events in JSON report the new membership, with the reason.
     let since = cman_e2e::cluster::now_ns();
     watched.cluster.node(leaver)?.tool_prints(&["leave"])?;
     let stayers = watched.others(&[leaver]);
@@ -335,16 +350,17 @@ fn events_are_printed_as_they_happen() -> Result<()> {
         ],
     )?;
     ensure!(view.fields["left"][0] == leaver && view.fields["reasons"][0]["node"] == leaver);
-    let quorum = watched.watch.events(stayer)?.into_iter().find(|e| e.event == "quorum");
+    let quorum = watched.watch.events(stayer)?.into_iter().find(|event| event.event == "quorum");
     expect_types(&quorum.context("no quorum event")?.fields, &[("/quorate", "bool")])?;
+
     watched.cluster.node_mut(leaver)?.wait_exit(TIMEOUT)?;
     let last = watched.watch.events(leaver)?.last().map(|event| event.event.clone());
     ensure!(last.as_deref() == Some("shutdown"), "the last event of the leaver is {last:?}");
 
-    // The text has the same, for people.
+    // The text output shows the departure too.
     let shown = wait_printed(&watched, &[&format!("left {leaver}")]);
-    text.kill()?;
-    text.wait()?;
+    printer.kill()?;
+    printer.wait()?;
     shown
 }
 
@@ -369,8 +385,10 @@ fn a_report_has_everything_but_the_key() -> Result<()> {
         names.push('\n');
         everything.push_str(&String::from_utf8_lossy(&fs::read(&file)?));
     }
+
     expect_words(&names, &["status", "event", "log", "conf"])?;
     expect_words(&everything, &["clusternode", "rejected_datagrams", "\"view\""])?;
+
     let key = fs::read_to_string(node.keyfile())?;
     let secret = key.split_whitespace().last().context("an empty key")?;
     ensure!(!everything.contains(secret), "the report holds the cluster's key");
@@ -394,6 +412,8 @@ fn a_sleeping_daemon_does_not_hang_its_tools() -> Result<()> {
     cluster.node_mut(1)?.start()?;
     cluster.wait_formed(&[1], TIMEOUT)?;
     let node = cluster.node(1)?;
+
+    // The results are checked only after the daemon has been resumed.
     node.pause()?;
     let outcome = refused(node.tool_command().arg("status"), 1, &["no answer"]);
     let timed = refused(node.tool_command().args(["wait", "-q", "-t", "1"]), 2, &[]);

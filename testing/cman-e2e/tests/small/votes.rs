@@ -1,4 +1,8 @@
-//! Votes that are changed while the cluster runs, and quorum devices.
+//! Tests changes of the votes at run time, and quorum devices.
+//!
+//! A *quorum device*, such as a shared disk, is a voter that is not a node. A program on each node
+//! registers it with the daemon, and then *polls*, which means that it reports regularly that the
+//! device votes for this node. The vote ends two poll intervals after the last report.
 
 use anyhow::{Context, Result, bail, ensure};
 use cman_client::{
@@ -10,13 +14,14 @@ use cman_e2e::{attempt::expect_words, binaries, cluster::Cluster, conf::Conf, ti
 use cman_types::Instant;
 use std::{fmt::Debug, thread::sleep, time::Duration};
 
-/// A fast cluster: nothing here is about the default token.
+/// A short token timeout, so that dead nodes are detected quickly.
 const TOKEN_MS: u64 = 500;
 
-/// How often the device of these clusters must be polled.
+/// The poll interval, as the tests set it with `quorum_dev_poll`.
 const POLL: Duration = Duration::from_millis(1000);
 
-/// The votes of the view, the expected and the needed votes, from a node's status.
+/// Returns three numbers from a node's status: the votes that are present, expected, and needed for
+/// quorum.
 fn counted(cluster: &Cluster, number: usize) -> Result<(u32, u32, u32)> {
     let quorum = cluster.node(number)?.status()?.quorum;
     Ok((quorum.votes, quorum.expected_votes, quorum.needed))
@@ -26,7 +31,7 @@ fn quorate(cluster: &Cluster, number: usize) -> Result<bool> {
     Ok(cluster.node(number)?.status()?.quorum.quorate)
 }
 
-/// The tool rejects the request with these words.
+/// Checks that `cman_tool` refuses these arguments with these words.
 fn refused(cluster: &Cluster, number: usize, arguments: &[&str], words: &[&str]) -> Result<()> {
     let output = cluster.node(number)?.tool(arguments)?;
     ensure!(output.status.code() == Some(1), "{arguments:?} ended with {}", output.status);
@@ -42,7 +47,7 @@ fn votes_change_for_all_at_once_and_nonsense_is_refused() -> Result<()> {
     cluster.node(2)?.tool_prints(&["votes", "-v", "3", "-n", "n1"])?;
     ensure!(counted(&cluster, 2)? == (5, 5, 3), "{:?}", counted(&cluster, 2)?);
     cluster.wait_until("the same on all nodes", TIMEOUT, |cluster| {
-        Ok([1, 2, 3].iter().all(|&n| counted(cluster, n).ok() == Some((5, 5, 3))))
+        Ok([1, 2, 3].iter().all(|&number| counted(cluster, number).ok() == Some((5, 5, 3))))
     })?;
     cluster.node(3)?.tool_prints(&["-e", "7", "expected"])?;
     ensure!(counted(&cluster, 3)? == (5, 7, 4), "{:?}", counted(&cluster, 3)?);
@@ -63,7 +68,7 @@ fn votes_change_for_all_at_once_and_nonsense_is_refused() -> Result<()> {
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     ensure!(counted(&cluster, 3)? == (5, 7, 4), "{:?}", counted(&cluster, 3)?);
 
-    // All nodes store it.
+    // The changes survive a restart of all nodes.
     cluster.kill_together(&[1, 2, 3])?;
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
@@ -79,6 +84,8 @@ fn administrator_lowers_the_expected_votes() -> Result<()> {
     cluster.kill_together(&[2, 3])?;
     cluster.wait_until("node 1 alone", TIMEOUT, |cluster| Ok(counted(cluster, 1)?.0 == 1))?;
     ensure!(!quorate(&cluster, 1)?, "one of three is quorate");
+
+    // A node without quorum cannot give itself more votes, but it can lower the expected ones.
     refused(&cluster, 1, &["votes", "-v", "3"], &["without quorum"])?;
     cluster.node(1)?.tool_prints(&["expected", "-e", "1"])?;
     cluster.wait_until("quorum as requested", TIMEOUT, |cluster| quorate(cluster, 1))?;
@@ -86,21 +93,21 @@ fn administrator_lowers_the_expected_votes() -> Result<()> {
     Ok(())
 }
 
-/// The daemon's answer to a request.
+/// Sends a request to the socket for administrators, and returns the answer.
 fn request(cluster: &Cluster, number: usize, request: ClassicRequest) -> Result<Reply, Error> {
     let node = cluster.node(number).map_err(|_| Error::Unexpected)?;
-    let calls = RequestConnection::open(&node.run_dir(), Socket::Admin, "test")?;
-    calls.request(Request::Classic(request))
+    let connection = RequestConnection::open(&node.run_dir(), Socket::Admin, "test")?;
+    connection.request(Request::Classic(request))
 }
 
-/// The code of a refusal.
-fn code<T: Debug>(answer: Result<T, Error>) -> Result<ErrorCode> {
+fn refusal_code<T: Debug>(answer: Result<T, Error>) -> Result<ErrorCode> {
     match answer {
         Err(Error::Refused(refusal)) => Ok(refusal.code),
         other => bail!("no refusal: {other:?}"),
     }
 }
 
+/// Tells node 1 whether the device votes for it.
 fn poll(cluster: &Cluster, available: bool) -> Result<()> {
     request(cluster, 1, ClassicRequest::DevicePoll { available }).context("a poll")?;
     Ok(())
@@ -114,26 +121,33 @@ fn device_keeps_one_of_two_nodes_quorate_while_polled() -> Result<()> {
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
 
+    // A node can have one device, whose name must not be that of a node.
     let register =
         |name: &str| ClassicRequest::DeviceRegister { name: name.to_owned().into(), votes: 1 };
     ensure!(
-        code(request(&cluster, 1, ClassicRequest::DeviceGet))? == ErrorCode::NotFound,
+        refusal_code(request(&cluster, 1, ClassicRequest::DeviceGet))? == ErrorCode::NotFound,
         "none yet"
     );
     ensure!(
-        code(request(&cluster, 1, register("n2")))? == ErrorCode::Already,
+        refusal_code(request(&cluster, 1, register("n2")))? == ErrorCode::Already,
         "the name of a node"
     );
     request(&cluster, 1, register("disk"))?;
-    ensure!(code(request(&cluster, 1, register("other")))? == ErrorCode::Exists, "one a node");
+    ensure!(
+        refusal_code(request(&cluster, 1, register("other")))? == ErrorCode::Exists,
+        "one a node"
+    );
+
+    // The device has no vote until it is polled, and cannot be unregistered while it has one.
     ensure!(counted(&cluster, 1)? == (2, 3, 2), "dead until polled: {:?}", counted(&cluster, 1)?);
     cluster.wait_until("the votes of the device", TIMEOUT, |cluster| {
         poll(cluster, true)?;
         Ok(counted(cluster, 1)? == (3, 3, 2))
     })?;
     let unregister = ClassicRequest::DeviceUnregister;
-    ensure!(code(request(&cluster, 1, unregister))? == ErrorCode::Busy, "it lives");
+    ensure!(refusal_code(request(&cluster, 1, unregister))? == ErrorCode::Busy, "it lives");
 
+    // Node 1 keeps quorum without node 2, for as long as the polls go on.
     cluster.node_mut(2)?.kill()?;
     for _ in 0..16 {
         poll(&cluster, true)?;
@@ -144,7 +158,7 @@ fn device_keeps_one_of_two_nodes_quorate_while_polled() -> Result<()> {
     let why = cluster.node(1)?.status()?.raw["quorum"]["why"].to_string();
     ensure!(why.contains("(n1, quorum device)"), "{why}");
 
-    // Its program dies: it counts for two periods at most.
+    // The polls stop, as if the program had died.
     sleep(POLL * 2 + POLL / 2);
     ensure!(!quorate(&cluster, 1)?, "quorate by a dead device\n{}", cluster.log_tails());
     expect_words(
@@ -152,11 +166,16 @@ fn device_keeps_one_of_two_nodes_quorate_while_polled() -> Result<()> {
         &["disk votes for this node", "disk is unavailable", "not polled in time"],
     )?;
     request(&cluster, 1, ClassicRequest::DeviceUnregister)?;
-    ensure!(code(request(&cluster, 1, ClassicRequest::DeviceGet))? == ErrorCode::NotFound, "gone");
+    ensure!(
+        refusal_code(request(&cluster, 1, ClassicRequest::DeviceGet))? == ErrorCode::NotFound,
+        "gone"
+    );
     Ok(())
 }
 
-/// The node has quorum only with the device.
+/// A program can report when the device last confirmed its vote. The vote then expires by that
+/// date, and not by the time of the report. Node 1 runs alone, so it has quorum only with
+/// the device.
 #[test]
 fn a_dated_vote_ends_although_its_program_repeats_it() -> Result<()> {
     let mut conf = Conf::new(2).token(TOKEN_MS);
@@ -168,6 +187,8 @@ fn a_dated_vote_ends_although_its_program_repeats_it() -> Result<()> {
     cluster.wait_until("a device", TIMEOUT, |cluster| {
         Ok(request(cluster, 1, register.clone())? == Reply::Done)
     })?;
+
+    // A vote is valid for one *ring*, which identifies the current membership.
     let rings = RequestConnection::open(&run_dir, Socket::Public, "test")?;
     let ring = || match rings.request(Request::Corosync(CorosyncRequest::RingGet))? {
         Reply::Ring(ring) => Ok(ring),
@@ -180,16 +201,22 @@ fn a_dated_vote_ends_although_its_program_repeats_it() -> Result<()> {
         program.confirm_device_vote(&ring()?, confirmed_at)?;
         quorate(cluster, 1)
     })?;
+
+    // Only an administrator may report a vote.
     let ring = ring()?;
     let mut reader = Connection::open(&run_dir, Socket::Public, "test")?;
-    ensure!(code(reader.confirm_device_vote(&ring, boot_time()))? == ErrorCode::NotPermitted);
+    ensure!(
+        refusal_code(reader.confirm_device_vote(&ring, boot_time()))? == ErrorCode::NotPermitted
+    );
 
+    // Repeating the same date does not extend the vote.
     cluster.wait_until("the end of the vote", TIMEOUT, |_| {
-        Ok(code(program.confirm_device_vote(&ring, confirmed_at))? == ErrorCode::TimedOut)
+        Ok(refusal_code(program.confirm_device_vote(&ring, confirmed_at))? == ErrorCode::TimedOut)
     })?;
     ensure!(boot_time() >= confirmed_at + POLL * 2, "the vote ended early");
     ensure!(!quorate(&cluster, 1)?, "quorate by an old vote\n{}", cluster.log_tails());
 
+    // A date in the future does not make the vote last forever.
     let is_alive = |daemon: &mut Connection| -> Result<bool> {
         Ok(daemon.quorum_device()?.context("no device")?.alive)
     };
@@ -198,9 +225,10 @@ fn a_dated_vote_ends_although_its_program_repeats_it() -> Result<()> {
         Ok(!is_alive(&mut reader)?)
     })?;
 
+    // A date from before a withdrawal does not bring the vote back.
     let before = boot_time();
     program.withdraw_device_vote(&ring)?;
-    ensure!(code(program.confirm_device_vote(&ring, before))? == ErrorCode::TimedOut);
+    ensure!(refusal_code(program.confirm_device_vote(&ring, before))? == ErrorCode::TimedOut);
     ensure!(!is_alive(&mut reader)?, "a withdrawn vote returned");
 
     // The vote ends with the connection, like a withdrawal.
@@ -214,8 +242,9 @@ fn a_dated_vote_ends_although_its_program_repeats_it() -> Result<()> {
     Ok(())
 }
 
-/// `expected_votes` leaves the votes of the disk out. So each part of the divided cluster would
-/// have a majority of it: three nodes alone, and two with the disk.
+/// The configured `expected_votes` leaves out the four votes of the disk. If the daemon took that
+/// number as it is, both sides of a split would have a majority: three nodes alone, and two with
+/// the disk. It must expect nine votes instead.
 #[test]
 fn only_the_part_with_the_quorum_disk_is_quorate() -> Result<()> {
     let mut conf = Conf::new(5).token(TOKEN_MS);
@@ -224,11 +253,13 @@ fn only_the_part_with_the_quorum_disk_is_quorate() -> Result<()> {
     let mut cluster = binaries::cluster(&conf)?;
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3, 4, 5], TIMEOUT)?;
+
     let disk = ClassicRequest::DeviceRegister { name: "disk".to_owned().into(), votes: 4 };
     for number in [1, 2] {
         request(&cluster, number, disk.clone())?;
         request(&cluster, number, ClassicRequest::DevicePoll { available: true })?;
     }
+
     cluster.lab_mut().partition(&[&[1, 2], &[3, 4, 5]])?;
     cluster.wait_until("quorum with the disk", TIMEOUT, |cluster| {
         for number in [1, 2] {
@@ -237,7 +268,8 @@ fn only_the_part_with_the_quorum_disk_is_quorate() -> Result<()> {
         let divided = counted(cluster, 1)?.0 == 6 && counted(cluster, 3)?.0 == 3;
         Ok(divided && quorate(cluster, 1)? && quorate(cluster, 2)?)
     })?;
-    // Longer than any lease of the view before.
+
+    // Wait until all leases from before the split have expired.
     sleep(Duration::from_millis(4 * TOKEN_MS));
     for number in [3, 4, 5] {
         let votes = counted(&cluster, number)?;

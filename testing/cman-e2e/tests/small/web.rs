@@ -1,4 +1,7 @@
-//! `cman-web` beside a real daemon.
+//! Tests `cman-web`, which serves the cluster's status page, with a real daemon.
+//!
+//! `/` is the page itself. Its script fetches the current state from `/now`, and the events from
+//! `/past`.
 
 use anyhow::{Result, ensure};
 use cman_e2e::{
@@ -11,8 +14,10 @@ use cman_e2e::{
 #[test]
 fn the_page_shows_what_the_overview_shows() -> Result<()> {
     let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
-    let witness = watched.coordinator()?;
-    let node = watched.cluster.node(witness)?;
+    let observer = watched.coordinator()?;
+    let node = watched.cluster.node(observer)?;
+
+    // Listening on all addresses needs a password.
     refused(
         &mut web_page::command(node, "0.0.0.0:0"),
         1,
@@ -25,13 +30,14 @@ fn the_page_shows_what_the_overview_shows() -> Result<()> {
     expect_words(&refusal, &["HTTP/1.1 401 "])?;
     ensure!(!refusal.contains("n1"), "{refusal}");
 
+    // A node dies.
     let victim = watched.lose_node()?.victim;
     watched.cluster.wait_until("the page shows the loss", TIMEOUT, |_| {
         Ok(page.get("/now", PASSWORD)?.contains("\"state_text\":\"absent\""))
     })?;
     // Some texts count seconds, and the page is up to half a second old.
     watched.cluster.wait_until("the page has the same words", TIMEOUT, |cluster| {
-        let overview = cluster.node(witness)?.tool_prints(&["overview", "--json"])?;
+        let overview = cluster.node(observer)?.tool_prints(&["overview", "--json"])?;
         expect_words(&page.get("/now", PASSWORD)?, &[overview.trim_end()]).map(|()| true)
     })?;
     let lost = format!("\"left\":[{victim}]");
@@ -39,7 +45,7 @@ fn the_page_shows_what_the_overview_shows() -> Result<()> {
         expect_words(&page.get("/past", PASSWORD)?, &[&lost]).map(|()| true)
     })?;
 
-    watched.cluster.node_mut(witness)?.stop(TIMEOUT)?;
+    watched.cluster.node_mut(observer)?.stop(TIMEOUT)?;
     watched.cluster.wait_until("the page shows that the daemon ended", TIMEOUT, |_| {
         Ok(page.get("/now", PASSWORD)?.contains("{\"error\":"))
     })?;

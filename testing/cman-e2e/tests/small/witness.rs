@@ -1,4 +1,12 @@
-//! The witness with real daemons: on a directory here, and on a disk and on servers in the modules.
+//! Tests the witness with real daemons. This file uses a directory as its storage, and the modules
+//! use a disk and object stores.
+//!
+//! A *witness* breaks the tie when a cluster is split into equal halves. It is a log on shared
+//! storage, whose last record names the nodes that have its vote. After a failure, the nodes race
+//! to write the next record, and only one side can win. The program `cman-witness` does this on
+//! each node. A node *acts* while it has quorum, so that its programs may work.
+//!
+//! The rules W-nn are in `docs/spec/witness.md`.
 
 mod azurite;
 mod disk;
@@ -17,19 +25,20 @@ use cman_e2e::{
 };
 use std::{fs, thread::sleep, time::Duration};
 
-/// A view that waits for the witness takes less than 7 s, and one that does not less than 1 s. The
-/// simulator checks these times; here the machine may be busy.
+/// How long a new membership may take if it has to wait for the vote of the witness. The real limit
+/// is 7 s, which the simulator checks. Here the machine may be busy.
 const WITH_WAIT: Duration = Duration::from_secs(12);
+/// The same for a node whose end is announced, so that there is no wait. The real limit is 1 s.
 const WITHOUT_WAIT: Duration = Duration::from_secs(3);
 
-/// What happens to node 2 of two.
+/// What happens to one node of a pair.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Failure {
     Dies,
     Freezes,
     /// It reaches neither the other node nor a server.
     IsCutOff,
-    /// Both nodes reach the store.
+    /// The nodes cannot reach each other, but both reach the storage.
     CableIsCut,
     Stops,
     DaemonIsKilled,
@@ -44,16 +53,18 @@ const FAILURES: [Failure; 6] = [
     Failure::DaemonIsKilled,
 ];
 
-/// W-04, W-05: after each failure exactly one node continues, without a quorum event. The nodes
-/// take turns, so that the coordinator fails, too.
+/// Causes each failure in a pair. Exactly one node must continue, and must not lose quorum even
+/// briefly (W-04, W-05). The victims alternate, so that both roles in the pair are hit.
 fn survives_each_failure(fixture: &mut WitnessCluster, failures: &[Failure]) -> Result<()> {
     for (&failure, victim) in failures.iter().zip([1, 2].into_iter().cycle()) {
         let other = 3 - victim;
-        // No cable leads to the directory.
+
+        // If both nodes still reach the storage, either may win. Only a server has a relay and is
+        // reached over the network, so a node that is cut off still reaches a directory.
         let is_race = failure == Failure::CableIsCut
             || failure == Failure::IsCutOff && fixture.relay.is_none();
-        let parts: &[&[usize]] = if is_race { &[&[1], &[2]] } else { &[&[other]] };
-        let (_, took) = fixture.survive(parts, |fixture| match failure {
+        let possible_winners: &[&[usize]] = if is_race { &[&[1], &[2]] } else { &[&[other]] };
+        let (_, took) = fixture.survive(possible_winners, |fixture| match failure {
             Failure::Dies => fixture.power_off(victim),
             Failure::Freezes => fixture.cluster.node(victim)?.pause(),
             Failure::IsCutOff => fixture.cluster.lab_mut().partition(&[&[victim], &[other, 3]]),
@@ -61,13 +72,15 @@ fn survives_each_failure(fixture: &mut WitnessCluster, failures: &[Failure]) -> 
             Failure::Stops => fixture.cluster.node_mut(victim)?.stop(BOUND).map(drop),
             Failure::DaemonIsKilled => fixture.cluster.node_mut(victim)?.kill_daemon(),
         })?;
+
         println!("{failure:?}: the new view after {took:.2?}");
         let is_announced = matches!(failure, Failure::Stops | Failure::DaemonIsKilled);
         ensure!(
             took < if is_announced { WITHOUT_WAIT } else { WITH_WAIT },
             "{failure:?}: {took:?}"
         );
-        // The vote that both had has ended by then.
+
+        // Wait until the vote that both nodes had before the failure has expired.
         sleep(Duration::from_secs(3));
         ensure!(
             fixture.acts(1)? != fixture.acts(2)?,
@@ -79,7 +92,7 @@ fn survives_each_failure(fixture: &mut WitnessCluster, failures: &[Failure]) -> 
     Ok(())
 }
 
-/// Runs `during`, in which no node may see a new view or lose its quorum.
+/// Runs `during`, and checks that no node reports a change of membership or quorum meanwhile.
 fn without_events(
     fixture: &mut WitnessCluster,
     during: impl FnOnce(&mut WitnessCluster) -> Result<()>,
@@ -87,8 +100,11 @@ fn without_events(
     let streams = fixture.nodes.iter().map(|&node| fixture.cluster.node(node)?.events());
     let streams = streams.collect::<Result<Vec<_>>>()?;
     fixture.cluster.wait_until("the first events", BOUND, |_| {
-        Ok(streams.iter().all(|it| it.of_kind_since("quorum", 0).is_ok_and(|it| !it.is_empty())))
+        Ok(streams
+            .iter()
+            .all(|stream| stream.of_kind_since("quorum", 0).is_ok_and(|events| !events.is_empty())))
     })?;
+
     let since = now_ns();
     during(fixture)?;
     for stream in streams {
@@ -116,12 +132,14 @@ fn one_of_two_halves_continues() -> Result<()> {
     Ok(())
 }
 
-/// W-02, W-09
+/// Covers W-02 and W-09.
 #[test]
 fn adding_and_removing_costs_no_quorum() -> Result<()> {
     let conf = Conf { cman: "two_node=\"1\" expected_votes=\"1\"".to_owned(), ..Conf::new(2) };
     let mut fixture = WitnessCluster::new(&conf, Kind::Directory)?;
     refused(&mut fixture.cman(1, "witness status")?, 1, &["has no witness"])?;
+
+    // The witness replaces `two_node`.
     let words = ["`two_node` was removed", "any 1 node may fail while the witness", "million"];
     expect_words(&fixture.add()?, &words)?;
     ensure!(fixture.alarms(2)?.is_empty(), "the vote counts when the command ends");
@@ -129,18 +147,23 @@ fn adding_and_removing_costs_no_quorum() -> Result<()> {
     expect_words(&status, &["for n1, n2", "n1 has the vote", "n2 has the vote"])?;
     expect_words(&fixture.run(2, "config explain --without n1")?, &["if it has the witness"])?;
     refused(&mut fixture.cman(2, "witness add file:///other")?, 1, &["already has a witness"])?;
+
     refused(&mut fixture.cman(2, "witness remove")?, 1, &["--yes"])?;
     fixture.run(2, "witness remove --yes")?;
     ensure!(fixture.alarms(1)?.is_empty(), "no alarm remains");
     expect_words(&fixture.run(1, "config explain")?, &["stops the cluster"])?;
-    // No vote remains either.
+
+    // Quorum was never lost. Now that the witness is gone, n1 loses it without n2.
     sleep(Duration::from_secs(1));
-    ensure!(fixture.cluster.nodes().all(|it| !it.log().contains("quorum lost")), "quorum was lost");
+    ensure!(
+        fixture.cluster.nodes().all(|node| !node.log().contains("quorum lost")),
+        "quorum was lost"
+    );
     fixture.power_off(2)?;
     fixture.cluster.wait_until("n1 stops", BOUND, |_| Ok(!fixture.acts(1)?)).map(drop)
 }
 
-/// W-09
+/// `cman witness add` tests the storage from every node before the witness gets a vote (W-09).
 #[test]
 fn a_directory_that_the_nodes_do_not_share_is_refused() -> Result<()> {
     let mut fixture = WitnessCluster::new(&Conf::new(2), Kind::Directory)?;
@@ -148,29 +171,40 @@ fn a_directory_that_the_nodes_do_not_share_is_refused() -> Result<()> {
     refused(&mut fixture.cman(1, "witness add s3://bucket/a")?, 1, &["--credentials"])?;
     refused(&mut fixture.cman(1, "witness add /no/such/mount")?, 1, &["cannot create"])?;
     ensure!(!fixture.run(1, "config show")?.contains("feature_level"), "nothing has changed");
+
+    // On n2, a private mount hides the directory.
     fs::create_dir(fixture.directory())?;
     fixture.start_program(2, &format!("mount -t tmpfs tmpfs {}", fixture.directory().display()))?;
     let mut add = fixture.cman(1, &format!("witness add {}", fixture.arguments))?;
     refused(&mut add, 1, &["on n2", "mounted", "removed again"])?;
     ensure!(!fixture.run(2, "config show")?.contains("<witness"), "the witness is gone");
+
+    // Without that mount, it works.
     fixture.start_program(2, "true")?;
     fixture.add().map(drop)
 }
 
-/// W-03
+/// Trouble with the witness does not disturb a complete cluster. But once its log is lost, neither
+/// node may win a split (W-03).
 #[test]
 fn a_directory_that_is_unmounted_or_emptied_is_an_alarm_and_gives_no_vote() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
-    let (directory, elsewhere) = (fixture.directory(), fixture.directory().with_extension("away"));
+    let directory = fixture.directory();
+    let elsewhere = directory.with_extension("away");
     without_events(&mut fixture, |fixture| {
+        // The directory disappears, as if it were unmounted.
         fs::rename(&directory, &elsewhere)?;
         fixture.wait_for_alarm(1, "is the file system mounted")?;
         ensure!(!fixture.cman(1, "witness status")?.output()?.status.success(), "it is healthy");
         fs::rename(&elsewhere, &directory)?;
         fixture.recover()?;
+
+        // The `cman-witness` of n2 dies.
         fixture.end_program(2);
         fixture.wait_for_alarm(1, "n2 is not using the witness")?;
         fixture.recover()?;
+
+        // All records are deleted. A restarted `cman-witness` notices that too.
         for log in fs::read_dir(&directory)? {
             for entry in fs::read_dir(log?.path())? {
                 let _is_directory = fs::remove_file(entry?.path());
@@ -180,18 +214,21 @@ fn a_directory_that_is_unmounted_or_emptied_is_an_alarm_and_gives_no_vote() -> R
         fixture.start_program(2, "true")?;
         fixture.wait_for_alarm(2, "has lost record-0000000001")
     })?;
+
     fixture.cluster.lab_mut().cut(1, 2)?;
     sleep(WITH_WAIT);
     ensure!(!fixture.acts(1)? && !fixture.acts(2)?, "a node acts\n{}", fixture.logs());
     Ok(())
 }
 
-/// W-05, W-08
+/// The last record names only n1, so n2 may be out of date, and must not take the vote (W-05). An
+/// operator who knows that n1 is off can override that (W-08).
 #[test]
 fn a_node_that_was_away_waits_for_the_operator() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
-    // The method stays, although this is no agent that passes its test.
+    // The command fails, because the agent does not pass its test, but the method is saved.
     fixture.cman(1, "fence add n1 /bin/false")?.output()?;
+
     fixture.survive(&[&[1]], |fixture| fixture.power_off(2))?;
     fixture.power_off(1)?;
     fixture.start(2)?;
@@ -199,18 +236,22 @@ fn a_node_that_was_away_waits_for_the_operator() -> Result<()> {
     expect_words(&fixture.alarms(2)?, &["may be out of date"])?;
     sleep(WITH_WAIT);
     ensure!(!fixture.acts(2)?, "it has taken over by itself");
+
+    // Taking the vote also records n1 as fenced by the administrator.
     refused(&mut fixture.cman(2, "witness take")?, 1, &["nodes are powered off: n1"])?;
     fixture.run(2, "witness take --yes")?;
     ensure!(fixture.acts(2)?, "the command ends with quorum");
     expect_words(&fixture.cluster.node(2)?.tool_prints(&["nodes", "-f"])?, &["administrator"])?;
-    // The node that went on last starts alone.
+
+    // The last record now names n2, so n2 can start alone.
     fixture.power_off(2)?;
     fixture.start(2)?;
     fixture.cluster.wait_formed(&[2], BOUND)?;
     fixture.recover()
 }
 
-/// W-10
+/// Nodes with different witnesses could both get a vote, so one must be removed before the next is
+/// added (W-10).
 #[test]
 fn no_change_replaces_one_witness_with_another() -> Result<()> {
     let fixture = WitnessCluster::with_witness(&Conf::new(2).token(1000), Kind::Directory)?;
@@ -221,16 +262,22 @@ fn no_change_replaces_one_witness_with_another() -> Result<()> {
     refused(&mut apply, 1, &["a change of its own"]).map(drop)
 }
 
-/// W-12
+/// Removing a witness closes its log, so that it never votes again (W-12).
 #[test]
 fn a_node_from_an_old_backup_gets_no_vote_from_a_removed_witness() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
-    let (state, config) = (fixture.cluster.node(2)?.state_dir(), fixture.cluster.node(2)?.config());
-    let (backup, old_config) = (state.with_extension("old"), fs::read(&config)?);
+
+    // n2 is backed up. Then the witness is replaced, and n1 continues alone with the new one.
+    let state = fixture.cluster.node(2)?.state_dir();
+    let config = fixture.cluster.node(2)?.config();
+    let backup = state.with_extension("old");
+    let old_config = fs::read(&config)?;
     run("cp", &["-a", &state.to_string_lossy(), &backup.to_string_lossy()])?;
     expect_words(&fixture.run(1, "witness remove --yes")?, &["log is closed"])?;
     fixture.add()?;
     fixture.survive(&[&[1]], |fixture| fixture.power_off(2))?;
+
+    // n2 is restored, and starts with the old witness while it cannot reach n1.
     fs::remove_dir_all(&state)?;
     fs::rename(&backup, &state)?;
     fs::write(&config, old_config)?;

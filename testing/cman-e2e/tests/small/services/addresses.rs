@@ -1,4 +1,8 @@
-//! Several addresses, and their routes.
+//! Tests services with several IP addresses, and the routing that those need.
+//!
+//! The *keeper*, `cman-services`, adds the addresses on the node that holds the service. It may
+//! also add routes and routing rules, and must leave none behind. n1 and n2 run the services, and
+//! n3 is their client.
 
 use super::{ServiceCluster, V4, V6};
 use anyhow::{Result, ensure};
@@ -9,9 +13,10 @@ use std::{
     time::Duration,
 };
 
-/// Only n3, the client, has these subnets.
+/// Addresses of the service in subnets in which n1 and n2 have no address of their own.
 const FOREIGN: [&str; 3] = ["10.88.0.200", "10.88.0.201", "fd88::200"];
 
+/// Checks that all addresses are on this node, and that n3 can connect to them.
 fn expect_served_by(fixture: &ServiceCluster, node: usize) -> Result<()> {
     let lab = fixture.cluster.lab();
     let _server = lab.within(node, || Ok(TcpListener::bind("[::]:80")?))?;
@@ -24,15 +29,16 @@ fn expect_served_by(fixture: &ServiceCluster, node: usize) -> Result<()> {
     expect_words(&fixture.ip(node, "address show dev eth1")?, &["10.78.0.200/32", "fe80::200/128"])
 }
 
-/// The routes and rules of a node. Those of its own link-local addresses appear late.
+/// Returns the routes and rules of a node. Link-local and multicast routes are left out, because
+/// they appear only some time after the start.
 fn routing(fixture: &ServiceCluster, node: usize) -> Result<Vec<String>> {
-    let lists = ["route show table all", "-4 rule", "-6 rule"].map(|it| fixture.ip(node, it));
+    let lists = ["route show table all", "-4 rule", "-6 rule"].map(|words| fixture.ip(node, words));
     let text: String = lists.into_iter().collect::<Result<_>>()?;
-    let lines = text.lines().filter(|it| !it.contains("fe80:") && !it.contains("ff00:"));
+    let lines = text.lines().filter(|line| !line.contains("fe80:") && !line.contains("ff00:"));
     Ok(lines.map(|line| line.replace("linkdown ", "")).collect())
 }
 
-/// KP-02, KP-09, KP-19
+/// Covers KP-02, KP-09 and KP-19.
 #[test]
 fn addresses_of_several_networks_move_together_and_leave_nothing() -> Result<()> {
     let mut fixture = ServiceCluster::new()?;
@@ -41,6 +47,8 @@ fn addresses_of_several_networks_move_together_and_leave_nothing() -> Result<()>
     fixture.ip(3, "address add fd88::3/64 dev eth1 nodad")?;
     fixture.ip(1, "route add 10.88.0.0/16 via 10.77.0.254")?;
     let before = [routing(&fixture, 1)?, routing(&fixture, 2)?];
+
+    // The service is reachable in all subnets, and the node's own traffic keeps its route.
     let addresses = "10.77.0.200/24 fd77::200 10.78.0.200 fe80::200/64@eth1 \
                      10.88.0.200/24@eth1 10.88.0.201/24@eth1 fd88::200/64@eth1";
     let options = addresses.replace(' ', " --address ");
@@ -53,7 +61,8 @@ fn addresses_of_several_networks_move_together_and_leave_nothing() -> Result<()>
     expect_served_by(&fixture, 2)?;
     ensure!(routing(&fixture, 1)? == before[0], "{:#?}", routing(&fixture, 1));
 
-    // A network manager removes what it does not know, and adds the node's address anew.
+    // A network manager deletes the rules and addresses that it does not know, and then adds the
+    // node's own address again. The keeper must repair the rest.
     fixture.done(3, "node drain n1")?;
     fixture.ip(2, "rule flush priority 32765")?;
     fixture.ip(2, "-4 address flush dev eth1")?;
@@ -65,6 +74,7 @@ fn addresses_of_several_networks_move_together_and_leave_nothing() -> Result<()>
     fixture.cluster.wait_until("the address of the node is the source", TIMEOUT, is_own)?;
     expect_served_by(&fixture, 2)?;
 
+    // The successor of a killed keeper removes what that one has left.
     fixture.done(3, "node resume n1")?;
     fixture.wait_for_list(3, r#""standby":["n1"]"#)?;
     fixture.signal_keeper(2, Signal::KILL)?;
@@ -77,7 +87,8 @@ fn addresses_of_several_networks_move_together_and_leave_nothing() -> Result<()>
     expect_served_by(&fixture, 2)
 }
 
-/// The address with which a connection from this node arrives at n3.
+/// Connects from this node to the address `server` of n3, and returns the source address that n3
+/// sees.
 fn source_seen_by_n3(fixture: &ServiceCluster, node: usize, server: &str) -> Result<String> {
     let lab = fixture.cluster.lab();
     let listener = lab.within(3, || Ok(TcpListener::bind("[::]:0")?))?;
@@ -97,7 +108,8 @@ fn expect_sources(fixture: &ServiceCluster, node: usize, v4: &str, v6: &str) -> 
     Ok(())
 }
 
-/// KP-40
+/// With `--address-source`, the holder's outgoing connections come from the service's address. The
+/// keeper achieves that with copies of the node's routes (KP-40).
 #[test]
 fn an_address_is_the_source_and_the_routes_of_the_node_outlast_it() -> Result<()> {
     let fixture = ServiceCluster::new()?;
@@ -108,6 +120,8 @@ fn an_address_is_the_source_and_the_routes_of_the_node_outlast_it() -> Result<()
         fixture.ip(node, "-6 route replace default via fd77::3")?;
     }
     let before = [routing(&fixture, 1)?, routing(&fixture, 2)?];
+
+    // Pacemaker's agent for the same purpose is refused, with a pointer to the option.
     let refusal =
         fixture.cman(3, &format!("service add web --agent IPsrcaddr~ipaddress={V4}"), 1)?;
     expect_words(&refusal, &["`--address-source`"])?;
@@ -121,7 +135,7 @@ fn an_address_is_the_source_and_the_routes_of_the_node_outlast_it() -> Result<()
     expect_sources(&fixture, 1, "10.77.0.1", "fd77::1")?;
     ensure!(routing(&fixture, 1)? == before[0], "{:#?}", routing(&fixture, 1));
 
-    // A route that the node gains or loses later is followed.
+    // The copies follow the routes that the node gains or loses later.
     let has_copy = || Ok(fixture.ip(2, "route show 10.98.0.0/16")?.contains(V4));
     fixture.ip(2, "route add 10.98.0.0/16 via 10.77.0.3 proto static mtu 1400")?;
     fixture.cluster.wait_until("the new route has the source", TIMEOUT, |_| has_copy())?;
@@ -141,7 +155,8 @@ fn an_address_is_the_source_and_the_routes_of_the_node_outlast_it() -> Result<()
     expect_sources(&fixture, 1, V4, V6)
 }
 
-/// KP-03
+/// An IPv6 announcement must carry the router flag if, and only if, the holder forwards packets.
+/// Without the flag, neighbours stop using the address as their gateway (KP-03).
 #[test]
 fn the_new_holder_of_a_gateway_address_is_still_a_router() -> Result<()> {
     let fixture = ServiceCluster::new()?;
@@ -150,6 +165,7 @@ fn the_new_holder_of_a_gateway_address_is_still_a_router() -> Result<()> {
     fixture.done(3, "service add web --nodes n1,n2 --address fe80::200%eth0")?;
     fixture.done(3, "service move web n1")?;
     fixture.ip(3, "neigh replace fe80::200 lladdr 02:77:00:00:00:01 nud stale dev eth0")?;
+
     for (node, is_router) in [(2, true), (1, false)] {
         fixture.done(3, &format!("service move web n{node}"))?;
         let entry = || fixture.ip(3, "neigh show to fe80::200");
@@ -160,13 +176,14 @@ fn the_new_holder_of_a_gateway_address_is_still_a_router() -> Result<()> {
     Ok(())
 }
 
-/// KP-02, KP-07
+/// Covers KP-02 and KP-07.
 #[test]
 fn a_recreated_interface_gets_the_address_back_without_a_restart() -> Result<()> {
     let fixture = ServiceCluster::new()?;
     let create = || fixture.ip(1, "link add svc0 link eth0 up type macvlan");
     create()?;
     fixture.done(3, "service add web --nodes n1 --address 10.88.0.200/24@svc0")?;
+
     for round in 0..10 {
         // The keeper reads the interfaces and renews the address twice a second. The pause varies,
         // so that some rounds fall between a reading and a renewal.
@@ -175,6 +192,7 @@ fn a_recreated_interface_gets_the_address_back_without_a_restart() -> Result<()>
         create()?;
         fixture.expect_on(1, "10.88.0.200")?;
     }
+
     let log = fixture.cluster.node(1)?.log();
     ensure!(!log.contains("web: stops"), "{log}");
     Ok(())

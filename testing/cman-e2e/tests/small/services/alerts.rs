@@ -1,6 +1,11 @@
-//! Alerts from real daemons, keepers and senders. The alert command appends to a file.
+//! Tests alerts with real daemons. The rules AL-nn are in `docs/spec/alerts.md`.
+//!
+//! Each node runs a *sender*, `cman notify --alerts`, which offers to send alerts by making a
+//! special lock request. The node with the oldest offer runs the operator's alert command. Here
+//! that command appends each message to the file `inbox`. Each node also runs a *keeper*, which
+//! starts and stops the services.
 
-use super::{ALL, Keeper, ServiceCluster, V4};
+use super::{ALL, KillOnDrop, ServiceCluster, V4};
 use anyhow::{Context, Result, ensure};
 use cman_client::{Connection, Socket, ipc::Event};
 use cman_e2e::{attempt::expect_words, command::run, cost::processor_ns};
@@ -12,13 +17,15 @@ use std::{
     time::Duration,
 };
 
-/// Covers the delay, the pause between two messages, and a command that hangs.
-const PATIENCE: Duration = Duration::from_secs(150);
+/// Long enough for the delay before an alert, the pause between two messages, and a command that
+/// hangs.
+const ALERT_TIMEOUT: Duration = Duration::from_secs(150);
+/// A secret in the alert command, which must not appear in any output.
 const TOKEN: &str = "s3cr3tT0ken";
 
-/// A site whose service runs on n1.
+/// Three nodes with their senders, and the service `web` on n1.
 struct Alerted {
-    senders: Vec<Keeper>,
+    senders: Vec<KillOnDrop>,
     fixture: ServiceCluster,
 }
 
@@ -27,26 +34,29 @@ impl Alerted {
         Ok(Self { senders: Vec::new(), fixture: ServiceCluster::with_web(V4)? })
     }
 
-    /// n1 is the sender, and n2 is next. The command first runs the script `fault` of its node.
+    /// Sets an alert command with these options. Before it delivers, the command runs a script of
+    /// its node, with which [`Self::set_fault`] can make it fail.
     fn new(options: &str) -> Result<Self> {
-        let mut this = Self::without_alert()?;
+        let mut alerted = Self::without_alert()?;
         for node in ALL {
-            this.set_fault(node, "")?;
-            this.start_sender(node)?;
+            alerted.set_fault(node, "")?;
+            alerted.start_sender(node)?;
         }
-        let inbox = this.file("inbox");
+
+        let inbox = alerted.file("inbox");
         let command = format!("sh~$FAULT~{TOKEN}~&&~cat~$CMAN_ALERT_JSON~>>{}", inbox.display());
-        let printed = this.fixture.done(2, format!("alert set {command} {options}").trim())?;
+        let printed = alerted.fixture.done(2, format!("alert set {command} {options}").trim())?;
         expect_words(&printed, &["n1    sent", "n2    sent", "n3    sent"])?;
         ensure!(fs::read_to_string(inbox)?.matches(r#""test":true"#).count() == ALL.len());
 
-        this.senders.clear();
-        this.wait_for_notices(0)?;
+        // Restart the senders one by one, so that n1 has the oldest offer, and n2 the next.
+        alerted.senders.clear();
+        alerted.wait_for_offers(0)?;
         for node in ALL {
-            this.start_sender(node)?;
-            this.wait_for_notices(node)?;
+            alerted.start_sender(node)?;
+            alerted.wait_for_offers(node)?;
         }
-        Ok(this)
+        Ok(alerted)
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -63,17 +73,21 @@ impl Alerted {
         sender.args(["notify", "--alerts"]).arg(self.file("hooks"));
         sender.env("FAULT", self.file(&format!("fault{number}")));
         sender.stderr(File::options().append(true).open(node.log_file())?);
-        self.senders.push(Keeper(sender.spawn()?));
+        self.senders.push(KillOnDrop(sender.spawn()?));
         Ok(())
     }
 
-    fn wait_for_notices(&self, count: usize) -> Result<()> {
+    /// Waits until this many senders are offering to send alerts.
+    fn wait_for_offers(&self, count: usize) -> Result<()> {
         let run_dir = self.fixture.cluster.node(3)?.run_dir();
         let has_count = |_: &_| {
             let mut daemon = Connection::open(&run_dir, Socket::Admin, "test")?;
             Ok(daemon.locks_below("service/?alert/")?.len() == count)
         };
-        self.fixture.cluster.wait_until("the notices of the senders", PATIENCE, has_count).map(drop)
+        self.fixture
+            .cluster
+            .wait_until("the offers of the senders", ALERT_TIMEOUT, has_count)
+            .map(drop)
     }
 
     fn cut_power_of_n1(&mut self) -> Result<()> {
@@ -85,7 +99,7 @@ impl Alerted {
 
     fn cut_and_restore_all_power(&mut self) -> Result<()> {
         self.senders.clear();
-        // A node that outlived the others would see them fail.
+        // All daemons are frozen first, because one that outlived the others would see them fail.
         for node in ALL {
             self.fixture.cluster.node(node)?.pause()?;
         }
@@ -94,8 +108,9 @@ impl Alerted {
             self.fixture.cluster.node_mut(node)?.kill()?;
             self.fixture.ip(node, &format!("address flush to {V4}"))?;
         }
+
         self.fixture.cluster.start_all()?;
-        self.fixture.cluster.wait_formed(&ALL, PATIENCE)?;
+        self.fixture.cluster.wait_formed(&ALL, ALERT_TIMEOUT)?;
         for node in ALL {
             self.fixture.keepers.push(self.fixture.keeper(node)?);
             self.start_sender(node)?;
@@ -103,31 +118,33 @@ impl Alerted {
         Ok(())
     }
 
-    /// The messages so far, without the tests.
+    /// Returns the messages that have been delivered so far, without test messages.
     fn messages(&self) -> Result<Vec<Value>> {
         let inbox = fs::read_to_string(self.file("inbox"))?;
         let complete = inbox.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         Ok(complete.filter(|message| message["test"] == false).collect())
     }
 
+    /// Waits for a message that contains all these words, and returns it.
     fn wait_for(&self, words: &[&str]) -> Result<Value> {
         let find = || {
             let has_words = |message: &Value| expect_words(&message.to_string(), words).is_ok();
             anyhow::Ok(self.messages()?.into_iter().find(has_words))
         };
         let waited =
-            self.fixture.cluster.wait_until("a message", PATIENCE, |_| Ok(find()?.is_some()));
+            self.fixture.cluster.wait_until("a message", ALERT_TIMEOUT, |_| Ok(find()?.is_some()));
         waited.with_context(|| format!("none has {words:?}: {:?}", self.messages()))?;
         find()?.context("the message has vanished")
     }
 }
 
-/// AL-02, AL-08
+/// Covers AL-02 and AL-08.
 #[test]
 fn a_power_cut_of_the_sender_is_reported_but_a_move_is_not() -> Result<()> {
     let mut alerted = Alerted::new("")?;
     alerted.fixture.done(2, "service move web n3")?;
     alerted.fixture.done(2, "service move web n1")?;
+
     // The survivors must have seen the service run on n1.
     let has_settled = |_: &_| {
         let mut daemon =
@@ -139,7 +156,9 @@ fn a_power_cut_of_the_sender_is_reported_but_a_move_is_not() -> Result<()> {
             });
         Ok(last.is_some_and(|node| node.get() == 1))
     };
-    alerted.fixture.cluster.wait_until("n2 has recorded the move", PATIENCE, has_settled)?;
+    alerted.fixture.cluster.wait_until("n2 has recorded the move", ALERT_TIMEOUT, has_settled)?;
+
+    // The message lists the failover, but neither of the two moves.
     alerted.cut_power_of_n1()?;
     let message =
         alerted.wait_for(&["web was down for", "and moved from n1 to n2", "node-absent"])?;
@@ -147,7 +166,8 @@ fn a_power_cut_of_the_sender_is_reported_but_a_move_is_not() -> Result<()> {
     Ok(())
 }
 
-/// OU-05, AL-08
+/// An outage of all nodes is reported after their return, and not again after the next one (OU-05,
+/// AL-08).
 #[test]
 fn a_power_cut_of_the_whole_site_is_reported_and_stays_reported() -> Result<()> {
     let mut alerted = Alerted::new("")?;
@@ -166,11 +186,11 @@ fn a_power_cut_of_the_whole_site_is_reported_and_stays_reported() -> Result<()> 
     alerted
         .fixture
         .cluster
-        .wait_until("only the new outage is due", PATIENCE, is_reported)
+        .wait_until("only the new outage is due", ALERT_TIMEOUT, is_reported)
         .map(drop)
 }
 
-/// OU-05
+/// The history must show it as planned downtime (OU-05).
 #[test]
 fn an_orderly_reboot_of_all_nodes_is_no_power_cut() -> Result<()> {
     let mut fixture = ServiceCluster::with_web(V4)?;
@@ -179,25 +199,26 @@ fn an_orderly_reboot_of_all_nodes_is_no_power_cut() -> Result<()> {
         let file = fixture.cluster.node(3)?.state_dir().join("outages");
         Ok(file.exists() && fixture.done(3, "log")?.contains("service web runs on n1"))
     };
-    fixture.cluster.wait_until("n3 has seen the service", PATIENCE, has_stored_the_run)?;
+    fixture.cluster.wait_until("n3 has seen the service", ALERT_TIMEOUT, has_stored_the_run)?;
+
     for node in [3, 2, 1] {
-        fixture.cluster.node_mut(node)?.stop(PATIENCE)?;
+        fixture.cluster.node_mut(node)?.stop(ALERT_TIMEOUT)?;
     }
     fixture.keepers.clear();
 
     fixture.cluster.start_all()?;
-    fixture.cluster.wait_formed(&ALL, PATIENCE)?;
+    fixture.cluster.wait_formed(&ALL, ALERT_TIMEOUT)?;
     fixture.keepers = ALL.iter().map(|&node| fixture.keeper(node)).collect::<Result<_>>()?;
     for node in ALL {
         let is_over = |_: &_| Ok(fixture.done(node, "why web")?.contains("planned downtime for"));
-        fixture.cluster.wait_until("the end of a planned downtime", PATIENCE, is_over)?;
+        fixture.cluster.wait_until("the end of a planned downtime", ALERT_TIMEOUT, is_over)?;
         let history = fixture.done(node, "why web")?;
         ensure!(!history.contains("power cut"), "{history}");
     }
     Ok(())
 }
 
-/// AL-07, AL-09, AL-10
+/// Covers AL-07, AL-09 and AL-10.
 #[test]
 fn a_failing_command_raises_an_alarm_without_its_token() -> Result<()> {
     let alerted = Alerted::new("")?;
@@ -207,6 +228,7 @@ fn a_failing_command_raises_an_alarm_without_its_token() -> Result<()> {
     expect_words(&shown, &["n1    failed", "the server refuses ***", "n2    sent"])?;
     expect_words(&fixture.done(3, "status --json")?, &["alert-failing", "n1 cannot send alerts"])?;
 
+    // No output shows the token, or the senders' lock requests.
     for command in ["status", "log", "metrics", "config explain", "lock list"] {
         shown += &fixture.done(1, command)?;
     }
@@ -217,11 +239,12 @@ fn a_failing_command_raises_an_alarm_without_its_token() -> Result<()> {
     let found = run("sh", &["-c", &format!("zcat {report} | grep -aoE '{TOKEN}|<alert'")])?;
     ensure!(!found.contains(TOKEN), "the report has the token");
 
+    // A successful test ends the alarm.
     alerted.set_fault(1, "")?;
     fixture.done(3, "alert test")?;
     ensure!(!fixture.done(3, "status --json")?.contains("alert-failing"));
     fixture.done(3, "alert remove")?;
-    alerted.wait_for_notices(0)
+    alerted.wait_for_offers(0)
 }
 
 #[test]
@@ -230,20 +253,25 @@ fn without_an_alert_the_sender_sleeps() -> Result<()> {
     alerted.start_sender(1)?;
     expect_words(&alerted.fixture.cman(1, "alert test", 1)?, &["no alert command"])?;
     expect_words(&alerted.fixture.done(1, "config explain")?, &["tells nobody"])?;
+
     let pid = alerted.senders[0].0.id();
     let is_asleep = |_: &_| {
         let before = processor_ns(pid)?;
         sleep(Duration::from_secs(3));
         Ok(processor_ns(pid)? == before)
     };
-    alerted.fixture.cluster.wait_until("the sender uses no processor time", PATIENCE, is_asleep)?;
-    alerted.wait_for_notices(0)
+    alerted.fixture.cluster.wait_until(
+        "the sender uses no processor time",
+        ALERT_TIMEOUT,
+        is_asleep,
+    )?;
+    alerted.wait_for_offers(0)
 }
 
 mod long {
     use super::*;
 
-    /// AL-04
+    /// Problems that arise together are combined into one message (AL-04).
     #[test]
     fn ten_services_cause_one_message_and_the_return_of_their_node_another() -> Result<()> {
         let mut alerted = Alerted::new("")?;
@@ -252,8 +280,10 @@ mod long {
             alerted.fixture.done(1, &add)?;
         }
         alerted.fixture.done(1, "alert test")?;
+
         alerted.cut_power_of_n1()?;
         alerted.wait_for(&["and 6 more were down", "n1 stopped responding"])?;
+
         alerted.fixture.cluster.node_mut(1)?.start()?;
         alerted.fixture.keepers.push(alerted.fixture.keeper(1)?);
         alerted.start_sender(1)?;
@@ -262,39 +292,44 @@ mod long {
         Ok(())
     }
 
-    /// AL-07
+    /// A node whose command times out withdraws its offer, so that the next one sends (AL-07).
     #[test]
     fn another_node_delivers_if_the_command_hangs() -> Result<()> {
         let mut alerted = Alerted::new("--delay 2")?;
         alerted.set_fault(1, "sleep 100")?;
+
+        // Ending the keeper of n3 causes the problem that has to be reported.
         alerted.fixture.keepers.pop();
         alerted.wait_for(&["Sent by n2", "service-obstacle", "n1 cannot send alerts"]).map(drop)
     }
 
-    /// AL-02
+    /// A node without quorum or without a daemon cannot rely on the chosen sender, so it sends by
+    /// itself (AL-02).
     #[test]
     fn each_side_of_a_split_reports_it_and_so_does_a_node_without_its_daemon() -> Result<()> {
         let mut alerted = Alerted::new("--delay 2")?;
         alerted.fixture.cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
         alerted.wait_for(&["Sent by n1", "DEGRADED", "node-absent"])?;
         alerted.wait_for(&["Sent by n3", "no-quorum"])?;
+
         alerted.fixture.cluster.node_mut(2)?.kill_daemon()?;
         alerted.wait_for(&["Sent by n1", "no-quorum"])?;
         alerted.wait_for(&["Sent by n2", "NO DAEMON"]).map(drop)
     }
 
-    /// AL-05
+    /// Operators are not alerted about their own planned work (AL-05).
     #[test]
     fn a_rolling_restart_and_a_maintenance_cause_no_message() -> Result<()> {
         let mut alerted = Alerted::new("--delay 6")?;
         let time_for_a_message = Duration::from_secs(22);
         for node in ALL {
-            alerted.fixture.cluster.node_mut(node)?.stop(PATIENCE)?;
+            alerted.fixture.cluster.node_mut(node)?.stop(ALERT_TIMEOUT)?;
             sleep(time_for_a_message);
             alerted.fixture.cluster.node_mut(node)?.start()?;
-            alerted.fixture.cluster.wait_formed(&ALL, PATIENCE)?;
-            alerted.wait_for_notices(ALL.len())?;
+            alerted.fixture.cluster.wait_formed(&ALL, ALERT_TIMEOUT)?;
+            alerted.wait_for_offers(ALL.len())?;
         }
+
         alerted.fixture.done(1, "maintenance begin --service web")?;
         sleep(time_for_a_message);
         ensure!(alerted.messages()?.is_empty(), "{:?}", alerted.messages());

@@ -1,4 +1,10 @@
-//! `cman service set`, `restart` and `show`.
+//! Tests the commands that change or exercise a running service: `cman service set`, `restart`,
+//! `show` and `test`.
+//!
+//! The service `web` consists of an IP address, and runs on n1 at first. A *standby* is a node that
+//! would take it over. In the command lines, `~` stands for a space within an argument. Several
+//! tests use a health check that fails on a node where an interface has the alias `broken`. The
+//! rules KP-nn are in `docs/spec/keeper.md`.
 
 use super::{ServiceCluster, V4, V6};
 use anyhow::{Result, ensure};
@@ -10,15 +16,18 @@ use cman_e2e::{
 use serde_json::Value;
 use std::net::TcpListener;
 
-/// KP-11, KP-18
+/// Covers KP-11 and KP-18.
 #[test]
 fn a_service_restarts_only_for_the_settings_that_need_it() -> Result<()> {
     let fixture = ServiceCluster::with_web(V4)?;
-    let starts = || fixture.cluster.nodes().map(|it| it.log().matches("web: starts").count());
+    let starts = || fixture.cluster.nodes().map(|node| node.log().matches("web: starts").count());
+
+    // These settings take effect without a restart, so there is still only one start, on n1.
     let set = fixture
         .done(3, "service set web --nodes N2,n1 --failback=off --check true --check-interval 1m")?;
     expect_words(&set, &["running on n1"])?;
     ensure!(starts().eq([1, 0, 0]));
+
     expect_words(&fixture.done(3, "service restart web")?, &["running on n1"])?;
     fixture
         .cluster
@@ -26,12 +35,14 @@ fn a_service_restarts_only_for_the_settings_that_need_it() -> Result<()> {
     ensure!(fixture.has(1, V4)?);
     expect_words(&fixture.done(3, "service show web")?, &["n2,n1", "60s", "Standby: n2."])?;
 
+    // Excluding the current node moves the service, and a new address replaces the old one.
     expect_words(&fixture.done(1, "service set web --nodes n3")?, &["running on n3"])?;
     fixture.done(1, &format!("service set web --address {V6} --unset check"))?;
     ensure!(fixture.has(3, V6)? && !fixture.has(3, V4)?);
     let shown: Value = serde_json::from_str(&fixture.done(2, "service show web --json")?)?;
     ensure!(shown["settings"]["address"] == V6 && shown["settings"]["check"].is_null(), "{shown}");
 
+    // A stopped service can be changed, and stays stopped.
     fixture.done(1, "service stop web")?;
     expect_words(&fixture.done(1, "service set web --unset nodes")?, &["is stopped"])?;
     expect_words(&fixture.cman(1, "service restart web", 1)?, &["is stopped"])?;
@@ -49,6 +60,7 @@ fn a_failing_check_is_corrected_and_its_password_is_in_no_log() -> Result<()> {
         1,
     )?;
     expect_words(&fixture.done(2, "service set web --check true")?, &["running on n1."])?;
+
     let logs: String = fixture.cluster.nodes().map(|node| node.log()).collect();
     ensure!(logs.matches("web: the check wrote: denied: ***").count() == 1, "{logs}");
     ensure!(![logs, added, fixture.done(1, "log")?].concat().contains("hush"));
@@ -58,6 +70,8 @@ fn a_failing_check_is_corrected_and_its_password_is_in_no_log() -> Result<()> {
 #[test]
 fn a_wrong_setting_stops_nothing_or_can_be_undone() -> Result<()> {
     let fixture = ServiceCluster::with_web(V4)?;
+
+    // These mistakes are found before anything is changed.
     for (option, why) in
         [("--interface eht0", "eht0 does not exist"), ("--address 10.78.0.9", "no interface")]
     {
@@ -65,6 +79,8 @@ fn a_wrong_setting_stops_nothing_or_can_be_undone() -> Result<()> {
         expect_words(&refused, &[why, "Nothing was changed"])?;
         ensure!(fixture.has(1, V4)?);
     }
+
+    // This one shows only afterwards, so the error gives the command that undoes it.
     let failed = fixture.cman(2, "service set web --nodes n2 --check false", 1)?;
     expect_words(&failed, &["the change: cman service set web --nodes 'n1,n2,*' --unset check"])?;
     expect_words(
@@ -73,12 +89,13 @@ fn a_wrong_setting_stops_nothing_or_can_be_undone() -> Result<()> {
     )
 }
 
-/// KP-36
+/// A typing error in a health check must not cause an outage, so the nodes try it first (KP-36).
 #[test]
 fn a_check_that_cannot_work_is_refused_before_it_is_stored() -> Result<()> {
     let fixture = ServiceCluster::with_web(V4)?;
     let add = format!("service add other --address {V6} --check sytemctl~is-active~other");
     expect_words(&fixture.cman(2, &add, 1)?, &["On n1, n2, n3: sytemctl: command not found"])?;
+
     for (option, why) in [
         ("--check curll~localhost", "curll: command not found"),
         ("--check test~'a", "syntax error"),
@@ -89,26 +106,29 @@ fn a_check_that_cannot_work_is_refused_before_it_is_stored() -> Result<()> {
         let refused = fixture.cman(2, &format!("service set web {option}"), 1)?;
         expect_words(&refused, &[why, "Nothing was changed"])?;
     }
+
     let shown: Value = serde_json::from_str(&fixture.done(2, "service show web --json")?)?;
     ensure!(shown["settings"]["check_interval"].is_null(), "a check was stored: {shown}");
     ensure!(fixture.has(1, V4)?);
     Ok(())
 }
 
-/// KP-07
+/// `--check-port` is a health check that tests whether something listens on the port (KP-07).
 #[test]
 fn a_service_moves_when_its_port_closes() -> Result<()> {
     let fixture = ServiceCluster::with_web(V4)?;
     let listen = |node| fixture.cluster.lab().within(node, || Ok(TcpListener::bind("0.0.0.0:80")?));
-    let (first, _second) = (listen(1)?, listen(2)?);
+    let first = listen(1)?;
+    let _second = listen(2)?;
     let set = fixture.done(2, "service set web --check-port 80 --check-interval 1")?;
     expect_words(&set, &["feature level rises to 4", "running on n1"])?;
+
     drop(first);
     fixture.expect_on(2, V4)?;
     fixture.wait_for_list(3, "nothing listens on 10.77.0.200:80")
 }
 
-/// KP-17, KP-18
+/// Covers KP-17 and KP-18.
 #[test]
 fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
     let fixture = ServiceCluster::with_web(V4)?;
@@ -117,6 +137,7 @@ fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
     let failed = fixture.cman(2, "service restart web", 1)?;
     expect_words(&failed, &["The restart on n1 has failed", "running on n2"])?;
 
+    // n1 would still take over, as the last choice. The output for people warns of it instead.
     fixture.wait_for_list(2, r#""standby":["n3","n1"]"#)?;
     let words = ["DEGRADED", "the last start of service web on n1 has failed", "standby: n3"];
     expect_words(&fixture.done(2, "status")?, &words)?;
@@ -129,7 +150,7 @@ fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
         expect_words(&fixture.done(2, command)?, &[standby, warning])?;
     }
 
-    // Nobody has repaired n1, and only a start there can show that somebody has.
+    // Only a successful start on n1 ends the warning.
     fixture.done(2, "service start web")?;
     expect_words(&fixture.done(2, "status")?, &["the last start of service web on n1 has failed"])?;
     fixture.ip(1, "link set eth0 alias repaired")?;
@@ -138,7 +159,8 @@ fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
     fixture.cluster.wait_until("n1 counts again", TIMEOUT, is_ready).map(drop)
 }
 
-/// CF-12
+/// Output such as a report shows `***` in place of a secret. A file that was copied from there must
+/// not come into force (CF-12).
 #[test]
 fn the_members_refuse_a_file_with_the_mask_of_a_secret() -> Result<()> {
     let fixture = ServiceCluster::with_web(V4)?;
@@ -149,6 +171,7 @@ fn the_members_refuse_a_file_with_the_mask_of_a_secret() -> Result<()> {
         .map(drop)
 }
 
+/// `cman service test` moves a service to each standby in turn, and then back.
 #[test]
 fn a_test_visits_each_standby_and_ends_at_a_broken_one() -> Result<()> {
     let fixture = ServiceCluster::with_web(V4)?;
@@ -157,25 +180,29 @@ fn a_test_visits_each_standby_and_ends_at_a_broken_one() -> Result<()> {
         &fixture.cman(2, "service test web", 1)?,
         &["to n2, n3, and back to n1", "--yes"],
     )?;
+
     let tested = fixture.done(2, "service test web --yes")?;
     expect_words(&tested, &["n1 to n2: ", "n2 to n3: ", "n3 to n1: "])?;
     let proved = format!("Proved on n3: it has {V4}; its check passes.");
     expect_words(&tested, &[&proved, "Not proved: that other machines reach"])?;
     ensure!(
-        fixture.has(1, V4)? && fixture.cluster.nodes().all(|it| it.log().contains("web: starts"))
+        fixture.has(1, V4)?
+            && fixture.cluster.nodes().all(|node| node.log().contains("web: starts"))
     );
 
+    // A drained node is skipped.
     fixture.done(2, "node drain n2")?;
     let tested: Value = serde_json::from_str(&fixture.done(2, "service test web --yes --json")?)?;
     ensure!(tested["moves"][0]["to"] == "n3" && tested["skipped"][0] == "n2: drained", "{tested}");
 
+    // After a failure, the service returns to its original node.
     fixture.ip(3, "link set eth0 alias broken")?;
     expect_words(&fixture.cman(2, "service test web --yes", 1)?, &["stopped at the move to n3"])?;
     ensure!(fixture.has(1, V4)? && !fixture.has(3, V4)?);
     Ok(())
 }
 
-/// KP-36
+/// During `cman service test`, another node tries to connect to the service's port (KP-36).
 #[test]
 fn a_test_warns_of_a_firewall_that_keeps_clients_from_a_standby() -> Result<()> {
     let fixture = ServiceCluster::with_web(V4)?;
@@ -187,7 +214,8 @@ fn a_test_warns_of_a_firewall_that_keeps_clients_from_a_standby() -> Result<()> 
     expect_words(&tested, &[&format!("n1 can connect to {V4}:8080")])?;
     ensure!(!tested.contains("Warning") && !tested.contains("other machines"), "{tested}");
 
-    // The command runs on that very node, whose own connections do not pass the firewall.
+    // The firewall is on n2, where the command runs. n2's own connections bypass it, so only an
+    // attempt from another node can reveal it.
     let firewall = "add table inet wall; add chain inet wall in { type filter hook input priority \
                     0; }; add rule inet wall in iifname eth0 tcp dport 8080 drop";
     run("ip", &["netns", "exec", &lab.namespace(2), "nft", firewall])?;
@@ -195,7 +223,8 @@ fn a_test_warns_of_a_firewall_that_keeps_clients_from_a_standby() -> Result<()> 
     expect_words(&tested, &["n1 cannot connect to the service on n2", "n2 can connect to"])
 }
 
-/// An address can move away and back so quickly that a daemon sees only its new token (OU-02).
+/// A service can move away and back so quickly that a daemon sees only that the same node holds its
+/// lock with a new fencing token. That must not count as a crash (OU-02).
 #[test]
 fn the_round_trips_of_an_address_are_not_recorded_as_crashes() -> Result<()> {
     let fixture = ServiceCluster::new()?;

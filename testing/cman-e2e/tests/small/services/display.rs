@@ -1,6 +1,10 @@
-//! What operators and monitoring see of a service.
+//! Tests what operators and monitoring see of a service: in the status, the log, `cman why`, `cman
+//! check`, the metrics and the notification hooks.
+//!
+//! The service `web` consists of an IP address. The *keeper* is the program on each node that runs
+//! it there while the node holds its lock. A *standby* is a node that would take it over.
 
-use super::{Keeper, ServiceCluster, V4};
+use super::{KillOnDrop, ServiceCluster, V4};
 use anyhow::Result;
 use cman_e2e::{
     attempt::{bounded, expect_words, printed},
@@ -8,15 +12,20 @@ use cman_e2e::{
 };
 use std::{fs, os::unix::fs::PermissionsExt};
 
-/// KP-11: the removed service may have the address that the new one needs.
+/// A removed service may still have the address that a new one needs (KP-11).
 #[test]
 fn no_service_is_added_while_a_removed_one_has_not_stopped() -> Result<()> {
     let mut fixture = ServiceCluster::with_web(V4)?;
-    // The lock outlives the keeper until the kernel has removed the address.
+
+    // The keeper of n1 is killed, and `web` is removed. Its lock stays until the address has
+    // expired.
     fixture.keepers.remove(0);
     let mut cman = fixture.cluster.node(2)?.cman_command();
     cman.env("EDITOR", "sed -i /\"web\"/d").args(["config", "edit", "--yes"]);
     bounded(&mut cman, TIMEOUT)?;
+
+    // The result depends on the timing. Either the address has expired, and only one node gets it,
+    // or the command is refused.
     let mut cman = fixture.cluster.node(2)?.cman_command();
     let added = bounded(cman.args(["service", "add", "www", "--address", V4]), TIMEOUT)?;
     if added.status.success() {
@@ -30,19 +39,24 @@ fn no_service_is_added_while_a_removed_one_has_not_stopped() -> Result<()> {
 #[test]
 fn each_place_shows_where_a_service_runs_or_why_nowhere() -> Result<()> {
     let mut fixture = ServiceCluster::with_web(V4)?;
+
+    // A hook on n3 appends every notification to a file.
     let hooks = tempfile::tempdir()?;
-    let (hook, seen) = (hooks.path().join("hook"), hooks.path().join("seen.txt"));
+    let hook = hooks.path().join("hook");
+    let seen = hooks.path().join("seen.txt");
     fs::write(&hook, format!("#!/bin/sh\necho $CMAN_NOTIFICATION $(cat) >>{}\n", seen.display()))?;
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o755))?;
     let mut notify = fixture.cluster.node(3)?.cman_command();
-    let _notify = Keeper(notify.arg("notify").arg(hooks.path()).spawn()?);
+    let _notify = KillOnDrop(notify.arg("notify").arg(hooks.path()).spawn()?);
     let hook_has = |fixture: &ServiceCluster, text: &str| {
         let has = |_: &_| Ok(fs::read_to_string(&seen).unwrap_or_default().contains(text));
         fixture.cluster.wait_until(text, TIMEOUT, has).map(drop)
     };
+
     hook_has(&fixture, "CMAN_REASON_STATECHANGE")?;
     expect_words(&fixture.done(3, "status")?, &["SERVICE", "web      running  n1    10.77.0.200"])?;
 
+    // The service fails over to n2.
     fixture.cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
     let moved = "service web runs on n2; it ran on n1, which is absent";
     hook_has(&fixture, moved)?;
@@ -58,6 +72,7 @@ fn each_place_shows_where_a_service_runs_or_why_nowhere() -> Result<()> {
         &[placed, "cman_service_failover_timestamp_seconds{"],
     )?;
 
+    // Without keepers, it runs nowhere.
     fixture.keepers.clear();
     let reason = "is down: no node can run it (n2: cman-services.service is not running there";
     hook_has(&fixture, reason)?;
@@ -74,6 +89,7 @@ fn each_verdict_notices_a_service_without_a_standby() -> Result<()> {
     expect_words(&fixture.done(3, "status")?, &["One node may fail", "drained", "standby: n3"])?;
     fixture.done(3, "config explain --without n1")?;
 
+    // n3 was the last standby, and now loses its keeper.
     fixture.keepers.pop();
     fixture.wait_for_list(3, r#""standby":[]"#)?;
     let words = ["DEGRADED", "A failure of n1 stops web.", "`cman node resume n2`"];
@@ -84,7 +100,7 @@ fn each_verdict_notices_a_service_without_a_standby() -> Result<()> {
     expect_words(&fixture.done(3, "metrics")?, &[problem, "cman_reserve_nodes 0", "cman_health 1"])
 }
 
-/// KP-17
+/// An unhealthy service is not stopped if no other node could do better (KP-17).
 #[test]
 fn a_service_that_fails_its_check_everywhere_runs_but_counts_as_down() -> Result<()> {
     let fixture = ServiceCluster::new()?;
@@ -92,6 +108,7 @@ fn a_service_that_fails_its_check_everywhere_runs_but_counts_as_down() -> Result
     let check = format!("--check test~!~-e~{} --check-interval 1", broken.display());
     fixture.done(1, &format!("service add web --address {V4} --nodes n1 {check}"))?;
     expect_words(&fixture.done(1, "service list")?, &[&format!(" {V4} ")])?;
+
     fs::write(broken, "")?;
     fixture.wait_for_list(3, r#""state":"down""#)?;
     expect_words(&fixture.cman(3, "check", 2)?, &["service web is down on n1: the check failed"])?;

@@ -1,32 +1,42 @@
-//! A service that stays while no node is ready. The tests on machines have one that stops.
+//! Tests a service's readiness check, the `--ready` command that says whether a node could run it.
+//!
+//! By default, a service keeps running even if no node is ready. The tests in `tests/machines`
+//! cover a service that stops in that case. In the command lines here, `~` stands for a space.
 
 use super::{ALL, ServiceCluster, V4};
 use anyhow::{Result, ensure};
 use cman_e2e::attempt::expect_words;
 
-/// The nodes share their files, so the alias of an interface says which one is ready.
+/// A check that passes if the loopback interface has the alias `serves`. A file would not do,
+/// because the nodes share their files. The check also prints a password, which must not reach a
+/// log.
 const READY: &str = "PASSWORD=hush;echo~no~$PASSWORD~>&2;ip~link~show~lo|grep~-q~serves";
 
-/// KP-21, KP-22
+/// Covers KP-21 and KP-22.
 #[test]
 fn an_address_prefers_a_ready_node_and_survives_without_one() -> Result<()> {
     let mut fixture = ServiceCluster::new()?;
+
+    // Only n3 is ready.
     fixture.ip(3, "link set lo alias serves")?;
     let add = format!("service add web --address {V4} --nodes n1,n2,n3 --ready {READY}");
     expect_words(&fixture.done(1, &add)?, &["Service web is running on n3."])?;
     expect_words(&fixture.cman(1, "service move web n1", 1)?, &["n1: not ready: status 1"])?;
 
+    // No node is ready, so the service stays where it is.
     fixture.ip(3, "link set lo alias broken")?;
     fixture.wait_for_list(1, r#""reason":"not ready: status 1""#)?;
     expect_words(&fixture.done(1, "why web")?, &["not ready: status 1"])?;
     fixture.expect_on(3, V4)?;
 
+    // When n3 dies, n1 takes over as a last resort, until n3 is back and ready.
     fixture.done(1, "node drain n2")?;
     fixture.cluster.node_mut(3)?.kill_daemon()?;
     fixture.expect_on(1, V4)?;
     fixture.cluster.node_mut(3)?.start()?;
     fixture.ip(3, "link set lo alias serves")?;
     fixture.expect_on(3, V4)?;
+
     for node in ALL {
         let log = fixture.cluster.node(node)?.log();
         ensure!(log.contains("readiness check wrote: no ***") && !log.contains("hush"), "{log}");
@@ -34,7 +44,8 @@ fn an_address_prefers_a_ready_node_and_survives_without_one() -> Result<()> {
     Ok(())
 }
 
-/// KP-01: the slow check makes n1 miss its head start, so that n2 gets the lock first.
+/// The preferred node gets a head start in the race for the service's lock (KP-01). The slow check
+/// makes n1 miss it, so n2 gets the lock first, and the command has to correct that.
 #[test]
 fn add_and_start_put_a_service_on_its_first_node_even_if_that_is_late() -> Result<()> {
     let fixture = ServiceCluster::new()?;
@@ -44,6 +55,7 @@ fn add_and_start_put_a_service_on_its_first_node_even_if_that_is_late() -> Resul
     expect_words(&fixture.done(3, &add)?, &["Service web is running on n1."])?;
     fixture.expect_on(1, V4)?;
 
+    // Starting a service that is already running does not move it.
     fixture.done(3, "service move web n2")?;
     expect_words(&fixture.done(3, "service start web")?, &["Service web is running on n2."])?;
 

@@ -1,5 +1,7 @@
-//! The witness in a container of Azurite. CONTRIBUTING.md has the command, among the checks
-//! before a release.
+//! Tests a witness, the tie-breaker of a pair, that keeps its log in Azure Blob Storage. The
+//! emulator Azurite plays the server.
+//!
+//! The test is run only before a release. CONTRIBUTING.md has the command.
 
 use super::{FAILURES, survives_each_failure};
 use anyhow::Result;

@@ -1,4 +1,8 @@
-//! A witness on a shared disk: one file, for which each node has a loop device.
+//! Tests a witness on a shared disk. The disk is one file, for which each node has a loop device.
+//!
+//! A *witness* is the tie-breaker of a pair: a log whose last record names the nodes that have its
+//! vote. It is safe only if both nodes really see the same disk. A node *acts* while it has quorum.
+//! The rules DW-nn are in `docs/spec/disk-witness.md`.
 
 use super::{Failure, WITH_WAIT, survives_each_failure, without_events};
 use anyhow::{Result, ensure};
@@ -14,6 +18,7 @@ use std::{fs, os::unix::fs::FileExt, thread::sleep, time::Duration};
 
 const SIZE_BYTES: usize = 1 << 20;
 
+/// Starts two nodes that have the disk, but no witness yet.
 fn pair() -> Result<WitnessCluster> {
     WitnessCluster::new(&Conf::new(2), Kind::Disk)
 }
@@ -24,17 +29,18 @@ fn add_is_refused(fixture: &WitnessCluster, words: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Keeps the size, which the loop devices rely on.
+/// Overwrites the disk in place. Its size must stay the same, because of the loop devices.
 fn overwrite(fixture: &WitnessCluster, content: &[u8]) -> Result<()> {
     Ok(fs::File::options().write(true).open(fixture.disk_image())?.write_all_at(content, 0)?)
 }
 
-/// DW-04. `ROUNDS=20` repeats it, and prints the times.
+/// Covers DW-04. The environment variable `ROUNDS` repeats the test, to measure the failover times.
 #[test]
 fn one_of_two_nodes_continues() -> Result<()> {
     let rounds = std::env::var("ROUNDS").map_or(Ok(1), |rounds| rounds.parse())?;
     for round in 0..rounds {
-        // A new cluster has no delays for nodes that fail often.
+        // Each round has a new cluster, because a node that fails often has to wait before it
+        // rejoins.
         let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Disk)?;
         let mut failures = [Failure::Dies, Failure::CableIsCut];
         failures.rotate_left(round % 2);
@@ -43,7 +49,7 @@ fn one_of_two_nodes_continues() -> Result<()> {
     Ok(())
 }
 
-/// DW-08
+/// Adding a witness formats the disk, so a wrong device must be refused before any write (DW-08).
 #[test]
 fn a_disk_with_data_or_a_user_is_refused_and_unchanged() -> Result<()> {
     let mut fixture = pair()?;
@@ -51,6 +57,7 @@ fn a_disk_with_data_or_a_user_is_refused_and_unchanged() -> Result<()> {
     refused(&mut fixture.cman(1, "witness add disk:///dev/zero")?, 1, &["first MiB", "--yes"])?;
     refused(&mut fixture.cman(1, "witness add disk:///dev/zero -y")?, 1, &["a block device"])?;
     refused(&mut fixture.cman(1, "witness add /dev/disk/by-id/none -y")?, 1, &["disk attached"])?;
+
     let user = rustix::fs::open(&device, OFlags::RDONLY | OFlags::EXCL, Mode::empty())?;
     add_is_refused(&fixture, &["it is in use"])?;
     drop(user);
@@ -68,7 +75,7 @@ fn a_disk_with_data_or_a_user_is_refused_and_unchanged() -> Result<()> {
     Ok(())
 }
 
-/// W-09, DW-08
+/// Adding a witness tests whether each node sees the writes of the other (W-09, DW-08).
 #[test]
 fn two_disks_and_a_cache_are_refused() -> Result<()> {
     let mut fixture = pair()?;
@@ -82,13 +89,14 @@ fn two_disks_and_a_cache_are_refused() -> Result<()> {
     fixture.give_disk(2, LoopDevice::attach(&cached.path, &[])?)?;
     add_is_refused(&fixture, &["a cache"])?;
 
+    // With the right disk it works, also a second time after the witness was removed.
     fixture.give_disk(2, LoopDevice::attach(&fixture.disk_image(), &[])?)?;
     expect_words(&fixture.add()?, &["votes for all members", "reads per second"])?;
     expect_words(&fixture.run(2, "witness remove --yes")?, &["log is closed"])?;
     fixture.add().map(drop)
 }
 
-/// DW-09
+/// `fence_scsi` locks a node out of its disks, so the witness must not be on one of them (DW-09).
 #[test]
 fn a_disk_that_fencing_takes_away_is_refused() -> Result<()> {
     let fixture = pair()?;
@@ -96,6 +104,8 @@ fn a_disk_that_fencing_takes_away_is_refused() -> Result<()> {
     let present = fs::read_to_string(fixture.cluster.node(1)?.config())?;
     let device = fs::canonicalize(fixture.working_directory(1).join("disk"))?;
     let named = format!("devices=\"{}\"", device.display());
+
+    // The agent has either no list of devices, or one that names the disk.
     for (devices, words) in [("", "may take the disk"), (&named, "on the same LUN")] {
         let fence = r#"<fence><method name="m"><device name="d"/></method></fence>"#;
         let fenced = present.replace(r#"votes="1"/>"#, &format!(">{fence}</clusternode>"));
@@ -118,7 +128,7 @@ fn the_votes_of_a_former_quorum_disk_are_refused() -> Result<()> {
     )
 }
 
-/// DW-02
+/// Covers DW-02.
 #[test]
 fn a_node_without_the_disk_loses_a_split_and_an_overwritten_disk_gives_no_vote() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Disk)?;
@@ -128,11 +138,14 @@ fn a_node_without_the_disk_loses_a_split_and_an_overwritten_disk_gives_no_vote()
     fixture.give_disk(1, LoopDevice::attach(&fixture.disk_image(), &[])?)?;
     fixture.recover()?;
 
+    // An overwritten disk raises an alarm, but does not disturb a complete cluster.
     without_events(&mut fixture, |fixture| {
         overwrite(fixture, &[0; SIZE_BYTES])?;
         fixture.wait_for_alarm(1, "was overwritten")?;
         fixture.wait_for_alarm(2, "was overwritten")
     })?;
+
+    // Neither node wins a split now, and neither writes over the foreign data.
     overwrite(&fixture, &[7; SIZE_BYTES])?;
     fixture.cluster.lab_mut().cut(1, 2)?;
     sleep(WITH_WAIT);
@@ -141,38 +154,41 @@ fn a_node_without_the_disk_loses_a_split_and_an_overwritten_disk_gives_no_vote()
     Ok(())
 }
 
-/// DW-10
+/// If one node is given a copy of the disk, both could win a split. Their regular probes must
+/// detect that (DW-10).
 #[test]
 fn a_copy_of_the_disk_gives_no_vote() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Disk)?;
     let copy = fixture.disk_image().with_extension("copy");
     fs::copy(fixture.disk_image(), &copy)?;
     fixture.give_disk(2, LoopDevice::attach(&copy, &[])?)?;
-    // A new program probes at once, and not only after a minute.
-    let probes = |fixture: &mut WitnessCluster, node| {
+
+    // A restarted `cman-witness` probes at once, instead of after a minute.
+    for node in [1, 2, 1] {
         fixture.start_program(node, "true")?;
         sleep(Duration::from_secs(3));
-        anyhow::Ok(())
-    };
-    [1, 2, 1].into_iter().try_for_each(|node| probes(&mut fixture, node))?;
+    }
     fixture.cluster.wait_until("both refuse the disk", BOUND * 2, |_| {
         let status = printed(&fixture.cman(1, "witness status")?.output()?);
         Ok(status.matches("has no vote").count() == 2 && status.contains("both could get its vote"))
     })?;
+
     fixture.cluster.lab_mut().cut(1, 2)?;
     sleep(WITH_WAIT);
     ensure!(!fixture.acts(1)? && !fixture.acts(2)?, "a node acts\n{}", fixture.logs());
+
     fixture.give_disk(2, LoopDevice::attach(&fixture.disk_image(), &[])?)?;
     fixture.recover()
 }
 
-/// The old disk hangs for as long as another program has its lock.
+/// The test makes the old disk hang on n2, by holding the file lock that each request needs.
 #[test]
 fn a_disk_that_hangs_does_not_block_the_next_one() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Disk)?;
     let old = fs::File::open(fixture.working_directory(2).join("disk"))?;
     flock(&old, FlockOperation::LockExclusive)?;
     fixture.wait_for_alarm(1, "does not answer in time")?;
+
     fixture.run(1, "witness remove --yes")?;
     let new = fixture.disk_image().with_extension("new");
     fixture.give_disk(1, LoopDevice::create(&new, SIZE_BYTES as u64)?)?;

@@ -1,4 +1,9 @@
-//! The witness in a bucket of MinIO, which a relay makes slow or faulty.
+//! Tests a witness that keeps its log in an S3 bucket, served by MinIO.
+//!
+//! A *witness* is the tie-breaker of a pair: the node that first creates the next record of the log
+//! gets its vote. The program `cman-witness` does that on each node. Its requests pass through a
+//! relay, with which the tests make the store slow or faulty. The rules W-nn are in
+//! `docs/spec/witness.md`.
 
 use super::{FAILURES, Failure, survives_each_failure, without_events};
 use anyhow::{Context, Result, ensure};
@@ -15,10 +20,10 @@ use cman_e2e::{
 };
 use std::{fs, os::unix::fs::PermissionsExt, thread::sleep, time::Duration};
 
-/// The others differ from these only in what the daemons see.
+/// These are enough to test a faulty store. The other failures look the same to the store.
 const SOME_FAILURES: [Failure; 3] = [Failure::Dies, Failure::CableIsCut, Failure::DaemonIsKilled];
 
-fn set(fixture: &WitnessCluster, fault: Fault) -> Result<()> {
+fn set_store_fault(fixture: &WitnessCluster, fault: Fault) -> Result<()> {
     fixture.relay.as_ref().context("a bucket has a relay").map(|relay| relay.set(fault))
 }
 
@@ -30,7 +35,7 @@ fn one_of_two_nodes_continues() -> Result<()> {
 #[test]
 fn a_slow_store_changes_nothing() -> Result<()> {
     let mut fixture = WitnessCluster::new(&Conf::new(2), Kind::Minio)?;
-    set(&fixture, Fault::Slow(Duration::from_millis(300)))?;
+    set_store_fault(&fixture, Fault::Slow(Duration::from_millis(300)))?;
     println!("{}", fixture.add()?);
     survives_each_failure(&mut fixture, &SOME_FAILURES)
 }
@@ -38,14 +43,14 @@ fn a_slow_store_changes_nothing() -> Result<()> {
 #[test]
 fn lost_answers_change_nothing() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Minio)?;
-    set(&fixture, Fault::LosesAnswers)?;
+    set_store_fault(&fixture, Fault::LosesAnswers)?;
     survives_each_failure(&mut fixture, &SOME_FAILURES)
 }
 
 #[test]
 fn errors_after_a_success_change_nothing() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Minio)?;
-    set(&fixture, Fault::FailsAfterWriting)?;
+    set_store_fault(&fixture, Fault::FailsAfterWriting)?;
     survives_each_failure(&mut fixture, &SOME_FAILURES)
 }
 
@@ -60,27 +65,32 @@ fn a_faulty_store_is_only_an_alarm() -> Result<()> {
             (Fault::Full, "no node could take over: the server answers 507"),
             (Fault::IgnoresCondition, "two nodes could both get its vote"),
         ] {
-            set(fixture, fault)?;
-            // A program that starts tests the writes at once, and not after a minute.
+            set_store_fault(fixture, fault)?;
+            // A restarted `cman-witness` tests writing at once, instead of after a minute.
             fixture.start_program(2, "true")?;
             fixture.wait_for_alarm(1, alarm)?;
-            set(fixture, Fault::None)?;
+            set_store_fault(fixture, Fault::None)?;
             fixture.recover()?;
         }
         Ok(())
     })
 }
 
-/// W-09
+/// `cman witness add` tests the store before it changes anything (W-09).
 #[test]
 fn wrong_keys_and_a_store_with_several_winners_are_refused() -> Result<()> {
     let fixture = WitnessCluster::new(&Conf::new(2), Kind::Minio)?;
     let add = || fixture.cman(1, &format!("witness add {}", fixture.arguments));
-    set(&fixture, Fault::IgnoresCondition)?;
+
+    // A store that lets two requests create the same object would give both nodes the vote.
+    set_store_fault(&fixture, Fault::IgnoresCondition)?;
     refused(&mut add()?, 1, &["several requests create the same object"])?;
-    set(&fixture, Fault::None)?;
+    set_store_fault(&fixture, Fault::None)?;
+
     let other = fixture.arguments.replace("s3://bucket", "s3://missing");
     refused(&mut fixture.cman(1, &format!("witness add {other}"))?, 1, &["NoSuchBucket"])?;
+
+    // Wrong access keys are reported, but not printed.
     let keys = fixture.cluster.lab().directory().join("keys.txt");
     fs::write(&keys, format!("access_key_id = {KEY_ID}\nsecret_access_key = wrong-secret\n"))?;
     let printed = refused(&mut add()?, 1, &["403", "check the keys"])?;
@@ -92,39 +102,46 @@ fn wrong_keys_and_a_store_with_several_winners_are_refused() -> Result<()> {
 #[test]
 fn the_credentials_reach_the_other_node_and_no_output() -> Result<()> {
     let mut fixture = WitnessCluster::new(&Conf::new(2), Kind::Minio)?;
-    let mut texts = fixture.add()?;
-    // A repetition replaces the keys, and keeps the log.
+    let mut all_output = fixture.add()?;
+
+    // Repeating the command replaces the access keys, and keeps the log.
     let id = fixture.run(1, "config get //witness/@id")?;
-    texts += &fixture.add()?;
+    all_output += &fixture.add()?;
     ensure!(fixture.run(2, "config get //witness/@id")? == id, "the witness is the same");
+
+    // The configuration carries the credentials to n2, where other users cannot read it.
     let file = fixture.cluster.node(2)?.config();
     ensure!(fs::metadata(&file)?.permissions().mode() & 0o007 == 0, "others may read the file");
     let config = fs::read_to_string(&file)?;
-    let encoded = config.split("credentials=\"").nth(1).and_then(|it| it.split('"').next());
+    let encoded = config.split("credentials=\"").nth(1).and_then(|rest| rest.split('"').next());
     let encoded = encoded.context("the other node has the credentials")?;
-    set(&fixture, Fault::ReadOnly)?;
+
+    // Collect the output of many commands, both while the store refuses writes and afterwards.
+    set_store_fault(&fixture, Fault::ReadOnly)?;
     fixture.start_program(2, "true")?;
     fixture.wait_for_alarm(2, "403")?;
     let archive = fixture.cluster.lab().directory().join("report.tar.gz").display().to_string();
-    texts += &fixture.run(2, &format!("report --output {archive}"))?;
-    texts += &run("tar", &["--extract", "--to-stdout", "--file", &archive])?;
-    texts += &refused(&mut fixture.cman(2, "witness status --json")?, 1, &["403"])?;
-    set(&fixture, Fault::None)?;
+    all_output += &fixture.run(2, &format!("report --output {archive}"))?;
+    all_output += &run("tar", &["--extract", "--to-stdout", "--file", &archive])?;
+    all_output += &refused(&mut fixture.cman(2, "witness status --json")?, 1, &["403"])?;
+    set_store_fault(&fixture, Fault::None)?;
     fixture.recover()?;
     for line in ["status", "status --json", "log", "metrics", "config explain", "witness remove -y"]
     {
-        texts += &fixture.run(2, line)?;
+        all_output += &fixture.run(2, line)?;
     }
-    texts += &fixture.logs();
-    texts.extend(fixture.cluster.nodes().map(|node| node.log()));
-    expect_words(&texts, &["credentials=\"***\""])?;
+    all_output += &fixture.logs();
+    all_output.extend(fixture.cluster.nodes().map(|node| node.log()));
+
+    expect_words(&all_output, &["credentials=\"***\""])?;
     for secret in [SECRET, KEY_ID, encoded] {
-        ensure!(!texts.contains(secret), "{secret} is shown");
+        ensure!(!all_output.contains(secret), "{secret} is shown");
     }
     Ok(())
 }
 
-/// W-11, W-13
+/// If the last record names only one node, no other may write the next one. So that node keeps the
+/// vote without checking the log (W-11), and across a change of the access keys (W-13).
 #[test]
 fn a_survivor_needs_neither_the_store_nor_the_program_nor_its_old_keys() -> Result<()> {
     // Twice as long as an ordinary vote lasts.
@@ -132,9 +149,12 @@ fn a_survivor_needs_neither_the_store_nor_the_program_nor_its_old_keys() -> Resu
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Minio)?;
     fixture.run(1, "config level 3 --yes")?;
     fixture.recover()?;
-    let (events, since) = (fixture.cluster.node(1)?.events()?, now_ns());
+    let events = fixture.cluster.node(1)?.events()?;
+    let since = now_ns();
+
+    // n2 dies. Then the store fails, and n1's `cman-witness` is killed and restarted.
     fixture.survive(&[&[1]], |fixture| fixture.power_off(2))?;
-    set(&fixture, Fault::Away)?;
+    set_store_fault(&fixture, Fault::Away)?;
     fixture.wait_for_alarm(1, "does not answer")?;
     fixture.end_program(1);
     fixture.wait_for_alarm(1, "is not using the witness")?;
@@ -142,23 +162,34 @@ fn a_survivor_needs_neither_the_store_nor_the_program_nor_its_old_keys() -> Resu
     fixture.start(1)?;
     fixture.wait_for_alarm(1, "does not answer")?;
     refused(&mut fixture.cman(1, "witness status")?, 1, &["keeps it without the store"])?;
+
+    // n2 joins and dies again, and the cluster's key is rotated, all without the store.
     fixture.start(2)?;
     fixture.cluster.wait_formed(&[1, 2], BOUND)?;
     fixture.survive(&[&[1]], |fixture| fixture.power_off(2))?;
     fixture.run(1, "key rotate")?;
     outlast_the_vote();
+
+    // The store returns with other access keys.
     let keys = fixture.replace_keys("second-secret")?;
-    set(&fixture, Fault::None)?;
+    set_store_fault(&fixture, Fault::None)?;
     fixture.wait_for_alarm(1, "refuses the keys")?;
     fixture.run(1, &format!("witness keys {}", keys.display()))?;
     outlast_the_vote();
     fixture.run(1, "witness status")?;
+
+    // n1 has had quorum throughout.
     let quorum = events.of_kind_since("quorum", since)?;
-    ensure!(quorum.iter().all(|it| it.quorate() == Some(true)), "{quorum:?}\n{}", fixture.logs());
+    ensure!(
+        quorum.iter().all(|event| event.quorate() == Some(true)),
+        "{quorum:?}\n{}",
+        fixture.logs()
+    );
     Ok(())
 }
 
-/// W-13
+/// A node without quorum cannot change the configuration. So `cman witness keys` keeps a local copy
+/// of the new access keys, until the configuration has them (W-13).
 #[test]
 fn keys_are_replaced_without_quorum() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Minio)?;
@@ -166,9 +197,11 @@ fn keys_are_replaced_without_quorum() -> Result<()> {
     fixture.power_off(2)?;
     fixture.wait_for_alarm(1, "refuses the keys")?;
     fixture.cluster.wait_until("n1 stops", BOUND, |_| Ok(!fixture.acts(1)?))?;
+
     refused(&mut fixture.cman(1, "witness keys")?, 1, &["were not replaced", "403"])?;
     fixture.run(1, &format!("witness keys {}", keys.display()))?;
     ensure!(fixture.acts(1)?, "the command ends with quorum");
+
     fixture.recover()?;
     ensure!(!fixture.cluster.node(1)?.run_dir().join("witness-keys").exists(), "the copy remains");
     Ok(())

@@ -1,4 +1,7 @@
-//! The witness in a bucket of MinIO that has a certificate.
+//! Tests a witness, the tie-breaker of a pair, that keeps its log in an S3 bucket behind HTTPS.
+//!
+//! MinIO serves the bucket with a certificate that no public authority has signed. The nodes must
+//! trust it only if it is given with `--ca`, or if its authority is among those of the system.
 
 use anyhow::Result;
 use cman_e2e::{
@@ -10,24 +13,26 @@ use cman_e2e::{
 };
 use std::fs;
 
-/// The machine of the store.
+/// The machine on which MinIO runs.
 const HOST: usize = 3;
-const NEW: &str = "openssl req -x509 -newkey rsa:2048 -nodes -days 2";
+const NEW_CERTIFICATE: &str = "openssl req -x509 -newkey rsa:2048 -nodes -days 2";
 
-/// Runs a script in the directory of the lab, and returns that directory.
+/// Runs a shell script in the test's directory, and returns that directory.
 fn script(fixture: &WitnessCluster, text: &str) -> Result<String> {
     let directory = fixture.cluster.lab().directory().display().to_string();
     run("sh", &["-ec", &format!("cd {directory}; {text}")]).map(|_| directory)
 }
 
-/// Makes `ca.crt`, and a certificate of that authority for the server.
+/// Creates a new authority in `ca.crt`, and lets it sign a server certificate for `name`. Returns
+/// the directory of these files.
 fn sign(fixture: &WitnessCluster, name: &str) -> Result<String> {
     script(
         fixture,
         &format!(
-            "{NEW} -subj /CN=ca -keyout ca.key -out ca.crt
-             {NEW} -subj /CN=nas -keyout private.key -out public.crt -CA ca.crt -CAkey ca.key \
-             -addext basicConstraints=CA:FALSE -addext subjectAltName={name}"
+            "{NEW_CERTIFICATE} -subj /CN=ca -keyout ca.key -out ca.crt
+             {NEW_CERTIFICATE} -subj /CN=nas -keyout private.key -out public.crt \
+             -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE \
+             -addext subjectAltName={name}"
         ),
     )
 }
@@ -35,13 +40,18 @@ fn sign(fixture: &WitnessCluster, name: &str) -> Result<String> {
 #[test]
 fn a_self_signed_certificate_is_trusted_by_its_file_and_can_be_replaced() -> Result<()> {
     let mut fixture = WitnessCluster::new(&Conf::new(2), Kind::Directory)?;
-    let self_signed = format!("{NEW} -subj /CN=nas -keyout private.key -out public.crt");
+    let self_signed =
+        format!("{NEW_CERTIFICATE} -subj /CN=nas -keyout private.key -out public.crt");
     let ca = format!("--ca {}/public.crt", script(&fixture, &self_signed)?);
     let (server, store) = servers::start_with_https(fixture.cluster.lab(), HOST)?;
+
+    // The server is refused without `--ca`, and with a file that is not a certificate.
     refused(&mut fixture.cman(1, &format!("witness add {store}"))?, 1, &["certificate", "--ca"])?;
     let key = ca.replace("public.crt", "private.key");
     refused(&mut fixture.cman(1, &format!("witness add {store} {key}"))?, 1, &["no certificate"])?;
     fixture.run(1, &format!("witness add {store} {ca}"))?;
+
+    // The server gets a new certificate, which `witness keys` passes to the nodes.
     drop(server);
     script(&fixture, &self_signed)?;
     let _server = servers::start_with_https(fixture.cluster.lab(), HOST)?;
@@ -55,12 +65,16 @@ fn a_self_signed_certificate_is_trusted_by_its_file_and_can_be_replaced() -> Res
 fn a_private_authority_is_trusted_by_its_file_or_when_the_system_gets_it() -> Result<()> {
     let mut fixture = WitnessCluster::new(&Conf::new(2), Kind::Directory)?;
     let directory = sign(&fixture, "DNS:other")?;
-    let (ca, system) = (format!("{directory}/ca.crt"), format!("{directory}/system.crt"));
-    // The nodes begin without any certificate of the system.
+    let ca = format!("{directory}/ca.crt");
+    let system = format!("{directory}/system.crt");
+
+    // The file with the system's certificates does not exist yet.
     for node in [1, 2] {
         fixture
             .start_program(node, &format!("unset SSL_CERT_DIR; export SSL_CERT_FILE={system}"))?;
     }
+
+    // A certificate for another name is refused, and one for the server's address is accepted.
     let (server, store) = servers::start_with_https(fixture.cluster.lab(), HOST)?;
     let add = format!("witness add {store} --ca {ca}");
     refused(&mut fixture.cman(1, &add)?, 1, &["not valid for name"])?;
@@ -71,6 +85,8 @@ fn a_private_authority_is_trusted_by_its_file_or_when_the_system_gets_it() -> Re
     };
     let server = with_new_authority(server)?;
     fixture.run(1, &add)?;
+
+    // The server changes to a new authority, which is trusted once the system has it.
     let _server = with_new_authority(server)?;
     fixture.wait_for_alarm(2, "is not trusted")?;
     fs::copy(ca, system)?;
