@@ -1,4 +1,7 @@
-//! Commands in a guest, through the agent of QEMU. It needs no network in the guest.
+//! Runs commands in a virtual machine, the *guest*, through QEMU's guest agent.
+//!
+//! The agent is reached over a virtual serial port, so it works while a test has cut the guest's
+//! network. Each request and each answer is one line of JSON.
 
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
@@ -10,8 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often a running command is looked at.
-const LOOK: Duration = Duration::from_millis(100);
+/// The time between two attempts to connect to a socket.
+const CONNECT_RETRY: Duration = Duration::from_millis(100);
 
 /// How long the agent may take for one answer. The guests share few processors.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -20,8 +23,9 @@ const ANSWER_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(super) struct Agent {
     stream: BufReader<UnixStream>,
-    /// Begun, but not complete.
+    /// The beginning of an answer whose read has timed out.
     line: Vec<u8>,
+    /// How many requests have been sent. It is also the id of the last one.
     requests: u64,
 }
 
@@ -67,13 +71,13 @@ impl Agent {
         started["pid"].as_u64().map(Running).context("the agent named no process")
     }
 
-    /// The result of a command, if it has ended. It can be fetched once.
+    /// Returns the result of a command if it has ended. The agent then forgets the command.
     pub(super) fn result(&mut self, running: Running) -> Result<Option<Finished>> {
         let status = self.call("guest-exec-status", &json!({ "pid": running.0 }), ANSWER_MAX)?;
         if status["exited"] != true {
             return Ok(None);
         }
-        let output = text(&status["out-data"]) + &text(&status["err-data"]);
+        let output = decode_base64(&status["out-data"]) + &decode_base64(&status["err-data"]);
         Ok(Some(Finished { status: status["exitcode"].as_i64().unwrap_or(-1), output }))
     }
 
@@ -81,12 +85,14 @@ impl Agent {
         self.requests += 1;
         let id = self.requests;
         let request = json!({ "execute": command, "arguments": arguments, "id": id });
-        let end = Instant::now() + limit;
+        let deadline = Instant::now() + limit;
         self.stream.get_ref().set_write_timeout(Some(limit))?;
         self.stream.get_mut().write_all(format!("{request}\n").as_bytes())?;
+
         loop {
-            let mut answer = self.read(end).with_context(|| format!("no answer to {command}"))?;
-            // An answer that came too late for an earlier request.
+            let mut answer =
+                self.read(deadline).with_context(|| format!("no answer to {command}"))?;
+            // Skip late answers to earlier requests that have timed out.
             if answer["id"] != id {
                 continue;
             }
@@ -97,8 +103,8 @@ impl Agent {
         }
     }
 
-    fn read(&mut self, end: Instant) -> Result<Value> {
-        let left = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
+    fn read(&mut self, deadline: Instant) -> Result<Value> {
+        let left = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         self.stream.get_ref().set_read_timeout(Some(left))?;
         match self.stream.read_until(b'\n', &mut self.line) {
             Ok(0) => bail!("the guest has ended"),
@@ -113,23 +119,25 @@ impl Agent {
     }
 }
 
-/// Connects with a socket that QEMU is about to make.
+/// Connects to a socket of QEMU, and retries while QEMU has not yet created it.
 pub(super) fn connect(socket: &Path) -> Result<UnixStream> {
-    let end = Instant::now() + ANSWER_MAX;
+    let deadline = Instant::now() + ANSWER_MAX;
     loop {
         match UnixStream::connect(socket) {
             Ok(stream) => return Ok(stream),
-            Err(why) if Instant::now() > end => {
+            Err(why) if Instant::now() > deadline => {
                 return Err(why).with_context(|| format!("no {}", socket.display()));
             }
-            Err(_) => sleep(LOOK),
+            Err(_) => sleep(CONNECT_RETRY),
         }
     }
 }
 
-/// Output is encoded in base64.
-fn text(encoded: &Value) -> String {
-    let (mut bytes, mut bits, mut count) = (Vec::new(), 0_u32, 0);
+/// Decodes the output of a command. An absent value gives an empty string.
+fn decode_base64(encoded: &Value) -> String {
+    let mut bytes = Vec::new();
+    let mut bits = 0_u32;
+    let mut bit_count = 0;
     for character in encoded.as_str().unwrap_or_default().bytes() {
         let value = match character {
             b'A'..=b'Z' => character - b'A',
@@ -139,11 +147,12 @@ fn text(encoded: &Value) -> String {
             b'/' => 63,
             _ => break,
         };
+
         bits = bits << 6 | u32::from(value);
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            let [byte, ..] = (bits >> count).to_le_bytes();
+        bit_count += 6;
+        if bit_count >= 8 {
+            bit_count -= 8;
+            let [byte, ..] = (bits >> bit_count).to_le_bytes();
             bytes.push(byte);
         }
     }
@@ -156,8 +165,8 @@ mod tests {
 
     #[test]
     fn output_is_decoded() {
-        assert_eq!(text(&json!("eQo=")), "y\n");
-        assert_eq!(text(&json!("w6TDtj8/Pg==")), "\u{e4}\u{f6}??>");
-        assert_eq!(text(&Value::Null), "");
+        assert_eq!(decode_base64(&json!("eQo=")), "y\n");
+        assert_eq!(decode_base64(&json!("w6TDtj8/Pg==")), "\u{e4}\u{f6}??>");
+        assert_eq!(decode_base64(&Value::Null), "");
     }
 }

@@ -1,8 +1,13 @@
-//! Three guests on one network, and what every scenario does with them.
+//! The virtual machines of a test, and the operations that all scenarios use on them.
+//!
+//! The machines are called *guests*, and have the numbers 1 to 3 and the names n1 to n3. Each runs
+//! in its own network namespace of the *lab*, which connects them and can inject network faults. A
+//! guest that runs a workload *reports* each number that it has written to the host, so the times
+//! of the reports show when a guest was able to write.
 
 use super::{
     agent::Finished,
-    guest::{Guest, Report, text},
+    guest::{Guest, NETWORKS, Report, text},
     image::Image,
     patience::Patience,
     power::Power,
@@ -11,7 +16,7 @@ use crate::interrupt::Interrupt;
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
     command::run_with_input,
-    lab::Lab,
+    lab::{Lab, Network},
     page::{Place, Section},
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -26,39 +31,38 @@ pub(super) const ALL: [usize; GUESTS] = [1, 2, 3];
 /// The guests of a cluster of two.
 pub(super) const PAIR: [usize; 2] = [1, 2];
 
-/// The time for a guest to boot while others do the same.
+/// Returns the other guest of a cluster of two.
+pub(super) const fn partner_of(guest: usize) -> usize {
+    if guest == 1 { 2 } else { 1 }
+}
+
+/// The timeout for a boot, which is slow if several guests boot at once.
 const BOOT_MAX: Duration = Duration::from_secs(900);
 
-/// The time for a usual command.
+/// The default timeout for a command or a condition.
 pub(super) const COMMAND_MAX: Duration = Duration::from_secs(150);
 
-/// Goes before the commands of a guide. The reader answers each question with yes, and waits longer
-/// for a new service: on emulated processors, adding PostgreSQL can take longer than the default
-/// limit of two minutes.
-pub(super) const PATIENT_READER: &str = r#"cman() {
-    case "$*" in "service add "*) set -- "$@" --timeout 5m ;; esac
-    command cman --yes "$@"
-}"#;
-
-/// What explains a failure.
-const STATE: &str = "set +e
+/// Prints the state and the logs of a guest with GFS2, after a scenario has failed.
+const DIAGNOSTICS: &str = "set +e
     cman_tool status; cman_tool nodes --fence; dlm_tool status; dlm_tool ls; \
     systemctl --failed; journalctl --no-pager -b | grep -v qemu-ga | tail -n 60; \
     dmesg | tail -n 20; true";
 
 /// How often a condition is checked.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long the others waited for their locks, without the time of the fence device.
+/// How long the survivors waited for their locks after a guest had failed. The time that the fence
+/// device took is left out.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Waited {
-    /// From the failure until the guest was to be fenced: the part of the cluster manager.
+pub(super) struct RecoveryTimes {
+    /// From the failure until the request to fence the guest. The cluster manager determines this.
     pub(super) detection: Duration,
-    /// From its end until all others wrote again: the part of the lock manager and the file system.
+    /// From when the guest was off until all survivors wrote again. The lock manager and the file
+    /// system determine this.
     pub(super) recovery: Duration,
 }
 
-impl Waited {
+impl RecoveryTimes {
     pub(super) fn total(self) -> Duration {
         self.detection + self.recovery
     }
@@ -68,15 +72,16 @@ impl Waited {
 #[derive(Debug)]
 pub(super) struct Cluster<'a> {
     pub(super) power: Power,
-    /// How long the others waited after a guest was killed, if that was measured.
-    pub(super) resumed: Option<Waited>,
-    /// Whether the programs are optimized, so that their times count.
+    /// The times of the last recovery from a killed guest, for the comparison with corosync.
+    pub(super) last_recovery: Option<RecoveryTimes>,
+    /// Whether cman was built with optimization, so that measured times are meaningful.
     pub(super) is_optimized: bool,
-    /// The guests that a page means by "every machine".
+    /// The guests that a guide means by "every machine".
     pub(super) members: &'static [usize],
     guests: Vec<Guest>,
-    /// What the last block of a page has printed.
-    printed: String,
+    /// The last output of a guide's commands that contained invitations to join the cluster. Later
+    /// commands of the guide need them.
+    invitations: String,
     image: Image,
     interrupt: &'a Interrupt,
     /// Last, because it removes the namespaces and the files that the guests use.
@@ -94,14 +99,13 @@ impl<'a> Cluster<'a> {
         let power = Power::default();
         let guest = |number| Guest::new(number, &lab, &image, &power);
         let guests = ALL.into_iter().map(guest).collect::<Result<_>>()?;
-        let (members, printed) = (&ALL, String::new());
         Ok(Self {
             power,
-            resumed: None,
+            last_recovery: None,
             is_optimized,
-            members,
+            members: &ALL,
             guests,
-            printed,
+            invitations: String::new(),
             image,
             interrupt,
             lab,
@@ -119,14 +123,27 @@ impl<'a> Cluster<'a> {
             guest.start(&self.lab, &self.image)?;
         }
         for &number in numbers {
-            self.wait("a guest boots", BOOT_MAX, |c| c.guest(number)?.up())?;
+            self.wait("a guest boots", BOOT_MAX, |cluster| cluster.guest(number)?.has_booted())?;
         }
         Ok(())
     }
 
+    /// Whether the QEMU of a guest is running. It ends when the guest is reset, too.
+    pub(super) fn is_on(&self, number: usize) -> bool {
+        self.power.process(number).is_some()
+    }
+
+    /// Starts the commands of a guide that make the watchdog reset a guest, waits for the reset,
+    /// and boots the guest again.
+    pub(super) fn let_watchdog_fire(&mut self, number: usize, section: &Section) -> Result<()> {
+        self.guest(number)?.agent()?.start(&section.typed(""))?;
+        self.wait("the watchdog fires", COMMAND_MAX, |cluster| Ok(!cluster.is_on(number)))?;
+        self.boot(&[number])
+    }
+
     /// Boots the members that are off.
     pub(super) fn boot_missing(&mut self) -> Result<()> {
-        let off = self.members.iter().copied().filter(|guest| self.power.process(*guest).is_none());
+        let off = self.members.iter().copied().filter(|guest| !self.is_on(*guest));
         self.boot(&off.collect::<Vec<_>>())
     }
 
@@ -135,7 +152,8 @@ impl<'a> Cluster<'a> {
         self.guests.get(number - 1).context("no such guest")?.renew_disks(&self.image)
     }
 
-    /// Runs a script on these guests at the same time. Returns their outputs.
+    /// Runs a script on these guests at the same time, and returns their outputs. Fails if it exits
+    /// with an error on any of them, or exceeds `limit`.
     pub(super) fn run_for(
         &mut self,
         numbers: &[usize],
@@ -147,26 +165,31 @@ impl<'a> Cluster<'a> {
         for &number in numbers {
             running.push((number, self.guest(number)?.agent()?.start(script)?));
         }
+
         let mut patience = Patience::new(limit, &self.power);
         let mut outputs = Vec::new();
         for (number, command) in running {
-            let short = script.trim().lines().next().unwrap_or_default();
+            let first_line = script.trim().lines().next().unwrap_or_default();
             let Finished { status, output } = loop {
                 if let Some(finished) = self.guest(number)?.agent()?.result(command)? {
                     break finished;
                 }
                 let is_late = patience.has_ended(&self.power);
-                ensure!(!is_late, "n{number} still runs `{short}` after {limit:?}");
-                self.interrupt.wait(LOOK);
+                ensure!(!is_late, "n{number} still runs `{first_line}` after {limit:?}");
+                self.interrupt.wait(POLL_INTERVAL);
                 self.interrupt.check()?;
             };
-            ensure!(status == 0, "n{number}: `{short}`: exit status {status}: {}", output.trim());
+            ensure!(
+                status == 0,
+                "n{number}: `{first_line}`: exit status {status}: {}",
+                output.trim()
+            );
             outputs.push(output);
         }
         Ok(outputs)
     }
 
-    /// The same with the usual limit.
+    /// Like [`Self::run_for`], with the default timeout.
     pub(super) fn run(&mut self, numbers: &[usize], script: &str) -> Result<Vec<String>> {
         self.run_for(numbers, script, COMMAND_MAX)
     }
@@ -176,24 +199,20 @@ impl<'a> Cluster<'a> {
         Ok(self.run(&[number], script)?.concat())
     }
 
-    /// Runs the commands of a section of a page where it says.
+    /// Runs a block of commands from a guide, on the guests for which it is meant.
     pub(super) fn follow(&mut self, section: &Section) -> Result<()> {
-        let one;
         let numbers = match section.place {
             Place::Every => self.members,
-            Place::One(number) => {
-                one = [number];
-                &one[..]
-            }
+            Place::One(number) => &[number],
         };
-        let script = section.typed(&self.printed);
-        let printed = self.run_for(numbers, &script, 2 * COMMAND_MAX);
-        let printed = printed.with_context(|| format!("the commands of \"{}\"", section.title))?;
-        cman_e2e::page::remember(&mut self.printed, printed.concat());
+        let script = section.typed(&self.invitations);
+        let outputs = self.run_for(numbers, &script, 2 * COMMAND_MAX);
+        let outputs = outputs.with_context(|| format!("the commands of \"{}\"", section.title))?;
+        cman_e2e::page::remember(&mut self.invitations, outputs.concat());
         Ok(())
     }
 
-    /// Waits for a condition. After the limit, the error names it.
+    /// Polls until `condition` holds. `what` describes it in the error after a timeout.
     pub(super) fn wait(
         &mut self,
         what: &str,
@@ -205,7 +224,7 @@ impl<'a> Cluster<'a> {
             if patience.has_ended(&self.power) {
                 bail!("gave up after {} s waiting until {what}", limit.as_secs());
             }
-            self.interrupt.wait(LOOK);
+            self.interrupt.wait(POLL_INTERVAL);
             self.interrupt.check()?;
         }
         Ok(())
@@ -215,6 +234,14 @@ impl<'a> Cluster<'a> {
     pub(super) fn wait_for(&mut self, numbers: &[usize], command: &str) -> Result<()> {
         let script = format!("until {command}; do sleep 1; done >/dev/null 2>&1");
         self.run(numbers, &script).map(drop)
+    }
+
+    /// Splits all networks, so that each guest reaches only those of its own group.
+    pub(super) fn partition(&mut self, groups: &[&[usize]]) -> Result<()> {
+        for network in Network::all(NETWORKS) {
+            self.lab.change_on(network, |faults| faults.partition(groups))?;
+        }
+        Ok(())
     }
 
     /// Replaces the nftables rules on the bridges that connect a guest with the networks.
@@ -230,7 +257,7 @@ impl<'a> Cluster<'a> {
         run_with_input("ip", &["netns", "exec", &namespace, "nft", "-f", "-"], &script).map(drop)
     }
 
-    /// Fails if a guest was to be switched off after this time.
+    /// Fails if there has been a request to fence any guest since this time.
     pub(super) fn ensure_nobody_fenced(&self, since: Instant) -> Result<()> {
         let requests: Vec<_> =
             ALL.iter().flat_map(|&guest| self.power.requests(guest, since)).collect();
@@ -238,8 +265,8 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    /// Waits for a fixed time, for tests that nothing happens.
-    pub(super) fn pass(&self, time: Duration) -> Result<()> {
+    /// Waits for a fixed time. Fails if the user presses Ctrl-C.
+    pub(super) fn sleep(&self, time: Duration) -> Result<()> {
         self.interrupt.wait(time);
         self.interrupt.check()
     }
@@ -257,7 +284,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Waits until one of these guests reports a number, and returns that guest.
-    pub(super) fn writer(&mut self, numbers: &[usize], after: Instant) -> Result<usize> {
+    pub(super) fn wait_for_writer(&mut self, numbers: &[usize], after: Instant) -> Result<usize> {
         let mut writer = None;
         self.wait("the service writes", 2 * COMMAND_MAX, |cluster| {
             for &number in numbers {
@@ -282,13 +309,13 @@ impl<'a> Cluster<'a> {
 
     /// Prints the state of all guests that answer.
     pub(super) fn print_members(&mut self) {
-        self.print_state(&ALL, STATE);
+        self.print_state(&ALL, DIAGNOSTICS);
     }
 
     /// Prints the output of a script on those of these guests that answer.
     pub(super) fn print_state(&mut self, numbers: &[usize], script: &str) {
         for &number in numbers {
-            if self.power.process(number).is_none() {
+            if !self.is_on(number) {
                 println!("n{number} is off");
                 continue;
             }
@@ -299,9 +326,10 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// How to work with the guests by hand.
-    pub(super) fn advice(&self) -> Result<String> {
-        let (namespace, key) = (self.lab.namespace(1), text(&self.image.key)?);
+    /// Returns the command with which the user can log in to n1.
+    pub(super) fn login_command(&self) -> Result<String> {
+        let namespace = self.lab.namespace(1);
+        let key = text(&self.image.key)?;
         let options =
             format!("-i {key} -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null");
         let address = Lab::address(1);

@@ -1,4 +1,8 @@
-//! One guest: its processor, disks, network and ports.
+//! Starts and controls one virtual machine, a *guest*, in QEMU.
+//!
+//! QEMU runs in a network namespace of the *lab*, which connects the guests. Faults of the hardware
+//! are injected through QEMU's monitor. The guest talks to the host over virtual serial ports,
+//! which do not depend on its network: see [`PORTS`].
 
 use super::{
     agent::{Agent, connect},
@@ -18,10 +22,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Parameters of the kernel: without tests, searches for hardware and protection that cost minutes
-/// on an emulated processor. With random addresses, QEMU would translate each program anew for each
-/// of its runs.
-const KERNEL: &str = "root=/dev/vda rw console=ttyS0 quiet panic=1 net.ifnames=0 mitigations=off \
+/// These turn off self-tests, probing of hardware and mitigations, which cost minutes on an
+/// emulated processor. With address randomization, QEMU would translate a program anew at each run.
+const KERNEL_PARAMETERS: &str = "root=/dev/vda rw console=ttyS0 quiet panic=1 net.ifnames=0 mitigations=off \
     cryptomgr.notests random.trust_cpu=on no_timer_check tsc=reliable nowatchdog nosoftlockup \
     rcupdate.rcu_cpu_stall_suppress=1 systemd.show_status=0 norandmaps \
     modprobe.blacklist=floppy";
@@ -33,15 +36,30 @@ const PROCESSOR: &str = "max,la57=off,svm=off,erms=off";
 /// How many networks connect the guests.
 pub(super) const NETWORKS: usize = 2;
 
-/// Megabytes of memory of a guest.
-const MEMORY: &str = "1024";
+const MEMORY_MB: &str = "1024";
 
 /// The size of a local disk. An emulated processor needs seconds to mirror even this much.
 const LOCAL_BYTES: u64 = 256 << 20;
 /// The device of that disk, with the names by which the monitor knows the device and its drive.
 const LOCAL_DEVICE: &str = "virtio-blk-pci,id=local-device,drive=local";
 
-/// A number that a guest has reported as written.
+/// The virtual serial ports of a guest: the name of the socket on the host, and the name of the
+/// port in the guest. They carry commands for the guest, its requests to fence other guests, and
+/// the numbers that its workload has written.
+const PORTS: [(&str, &str); 3] = [
+    ("agent", "org.qemu.guest_agent.0"),
+    ("power", "org.cman.power"),
+    ("reports", "org.cman.reports"),
+];
+
+/// Whether a network interface sees a plugged-in cable.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Carrier {
+    On,
+    Off,
+}
+
+/// A number that the workload of a guest has written to disk, and when the host learned of it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Report {
     pub(super) at: Instant,
@@ -63,7 +81,9 @@ impl Guest {
     pub(super) fn new(number: usize, lab: &Lab, image: &Image, power: &Power) -> Result<Self> {
         let directory = lab.directory().join(Lab::name(number));
         fs::create_dir_all(&directory)?;
-        // The guest has the addresses of the node. The node itself only forwards.
+
+        // The guest takes over the addresses of the lab's namespace, which from now on only bridges
+        // between the guest's tap devices and the lab's networks.
         for network in 0..NETWORKS {
             for command in [
                 format!("addr flush dev eth{network}"),
@@ -76,9 +96,12 @@ impl Guest {
                 lab.ip(number, &command.split(' ').collect::<Vec<_>>())?;
             }
         }
-        // From here people can log in to the guests.
+
+        // The namespace gets another address, from which clients and ssh can reach the guests.
         lab.ip(number, &["addr", "add", &format!("10.77.0.{}/24", 100 + number), "dev", "br0"])?;
-        let (power, reports) = (power.clone(), Arc::default());
+
+        let power = power.clone();
+        let reports = Arc::default();
         let guest = Self { number, directory, power, agent: None, reports };
         guest.renew_disks(image)?;
         Ok(guest)
@@ -86,7 +109,8 @@ impl Guest {
 
     /// Gives it the disks of a machine that has never run. It must be off.
     pub(super) fn renew_disks(&self, image: &Image) -> Result<()> {
-        let (disk, base) = (text(&self.directory.join("disk"))?, text(&image.disk)?);
+        let disk = text(&self.directory.join("disk"))?;
+        let base = text(&image.disk)?;
         run("qemu-img", &["create", "-q", "-f", "qcow2", "-F", "raw", "-b", &base, &disk])?;
         if image.storage == Storage::Local {
             self.renew_local_disk()?;
@@ -114,7 +138,8 @@ impl Guest {
         self.tell_monitor(&["device_del local-device".to_owned()])
     }
 
-    /// QEMU keeps an unplugged disk for a moment longer than the guest, and accepts no new one yet.
+    /// Whether QEMU still has the local disk. It keeps an unplugged disk a moment longer than the
+    /// guest does, and accepts no new one until then.
     pub(super) fn has_local_disk(&self) -> Result<bool> {
         Ok(self.ask_monitor(&["info pci".to_owned()])?.contains("local-device"))
     }
@@ -130,20 +155,23 @@ impl Guest {
     pub(super) fn start(&mut self, lab: &Lab, image: &Image) -> Result<()> {
         let number = self.number;
         let file = |name: &str| text(&self.directory.join(name));
+
         let mut qemu = lab.command(number, "qemu-system-x86_64");
         let name = Lab::name(number);
         qemu.args(["-name", &name, "-nodefaults", "-display", "none", "-no-reboot"]);
-        qemu.args(["-accel", "tcg,thread=multi", "-cpu", PROCESSOR, "-m", MEMORY]);
+        qemu.args(["-accel", "tcg,thread=multi", "-cpu", PROCESSOR, "-m", MEMORY_MB]);
         qemu.args(["-kernel", &text(&image.kernel)?, "-initrd", &text(&image.initrd)?]);
-        qemu.args(["-append", &format!("{KERNEL} systemd.hostname={name}")]);
+        qemu.args(["-append", &format!("{KERNEL_PARAMETERS} systemd.hostname={name}")]);
         qemu.args(["-serial", &format!("file:{}", file("console")?)]);
         qemu.args(["-device", "virtio-rng-pci", "-device", "virtio-serial-pci"]);
         qemu.args(["-device", "i6300esb", "-action", "watchdog=reset"]);
-        // The page cache of this machine serves all guests, so what they share is up to date.
+
+        // All guests use the host's page cache, so each sees the others' writes to a shared disk.
         let shared = image.shared.iter().map(|disk| (disk.clone(), "raw,cache=unsafe"));
         let own = (self.directory.join("disk"), "qcow2,cache=writeback");
         for (index, (disk, format)) in std::iter::once(own).chain(shared).enumerate() {
-            let (disk, id) = (text(&disk)?, format!("disk{index}"));
+            let disk = text(&disk)?;
+            let id = format!("disk{index}");
             let drive = format!("file={disk},id={id},if=none,file.locking=off,format={format}");
             let device = format!("virtio-blk-pci,share-rw=on,drive={id}");
             qemu.args(["-drive", &drive, "-device", &device]);
@@ -151,12 +179,14 @@ impl Guest {
         if image.storage == Storage::Local {
             qemu.args(["-drive", &self.local_drive()?, "-device", LOCAL_DEVICE]);
         }
+
         for network in 0..NETWORKS {
             let tap = format!("tap,id=lan{network},ifname=tap{network},script=no,downscript=no");
             let mac = format!("52:54:00:77:0{network}:0{number}");
             let hardware = format!("virtio-net-pci,romfile=,netdev=lan{network},mac={mac}");
             qemu.args(["-netdev", &tap, "-device", &hardware]);
         }
+
         for (port, name) in PORTS {
             let socket = file(port)?;
             let _ = fs::remove_file(&socket);
@@ -164,30 +194,42 @@ impl Guest {
             qemu.args(["-device", &format!("virtserialport,chardev={port},name={name}")]);
         }
         qemu.args(["-monitor", &format!("unix:{},server=on,wait=off", file("monitor")?)]);
+
         qemu.stdin(Stdio::null()).stdout(Stdio::null());
         qemu.stderr(fs::File::create(self.directory.join("errors"))?);
         self.power.on(number, &mut qemu)?;
         self.agent = Some(Agent::connect(&self.directory.join("agent"))?);
         self.power.serve(connect(&self.directory.join("power"))?);
-        self.collect(&self.directory.join("reports"))
+        self.collect_reports(&self.directory.join("reports"))
     }
 
-    /// Gives all its interfaces their carrier, or takes it away.
-    pub(super) fn set_carrier(&self, has_carrier: bool) -> Result<()> {
-        (0..NETWORKS).try_for_each(|network| self.set_carrier_of(network, has_carrier))
+    /// Sets the carrier of all its interfaces.
+    pub(super) fn set_carrier(&self, carrier: Carrier) -> Result<()> {
+        for network in 0..NETWORKS {
+            self.set_carrier_of(network, carrier)?;
+        }
+        Ok(())
     }
 
-    /// The same for one interface.
-    pub(super) fn set_carrier_of(&self, network: usize, has_carrier: bool) -> Result<()> {
-        let state = if has_carrier { "on" } else { "off" };
+    /// Sets the carrier of its interface in one network.
+    pub(super) fn set_carrier_of(&self, network: usize, carrier: Carrier) -> Result<()> {
+        let state = match carrier {
+            Carrier::On => "on",
+            Carrier::Off => "off",
+        };
         self.tell_monitor(&[format!("set_link lan{network} {state}")])
     }
 
-    /// Pauses or resumes it as a hypervisor does. Unlike a signal to QEMU, this also stops its
-    /// clock and its watchdog.
-    pub(super) fn set_paused(&self, is_paused: bool) -> Result<()> {
-        self.power.note_pause(self.number, is_paused);
-        self.tell_monitor(&[if is_paused { "stop" } else { "cont" }.to_owned()])
+    /// Pauses the guest as a hypervisor does. Unlike SIGSTOP for QEMU, this also stops its clock
+    /// and its watchdog.
+    pub(super) fn pause(&self) -> Result<()> {
+        self.power.note_paused(self.number);
+        self.tell_monitor(&["stop".to_owned()])
+    }
+
+    pub(super) fn resume(&self) -> Result<()> {
+        self.power.note_resumed(self.number);
+        self.tell_monitor(&["cont".to_owned()])
     }
 
     /// Until its next start, the watchdog halts it instead of resetting it. QEMU ends at any reset,
@@ -206,13 +248,15 @@ impl Guest {
         Ok(String::from_utf8_lossy(&fs::read(self.directory.join("console"))?).into_owned())
     }
 
+    /// Sends commands to QEMU's monitor, and fails if it answers with an error.
     fn tell_monitor(&self, commands: &[String]) -> Result<()> {
         let answers = self.ask_monitor(commands)?;
         let error = answers.lines().find(|line| line.starts_with("Error"));
         error.map_or(Ok(()), |error| bail!("QEMU refuses {commands:?}: {error}"))
     }
 
-    /// Waits for each answer, because QEMU drops what it has not read when the connection closes.
+    /// Sends commands to QEMU's monitor, and returns its answers. It waits for each answer, because
+    /// QEMU drops unread commands when the connection closes.
     fn ask_monitor(&self, commands: &[String]) -> Result<String> {
         let mut monitor = connect(&self.directory.join("monitor"))?;
         monitor.set_read_timeout(Some(COMMAND_MAX))?;
@@ -226,8 +270,9 @@ impl Guest {
     }
 
     /// Stores the numbers that the guest reports, with the time of their arrival.
-    fn collect(&self, socket: &Path) -> Result<()> {
-        let (stream, reports) = (connect(socket)?, Arc::clone(&self.reports));
+    fn collect_reports(&self, socket: &Path) -> Result<()> {
+        let stream = connect(socket)?;
+        let reports = Arc::clone(&self.reports);
         thread::spawn(move || {
             for line in BufReader::new(stream).lines().map_while(Result::ok) {
                 if let Ok(value) = line.trim().parse() {
@@ -250,7 +295,7 @@ impl Guest {
     }
 
     /// Whether it has booted, or an error if it has ended.
-    pub(super) fn up(&mut self) -> Result<bool> {
+    pub(super) fn has_booted(&mut self) -> Result<bool> {
         if self.power.process(self.number).is_none() {
             let errors = fs::read_to_string(self.directory.join("errors")).unwrap_or_default();
             bail!("{} has ended by itself: {errors}", Lab::name(self.number));
@@ -261,7 +306,8 @@ impl Guest {
 
 /// Reads until the monitor is ready for the next command.
 fn read_prompt(monitor: &mut impl Read) -> Result<String> {
-    let (mut answer, mut byte) = (Vec::new(), [0]);
+    let mut answer = Vec::new();
+    let mut byte = [0];
     while !answer.ends_with(b"\n(qemu) ") {
         monitor.read_exact(&mut byte).context("the monitor of QEMU does not answer")?;
         answer.extend(byte);
@@ -269,13 +315,7 @@ fn read_prompt(monitor: &mut impl Read) -> Result<String> {
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
-/// The ports of a guest: the socket here, and the name there.
-const PORTS: [(&str, &str); 3] = [
-    ("agent", "org.qemu.guest_agent.0"),
-    ("power", "org.cman.power"),
-    ("reports", "org.cman.reports"),
-];
-
+/// Returns a path as a string, for a command line.
 pub(super) fn text(path: &Path) -> Result<String> {
     path.to_str().map(str::to_owned).with_context(|| format!("{} is not UTF-8", path.display()))
 }

@@ -1,7 +1,9 @@
-//! The disks of the guests: a Debian system with the packages that the how-to pages install.
+//! Builds the disk image from which the virtual machines, the *guests*, boot: a minimal Debian
+//! system with the packages that the guides of the manual install.
 //!
-//! The system without these packages is kept in `target/vm`, and made again when its recipe
-//! changes.
+//! The base system without those packages is cached in `target/vm`, and is built again when its
+//! recipe changes. The guests have emulated processors, so the image omits all that would slow
+//! their boot.
 
 use super::guest::text;
 use crate::{dist::fresh, repository, runner::in_terminal};
@@ -13,7 +15,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The packages of a machine on which the how-to pages begin.
+/// The packages of the base system, which the guides copy_out for granted.
 const PACKAGES: &[&str] = &[
     "apt",
     "e2fsprogs",
@@ -28,9 +30,9 @@ const PACKAGES: &[&str] = &[
     "udev",
 ];
 
-/// What package managers leave out. An emulated processor takes seconds for each driver that it
-/// loads, so there are only those of the emulated devices. Nothing in the first file system needs
-/// names of devices.
+/// Rules by which dpkg omits files. An emulated processor takes seconds to load a driver, so only
+/// those for the emulated devices are kept. The initramfs needs no persistent device names, and so
+/// does without udev.
 const LEFT_OUT: &[&str] = &[
     "path-exclude=/usr/share/man/*",
     "path-exclude=/usr/share/locale/*",
@@ -56,8 +58,8 @@ const LEFT_OUT: &[&str] = &[
     "path-exclude=*/lib/modules/*/kernel/drivers/char/ipmi/*",
 ];
 
-/// The drivers that the first file system loads. The service that sets the address relies on the
-/// network.
+/// The drivers that the initramfs loads. `lan.service` relies on the network driver being among
+/// them.
 const DRIVERS: &str = "virtio_pci virtio_blk virtio_net ext4";
 
 /// Units that a guest can do without.
@@ -108,7 +110,7 @@ const SHARED_SIZE: &str = "1G";
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum IpmiAgent {
     Real,
-    /// A script that asks this task to switch a guest off.
+    /// A script that asks the host to switch a guest off.
     Mock,
 }
 
@@ -134,7 +136,8 @@ pub(super) struct Image {
     pub(super) shared: Vec<PathBuf>,
 }
 
-/// Makes all disks below `directory`. The commands of `sections` install packages.
+/// Creates all disks below `directory`. `package` is cman's Debian package, and `sections` are the
+/// blocks of commands from the guides that install it and other packages.
 pub(super) fn build(
     directory: &Path,
     package: &Path,
@@ -146,6 +149,7 @@ pub(super) fn build(
     let root = directory.join("root");
     run("cp", &["--archive", "--reflink=auto", &text(&base)?, &text(&root)?])?;
     configure(&root)?;
+
     fs::copy(package, root.join("root/cmand_tested.deb"))
         .with_context(|| format!("cannot copy {}", package.display()))?;
     for section in sections {
@@ -153,16 +157,21 @@ pub(super) fn build(
         in_root(&root, &format!("cd /root\n{}", section.script))?;
     }
     install_tools(&root, ipmi_agent)?;
+
     let disk = directory.join("system");
     run("mkfs.ext4", &["-q", "-d", &text(&root)?, &text(&disk)?, DISK_SIZE])?;
-    let take = |from: &str, name: &str| -> Result<PathBuf> {
+
+    // QEMU boots the kernel directly, and ssh on the host needs the key.
+    let copy_out = |from: &str, name: &str| -> Result<PathBuf> {
         let to = directory.join(name);
         fs::copy(root.join(from), &to).with_context(|| format!("the system has no {from}"))?;
         Ok(to)
     };
-    let (kernel, initrd) = (take("vmlinuz", "kernel")?, take("initrd.img", "initrd")?);
-    let key = take("root/.ssh/id_ed25519", "key")?;
+    let kernel = copy_out("vmlinuz", "kernel")?;
+    let initrd = copy_out("initrd.img", "initrd")?;
+    let key = copy_out("root/.ssh/id_ed25519", "key")?;
     fs::remove_dir_all(&root)?;
+
     let shared = match storage {
         Storage::Shared => {
             ["vdb", "vdc", "vdd", "vde", "vdf", "vdg"].map(|name| directory.join(name)).to_vec()
@@ -175,9 +184,9 @@ pub(super) fn build(
     Ok(Image { kernel, initrd, disk, key, storage, shared })
 }
 
-/// The system before any command of a page.
+/// Returns the directory of the base system, and builds it unless it is cached.
 fn base() -> Result<PathBuf> {
-    // The first file system contains these drivers.
+    // Put only these drivers into the initramfs.
     let drivers = format!(
         "mkdir -p \"$1/usr/share/initramfs-tools/modules.d\" \"$1/etc/initramfs-tools/conf.d\"
          echo MODULES=list >\"$1/etc/initramfs-tools/conf.d/vm\"
@@ -197,6 +206,7 @@ fn configure(root: &Path) -> Result<()> {
         fs::write(&file, content)?;
         fs::set_permissions(&file, fs::Permissions::from_mode(mode))?;
     }
+
     let node = |n| format!("{} {}\n", Lab::address(n), Lab::name(n));
     let hosts = format!("127.0.0.1 localhost\n{}{}{}", node(1), node(2), node(3));
     fs::write(root.join("etc/hosts"), hosts)?;
@@ -205,6 +215,7 @@ fn configure(root: &Path) -> Result<()> {
     if journal.exists() {
         fs::remove_dir_all(journal)?;
     }
+
     let script = format!(
         "systemctl mask {}
          systemctl disable ssh.service
@@ -219,22 +230,23 @@ fn configure(root: &Path) -> Result<()> {
     in_root(root, &script)
 }
 
-/// Runs a script in the system, whose services do not run.
+/// Runs a script in a chroot of the system, where systemd is not running.
 fn in_root(root: &Path, script: &str) -> Result<()> {
     let enter = "mount -t proc proc \"$1/proc\" && mount --bind /dev \"$1/dev\" && \
                  SYSTEMD_OFFLINE=1 exec chroot \"$1\" sh -euc \"$2\"";
     let root = text(root)?;
-    // The mounts go with the namespace.
+    // The mounts disappear with the private mount namespace when the script ends.
     let arguments = ["--mount", "--propagation", "private", "sh", "-euc", enter, "sh"];
     run("unshare", &[&arguments[..], &[root.as_str(), script]].concat()).map(drop)
 }
 
-/// Adds what the tests need besides what the pages install.
+/// Adds the programs that only the tests need, and allows services to start again.
 fn install_tools(root: &Path, ipmi_agent: IpmiAgent) -> Result<()> {
     in_terminal(repository::build(&["--bin", "shared_counter"]).arg("--quiet"))?;
     let counter = repository::output(repository::PROFILE).join("shared_counter");
     fs::copy(&counter, root.join("usr/bin/shared_counter"))
         .with_context(|| format!("no {}", counter.display()))?;
+
     fs::remove_file(root.join("usr/sbin/policy-rc.d"))?;
     if ipmi_agent == IpmiAgent::Mock {
         let agent = root.join("usr/sbin/fence_ipmilan");

@@ -1,7 +1,9 @@
-//! Programs that write to the shared file system, and the proof that nothing was lost.
+//! A workload that writes to a shared file system, and the check that none of its writes was lost.
 //!
-//! Each guest increments one counter under a lock. It reports a number to this machine only after
-//! the number is on the disk and the lock is released.
+//! On each virtual machine, or *guest*, the program `shared_counter` increments a common counter
+//! under a file lock. For each number it also creates a record: a file that names the writer. The
+//! guest *reports* the number to the host only after it is on the disk and the lock is released. So
+//! every reported number must be unique, and must still be stored_writer after any failure.
 
 use super::cluster::{ALL, COMMAND_MAX, Cluster};
 use anyhow::{Context, Result, ensure};
@@ -10,14 +12,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Where the pages mount the file system.
+/// Where the guides mount the shared file system.
 pub(super) const MOUNT: &str = "/srv/shared";
 
-/// Rounds of a load that is stopped before.
+/// So many rounds that the workload runs until it is stopped.
 const ENDLESS: u32 = 1_000_000;
 
-/// Reports that show that a guest works.
-const ENOUGH: usize = 5;
+/// After this many reports, a guest counts as writing.
+const REPORTS_TO_WAIT_FOR: usize = 5;
 
 /// A running load.
 #[derive(Debug)]
@@ -37,7 +39,8 @@ impl Load {
         Ok(load)
     }
 
-    /// The load that a service is about to run in this directory.
+    /// Starts nothing, but tracks the workload that a service is about to run. `check` will read
+    /// its files in `directory`.
     pub(super) fn of_service(directory: &str) -> Self {
         Self { directory: directory.to_owned(), start: Instant::now() }
     }
@@ -52,8 +55,8 @@ impl Load {
         cluster.guest(number)?.agent()?.start(&script).map(drop)
     }
 
-    /// Waits until these guests have written several times after this moment. Returns the time of
-    /// the first report of the last of them.
+    /// Waits until each of these guests has written several times since `after`. Returns the moment
+    /// by which all of them had written at least once.
     pub(super) fn wait_for_reports(
         &self,
         cluster: &mut Cluster<'_>,
@@ -63,20 +66,24 @@ impl Load {
         let mut last = after;
         for &number in guests {
             let what = format!("n{number} writes");
-            cluster.wait(&what, COMMAND_MAX, |c| Ok(c.reports(number, after)?.len() >= ENOUGH))?;
+            cluster.wait(&what, COMMAND_MAX, |cluster| {
+                Ok(cluster.reports(number, after)?.len() >= REPORTS_TO_WAIT_FOR)
+            })?;
             let first = cluster.reports(number, after)?.first().map(|report| report.at);
             last = last.max(first.context("no report")?);
         }
         Ok(last)
     }
 
-    /// Stops it on these guests, and compares what all guests have reported with what these see.
+    /// Stops the workload on these guests, and checks that each of them can read every number that
+    /// any guest has reported. Returns how many numbers were reported.
     pub(super) fn check(&self, cluster: &mut Cluster<'_>, guests: &[usize]) -> Result<usize> {
         let directory = &self.directory;
         cluster.run(
             guests,
             "pkill -x shared_counter || true; while pidof shared_counter; do sleep 0.1; done",
         )?;
+
         let mut reported = BTreeMap::new();
         for number in ALL {
             for report in cluster.reports(number, self.start)? {
@@ -84,6 +91,8 @@ impl Load {
                 ensure!(other.is_none(), "two guests have written number {}", report.value);
             }
         }
+
+        // This prints the counter, and then a line with the number and the writer of each record.
         let script = format!(
             "cat {directory}/counter; echo; cd {directory}/records && grep -H '' * | tr : ' '"
         );
@@ -92,14 +101,16 @@ impl Load {
             let counter: u64 = lines.next().unwrap_or_default().parse()?;
             let highest = reported.keys().next_back().copied().unwrap_or(0);
             ensure!(counter >= highest, "n{number} reads {counter}, but {highest} was written");
+
             let found: BTreeMap<&str, &str> =
                 lines.filter_map(|line| line.split_once(' ')).collect();
             for (value, writer) in &reported {
-                let (value, writer) = (value.to_string(), format!("n{writer}"));
-                let there = found.get(value.as_str()).copied();
+                let value = value.to_string();
+                let writer = format!("n{writer}");
+                let stored_writer = found.get(value.as_str()).copied();
                 ensure!(
-                    there == Some(writer.as_str()),
-                    "{writer} has written record {value}, but n{number} reads {there:?}"
+                    stored_writer == Some(writer.as_str()),
+                    "{writer} has written record {value}, but n{number} reads {stored_writer:?}"
                 );
             }
         }
@@ -107,7 +118,7 @@ impl Load {
     }
 }
 
-/// Seconds with one digit.
+/// Formats a time as seconds with one decimal.
 pub(super) fn seconds(time: Duration) -> String {
     format!("{:.1} s", time.as_secs_f64())
 }

@@ -1,29 +1,40 @@
-//! `vm`: the kernel's lock manager and GFS2 on cman, in virtual machines.
+//! `cargo xtask vm` tests cman in virtual machines, for everything that needs a kernel of its own:
+//! the kernel's lock manager, GFS2, DRBD, iSCSI and watchdogs.
 //!
-//! The guests are Debian machines with systemd. They are set up by the commands that the how-to
-//! pages print. Only the management controllers, which switch machines off, are replaced.
+//! The *guests* are Debian machines that QEMU emulates on this machine, the *host*. They are set up
+//! by the commands that the guides of the manual print. One run boots the guests for one suite, and
+//! then runs the scenarios of that suite, each of which causes a failure and checks the recovery.
+//!
+//! | suite | option | guests |
+//! |---|---|---|
+//! | [`scenarios`] | none | three that share a GFS2 file system |
+//! | [`witness`] | `--witness` | two with a witness, which is a tie-breaker on storage, on NFS |
+//! | [`shared_disk`] | `--disk` | two with GFS2, PostgreSQL and a witness on one disk |
+//! | [`drbd`] | `--drbd` | two that mirror the disk of PostgreSQL |
+//! | [`san`] | `--san` | two with iSCSI, multipath, SCSI reservations and BMCs |
+//! | [`pause`] | `--pause` | two with PostgreSQL, of which the active one is paused |
+//!
+//! The suites share these modules:
 //!
 //! | module | content |
 //! |---|---|
 //! | [`image`] | the disks from which guests boot |
 //! | [`guest`] | one virtual machine |
-//! | [`agent`] | commands in it |
-//! | [`power`] | its power switch, for fencing |
-//! | [`patience`] | time limits on a busy machine |
-//! | [`cluster`] | all guests on one network |
-//! | [`load`] | programs that write, and the proof that nothing was lost |
-//! | [`suite`] | how scenarios are chosen and run |
-//! | [`scenarios`] | what is tested |
-//! | [`witness`] | a witness on NFS, in place of those |
-//! | [`shared_disk`] | two guests with a witness on their disk, in place of those |
-//! | [`drbd`] | two guests that mirror a disk, with scenarios of their own |
-//! | [`san`] | two guests with iSCSI, multipath, SCSI reservations and BMCs, likewise |
-//! | [`pause`] | two guests with PostgreSQL, of which the active one is paused, likewise |
+//! | [`agent`] | running commands in a guest |
+//! | [`power`] | the power switches, for fencing |
+//! | [`patience`] | timeouts that allow for a busy host |
+//! | [`cluster`] | all guests with their networks |
+//! | [`guides`] | preparing the commands of the guides |
+//! | [`load`] | programs that write to a file system, and the check that nothing was lost |
+//! | [`database`] | the same for PostgreSQL as a service |
+//! | [`suite`] | choosing and running scenarios |
 
 mod agent;
 mod cluster;
+mod database;
 mod drbd;
 mod guest;
+mod guides;
 mod image;
 mod load;
 mod patience;
@@ -51,10 +62,7 @@ use std::{
 };
 use suite::Results;
 
-/// The page that says how to get from nothing to a mounted file system.
-const PAGE: &str = "docs/manual/gfs2.md";
-
-/// The programs that this task needs.
+/// The programs that the host needs, each with the Debian package that provides it.
 const NEEDS: &[packages::Need] = &[
     ("ip", "iproute2"),
     ("nft", "nftables"),
@@ -124,27 +132,33 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if options.pause {
         return run_pause(options);
     }
-    let is_special = options.random.is_some() || options.witness || options.disk;
-    let chosen =
-        if is_special { Vec::new() } else { suite::chosen(scenarios::SCENARIOS, &options.only)? };
+
+    let skips_scenarios = options.random.is_some() || options.witness || options.disk;
+    let chosen = if skips_scenarios {
+        Vec::new()
+    } else {
+        suite::chosen(scenarios::SCENARIOS, &options.only)?
+    };
     ensure_tools()?;
     let interrupt = Interrupt::catch()?;
     let start = Instant::now();
-    let (sections, others) = pages(options)?;
-    let mut cluster = boot_guests(options, &sections, &interrupt)?;
+
+    let (installation, steps) = pages(options)?;
+    let mut cluster = boot_guests(options, &installation, &interrupt)?;
+
     let mut results = Results::default();
     if options.witness {
-        results.add("witness", || witness::run(&mut cluster));
+        results.run_one("witness", || witness::run(&mut cluster));
     } else if options.disk {
-        results.add("disk", || shared_disk::run(&mut cluster, &others));
+        results.run_one("disk", || shared_disk::run(&mut cluster, &steps));
     } else {
-        results.add("mounted", || scenarios::form(&mut cluster, &others));
+        results.run_one("mounted", || scenarios::formation::run(&mut cluster, &steps));
     }
     if let Some(minutes) = options.random {
         let time = Duration::from_secs(60 * minutes);
-        results.add("random", || scenarios::random::run(&mut cluster, time, options.seed));
+        results.run_one("random", || scenarios::random::run(&mut cluster, time, options.seed));
     }
-    results.add_all(&mut cluster, &chosen, options.keep, &interrupt)?;
+    results.run_all(&mut cluster, &chosen, options.keep, &interrupt)?;
     drop(cluster);
     results.conclude(start)
 }
@@ -170,6 +184,7 @@ fn run_drbd(options: &Options) -> Result<()> {
     ensure_tools()?;
     let interrupt = Interrupt::catch()?;
     let start = Instant::now();
+
     let guide = drbd::Guide::read()?;
     let mut cluster = boot_guests(options, &guide.installation, &interrupt)?;
     if options.bare {
@@ -186,6 +201,7 @@ fn run_san(options: &Options) -> Result<()> {
     packages::ensure(&[("ipmi_sim", "openipmi")])?;
     let interrupt = Interrupt::catch()?;
     let start = Instant::now();
+
     let (installation, steps) = san::pages()?;
     let mut cluster = boot_guests(options, &installation, &interrupt)?;
     cluster.members = &PAIR;
@@ -213,7 +229,8 @@ fn ensure_tools() -> Result<()> {
     packages::ensure(NEEDS)
 }
 
-/// Builds the package and an image with these sections installed, and boots the members.
+/// Builds cman's package and an image in which the commands of `installation` have run, and boots
+/// the guests that will be members of the cluster.
 fn boot_guests<'a>(
     options: &Options,
     installation: &[Section],
@@ -221,16 +238,20 @@ fn boot_guests<'a>(
 ) -> Result<Cluster<'a>> {
     let start = Instant::now();
     let package = machines::package(if options.release { &dist::RELEASE } else { &dist::TESTED })?;
+
+    // The lab provides a network namespace for each guest. DRBD needs one more, for its client.
     let nodes = if options.drbd { drbd::OUTSIDE } else { ALL.len() };
-    let storage = if options.drbd || options.san { Storage::Local } else { Storage::Shared };
     let prefix = format!("cman-lab-{}-vm", process::id());
     let mut lab = Lab::named(&prefix, nodes, || interrupt.check())?;
     lab.add_networks(guest::NETWORKS)?;
-    // Scenarios with GFS2 have to see and delay each request to fence.
+
+    // The scenarios with GFS2 have to see and delay each request to fence, so they use a mock.
     let ipmi_agent = if options.drbd || options.san { IpmiAgent::Real } else { IpmiAgent::Mock };
+    let storage = if options.drbd || options.san { Storage::Local } else { Storage::Shared };
     let image = image::build(lab.directory(), &package, installation, storage, ipmi_agent)?;
     interrupt.check()?;
     println!("image built: {}", seconds(start.elapsed()));
+
     let mut cluster = Cluster::new(lab, image, interrupt, options.release)?;
     if options.disk || options.drbd {
         cluster.members = &PAIR;
@@ -240,22 +261,26 @@ fn boot_guests<'a>(
     Ok(cluster)
 }
 
-/// The sections that install packages, and those that form the cluster.
+/// Returns the blocks of commands that install packages, and those that then form the cluster. The
+/// suites for DRBD, the SAN and pauses have their own functions for this.
 fn pages(options: &Options) -> Result<(Vec<Section>, Vec<Section>)> {
     if options.witness {
         return Ok((vec![witness::installation()], Vec::new()));
     } else if options.disk {
         return shared_disk::pages();
     }
-    let mut sections = page::read(PAGE)?;
+
+    let mut sections = page::read(scenarios::formation::PAGE)?;
     for section in &mut sections {
         section.script = Debian::chosen()?.adapt(&section.script);
     }
-    // The steps have numbers. What comes after them concerns other situations.
+
+    // The steps of the set-up have numbered headings. The rest of the guide is about other tasks.
     sections.retain(|section| section.title.starts_with(|first: char| first.is_ascii_digit()));
-    let others = sections.split_off(1);
-    // The image contains what the first section of each page installs.
+    let steps = sections.split_off(1);
+
+    // Only the first block of a guide installs packages. Some scenarios need further packages.
     sections.extend(page::read(scenarios::nfs::PAGE)?.into_iter().take(1));
     sections.push(scenarios::pacemaker::installation());
-    Ok((sections, others))
+    Ok((sections, steps))
 }

@@ -1,8 +1,9 @@
-//! The power switches of the guests, and the requests to fence them.
+//! The power switches of the virtual machines, the *guests*, through which they fence each other.
 //!
-//! The agent `fence_ipmilan` in the guests is a small script. It writes `ACTION ADDRESS` to a port
-//! that ends here. The guest is dead before the answer is written. A test can delay the answers.
-//! The script that stands for `virsh` uses the same port, and names a guest instead of an address.
+//! In the guests, a small script stands in for the fence agent `fence_ipmilan`. It writes `ACTION
+//! ADDRESS` to a virtual serial port that this module serves. The victim's QEMU is killed before
+//! the answer is sent. A scenario can hold requests back, to check that the others wait for the
+//! fencing. The script that stands in for `virsh` uses the same port, but names a guest.
 
 use anyhow::{Context, Result};
 use std::{
@@ -15,32 +16,37 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A guest was to be switched off.
+/// A request to fence a guest.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Request {
     pub(super) victim: usize,
     pub(super) requested_at: Instant,
-    /// The time at which it was off.
+    /// When the victim was off, or `None` if it is not yet.
     pub(super) done: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// QEMU of each guest, by number from 1.
+    /// The QEMU process of each guest, indexed by its number. Index 0 is unused.
     guests: Vec<Option<Child>>,
     /// The guests that were paused through their monitor.
     paused: BTreeSet<usize>,
-    held: bool,
+    /// Whether requests to fence have to wait.
+    is_holding: bool,
     requests: Vec<Request>,
 }
 
-/// All power switches.
+/// The power switches of all guests. Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Power(Arc<(Mutex<State>, Condvar)>);
+pub(super) struct Power {
+    state: Arc<Mutex<State>>,
+    /// Notified when `State::is_holding` changes.
+    holding_changed: Arc<Condvar>,
+}
 
 impl Power {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Switches a guest on.
@@ -79,24 +85,30 @@ impl Power {
         (0..guests).filter_map(|guest| self.process(guest)).collect()
     }
 
-    /// Records that a guest is paused or resumed, for those who ask for its state.
-    pub(super) fn note_pause(&self, guest: usize, is_paused: bool) {
-        if is_paused {
-            self.state().paused.insert(guest);
-        } else {
-            self.state().paused.remove(&guest);
-        }
+    /// Records that a guest is paused, so that `virsh domstate` can say so.
+    pub(super) fn note_paused(&self, guest: usize) {
+        self.state().paused.insert(guest);
     }
 
-    /// From now on requests wait, or no longer.
-    pub(super) fn hold(&self, held: bool) {
-        self.state().held = held;
-        self.0.1.notify_all();
+    pub(super) fn note_resumed(&self, guest: usize) {
+        self.state().paused.remove(&guest);
+    }
+
+    /// Makes requests to fence wait until [`Self::release_requests`]. They are still recorded.
+    pub(super) fn hold_requests(&self) {
+        self.state().is_holding = true;
+        self.holding_changed.notify_all();
+    }
+
+    pub(super) fn release_requests(&self) {
+        self.state().is_holding = false;
+        self.holding_changed.notify_all();
     }
 
     /// Requests to fence this guest since `start`.
     pub(super) fn requests(&self, victim: usize, start: Instant) -> Vec<Request> {
-        let of_interest = |r: &&Request| r.victim == victim && r.requested_at >= start;
+        let of_interest =
+            |request: &&Request| request.victim == victim && request.requested_at >= start;
         self.state().requests.iter().filter(of_interest).copied().collect()
     }
 
@@ -140,15 +152,19 @@ impl Power {
         let mut state = self.state();
         let index = state.requests.len();
         state.requests.push(Request { victim, requested_at: Instant::now(), done: None });
-        while state.held {
-            let waited = self.0.1.wait_timeout(state, Duration::from_secs(1));
+
+        while state.is_holding {
+            let waited = self.holding_changed.wait_timeout(state, Duration::from_secs(1));
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
         drop(state);
-        let off = self.off(victim).is_ok();
-        if let Some(request) = self.state().requests.get_mut(index).filter(|_| off) {
+
+        if self.off(victim).is_err() {
+            return false;
+        }
+        if let Some(request) = self.state().requests.get_mut(index) {
             request.done = Some(Instant::now());
         }
-        off
+        true
     }
 }

@@ -1,6 +1,10 @@
-//! Chooses scenarios by their names, runs them on one set of guests, and counts the results.
+//! Chooses scenarios by their names, runs them one after another, and counts the results.
+//!
+//! Booting and setting up virtual machines takes minutes, so all scenarios of a suite run on the
+//! same machines, the *guests*. A failed scenario leaves them in an unknown state, and so ends the
+//! run.
 
-use super::{cluster::Cluster, load::seconds, scenarios::Outcome};
+use super::{cluster::Cluster, load::seconds};
 use crate::interrupt::Interrupt;
 use anyhow::{Context, Result, ensure};
 use std::{
@@ -10,7 +14,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A scenario. `Run` is the type of its function, which depends on the set-up.
+/// The result of a scenario. On success, the text says what was measured.
+pub(super) type Outcome = Result<String>;
+
+/// A scenario. `Run` is the type of its function, which depends on the fixture.
 #[derive(Debug)]
 pub(super) struct Scenario<Run> {
     pub(super) name: &'static str,
@@ -18,8 +25,8 @@ pub(super) struct Scenario<Run> {
     pub(super) run: Run,
 }
 
-/// Guests that have followed one of the guides.
-pub(super) trait SetUp<'guests> {
+/// The guests of a suite, after they have been set up by its guide.
+pub(super) trait Fixture<'guests> {
     /// The type of the function of its scenarios.
     type Run: 'static;
 
@@ -29,10 +36,10 @@ pub(super) trait SetUp<'guests> {
     fn cluster(&mut self) -> &mut Cluster<'guests>;
 
     /// Runs a scenario, with the preparation and the checks that all of them share.
-    fn play(&mut self, run: &Self::Run) -> Outcome;
+    fn run_scenario(&mut self, run: &Self::Run) -> Outcome;
 
     /// Prints the state of the guests after a failure.
-    fn explain(&mut self);
+    fn print_diagnostics(&mut self);
 }
 
 pub(super) fn list<Run>(scenarios: &[Scenario<Run>]) {
@@ -41,7 +48,7 @@ pub(super) fn list<Run>(scenarios: &[Scenario<Run>]) {
     }
 }
 
-/// The scenarios with these names in this order, or all.
+/// Returns the named scenarios in the order of `names`, or all if there are no names.
 pub(super) fn chosen<'a, Run>(
     scenarios: &'a [Scenario<Run>],
     names: &[String],
@@ -64,8 +71,8 @@ pub(super) struct Results {
 }
 
 impl Results {
-    /// Runs one scenario, and prints its line.
-    pub(super) fn add(&mut self, name: &str, run: impl FnOnce() -> Outcome) {
+    /// Runs one scenario, and prints a line with its result.
+    pub(super) fn run_one(&mut self, name: &str, run: impl FnOnce() -> Outcome) {
         let start = Instant::now();
         let outcome = run();
         let time = seconds(start.elapsed());
@@ -81,11 +88,12 @@ impl Results {
         }
     }
 
-    /// Runs the scenarios until one fails. With `keep`, it then runs those that are typed.
-    pub(super) fn add_all<'guests, S: SetUp<'guests>>(
+    /// Runs the scenarios until one fails. With `keep`, the guests then stay up until Ctrl-C, and
+    /// the user can type the names of further scenarios to run.
+    pub(super) fn run_all<'guests, F: Fixture<'guests>>(
         &mut self,
-        set_up: &mut S,
-        scenarios: &[&Scenario<S::Run>],
+        fixture: &mut F,
+        scenarios: &[&Scenario<F::Run>],
         keep: bool,
         interrupt: &Interrupt,
     ) -> Result<()> {
@@ -93,27 +101,28 @@ impl Results {
             if self.failed > 0 || interrupt.raised() {
                 break;
             }
-            self.add(scenario.name, || set_up.play(&scenario.run));
+            self.run_one(scenario.name, || fixture.run_scenario(&scenario.run));
         }
         if self.failed > 0 {
-            set_up.explain();
+            fixture.print_diagnostics();
         }
+
         if !keep {
             return Ok(());
         }
-        println!("{}", set_up.cluster().advice()?);
+        println!("{}", fixture.cluster().login_command()?);
         println!("Type the name of a scenario to run it, or `boot` for the guests that are off");
         println!("Ctrl-C ends the guests");
         for line in typed_lines(interrupt) {
             match line.as_str() {
-                "boot" => set_up.cluster().boot_missing()?,
-                name => self.add(name, || set_up.play(&find(S::SCENARIOS, name)?.run)),
+                "boot" => fixture.cluster().boot_missing()?,
+                name => self.run_one(name, || fixture.run_scenario(&find(F::SCENARIOS, name)?.run)),
             }
         }
         Ok(())
     }
 
-    /// Prints the sum, and fails if a scenario has.
+    /// Prints the totals. Fails if any scenario has failed.
     pub(super) fn conclude(&self, start: Instant) -> Result<()> {
         println!("{} passed, {} failed, {}", self.passed, self.failed, seconds(start.elapsed()));
         ensure!(self.failed == 0, "a scenario failed");
@@ -121,13 +130,18 @@ impl Results {
     }
 }
 
-/// The lines of a person who keeps the guests, because new ones would take minutes. They end with
-/// Ctrl-C.
+/// Yields the lines of the standard input until Ctrl-C. A separate thread reads them, because a
+/// blocked read would not notice the interrupt.
 fn typed_lines(interrupt: &Interrupt) -> impl Iterator<Item = String> {
     let (sender, lines) = mpsc::channel();
     thread::spawn(move || {
-        io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+        for line in io::stdin().lines().map_while(Result::ok) {
+            if sender.send(line).is_err() {
+                break;
+            }
+        }
     });
+
     iter::from_fn(move || {
         while !interrupt.raised() {
             match lines.try_recv() {

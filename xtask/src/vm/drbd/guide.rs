@@ -1,14 +1,17 @@
-//! The commands of the guide, as they are printed.
+//! Reads the guide for PostgreSQL on DRBD, and sets two virtual machines, or *guests*, up by
+//! running the commands that it prints.
+//!
+//! The guide has numbered steps that lead to a running database. Its other sections, such as the
+//! one on replacing a disk, are run by the scenarios.
 
-use super::site::Site;
+use super::pair::DrbdPair;
 use crate::vm::{
-    cluster::{COMMAND_MAX, PAIR, PATIENT_READER},
+    cluster::PAIR,
+    guides::{self, LONG_TOKEN},
     load::seconds,
-    scenarios::Outcome,
-    witness::LONG_TOKEN,
+    suite::Outcome,
 };
 use anyhow::{Result, ensure};
-use cman_e2e::machines::debian::Debian;
 use cman_e2e::page::{self, Place, Section};
 use std::time::Instant;
 
@@ -26,6 +29,7 @@ pub(super) const OVERRIDE: &str = "Only a stale copy is left";
 pub(super) const SPLIT_BRAIN: &str = "Recover from a split brain";
 pub(super) const FILE_SYSTEM: &str = "Repair the file system";
 
+/// Makes the nodes poll the witness less often, and raises the token timeout further.
 const LONG_TIMES: &str = r#"
     EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"5000\"|; s|token=.6000.|token=\"10000\"|'" \
     cman config edit"#;
@@ -40,14 +44,7 @@ pub(in crate::vm) struct Guide {
 
 impl Guide {
     pub(in crate::vm) fn read() -> Result<Self> {
-        let mut sections = page::read(PAGE)?;
-        for section in &mut sections {
-            section.script =
-                format!("{PATIENT_READER}\n{}", Debian::chosen()?.adapt(&section.script));
-        }
-        let installs =
-            |section: &Section| section.script.lines().any(|line| line.starts_with("apt"));
-        let (installation, others) = sections.into_iter().partition(installs);
+        let (installation, others) = guides::adapt_and_split(page::read(PAGE)?)?;
         Ok(Self { installation, others })
     }
 
@@ -76,52 +73,46 @@ impl Guide {
 }
 
 /// Takes two bare guests to a running database.
-pub(super) fn set_up(site: &mut Site<'_, '_>, has_default_timeouts: bool) -> Outcome {
+pub(super) fn set_up(pair: &mut DrbdPair<'_, '_>, has_default_timeouts: bool) -> Outcome {
     let start = Instant::now();
-    site.furnish(&PAIR)?;
-    for section in site.guide.steps() {
+    pair.provision(&PAIR)?;
+    for section in pair.guide.steps() {
         let began = Instant::now();
         if section.title == WITNESS && !has_default_timeouts {
-            add_patient_witness(site, &section)?;
+            add_patient_witness(pair, &section)?;
         } else if section.script.contains("--test-reset") {
-            let_watchdog_fire(site, &section)?;
+            pair.cluster.let_watchdog_fire(2, &section)?;
+            pair.wait_for(2, "cman wait --quorum --timeout 5")?;
         } else {
-            site.cluster.follow(&section)?;
+            pair.cluster.follow(&section)?;
         }
         println!("  {}: {}", section.title, seconds(began.elapsed()));
     }
-    site.follow(STATUS)?;
-    site.show_status(1, "after the guide")?;
+    pair.follow(STATUS)?;
+    pair.show_status(1, "after the guide")?;
     Ok(format!("the database ran {} after the guests had booted", seconds(start.elapsed())))
 }
 
-/// With the default timeouts, the heartbeats and the witness can take up most of an emulated
-/// processor, even if the programs are optimized. PostgreSQL then does not start in time.
-fn add_patient_witness(site: &mut Site<'_, '_>, section: &Section) -> Result<()> {
-    site.cluster.run_on(1, &format!("cman wait --quorum && {LONG_TOKEN}"))?;
-    // The command keeps a witness that is only too slow for the period that it has chosen.
-    if let Err(why) = site.cluster.follow(section) {
+/// Adds the witness, which is the cluster's tie-breaker, with long timeouts. With the default ones,
+/// the heartbeats and the polling of the witness can take up most of an emulated processor, even if
+/// cman is optimized. PostgreSQL then does not start in time.
+fn add_patient_witness(pair: &mut DrbdPair<'_, '_>, section: &Section) -> Result<()> {
+    pair.cluster.run_on(1, &format!("cman wait --quorum && {LONG_TOKEN}"))?;
+    // The command fails if the witness is too slow for the polling period that it has chosen. It
+    // still adds the witness, and the period is lengthened below.
+    if let Err(why) = pair.cluster.follow(section) {
         ensure!(format!("{why:#}").contains("does not answer in time"), why);
     }
-    site.cluster.run_on(1, LONG_TIMES)?;
-    site.wait_for(1, "cman witness status")
-}
-
-/// Runs the commands that reset n2, and waits until it is back in the cluster.
-fn let_watchdog_fire(site: &mut Site<'_, '_>, section: &Section) -> Result<()> {
-    site.cluster.guest(2)?.agent()?.start(&section.typed(""))?;
-    site.cluster.wait("the watchdog fires", COMMAND_MAX, |cluster| {
-        Ok(cluster.power.process(2).is_none())
-    })?;
-    site.cluster.boot(&[2])?;
-    site.wait_for(2, "cman wait --quorum --timeout 5")
+    pair.cluster.run_on(1, LONG_TIMES)?;
+    pair.wait_for(1, "cman witness status")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A block without a place, or below a heading that was renamed, would go untested.
+    /// A block would go untested if it did not say on which machine it runs, or if its heading was
+    /// renamed.
     #[test]
     fn every_block_of_the_guide_is_run() {
         let guide = Guide::read().unwrap();

@@ -1,42 +1,46 @@
-//! Two guests follow the guide for PostgreSQL on DRBD, and then fail in every way that could lose a
-//! row. A client on this machine records which rows were acknowledged.
+//! The suite `--drbd`: two virtual machines, or *guests*, follow the guide for PostgreSQL on DRBD,
+//! and then fail in every way that could lose a row. A client on the host records which rows were
+//! acknowledged.
+//!
+//! DRBD mirrors the disk of the *primary*, which runs the database, to the *standby*. The witness,
+//! which is the tie-breaker of a cluster of two, is kept in an S3 bucket. The *keeper* is the
+//! program `cman-services`, which starts and stops the database on each guest.
 //!
 //! | module | content |
 //! |---|---|
-//! | `guide` | the commands of the guide |
-//! | `site` | the guests, the bucket and the client, and the faults that they can be given |
-//! | `commands` | scenarios without a failure |
-//! | `connection` | DRBD gives up its connection, or has trouble that cman has to show |
+//! | `guide` | the set-up by the commands of the guide |
+//! | `pair` | the fixture: the guests, the bucket and the client |
+//! | `commands` | what an operator does while nothing has failed |
+//! | `connection` | DRBD gives up its connection, or has a problem that cman has to show |
 //! | `power_cuts` | a machine dies while both copies are current |
 //! | `stale_copy` | only a copy that is out of date is left |
 //! | `repairs` | a disk or a machine is replaced |
-//! | `hangs` | a keeper, a machine or the network stands still |
+//! | `hangs` | a keeper or a machine freezes, or the cable is cut |
 
 mod commands;
 mod connection;
 mod guide;
 mod hangs;
+mod pair;
 mod power_cuts;
 mod repairs;
-mod site;
 mod stale_copy;
 
 use super::{
     Options,
     cluster::{Cluster, PAIR},
-    scenarios::Outcome,
-    suite::{Results, Scenario, SetUp},
+    suite::{Fixture, Outcome, Results, Scenario},
 };
 use crate::interrupt::Interrupt;
 use anyhow::{Context, Result};
 pub(super) use guide::Guide;
-pub(super) use site::OUTSIDE;
-use site::Site;
+use pair::DrbdPair;
+pub(super) use pair::OUTSIDE;
 
 /// Each scenario begins with the database on n1, a current copy on n2, and a client that writes.
-type Run = fn(&mut Site<'_, '_>) -> Outcome;
+type Run = fn(&mut DrbdPair<'_, '_>) -> Outcome;
 
-/// All of them, in the order in which they run.
+/// The scenarios, in the order in which they run.
 pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     Scenario {
         name: "unsafe",
@@ -56,7 +60,7 @@ pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     Scenario {
         name: "troubles",
         about: "a wrong handler, a risky setting and different copies each cause a warning",
-        run: connection::show_troubles,
+        run: connection::warn_of_problems,
     },
     Scenario {
         name: "own-cable",
@@ -140,8 +144,8 @@ pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     },
 ];
 
-/// Follows the guide, and runs the scenarios until one fails. With `--keep`, it then runs those
-/// that are typed.
+/// Follows the guide, and runs the scenarios until one fails. With `--keep`, the user can then type
+/// the names of further scenarios.
 pub(super) fn run(
     cluster: &mut Cluster<'_>,
     guide: Guide,
@@ -149,10 +153,10 @@ pub(super) fn run(
     options: &Options,
     interrupt: &Interrupt,
 ) -> Result<Results> {
-    let mut site = Site::new(cluster, guide)?;
+    let mut pair = DrbdPair::new(cluster, guide)?;
     let mut results = Results::default();
-    results.add("guide", || guide::set_up(&mut site, options.default_timeouts));
-    results.add_all(&mut site, scenarios, options.keep, interrupt)?;
+    results.run_one("guide", || guide::set_up(&mut pair, options.default_timeouts));
+    results.run_all(&mut pair, scenarios, options.keep, interrupt)?;
     Ok(results)
 }
 
@@ -162,12 +166,13 @@ pub(super) fn offer_bare_guests(
     guide: Guide,
     interrupt: &Interrupt,
 ) -> Result<()> {
-    let mut site = Site::new(cluster, guide)?;
-    site.furnish(&PAIR)?;
-    Results::default().add_all(&mut site, &[], true, interrupt)
+    let mut pair = DrbdPair::new(cluster, guide)?;
+    pair.provision(&PAIR)?;
+    let keep_guests = true;
+    Results::default().run_all(&mut pair, &[], keep_guests, interrupt)
 }
 
-impl<'guests> SetUp<'guests> for Site<'_, 'guests> {
+impl<'guests> Fixture<'guests> for DrbdPair<'_, 'guests> {
     type Run = Run;
     const SCENARIOS: &'static [Scenario<Run>] = SCENARIOS;
 
@@ -175,14 +180,14 @@ impl<'guests> SetUp<'guests> for Site<'_, 'guests> {
         self.cluster
     }
 
-    fn play(&mut self, run: &Run) -> Outcome {
+    fn run_scenario(&mut self, run: &Run) -> Outcome {
         self.prepare().context("before the scenario")?;
         let measured = run(self)?;
         let rows = self.check_rows()?;
         Ok(format!("{measured}; all {rows} rows are there"))
     }
 
-    fn explain(&mut self) {
+    fn print_diagnostics(&mut self) {
         self.print_state();
     }
 }

@@ -1,17 +1,17 @@
-//! The commands of the guide, as they are printed.
+//! Sets two virtual machines, or *guests*, up by running the commands that the guide for PostgreSQL
+//! prints. Where its text asks the reader to act, such as to cut the power, this module does so.
 
-use super::site::{HYPERVISOR, Site};
+use super::pair::{HYPERVISOR, HostedPair};
 use crate::vm::{
-    cluster::{PAIR, PATIENT_READER},
+    cluster::PAIR,
+    database::{DATABASE_PAGE, TRUST_CLIENT},
+    guides::{self, set_poll},
     load::seconds,
-    scenarios::Outcome,
-    shared_disk::{DATABASE_PAGE, TRUST_CLIENT, let_watchdog_fire},
-    witness::set_poll,
+    suite::Outcome,
 };
 use anyhow::Result;
 use cman_e2e::{
     lab::Lab,
-    machines::debian::Debian,
     page::{self, FAKE_MAIL, Section},
 };
 use std::time::{Duration, Instant};
@@ -23,42 +23,31 @@ const LONG_TOKEN: &str =
 const WITNESS_POLL: Duration = Duration::from_secs(7);
 const RARE_CHECKS: &str = "--check-interval 20s --check-timeout 60s --check-grace 5m";
 
-/// Whether a block of a guide is only for readers with virtual machines. The other suites treat
-/// their guests as physical servers, and leave these blocks out.
-pub(in crate::vm) fn is_for_hypervisor(section: &Section) -> bool {
-    section.title.ends_with("Fence through the hypervisor")
-}
-
 /// The blocks of the guide that install packages, and the others.
 pub(in crate::vm) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
-    let mut sections = page::read(DATABASE_PAGE)?;
-    for section in &mut sections {
-        section.script = format!("{PATIENT_READER}\n{}", Debian::chosen()?.adapt(&section.script));
-    }
-    let installs = |section: &Section| section.script.lines().any(|line| line.starts_with("apt"));
-    Ok(sections.into_iter().partition(installs))
+    guides::adapt_and_split(page::read(DATABASE_PAGE)?)
 }
 
 /// Takes two bare guests to a running database, and through the failover that ends the guide.
-pub(super) fn set_up(site: &mut Site<'_, '_>) -> Outcome {
+pub(super) fn set_up(pair: &mut HostedPair<'_, '_>) -> Outcome {
     let start = Instant::now();
-    furnish(site)?;
+    provision(pair)?;
 
-    for step in site.steps.clone() {
+    for step in pair.steps.clone() {
         let began = Instant::now();
-        follow(site, &step)?;
+        follow(pair, &step)?;
         println!("  {}: {}", step.title, seconds(began.elapsed()));
     }
-    site.cluster.wait_for(&[2], "grep 'moved from n1 to n2' /var/log/mails")?;
+    pair.cluster.wait_for(&[2], "grep 'moved from n1 to n2' /var/log/mails")?;
     Ok(format!("the guide ended {} after the guests had booted", seconds(start.elapsed())))
 }
 
-/// Gives bare guests what the guide expects of its reader, and lets the client in. Their logs
-/// survive a reset from now on.
-fn furnish(site: &mut Site<'_, '_>) -> Result<()> {
+/// Installs the mock `virsh`, gives the bare guests what the guide takes for granted, and lets the
+/// client log in to the database. The logs of the guests survive a reset from now on.
+fn provision(pair: &mut HostedPair<'_, '_>) -> Result<()> {
     let virsh = include_str!("../guest/virsh");
     let install_virsh = format!("cat >/usr/bin/virsh <<'END'\n{virsh}END\nchmod +x /usr/bin/virsh");
-    site.cluster.run_on(HYPERVISOR, &install_virsh)?;
+    pair.cluster.run_on(HYPERVISOR, &install_virsh)?;
 
     // `ssh-copy-id` logs in with the key that all guests have, and the reader accepts the host key.
     let script = format!(
@@ -69,27 +58,29 @@ fn furnish(site: &mut Site<'_, '_>) -> Result<()> {
         {FAKE_MAIL}",
         Lab::address(HYPERVISOR)
     );
-    site.cluster.run(&PAIR, &script).map(drop)
+    pair.cluster.run(&PAIR, &script).map(drop)
 }
 
 /// Runs a block, and does what the text around it asks of the reader.
-fn follow(site: &mut Site<'_, '_>, step: &Section) -> Result<()> {
+fn follow(pair: &mut HostedPair<'_, '_>, step: &Section) -> Result<()> {
     if step.script.contains("witness add") {
-        site.cluster.run_on(1, &format!("cman wait --quorum && {LONG_TOKEN}"))?;
-        site.cluster.follow(step)?;
-        site.cluster.run_on(1, &set_poll(WITNESS_POLL)).map(drop)
+        pair.cluster.run_on(1, &format!("cman wait --quorum && {LONG_TOKEN}"))?;
+        pair.cluster.follow(step)?;
+        pair.cluster.run_on(1, &set_poll(WITNESS_POLL)).map(drop)
     } else if step.script.contains("service add db") {
         let script = step.script.replace("--check-port", &format!("{RARE_CHECKS} --check-port"));
-        site.cluster.follow(&Section { script, ..step.clone() })
+        pair.cluster.follow(&Section { script, ..step.clone() })
     } else if step.script.contains("--test-reset") {
-        let_watchdog_fire(site.cluster, step)
+        pair.cluster.let_watchdog_fire(2, step)?;
+        pair.cluster.run_on(2, "until cman wait --quorum --timeout 5; do sleep 1; done").map(drop)
     } else if step.script.contains("cman service list") {
-        site.wait_until_ready()?;
-        site.cluster.power.off(1)?;
-        site.wait_for_database(2)?;
-        site.cluster.follow(step)
+        // The guide tests a failover by cutting the power of n1.
+        pair.wait_until_ready()?;
+        pair.cluster.power.off(1)?;
+        pair.wait_for_database(2)?;
+        pair.cluster.follow(step)
     } else {
-        site.cluster.follow(step)
+        pair.cluster.follow(step)
     }
 }
 
@@ -97,7 +88,7 @@ fn follow(site: &mut Site<'_, '_>, step: &Section) -> Result<()> {
 mod tests {
     use super::*;
 
-    /// A block without a place would go untested.
+    /// A block that does not say on which machine it runs is not read, and would go untested.
     #[test]
     fn every_block_of_the_guide_is_run() {
         let (installation, steps) = pages().unwrap();
@@ -109,7 +100,7 @@ mod tests {
     #[test]
     fn all_guides_fence_through_the_hypervisor_with_the_same_commands() {
         let mut tested = page::read(DATABASE_PAGE).unwrap();
-        tested.retain(is_for_hypervisor);
+        tested.retain(guides::is_for_hypervisor);
         assert!(!tested.is_empty());
 
         for guide in ["shared-disk", "gfs2", "nfs"] {

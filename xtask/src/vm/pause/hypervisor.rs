@@ -1,45 +1,58 @@
-//! With the fencing of the guide, a paused machine is off before its successor touches the disk.
+//! A paused virtual machine cannot be reset by its watchdog, and would write again when it resumes.
+//! So the guide fences it through the hypervisor.
+//!
+//! This scenario checks that the successor does not mount the disk until the paused machine is off,
+//! even if the hypervisor is slow, and that no data is lost.
 
-use super::site::{HYPERVISOR, Site, partner_of};
-use crate::vm::{cluster::COMMAND_MAX, load::seconds, scenarios::Outcome};
+use super::pair::{HYPERVISOR, HostedPair};
+use crate::vm::{
+    cluster::{COMMAND_MAX, partner_of},
+    load::seconds,
+    suite::Outcome,
+};
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
 
-/// How long the hypervisor takes to switch the machine off. Together with the start of the agent,
-/// this outlasts the wait for the watchdog. The agent itself waits for 20 s.
+/// How long the hypervisor takes to switch the machine off. Together with the start of the fence
+/// agent, this is longer than cman would wait for a watchdog, but the agent gives up only after 20
+/// s.
 const SLOW_ANSWER: Duration = Duration::from_secs(12);
 
-pub(super) fn run(site: &mut Site<'_, '_>) -> Outcome {
-    // The other scenario removes these methods.
-    if !site.cluster.run_on(1, "cman fence list")?.contains("fence_virsh") {
-        let step = site.steps.iter().find(|step| step.script.contains("cman fence add"));
-        site.cluster.follow(step.context("the guide adds no fence device")?)?;
+pub(super) fn run(pair: &mut HostedPair<'_, '_>) -> Outcome {
+    // The scenario `watchdog` removes the fence devices. If it has run before, add them again.
+    if !pair.cluster.run_on(1, "cman fence list")?.contains("fence_virsh") {
+        let step = pair.steps.iter().find(|step| step.script.contains("cman fence add"));
+        pair.cluster.follow(step.context("the guide adds no fence device")?)?;
     }
-    let paused = site.holder()?;
+    let paused = pair.holder()?;
     let successor = partner_of(paused);
 
     let began = Instant::now();
-    site.cluster.power.hold(true);
-    let waited = pause_until_fencing_is_overdue(site, paused, began);
-    site.cluster.power.hold(false);
+    pair.cluster.power.hold_requests();
+    let waited = pause_until_fencing_is_overdue(pair, paused, began);
+    pair.cluster.power.release_requests();
     waited?;
-    site.wait_for_row()?;
+    pair.wait_for_row()?;
     let takeover = seconds(began.elapsed());
-    ensure!(!site.is_on(paused), "n{successor} has taken over, but n{paused} could still resume");
+    ensure!(
+        !pair.cluster.is_on(paused),
+        "n{successor} has taken over, but n{paused} could still resume"
+    );
 
-    // The successor works from its memory, so damage shows only when the disk has to be read.
-    site.cluster.boot(&[paused])?;
-    site.wait_until_ready()?;
-    site.cluster.power.off(successor)?;
-    site.wait_for_database(paused)?;
-    site.wait_for_row()?;
-    let rows = site.check_rows(paused)?;
-    site.stop_database(paused)?;
-    site.check_file_system(paused)?;
-    site.start_database(paused)?;
+    // The successor serves from its cache, which could hide damage. Another failover forces the
+    // database to be read from the disk.
+    pair.cluster.boot(&[paused])?;
+    pair.wait_until_ready()?;
+    pair.cluster.power.off(successor)?;
+    pair.wait_for_database(paused)?;
+    pair.wait_for_row()?;
+    let rows = pair.check_rows(paused)?;
+    pair.stop_database(paused)?;
+    pair.check_file_system(paused)?;
+    pair.start_database(paused)?;
 
-    // A start would resume a machine whose memory has been saved.
-    let calls = site.cluster.run_on(HYPERVISOR, "cat /var/log/virsh")?;
+    // The fence agent must never start a machine: that could resume it from saved memory.
+    let calls = pair.cluster.run_on(HYPERVISOR, "cat /var/log/virsh")?;
     ensure!(!calls.contains("start"), "the agent has tried to start a machine:\n{calls}");
     Ok(format!(
         "n{successor} wrote {takeover} after the pause; after its power cut, all {rows} rows are \
@@ -50,17 +63,17 @@ pub(super) fn run(site: &mut Site<'_, '_>) -> Outcome {
 /// Pauses a guest while the hypervisor holds its answers back. Fails if the other guest relies on
 /// the watchdog in the meantime, and mounts the disk.
 fn pause_until_fencing_is_overdue(
-    site: &mut Site<'_, '_>,
+    pair: &mut HostedPair<'_, '_>,
     paused: usize,
     began: Instant,
 ) -> Result<()> {
-    site.cluster.guest(paused)?.set_paused(true)?;
-    site.cluster.wait("the agent asks to switch the machine off", COMMAND_MAX, |cluster| {
+    pair.cluster.guest(paused)?.pause()?;
+    pair.cluster.wait("the agent asks to switch the machine off", COMMAND_MAX, |cluster| {
         Ok(!cluster.power.requests(paused, began).is_empty())
     })?;
-    site.cluster.pass(SLOW_ANSWER)?;
+    pair.cluster.sleep(SLOW_ANSWER)?;
 
-    let mounts = site.cluster.run_on(partner_of(paused), "cat /proc/mounts")?;
+    let mounts = pair.cluster.run_on(partner_of(paused), "cat /proc/mounts")?;
     ensure!(!mounts.contains(" /srv/db "), "the disk is mounted before n{paused} is off");
     Ok(())
 }

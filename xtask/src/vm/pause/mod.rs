@@ -1,36 +1,36 @@
-//! Two guests follow the guide for PostgreSQL, and the active one is then paused together with its
-//! clock and its watchdog. A client on this machine records which rows were acknowledged.
+//! The suite `--pause`: two virtual machines, or *guests*, follow the guide for PostgreSQL. The
+//! active one is then paused, together with its clock and its watchdog. A client on the host
+//! records which rows were acknowledged.
 //!
-//! The third guest plays their hypervisor. Debian's `fence_virsh` logs in to it with ssh, and finds
-//! a script in place of `virsh`, which works the power switches of the other two.
+//! The third guest acts as their hypervisor. Debian's `fence_virsh` logs in to it with ssh, and
+//! finds a script in place of `virsh`, which operates the power switches of the other two.
 //!
 //! | module | content |
 //! |---|---|
-//! | `guide` | the commands of the guide |
-//! | `site` | the guests, their database and the client |
+//! | `guide` | the set-up by the commands of the guide |
+//! | `pair` | the fixture: the guests and their database |
 //! | `hypervisor` | the paused machine is switched off, and no row is lost |
 //! | `watchdog` | the paused machine resumes, and the operator is told in time |
 
 mod guide;
 mod hypervisor;
-mod site;
+mod pair;
 mod watchdog;
 
 use super::{
     cluster::Cluster,
-    scenarios::Outcome,
-    suite::{Results, Scenario, SetUp},
+    suite::{Fixture, Outcome, Results, Scenario},
 };
 use crate::interrupt::Interrupt;
 use anyhow::{Context, Result};
 use cman_e2e::page::Section;
-pub(super) use guide::{is_for_hypervisor, pages};
-use site::Site;
+pub(super) use guide::pages;
+use pair::HostedPair;
 
 /// Each scenario begins with a database that could fail over, and a client that writes.
-type Run = fn(&mut Site<'_, '_>) -> Outcome;
+type Run = fn(&mut HostedPair<'_, '_>) -> Outcome;
 
-/// All of them, in the order in which they run.
+/// The scenarios, in the order in which they run.
 pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     Scenario {
         name: "hypervisor",
@@ -44,8 +44,8 @@ pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     },
 ];
 
-/// Follows the guide, and runs the scenarios until one fails. With `--keep`, it then runs those
-/// that are typed.
+/// Follows the guide, and runs the scenarios until one fails. With `--keep`, the user can then type
+/// the names of further scenarios.
 pub(super) fn run(
     cluster: &mut Cluster<'_>,
     steps: Vec<Section>,
@@ -53,14 +53,14 @@ pub(super) fn run(
     keep: bool,
     interrupt: &Interrupt,
 ) -> Result<Results> {
-    let mut site = Site::new(cluster, steps);
+    let mut pair = HostedPair::new(cluster, steps);
     let mut results = Results::default();
-    results.add("guide", || guide::set_up(&mut site));
-    results.add_all(&mut site, scenarios, keep, interrupt)?;
+    results.run_one("guide", || guide::set_up(&mut pair));
+    results.run_all(&mut pair, scenarios, keep, interrupt)?;
     Ok(results)
 }
 
-impl<'guests> SetUp<'guests> for Site<'_, 'guests> {
+impl<'guests> Fixture<'guests> for HostedPair<'_, 'guests> {
     type Run = Run;
     const SCENARIOS: &'static [Scenario<Run>] = SCENARIOS;
 
@@ -68,12 +68,12 @@ impl<'guests> SetUp<'guests> for Site<'_, 'guests> {
         self.cluster
     }
 
-    fn play(&mut self, run: &Run) -> Outcome {
+    fn run_scenario(&mut self, run: &Run) -> Outcome {
         self.prepare().context("before the scenario")?;
         run(self)
     }
 
-    fn explain(&mut self) {
+    fn print_diagnostics(&mut self) {
         self.print_state();
     }
 }

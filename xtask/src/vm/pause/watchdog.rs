@@ -1,12 +1,16 @@
-//! With only the watchdog, a paused machine resumes beside its successor, and may damage the data.
-//! cman cannot prevent that. It must not make the damage worse, and must tell the operator while
-//! the data can still be saved.
+//! If a virtual machine is fenced only by its watchdog, a pause stops the watchdog too. The machine
+//! then resumes beside its successor, and both use the disk. That is called an *overlap*.
+//!
+//! cman cannot prevent it. This scenario checks that cman does not make the damage worse by an
+//! orderly stop, which would write stale data, and that it raises an alarm and mails an alert while
+//! the data can still be dumped from the successor.
 
-use super::site::{AS_POSTGRES, Site, partner_of};
+use super::pair::HostedPair;
 use crate::vm::{
-    cluster::{COMMAND_MAX, PAIR},
+    cluster::{COMMAND_MAX, PAIR, partner_of},
+    database::AS_POSTGRES,
     load::seconds,
-    scenarios::Outcome,
+    suite::Outcome,
 };
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -49,38 +53,39 @@ const ALARM: &str = "service-overlap";
 /// The exit status of `cman check` while there is a critical problem.
 const CRITICAL: u8 = 2;
 
-pub(super) fn run(site: &mut Site<'_, '_>) -> Outcome {
-    site.cluster.run_on(1, REMOVE_HYPERVISOR)?;
+pub(super) fn run(pair: &mut HostedPair<'_, '_>) -> Outcome {
+    pair.cluster.run_on(1, REMOVE_HYPERVISOR)?;
     for round in 1..=ROUNDS {
-        let result = pause_and_recover(site).with_context(|| format!("round {round}"))?;
+        let result = pause_and_recover(pair).with_context(|| format!("round {round}"))?;
         println!("  round {round}: {result}");
-        site.prepare()?;
+        pair.prepare()?;
     }
     Ok(format!("the alarm and the alert appeared after each of {ROUNDS} pauses"))
 }
 
 /// Causes one overlap, and then does what the alarm advises.
-fn pause_and_recover(site: &mut Site<'_, '_>) -> Outcome {
-    let paused = site.holder()?;
+fn pause_and_recover(pair: &mut HostedPair<'_, '_>) -> Outcome {
+    let paused = pair.holder()?;
     let successor = partner_of(paused);
-    site.cluster.run(&PAIR, ": >/var/log/mails; sync /var/log/mails")?;
-    let until_reset = seconds(overlap(site, paused)?);
+    pair.cluster.run(&PAIR, ": >/var/log/mails; sync /var/log/mails")?;
+    let until_reset = seconds(overlap(pair, paused)?);
 
-    // If only the witness has told the old node, the others learn of the overlap when it rejoins.
-    let is_early = find_alarm(site, successor)?.is_some();
-    site.cluster.boot(&[paused])?;
-    site.cluster.wait_for(&[paused], "cman wait --quorum --timeout 5")?;
-    let alarm = wait_for_alarm(site, successor)?;
-    wait_for_alarm(site, paused)?;
-    wait_for_alert(site, &alarm)?;
+    // The paused guest may have learned of the takeover only from the witness, the tie-breaker on
+    // the disk. Its successor then hears of the overlap only when it rejoins.
+    let is_early = find_alarm(pair, successor)?.is_some();
+    pair.cluster.boot(&[paused])?;
+    pair.cluster.wait_for(&[paused], "cman wait --quorum --timeout 5")?;
+    let alarm = wait_for_alarm(pair, successor)?;
+    wait_for_alarm(pair, paused)?;
+    wait_for_alert(pair, &alarm)?;
 
     let dump = format!("{AS_POSTGRES}/pg_dumpall >/root/dump\n{ROWS_OF_DUMP}");
-    let rows = site.check_rows_in(successor, &dump).context("in the dump of the successor")?;
-    site.stop_database(successor)?;
-    let file_system = if site.check_file_system(successor).is_ok() { "clean" } else { "damaged" };
-    site.cluster.run_on(successor, NEW_FILE_SYSTEM)?;
-    site.start_database(successor)?;
-    clear_alarm(site, successor)?;
+    let rows = pair.check_rows_in(successor, &dump).context("in the dump of the successor")?;
+    pair.stop_database(successor)?;
+    let file_system = if pair.check_file_system(successor).is_ok() { "clean" } else { "damaged" };
+    pair.cluster.run_on(successor, NEW_FILE_SYSTEM)?;
+    pair.start_database(successor)?;
+    clear_alarm(pair, successor)?;
 
     let order = if is_early { "before" } else { "after" };
     Ok(format!(
@@ -91,29 +96,29 @@ fn pause_and_recover(site: &mut Site<'_, '_>) -> Outcome {
 
 /// Pauses the active guest until the other one has taken over, and resumes it. Its watchdog must
 /// then reset it, without an orderly stop before. Returns how long that took.
-fn overlap(site: &mut Site<'_, '_>, paused: usize) -> Result<Duration> {
-    site.cluster.run_on(paused, LOG_TO_CONSOLE)?;
-    site.cluster.wait("the logs reach the console", COMMAND_MAX, |cluster| {
+fn overlap(pair: &mut HostedPair<'_, '_>, paused: usize) -> Result<Duration> {
+    pair.cluster.run_on(paused, LOG_TO_CONSOLE)?;
+    pair.cluster.wait("the logs reach the console", COMMAND_MAX, |cluster| {
         let console = cluster.guest(paused)?.console()?;
         Ok(console.contains(KERNEL_IS_WATCHED) && console.contains(DATABASE_IS_WATCHED))
     })?;
-    let guest = site.cluster.guest(paused)?;
+    let guest = pair.cluster.guest(paused)?;
     guest.halt_when_watchdog_fires()?;
-    guest.set_paused(true)?;
+    guest.pause()?;
     let earlier_bytes = guest.console()?.len();
 
-    site.wait_for_row()?;
-    site.cluster.pass(HEAD_START)?;
-    site.cluster.guest(paused)?.set_paused(false)?;
+    pair.wait_for_row()?;
+    pair.cluster.sleep(HEAD_START)?;
+    pair.cluster.guest(paused)?.resume()?;
     let resumed = Instant::now();
-    site.cluster.wait("the watchdog fires", COMMAND_MAX, |cluster| {
+    pair.cluster.wait("the watchdog fires", COMMAND_MAX, |cluster| {
         ensure!(cluster.power.process(paused).is_some(), "n{paused} has ended in another way");
         cluster.guest(paused)?.has_watchdog_fired()
     })?;
     let until_reset = resumed.elapsed();
-    site.cluster.power.off(paused)?;
+    pair.cluster.power.off(paused)?;
 
-    let console = site.cluster.guest(paused)?.console()?;
+    let console = pair.cluster.guest(paused)?.console()?;
     let logged = console.get(earlier_bytes..).context("the console has lost text")?;
     let is_orderly = SIGNS_OF_ORDERLY_STOP.iter().any(|sign| logged.contains(sign));
     ensure!(!is_orderly, "n{paused} has begun an orderly stop:\n{logged}");
@@ -121,8 +126,8 @@ fn overlap(site: &mut Site<'_, '_>, paused: usize) -> Result<Duration> {
 }
 
 /// The text of the alarm, if this guest shows it.
-fn find_alarm(site: &mut Site<'_, '_>, guest: usize) -> Result<Option<String>> {
-    let status = site.cluster.run_on(guest, "cman status --json 2>/dev/null || true")?;
+fn find_alarm(pair: &mut HostedPair<'_, '_>, guest: usize) -> Result<Option<String>> {
+    let status = pair.cluster.run_on(guest, "cman status --json 2>/dev/null || true")?;
     let status: Value = serde_json::from_str(&status).context("the status is not JSON")?;
     let problems = status["problems"].as_array().context("the status has no list of problems")?;
     let Some(alarm) = problems.iter().find(|problem| problem["code"] == ALARM) else {
@@ -133,13 +138,13 @@ fn find_alarm(site: &mut Site<'_, '_>, guest: usize) -> Result<Option<String>> {
 }
 
 /// Waits until a guest shows the alarm, and returns its text.
-fn wait_for_alarm(site: &mut Site<'_, '_>, guest: usize) -> Result<String> {
-    site.cluster.wait_for(&[guest], &format!("cman status --json | grep {ALARM}"))?;
-    let alarm = find_alarm(site, guest)?.with_context(|| format!("n{guest} shows no alarm"))?;
+fn wait_for_alarm(pair: &mut HostedPair<'_, '_>, guest: usize) -> Result<String> {
+    pair.cluster.wait_for(&[guest], &format!("cman status --json | grep {ALARM}"))?;
+    let alarm = find_alarm(pair, guest)?.with_context(|| format!("n{guest} shows no alarm"))?;
     ensure!(names_the_overlap(&alarm), "the alarm lacks the service, a node or the time: {alarm}");
 
     let is_critical = format!("status=0; cman check || status=$?; test $status = {CRITICAL}");
-    site.cluster.run_on(guest, &is_critical)?;
+    pair.cluster.run_on(guest, &is_critical)?;
     Ok(alarm)
 }
 
@@ -152,18 +157,18 @@ fn names_the_overlap(text: &str) -> bool {
 }
 
 /// Waits until one of the guests has mailed the text of the alarm.
-fn wait_for_alert(site: &mut Site<'_, '_>, alarm: &str) -> Result<()> {
+fn wait_for_alert(pair: &mut HostedPair<'_, '_>, alarm: &str) -> Result<()> {
     let unwrapped = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let alarm = unwrapped(alarm);
-    site.cluster.wait("an alert has the text of the alarm", COMMAND_MAX, |cluster| {
+    pair.cluster.wait("an alert has the text of the alarm", COMMAND_MAX, |cluster| {
         let mails = cluster.run(&PAIR, "sleep 1; cat /var/log/mails")?;
         Ok(unwrapped(&mails.concat()).contains(&alarm))
     })
 }
 
-/// Nothing that the operator has done so far may have ended the alarm. This command must.
-fn clear_alarm(site: &mut Site<'_, '_>, guest: usize) -> Result<()> {
-    ensure!(find_alarm(site, guest)?.is_some(), "the alarm has ended before it was cleared");
-    site.cluster.run_on(guest, "cman --yes service clear db")?;
-    site.cluster.wait_for(&PAIR, &format!("cman status --json | grep problems | grep -v {ALARM}"))
+/// Checks that the alarm has lasted through the repair, and that `cman service clear` ends it.
+fn clear_alarm(pair: &mut HostedPair<'_, '_>, guest: usize) -> Result<()> {
+    ensure!(find_alarm(pair, guest)?.is_some(), "the alarm has ended before it was cleared");
+    pair.cluster.run_on(guest, "cman --yes service clear db")?;
+    pair.cluster.wait_for(&PAIR, &format!("cman status --json | grep problems | grep -v {ALARM}"))
 }

@@ -1,12 +1,16 @@
-//! Management controllers that speak IPMI over the network: OpenIPMI's `ipmi_sim`.
+//! Simulates the baseboard management controllers (BMCs) of the virtual machines, so that the real
+//! `fence_ipmilan` can switch them off.
+//!
+//! The simulator is OpenIPMI's `ipmi_sim`. It calls the script `chassis-control`, which kills the
+//! process of the virtual machine.
 
-use super::site::ARRAY;
+use super::pair::ARRAY;
 use crate::vm::guest::text;
 use anyhow::Result;
 use cman_e2e::{lab::Lab, witness::Process};
 use std::{fs, path::PathBuf};
 
-/// One management controller with nothing but chassis control.
+/// The commands with which `ipmi_sim` creates one controller.
 const HARDWARE: &str = "mc_setbmc 0x20
 mc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02 persist_sdr
 mc_enable 0x20
@@ -23,15 +27,19 @@ impl Bmc {
     /// The options of `fence_ipmilan` for the BMC with this number.
     pub(super) fn options(number: usize) -> String {
         let address = address(number);
-        // The simulator does not list its cipher suites, and ipmitool would wait 10 s for them. An
-        // emulated ipmitool needs the 6 s that the manual recommends just to start.
+        // Without `cipher`, ipmitool would wait 10 s for a list of cipher suites that the simulator
+        // never sends. `power_timeout` is longer than the 6 s that the manual recommends, because
+        // ipmitool needs that long just to start on an emulated processor.
         format!("lanplus=1 cipher=3 ip={address} username=root password=secret power_timeout=20")
     }
 
-    /// Starts a BMC. It runs on this machine, in the namespace that connects the array.
+    /// Starts the BMC of a virtual machine. It runs on the host, in the network namespace of the
+    /// storage array.
     pub(super) fn start(lab: &Lab, number: usize) -> Result<Self> {
-        let (address, directory) = (address(number), lab.directory().join(format!("bmc{number}")));
+        let address = address(number);
+        let directory = lab.directory().join(format!("bmc{number}"));
         lab.ip(ARRAY, &["address", "replace", &format!("{address}/24"), "dev", "br0"])?;
+
         fs::create_dir_all(&directory)?;
         let settings = format!(
             r#"name "bmc"
@@ -50,13 +58,14 @@ impl Bmc {
         fs::write(directory.join("hardware"), HARDWARE)?;
         fs::write(directory.join("chassis-control"), include_str!("chassis-control"))?;
         fs::write(directory.join("power"), "1")?;
+
         let mut command = lab.command(ARRAY, "ipmi_sim");
         command.args(["-n", "-c", "lan.conf", "-f", "hardware", "-s", &text(&directory)?]);
         let simulator = Process::start(lab, "bmc.log", command.current_dir(&directory))?;
         Ok(Self { directory, _simulator: simulator })
     }
 
-    /// Lets it switch off the guest that has this process.
+    /// Tells the BMC which process to kill when it is asked to switch the machine off.
     pub(super) fn connect(&self, process: u32) -> Result<()> {
         Ok(fs::write(self.directory.join("pid"), process.to_string())?)
     }

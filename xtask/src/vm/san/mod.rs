@@ -1,36 +1,38 @@
-//! Two guests follow the guide for a SAN, and the third one is their storage array. Nothing is a
-//! mock: the array is the kernel's iSCSI target, and the guests use Debian's open-iscsi, multipath
-//! and fence agents. A service counts on the shared disk, and reports each number that is safe.
+//! The suite `--san`: two virtual machines, or *guests*, follow the guide for a SAN, and a third
+//! one is their storage array.
+//!
+//! Nothing is a mock: the array is the kernel's iSCSI target, and the guests use Debian's
+//! open-iscsi, multipath and fence agents. A service increments a counter on the shared disk, and
+//! reports each number that it has stored to the host. No reported number may be lost.
 //!
 //! | module | content |
 //! |---|---|
-//! | `site` | the guests, the guide and the service |
+//! | `pair` | the fixture: the guests, their set-up and the service |
 //! | `storage` | paths fail, the array restarts, and a node is fenced at the storage |
-//! | `lost_reservation` | the array has the keys of the nodes, but no reservation |
-//! | `bmc` | the management controllers |
+//! | `lost_reservation` | the array has the SCSI keys of the nodes, but no reservation |
+//! | `bmc` | the simulated baseboard management controllers (BMCs) |
 //! | `switching_off` | a node is fenced by its BMC, or by its watchdog if the BMC is dead |
 
 mod bmc;
 mod lost_reservation;
-mod site;
+mod pair;
 mod storage;
 mod switching_off;
 
 use super::{
     cluster::Cluster,
-    scenarios::Outcome,
-    suite::{Results, Scenario, SetUp},
+    suite::{Fixture, Outcome, Results, Scenario},
 };
 use crate::interrupt::Interrupt;
 use anyhow::{Context, Result};
 use cman_e2e::page::Section;
-use site::Site;
-pub(super) use site::pages;
+use pair::SanPair;
+pub(super) use pair::pages;
 
 /// Each scenario begins with a healthy cluster, whose service runs on n1.
-type Run = fn(&mut Site<'_, '_>) -> Outcome;
+type Run = fn(&mut SanPair<'_, '_>) -> Outcome;
 
-/// All of them, in the order in which they run.
+/// The scenarios, in the order in which they run.
 pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     Scenario {
         name: "one-path",
@@ -79,8 +81,8 @@ pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     },
 ];
 
-/// Follows the guide, and runs the scenarios until one fails. With `--keep`, it then runs those
-/// that are typed.
+/// Follows the guide, and runs the scenarios until one fails. With `--keep`, the user can then type
+/// the names of further scenarios.
 pub(super) fn run(
     cluster: &mut Cluster<'_>,
     steps: &[Section],
@@ -88,14 +90,14 @@ pub(super) fn run(
     keep: bool,
     interrupt: &Interrupt,
 ) -> Result<Results> {
-    let mut site = Site::new(cluster);
+    let mut pair = SanPair::new(cluster);
     let mut results = Results::default();
-    results.add("guide", || site.set_up(steps));
-    results.add_all(&mut site, scenarios, keep, interrupt)?;
+    results.run_one("guide", || pair.set_up(steps));
+    results.run_all(&mut pair, scenarios, keep, interrupt)?;
     Ok(results)
 }
 
-impl<'guests> SetUp<'guests> for Site<'_, 'guests> {
+impl<'guests> Fixture<'guests> for SanPair<'_, 'guests> {
     type Run = Run;
     const SCENARIOS: &'static [Scenario<Run>] = SCENARIOS;
 
@@ -103,14 +105,14 @@ impl<'guests> SetUp<'guests> for Site<'_, 'guests> {
         self.cluster
     }
 
-    fn play(&mut self, run: &Run) -> Outcome {
+    fn run_scenario(&mut self, run: &Run) -> Outcome {
         self.prepare().context("before the scenario")?;
         let measured = run(self)?;
         let numbers = self.check_numbers()?;
         Ok(format!("{measured}; all {numbers} numbers are there"))
     }
 
-    fn explain(&mut self) {
+    fn print_diagnostics(&mut self) {
         self.print_state();
     }
 }

@@ -1,5 +1,8 @@
-//! The first of two networks fails. The lock manager continues over the second one, if it uses SCTP
-//! as the how-to page says. The second network stays for the scenarios after this one.
+//! The first of two networks fails while three virtual machines, or *guests*, write to GFS2. The
+//! kernel's lock manager must continue over the second network, for which the guide makes it use
+//! SCTP.
+//!
+//! The second network stays configured for the scenarios after this one.
 
 use super::{Outcome, formation, restart::longest_gap};
 use crate::vm::{
@@ -9,11 +12,11 @@ use crate::vm::{
 use cman_e2e::lab::Network;
 use std::time::{Duration, Instant};
 
-/// The heading of the commands.
+/// The heading of the guide's section for two networks.
 const TITLE: &str = "Two networks";
 
-/// After this time the guests no longer work with locks that they had before.
-const LAST_LOCKS: Duration = Duration::from_secs(2);
+/// For this long after a failure, a guest may still write under locks that it already had.
+const LOCK_GRACE: Duration = Duration::from_secs(2);
 
 /// Gives each node its address in the second network.
 const ADD_LINK: &str = r#"set -e
@@ -26,11 +29,13 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     cluster.run_on(1, ADD_LINK)?;
     formation::follow(cluster, TITLE)?;
     let load = Load::start(cluster, "links")?;
+
     let failure = Instant::now();
     cluster.lab.change_on(Network::FIRST, |faults| faults.partition(&[&[1], &[2], &[3]]))?;
-    load.wait_for_reports(cluster, &ALL, failure + LAST_LOCKS)?;
+    load.wait_for_reports(cluster, &ALL, failure + LOCK_GRACE)?;
     let longest = longest_gap(cluster, &ALL, failure)?;
     cluster.ensure_nobody_fenced(failure)?;
+
     load.check(cluster, &ALL)?;
     cluster.lab.heal()?;
     Ok(format!("without the first network, writing stopped for {}", seconds(longest)))

@@ -1,4 +1,7 @@
-//! Each guest increments one counter under a lock, while it writes 50 MB.
+//! Checks that file locks on GFS2 exclude each other across machines.
+//!
+//! Three virtual machines increment a common counter under a lock, while each also writes a file of
+//! 50 MB. Every number must be produced exactly once.
 
 use super::Outcome;
 use crate::vm::{
@@ -13,9 +16,10 @@ use std::{
 
 const ROUNDS: usize = 300;
 
-/// The guests share few processors.
+/// The timeout is long, because the machines share few processors.
 const LIMIT: Duration = Duration::from_secs(400);
 
+/// `lock` is the kind of lock: `flock` or `fcntl`.
 pub(super) fn run(cluster: &mut Cluster<'_>, lock: &str) -> Outcome {
     let start = Instant::now();
     let directory = format!("{MOUNT}/{lock}");
@@ -27,11 +31,17 @@ pub(super) fn run(cluster: &mut Cluster<'_>, lock: &str) -> Outcome {
          test $(stat -c %s {MOUNT}/$(uname -n).written) = 52428800"
     );
     let outputs = cluster.run_for(&ALL, &script, LIMIT)?;
-    let printed: Vec<usize> =
-        outputs.iter().flat_map(|o| o.lines()).map(str::parse).collect::<Result<_, _>>()?;
+
+    // `shared_counter` prints each number that it has written.
+    let printed: Vec<usize> = outputs
+        .iter()
+        .flat_map(|output| output.lines())
+        .map(str::parse)
+        .collect::<Result<_, _>>()?;
     let wanted: BTreeSet<_> = (1..=ROUNDS * ALL.len()).collect();
     ensure!(printed.len() == wanted.len(), "{} numbers were printed", printed.len());
     ensure!(printed.into_iter().collect::<BTreeSet<_>>() == wanted, "a number occurs twice");
+
     for counter in
         cluster.run(&ALL, &format!("cat {directory}/counter; rm -f {MOUNT}/$(uname -n).written"))?
     {

@@ -1,4 +1,9 @@
-//! GFS2 bears the outages of the whole network that a maintenance has announced.
+//! An operator announces an outage of the whole network with `cman maintenance begin`. The cluster
+//! must then tolerate it: no change of membership, no loss of quorum, no restart, no recovery of
+//! GFS2, and no fencing.
+//!
+//! The virtual machines, or *guests*, share a GFS2 file system. Each runs a workload that
+//! increments a counter under a file lock, and *reports* every stored number to the host.
 
 use super::{
     Outcome,
@@ -6,6 +11,7 @@ use super::{
 };
 use crate::vm::{
     cluster::{ALL, Cluster},
+    guest::Carrier,
     load::{Load, seconds},
 };
 use anyhow::{Result, ensure};
@@ -19,8 +25,11 @@ const RECOVERIES: &str = "dmesg | grep -cE 'dlm_recover|jid='";
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     let start = Instant::now();
     let load = Load::start(cluster, "maintenance")?;
+
+    // The output of this script must be the same before and after the outages.
     let history = format!("{RING}; {LOSSES}; pidof cmand dlm_controld; {RECOVERIES}");
     let before = cluster.run(&ALL, &history)?;
+
     cluster.run_on(1, &format!("cman maintenance begin --outage {}", OUTAGE.as_secs()))?;
     drop_packets(cluster, OUTAGE)?;
     let after_drop = time_until_writing(cluster, &load)?;
@@ -47,8 +56,13 @@ fn time_until_writing(cluster: &mut Cluster<'_>, load: &Load) -> Result<Duration
 
 fn remove_carrier(cluster: &mut Cluster<'_>) -> Result<()> {
     let end = Instant::now() + OUTAGE;
-    ALL.into_iter().try_for_each(|guest| cluster.guest(guest)?.set_carrier(false))?;
+    for guest in ALL {
+        cluster.guest(guest)?.set_carrier(Carrier::Off)?;
+    }
     cluster.run(&ALL, "while grep 1 /sys/class/net/eth*/carrier; do sleep 0.5; done")?;
-    cluster.pass(end.saturating_duration_since(Instant::now()))?;
-    ALL.into_iter().try_for_each(|guest| cluster.guest(guest)?.set_carrier(true))
+    cluster.sleep(end.saturating_duration_since(Instant::now()))?;
+    for guest in ALL {
+        cluster.guest(guest)?.set_carrier(Carrier::On)?;
+    }
+    Ok(())
 }

@@ -1,4 +1,8 @@
-//! The scenarios. Each begins and ends with three guests that have mounted the file system.
+//! The default suite: three virtual machines, or *guests*, share a GFS2 file system, whose locks
+//! the kernel's lock manager keeps with the help of cman.
+//!
+//! Each scenario begins with all three guests having mounted the file system. It must leave them in
+//! that state for the next one. Only `peer` does not, and so it comes last.
 
 mod death;
 pub(super) mod formation;
@@ -19,18 +23,13 @@ mod volumes;
 
 use super::{
     cluster::Cluster,
-    suite::{Scenario, SetUp},
+    suite::{Fixture, Outcome, Scenario},
 };
-use anyhow::Result;
-use cman_e2e::page::Section;
-use death::Way;
-
-/// What a scenario has measured, for the line of its result.
-pub(super) type Outcome = Result<String>;
+use death::Failure;
 
 type Run = fn(&mut Cluster<'_>) -> Outcome;
 
-/// All of them, in the order in which they run.
+/// The scenarios, in the order in which they run.
 pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     Scenario {
         name: "flock",
@@ -45,12 +44,12 @@ pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     Scenario {
         name: "killed",
         about: "a guest is killed; it boots again and works without manual steps",
-        run: |cluster| death::run(cluster, "killed", 3, Way::Killed),
+        run: |cluster| death::run(cluster, "killed", 3, Failure::Killed),
     },
     Scenario {
         name: "disconnected",
         about: "two guests are separated from one, which stops before they recover its journal",
-        run: |cluster| death::run(cluster, "disconnected", 3, Way::Disconnected),
+        run: |cluster| death::run(cluster, "disconnected", 3, Failure::Disconnected),
     },
     Scenario {
         name: "outage",
@@ -95,7 +94,7 @@ pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     Scenario {
         name: "paused",
         about: "a guest is paused for 30 s and resumed",
-        run: |cluster| death::run(cluster, "paused", 3, Way::Paused),
+        run: |cluster| death::run(cluster, "paused", 3, Failure::Paused),
     },
     Scenario {
         name: "coordinator",
@@ -139,7 +138,7 @@ pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     },
 ];
 
-impl<'guests> SetUp<'guests> for Cluster<'guests> {
+impl<'guests> Fixture<'guests> for Cluster<'guests> {
     type Run = Run;
     const SCENARIOS: &'static [Scenario<Run>] = SCENARIOS;
 
@@ -147,16 +146,11 @@ impl<'guests> SetUp<'guests> for Cluster<'guests> {
         self
     }
 
-    fn play(&mut self, run: &Run) -> Outcome {
+    fn run_scenario(&mut self, run: &Run) -> Outcome {
         run(self)
     }
 
-    fn explain(&mut self) {
+    fn print_diagnostics(&mut self) {
         self.print_members();
     }
-}
-
-/// Follows the page from the configuration to the mounted file system.
-pub(super) fn form(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {
-    formation::run(cluster, sections)
 }

@@ -1,15 +1,19 @@
-//! Pacemaker on two guests, while the third one only votes: an address moves when its guest fails.
-//! The first fence method fails, and the watchdogs of the guests are the second one.
+//! Pacemaker runs on top of cman on two virtual machines, or *guests*, while a third one only
+//! votes. It manages an IP address, which must move when its guest fails, and must never be on
+//! both.
+//!
+//! The power switch is made to fail, so fencing falls back on the *guard*, which lets the watchdog
+//! reset a machine that has lost its quorum. A guest sends *reports* to the host while it has the
+//! address.
 
 use super::{Outcome, guard};
 use crate::vm::{
-    cluster::{ALL, COMMAND_MAX, Cluster},
-    guest::NETWORKS,
+    cluster::{ALL, COMMAND_MAX, Cluster, partner_of},
     load::{MOUNT, seconds},
 };
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
-    lab::{Lab, Network},
+    lab::Lab,
     page::{Place, Section},
 };
 use std::time::{Duration, Instant};
@@ -20,15 +24,18 @@ const VOTER: usize = 3;
 
 const ADDRESS: &str = "10.77.0.50";
 
-const HEALTHY: &str = "until cman_tool check >/dev/null; do sleep 1; done";
+const WAIT_UNTIL_HEALTHY: &str = "until cman_tool check >/dev/null; do sleep 1; done";
 
 /// The file with the id of the process that reports the address.
 const WATCHER: &str = "/run/address-watcher.pid";
 
-/// The guests are slow.
+/// In seconds. With this, both fence methods together take longer than Pacemaker waits by default.
+const POWER_SWITCH_FAILS_AFTER: u32 = 30;
+
+/// The timeout for anything that Pacemaker does on the slow guests.
 const MOVE_MAX: Duration = Duration::from_secs(400);
 
-/// The address, and patient times.
+/// Creates the resource for the address, with long timeouts.
 const RESOURCES: &str = r#"set -e
     until crm_mon -1 | grep -q "partition with quorum"; do sleep 1; done
     crm_attribute --type op_defaults --name timeout --update 200s
@@ -46,7 +53,7 @@ enum Failure {
     Both,
 }
 
-/// What the image needs.
+/// Returns the commands that install Pacemaker into the image.
 pub(in crate::vm) fn installation() -> Section {
     let script = "apt-get install --no-install-recommends pacemaker pacemaker-cli-utils pcs \
         resource-agents
@@ -55,17 +62,22 @@ pub(in crate::vm) fn installation() -> Section {
 }
 
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
-    // Both methods together take longer than Pacemaker waits by default.
-    guard::protect(cluster, 30)?;
+    guard::enable(cluster, POWER_SWITCH_FAILS_AFTER)?;
     cluster.run_on(VOTER, &format!("umount {MOUNT} && systemctl mask --now dlm"))?;
     let tested = test_watchdog(cluster)?;
     let only_votes = "votes_only=\\\"1\\\"";
-    guard::edit(cluster, &format!("-e 's/nodeid=.{VOTER}./& {only_votes}/'"))?;
+    guard::edit_config(cluster, &format!("-e 's/nodeid=.{VOTER}./& {only_votes}/'"))?;
+
     cluster.run(&WORKERS, "systemctl enable --now pacemaker")?;
     cluster.run_for(&[1], RESOURCES, MOVE_MAX)?;
-    guard::step('4')?.iter().try_for_each(|section| cluster.follow(section))?;
+    for section in &guard::guide_step('4')? {
+        cluster.follow(section)?;
+    }
+
     let mut start = Instant::now();
-    WORKERS.into_iter().try_for_each(|guest| watch(cluster, guest))?;
+    for guest in WORKERS {
+        start_watcher(cluster, guest)?;
+    }
     let mut times = Vec::new();
     for failure in [Failure::CableCut, Failure::PowerCut, Failure::Both] {
         let holder = holder_since(cluster, start)?;
@@ -73,31 +85,30 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
         times.push(format!("{failure:?} {}", seconds(moved)));
         start = Instant::now();
     }
+
     // Only one process can open the port for reports, and the next scenario needs it.
     cluster.run(&WORKERS, &format!("kill $(cat {WATCHER})"))?;
     cluster.run(&WORKERS, "systemctl disable --now pacemaker")?;
-    guard::edit(cluster, "-e 's/ votes_only=.1.//'")?;
+    guard::edit_config(cluster, "-e 's/ votes_only=.1.//'")?;
     cluster
         .run(&[VOTER], &format!("systemctl unmask dlm && systemctl start dlm && mount {MOUNT}"))?;
-    guard::unprotect(cluster)?;
+    guard::disable(cluster)?;
     Ok(format!(
         "{tested} The address was never on two guests, and moved after: {}",
         times.join(", ")
     ))
 }
 
-/// Lets the watchdog of the third guest fire. Returns the result.
+/// Runs the guide's test of a watchdog on the third guest, and returns what it prints.
 fn test_watchdog(cluster: &mut Cluster<'_>) -> Result<String> {
-    let [fire, result] = &guard::step('3')?[..] else { bail!("the test has two blocks") };
-    cluster.guest(VOTER)?.agent()?.start(&fire.typed(""))?;
-    cluster.wait("the watchdog fires", COMMAND_MAX, |it| Ok(it.power.process(VOTER).is_none()))?;
-    cluster.boot(&[VOTER])?;
-    cluster.run_on(VOTER, HEALTHY)?;
+    let [fire, result] = &guard::guide_step('3')?[..] else { bail!("the test has two blocks") };
+    cluster.let_watchdog_fire(VOTER, fire)?;
+    cluster.run_on(VOTER, WAIT_UNTIL_HEALTHY)?;
     Ok(cluster.run_on(VOTER, &result.typed(""))?.trim().to_owned())
 }
 
-/// A guest reports all the time while it has the address.
-fn watch(cluster: &mut Cluster<'_>, guest: usize) -> Result<()> {
+/// Makes a guest send reports for as long as it has the address.
+fn start_watcher(cluster: &mut Cluster<'_>, guest: usize) -> Result<()> {
     let script = format!(
         "echo $$ >{WATCHER}
          while true; do ! ip -4 address show | grep -q {ADDRESS} || echo 1; sleep 0.3; done \
@@ -106,7 +117,7 @@ fn watch(cluster: &mut Cluster<'_>, guest: usize) -> Result<()> {
     cluster.guest(guest)?.agent()?.start(&script).map(drop)
 }
 
-/// The guest that has had the address since this moment.
+/// Waits until a guest has reported the address after `start`, and returns that guest.
 fn holder_since(cluster: &mut Cluster<'_>, start: Instant) -> Result<usize> {
     let mut holder = None;
     cluster.wait("a guest has the address", MOVE_MAX, |cluster| {
@@ -120,32 +131,32 @@ fn holder_since(cluster: &mut Cluster<'_>, start: Instant) -> Result<usize> {
     holder.context("no guest has the address")
 }
 
-/// The guest with the address fails, and returns when the other one has the address. Returns how
-/// long nobody had it.
+/// Lets the guest with the address fail, waits until the other one has taken it over, and boots the
+/// victim again. Returns the time from the failure to the takeover.
 fn fail(cluster: &mut Cluster<'_>, holder: usize, failure: Failure) -> Result<Duration> {
-    let other = 3 - holder;
+    let other = partner_of(holder);
     let start = Instant::now();
     if !matches!(failure, Failure::PowerCut) {
-        Network::all(NETWORKS).try_for_each(|network| {
-            cluster.lab.change_on(network, |faults| faults.partition(&[&[other, VOTER], &[holder]]))
-        })?;
+        cluster.partition(&[&[other, VOTER], &[holder]])?;
     }
     if !matches!(failure, Failure::CableCut) {
         cluster.power.off(holder)?;
     }
+
     let taken = format!("n{other} has the address of n{holder} after {failure:?}");
     cluster.wait(&taken, MOVE_MAX, |cluster| Ok(!cluster.reports(other, start)?.is_empty()))?;
     let first = cluster.reports(other, start)?.first().context("no report")?.at;
     let last = cluster.reports(holder, start)?.last().map_or(start, |report| report.at);
     ensure!(last < first, "both guests had the address after {failure:?}");
-    let is_off = cluster.power.process(holder).is_none();
+    let is_off = !cluster.is_on(holder);
     ensure!(is_off, "n{other} has the address, but n{holder} still runs after {failure:?}");
+
     cluster.lab.heal_all()?;
     cluster.boot(&[holder])?;
     let name = Lab::name(holder);
     let online = format!("until crm_mon -1 | grep -q 'Online:.* {name} '; do sleep 1; done");
     cluster.run_for(&[other], &online, MOVE_MAX)?;
-    watch(cluster, holder)?;
-    cluster.run_for(&ALL, HEALTHY, COMMAND_MAX)?;
+    start_watcher(cluster, holder)?;
+    cluster.run_for(&ALL, WAIT_UNTIL_HEALTHY, COMMAND_MAX)?;
     Ok(first - start)
 }

@@ -1,26 +1,28 @@
-//! The same failure with corosync on the same guests. It is the last scenario, because corosync
-//! stays.
+//! Compares cman with corosync: how long do the survivors wait for their GFS2 locks after a machine
+//! was killed?
+//!
+//! The scenario replaces cman by corosync on the same virtual machines, and repeats the failure
+//! there. It does not switch back, so it has to be the last one.
 
 use super::{
     Outcome,
-    death::{self, Way},
+    death::{self, Failure},
     formation::{LONG_DELAY, SHORT_DELAY},
 };
 use crate::vm::{
-    cluster::{ALL, Cluster, Waited},
+    cluster::{ALL, Cluster, RecoveryTimes},
     load::{Load, MOUNT, seconds},
 };
 use anyhow::Context;
 use std::time::Duration;
 
-/// The scenario before this one may have left a volume active. The lock manager cannot stop when
-/// the first guests to stop have taken the quorum with them.
+/// Releases the volume that an earlier scenario may have left active. This must be done on all
+/// guests first: once some have stopped cman, the last one has no quorum, and cannot release locks.
 const RELEASE_VOLUMES: &str =
     "systemctl stop shared-volume && vgchange --activate n && systemctl stop lvmlocks";
 
-/// Everything is corosync's default, except for the names, and the lock manager runs the agents
-/// itself.
-const SWITCH: &str = "set -e
+/// corosync runs with its default timeouts, and the lock manager calls the fence agents itself.
+const SWITCH_TO_COROSYNC: &str = "set -e
     systemctl disable --now cman
     cman-libraries disable
     cat >/etc/dlm/dlm.conf <<END
@@ -58,31 +60,37 @@ quorum {
 }
 END
     systemctl start corosync";
-/// The lock manager fences every node that is no member when it starts.
-const WHOLE: &str = "until corosync-quorumtool -s | grep -q 'Total votes: *3'; do sleep 0.5; done";
+/// When the lock manager starts, it fences every node that is not a member, so all must have joined
+/// before.
+const WAIT_FOR_ALL_NODES: &str =
+    "until corosync-quorumtool -s | grep -q 'Total votes: *3'; do sleep 0.5; done";
 
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
-    if cluster.resumed.is_none() {
-        death::run(cluster, "before-peer", 3, Way::Killed)?;
+    if cluster.last_recovery.is_none() {
+        death::run(cluster, "before-peer", 3, Failure::Killed)?;
     }
-    let ours = cluster.resumed.context("not measured")?;
+    let ours = cluster.last_recovery.context("not measured")?;
+
     cluster.run(&ALL, RELEASE_VOLUMES)?;
-    cluster.run(&ALL, SWITCH)?;
-    cluster.run(&ALL, WHOLE)?;
+    cluster.run(&ALL, SWITCH_TO_COROSYNC)?;
+    cluster.run(&ALL, WAIT_FOR_ALL_NODES)?;
     cluster.run(&ALL, LONG_DELAY)?;
     cluster.run(&ALL, "systemctl start dlm")?;
     cluster.run(&ALL, &format!("systemctl start {MOUNT}"))?;
     cluster.run(&ALL, SHORT_DELAY)?;
+
     let load = Load::start(cluster, "peer")?;
-    let theirs = death::lose(cluster, &load, 3, Way::Killed)?;
-    let text =
-        |waited: Waited| format!("{} + {}", seconds(waited.detection), seconds(waited.recovery));
-    let times = |ours: Duration, theirs: Duration| theirs.as_secs_f64() / ours.as_secs_f64();
+    let theirs = death::fail_and_recover(cluster, &load, 3, Failure::Killed)?;
+
+    let text = |times: RecoveryTimes| {
+        format!("{} + {}", seconds(times.detection), seconds(times.recovery))
+    };
+    let ratio = |ours: Duration, theirs: Duration| theirs.as_secs_f64() / ours.as_secs_f64();
     Ok(format!(
         "until fencing and after it: cman {}, corosync {}: {:.1} times, {:.1} times together",
         text(ours),
         text(theirs),
-        times(ours.detection, theirs.detection),
-        times(ours.total(), theirs.total())
+        ratio(ours.detection, theirs.detection),
+        ratio(ours.total(), theirs.total())
     ))
 }

@@ -1,8 +1,9 @@
-//! Random failures one after another, then a check of the file system.
+//! The option `--random`: virtual machines that share a GFS2 file system fail at random, one after
+//! another. At the end, `fsck.gfs2` must find no damaged file.
 
 use super::{
     Outcome,
-    death::{self, Way},
+    death::{self, Failure},
 };
 use crate::vm::{
     cluster::{ALL, Cluster},
@@ -12,10 +13,10 @@ use anyhow::{Context, Result, ensure};
 use cman_types::Prng;
 use std::time::{Duration, Instant};
 
-/// How the lines of `fsck.gfs2` begin that report no damage of files. Linux replays a journal
-/// without the lock on the counters of free space, so these may be wrong afterwards, whatever
-/// manages the cluster.
-const USUAL: [&str; 18] = [
+/// The beginnings of those lines of `fsck.gfs2` that report no damage to files. They include
+/// complaints about the counters of free space (statfs). Linux replays a journal without locking
+/// those, so they may be wrong afterwards with any cluster manager.
+const HARMLESS_LINES: [&str; 18] = [
     "Initializing",
     "Validating",
     "Level",
@@ -38,16 +39,20 @@ const USUAL: [&str; 18] = [
 
 /// Lets guests fail for this time. The same seed gives the same failures.
 pub(in crate::vm) fn run(cluster: &mut Cluster<'_>, time: Duration, seed: u64) -> Outcome {
-    let (start, mut random, mut failures) = (Instant::now(), Prng::new(seed), 0);
+    let start = Instant::now();
+    let mut random = Prng::new(seed);
+    let mut failures = 0;
     while start.elapsed() < time {
         let victim = random.choose(&ALL).context("no guests")?;
-        let ways = [Way::Killed, Way::Disconnected, Way::Paused];
-        let way = random.choose(&ways).context("no ways")?;
+        let kinds = [Failure::Killed, Failure::Disconnected, Failure::Paused];
+        let failure = random.choose(&kinds).context("no ways")?;
         failures += 1;
-        let outcome = death::run(cluster, &format!("random-{failures}"), victim, way);
-        let outcome = outcome.with_context(|| format!("failure {failures}: n{victim} {way:?}"))?;
-        println!("  n{victim} {way:?}: {outcome}");
+        let outcome = death::run(cluster, &format!("random-{failures}"), victim, failure);
+        let outcome =
+            outcome.with_context(|| format!("failure {failures}: n{victim} {failure:?}"))?;
+        println!("  n{victim} {failure:?}: {outcome}");
     }
+
     cluster.run(&ALL, &format!("umount {MOUNT}"))?;
     let counters = check_gfs2(cluster, "/dev/vdb")?;
     Ok(format!("{failures} failures, no file is damaged{counters}"))
@@ -55,7 +60,7 @@ pub(in crate::vm) fn run(cluster: &mut Cluster<'_>, time: Duration, seed: u64) -
 
 /// Fails if a file of an unmounted file system is damaged. Returns a remark for the result.
 pub(in crate::vm) fn check_gfs2(cluster: &mut Cluster<'_>, device: &str) -> Result<&'static str> {
-    // The status is 4 also for wrong counters.
+    // The exit status 4 means uncorrected errors, but harmless ones cause it too.
     let check = format!("blockdev --flushbufs {device}; fsck.gfs2 -n {device} || [ $? = 4 ]");
     let checked = cluster.run_on(1, &check)?;
     let damage = damage(&checked);
@@ -64,10 +69,10 @@ pub(in crate::vm) fn check_gfs2(cluster: &mut Cluster<'_>, device: &str) -> Resu
     Ok(if checked.contains("statfs file is wrong") { remark } else { "" })
 }
 
-/// What `fsck.gfs2` reports about files.
+/// Returns the lines of the output of `fsck.gfs2` that report damage.
 fn damage(output: &str) -> Vec<&str> {
     let lines = output.lines().map(str::trim).filter(|line| !line.is_empty());
-    lines.filter(|line| USUAL.iter().all(|usual| !line.starts_with(usual))).collect()
+    lines.filter(|line| HARMLESS_LINES.iter().all(|harmless| !line.starts_with(harmless))).collect()
 }
 
 #[cfg(test)]
@@ -80,6 +85,7 @@ mod tests {
                         fsck.gfs2 complete\nThe statfs file is wrong:\n\nCurrent statfs values:\n\
                         blocks:  262104 (0x3ffd8)\nThe statfs file was not fixed.\n";
         assert_eq!(damage(counters), [""; 0]);
+
         let block = "Block 7 (0x7) bitmap says 1 (Data) but FSCK saw 0 (Free)";
         assert_eq!(damage(&format!("{counters}  {block}\n")), [block]);
     }

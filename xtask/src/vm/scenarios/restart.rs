@@ -1,8 +1,12 @@
-//! The daemon or a whole guest stops and starts again, as an administrator requests it.
+//! Scenarios in which an administrator restarts the daemon, or shuts machines down. An orderly
+//! departure needs no fencing, and must hardly delay the others.
+//!
+//! The virtual machines, or *guests*, share a GFS2 file system. Each runs a workload that
+//! increments a counter under a file lock, and *reports* every stored number to the host.
 
 use super::{
     Outcome,
-    death::{come_back, wait_until_mounted},
+    death::{boot_and_verify, wait_until_mounted},
     formation::{DELAY_OF_GUIDE, LATE, SHORT_DELAY},
 };
 use crate::vm::{
@@ -21,7 +25,8 @@ const GAP_MAX: Duration = Duration::from_secs(20);
 /// After this time a guest that did not leave would have been fenced.
 const WATCHED: Duration = Duration::from_secs(10);
 
-/// A program in a unit that does not name the file system, and takes its time to stop.
+/// Starts a program that keeps a file open, and ignores SIGTERM. Its unit does not declare that it
+/// needs the file system, which makes an orderly shutdown hard.
 const OPEN_FILE: &str = "systemd-run --working-directory /srv/shared \
     sh -c 'trap \"\" TERM; exec 3>>open-file; exec sleep infinity'";
 
@@ -31,12 +36,13 @@ pub(super) fn power_off(cluster: &mut Cluster<'_>) -> Outcome {
     let load = Load::start(cluster, "poweroff")?;
     let start = Instant::now();
     let off = shut_down(cluster, &[VICTIM])?;
-    cluster.pass(WATCHED)?;
+    cluster.sleep(WATCHED)?;
     cluster.ensure_nobody_fenced(start)?;
+
     let others = [1, 3];
     let longest = longest_gap(cluster, &others, start)?;
     load.check(cluster, &others)?;
-    come_back(cluster, "after-poweroff", &[VICTIM])?;
+    boot_and_verify(cluster, "after-poweroff", &[VICTIM])?;
     Ok(format!("off after {}, the others waited for at most {}", seconds(off), seconds(longest)))
 }
 
@@ -46,14 +52,17 @@ pub(super) fn power_off_all(cluster: &mut Cluster<'_>) -> Outcome {
     cluster.run(&ALL, DELAY_OF_GUIDE)?;
     let start = Instant::now();
     let off = shut_down(cluster, &ALL)?;
+
     for guest in [3, 2] {
         cluster.boot(&[guest])?;
-        cluster.pass(LATE)?;
+        cluster.sleep(LATE)?;
     }
     cluster.boot(&[1])?;
     wait_until_mounted(cluster, &ALL)?;
     cluster.ensure_nobody_fenced(start)?;
+
     let count = load.check(cluster, &ALL)?;
+    // GFS2 replays a journal only if its owner did not unmount cleanly.
     let messages = cluster.run(&ALL, "dmesg")?.concat();
     ensure!(!messages.contains("Replaying journal"), "a guest had not unmounted:\n{messages}");
     cluster.run(&ALL, SHORT_DELAY)?;
@@ -68,12 +77,13 @@ fn shut_down(cluster: &mut Cluster<'_>, guests: &[usize]) -> Result<Duration> {
         cluster.guest(guest)?.agent()?.start("systemctl poweroff")?;
     }
     cluster.wait("the guests are off", COMMAND_MAX, |cluster| {
-        Ok(guests.iter().all(|guest| cluster.power.process(*guest).is_none()))
+        Ok(guests.iter().all(|guest| !cluster.is_on(*guest)))
     })?;
     Ok(start.elapsed())
 }
 
-/// The longest time in which one of these guests did not write.
+/// Returns the longest time since `start` in which one of these guests did not write. Fails if that
+/// reaches [`GAP_MAX`].
 pub(super) fn longest_gap(
     cluster: &mut Cluster<'_>,
     guests: &[usize],
@@ -87,6 +97,7 @@ pub(super) fn longest_gap(
     Ok(longest)
 }
 
+/// Restarts cman on one guest after another, while the others keep writing.
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     let load = Load::start(cluster, "restart")?;
     let mut longest = Duration::ZERO;
@@ -99,6 +110,7 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
         )?;
         // The command returns when the daemon works, and systemd restarts what needs it.
         cluster.run_on(guest, RESTART)?;
+
         let end = Instant::now();
         load.start_on(cluster, guest)?;
         load.wait_for_reports(cluster, &ALL, end)?;

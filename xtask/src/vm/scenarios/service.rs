@@ -1,13 +1,16 @@
-//! A service that mounts ext4 on a shared disk moves, with the guard as the only fencing.
+//! A service that mounts ext4 on a shared disk fails over between virtual machines, or *guests*.
+//! Two mounts at once would destroy the file system, so the old guest must be off before the new
+//! one writes.
+//!
+//! The only fencing that works is the *guard*, which lets the watchdog reset a machine that has
+//! lost its quorum. The service increments a counter, and *reports* each stored number to the host.
 
 use super::{Outcome, death, guard};
 use crate::vm::{
     cluster::{ALL, Cluster},
-    guest::NETWORKS,
     load::{Load, seconds},
 };
 use anyhow::{Result, ensure};
-use cman_e2e::lab::Network;
 use std::time::{Duration, Instant};
 
 const DISK: &str = "/dev/vdd";
@@ -31,45 +34,47 @@ END
 systemctl daemon-reload"#;
 
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
-    guard::protect(cluster, 0)?;
+    guard::enable(cluster, guard::FAIL_AT_ONCE)?;
     cluster.run(&ALL, UNITS)?;
-    // A record has a file and a block of its own.
+    // Each number has a file of its own, so the file system needs an inode for each block.
     cluster.run_on(1, &format!("mkfs.ext4 -q -i 4096 {DISK}"))?;
+
     let mut results = Vec::new();
     for (name, is_cut) in [("a power cut", false), ("a cut", true)] {
         let (resumed, count) = fail(cluster, is_cut)?;
         results.push(format!("{name} {} ({count} numbers are there)", seconds(resumed)));
     }
-    guard::unprotect(cluster)?;
+    guard::disable(cluster)?;
     Ok(format!("writing resumed after: {}", results.join(", ")))
 }
 
-/// The holder fails while it writes. Returns when another guest wrote, and how many acknowledged
+/// Adds the service, and lets its guest fail while it writes: by a cut of its networks if `is_cut`,
+/// and otherwise by a power cut. Returns the time until another guest wrote, and how many reported
 /// numbers were checked.
 fn fail(cluster: &mut Cluster<'_>, is_cut: bool) -> Result<(Duration, usize)> {
     let load = Load::of_service(DIRECTORY);
     cluster.run_on(1, "cman service add db --unit database.service")?;
-    let victim = cluster.writer(&ALL, Instant::now())?;
+    let victim = cluster.wait_for_writer(&ALL, Instant::now())?;
     load.wait_for_reports(cluster, &[victim], Instant::now())?;
     let survivors: Vec<_> = ALL.into_iter().filter(|&guest| guest != victim).collect();
+
     if is_cut {
-        Network::all(NETWORKS).try_for_each(|network| {
-            cluster.lab.change_on(network, |faults| faults.partition(&[&survivors, &[victim]]))
-        })?;
+        cluster.partition(&[&survivors, &[victim]])?;
     } else {
         cluster.power.off(victim)?;
     }
     let failed = Instant::now();
-    let heir = cluster.writer(&survivors, failed)?;
-    // Its lockspace of GFS2 keeps the guard from sparing the guest.
-    ensure!(cluster.power.process(victim).is_none(), "n{heir} writes while n{victim} runs");
-    let resumed = load.wait_for_reports(cluster, &[heir], failed)?;
+    let successor = cluster.wait_for_writer(&survivors, failed)?;
+    // The guard avoids a reset if it can stop all that uses shared storage. Here it cannot, because
+    // the guest also has GFS2 mounted.
+    ensure!(!cluster.is_on(victim), "n{successor} writes while n{victim} runs");
+    let resumed = load.wait_for_reports(cluster, &[successor], failed)?;
 
-    cluster.run_on(heir, &format!("cman service remove db && ! mountpoint {DIRECTORY}"))?;
-    cluster.run_on(heir, &format!("fsck.ext4 -fn {DISK} && mount {DISK} {DIRECTORY}"))?;
-    let count = load.check(cluster, &[heir])?;
-    cluster.run_on(heir, &format!("umount {DIRECTORY}"))?;
+    cluster.run_on(successor, &format!("cman service remove db && ! mountpoint {DIRECTORY}"))?;
+    cluster.run_on(successor, &format!("fsck.ext4 -fn {DISK} && mount {DISK} {DIRECTORY}"))?;
+    let count = load.check(cluster, &[successor])?;
+    cluster.run_on(successor, &format!("umount {DIRECTORY}"))?;
     cluster.lab.heal_all()?;
-    death::come_back(cluster, &format!("after-service-{is_cut}"), &[victim])?;
+    death::boot_and_verify(cluster, &format!("after-service-{is_cut}"), &[victim])?;
     Ok((resumed - failed, count))
 }

@@ -1,10 +1,16 @@
-//! The guests, the guide that they follow, and the service.
+//! The fixture of the suite `--san`: two virtual machines, or *guests*, and a third one that is
+//! their iSCSI array.
+//!
+//! Each guest has two paths to two disks: one for the service, and one for the witness, which is
+//! the tie-breaker of a cluster of two. The service `db` increments a counter on its disk, and
+//! *reports* each stored number to the host. The reports show which guest is writing, and what must
+//! not be lost.
 
 use crate::vm::{
-    cluster::{Cluster, PAIR, PATIENT_READER},
+    cluster::{Cluster, PAIR},
+    guides::{LONG_TOKEN, PATIENT_READER, set_poll},
     load::{Load, seconds},
-    scenarios::Outcome,
-    witness::{LONG_TOKEN, set_poll},
+    suite::Outcome,
 };
 use anyhow::{Result, ensure};
 use cman_e2e::page::{self, Section};
@@ -22,9 +28,10 @@ pub(super) const DISK: &str = "/dev/mapper/db";
 pub(super) const FILE_SYSTEM_MB: u32 = 240;
 const DIRECTORY: &str = "/srv/db";
 /// Where a scenario mounts the disk, because cman would unmount it from the service's directory.
-const INSPECTED: &str = "/mnt";
+const INSPECTION_MOUNT: &str = "/mnt";
 
-/// An emulated processor needs seconds for each run of a fence agent. The counter yields to it.
+/// Creates the unit of the service. Its CPU quota leaves time for the fence agents, which need
+/// seconds for each run on an emulated processor.
 const COUNTER_UNIT: &str = "cat >/etc/systemd/system/counter.service <<END
 [Service]
 ExecStart=shared_counter flock /srv/db 1000000 %H
@@ -40,12 +47,13 @@ const WITNESS_POLL: Duration = Duration::from_secs(3);
 /// Whether a guest has both paths to both disks.
 const HAS_ALL_PATHS: &str =
     "test $(multipathd show paths format '%t %T' | grep -c 'active *ready') = 4";
-/// Whether the cluster could survive a failure. An alarm may outlast a forgotten key.
+/// Whether the cluster could survive a failure. It does not demand that all is well, because an
+/// alarm about a SCSI key that the array had forgotten may still be shown.
 const IS_READY: &str =
     "cman wait --fenced --timeout 5 && cman status | grep -qi 'one .*node may fail'";
 
-/// What explains a failure.
-const STATE: &str = "set +e; multipath -ll; cman status
+/// Prints the state and the log of a guest, after a scenario has failed.
+const DIAGNOSTICS: &str = "set +e; multipath -ll; cman status
     journalctl --no-pager --boot | grep -v qemu-ga | tail -n 80; true";
 
 /// The blocks of the guide that install packages, and the others.
@@ -55,14 +63,14 @@ pub(in crate::vm) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
 }
 
 #[derive(Debug)]
-pub(in crate::vm) struct Site<'a, 'b> {
+pub(in crate::vm) struct SanPair<'a, 'b> {
     pub(super) cluster: &'a mut Cluster<'b>,
     load: Load,
 }
 
-impl<'a, 'b> Site<'a, 'b> {
+impl<'a, 'b> SanPair<'a, 'b> {
     pub(super) fn new(cluster: &'a mut Cluster<'b>) -> Self {
-        Self { cluster, load: Load::of_service(INSPECTED) }
+        Self { cluster, load: Load::of_service(INSPECTION_MOUNT) }
     }
 
     /// Takes two bare guests to a running service.
@@ -70,6 +78,7 @@ impl<'a, 'b> Site<'a, 'b> {
         let start = Instant::now();
         self.start_array()?;
         self.cluster.run(&PAIR, "mkdir /var/log/journal; journalctl --flush")?;
+
         for step in steps {
             let began = Instant::now();
             if step.script.contains("witness add") {
@@ -79,9 +88,10 @@ impl<'a, 'b> Site<'a, 'b> {
             self.cluster.follow(&Section { script, ..step.clone() })?;
             println!("  {}: {}", step.title, seconds(began.elapsed()));
         }
+
         self.cluster.run_on(1, &set_poll(WITNESS_POLL))?;
         self.cluster.run(&PAIR, COUNTER_UNIT)?;
-        // Each number has a file of its own.
+        // Each number has a file of its own, so the file system needs many inodes.
         let add = format!(
             "{PATIENT_READER}
             mkfs.ext4 -q -i 2048 {DISK} {FILE_SYSTEM_MB}M
@@ -98,7 +108,9 @@ impl<'a, 'b> Site<'a, 'b> {
 
     /// Repairs what an earlier scenario has left, and moves the service to n1.
     pub(super) fn prepare(&mut self) -> Result<()> {
-        PAIR.into_iter().try_for_each(|guest| self.block_portals(guest, &[]))?;
+        for guest in PAIR {
+            self.block_portals(guest, &[])?;
+        }
         self.cluster.boot_missing()?;
         self.wait_for_paths()?;
         self.cluster.wait_for(&PAIR, IS_READY)?;
@@ -109,7 +121,8 @@ impl<'a, 'b> Site<'a, 'b> {
         self.cluster.wait_for(&PAIR, HAS_ALL_PATHS)
     }
 
-    /// Drops all packets between a guest and these addresses of the array, and no others.
+    /// Drops all packets between a guest and these addresses of the array. This replaces any
+    /// earlier block, so an empty list restores all paths.
     pub(super) fn block_portals(&self, guest: usize, portals: &[&str]) -> Result<()> {
         let rule = |portal| format!("ip daddr {portal} drop; ip saddr {portal} drop;");
         self.cluster.set_filter(guest, &portals.iter().map(rule).collect::<String>())
@@ -128,8 +141,8 @@ impl<'a, 'b> Site<'a, 'b> {
     }
 
     /// Waits until either guest writes, and returns that guest.
-    pub(super) fn writer(&mut self) -> Result<usize> {
-        self.cluster.writer(&PAIR, Instant::now())
+    pub(super) fn wait_for_writer(&mut self) -> Result<usize> {
+        self.cluster.wait_for_writer(&PAIR, Instant::now())
     }
 
     /// Waits until n2 has taken over from n1, and returns how long after the failure it wrote.
@@ -142,18 +155,20 @@ impl<'a, 'b> Site<'a, 'b> {
 
     /// Stops the service, and checks the disk. Returns how many numbers were acknowledged.
     pub(super) fn check_numbers(&mut self) -> Result<usize> {
-        let writer = self.writer()?;
+        let writer = self.wait_for_writer()?;
         let inspect = format!(
             "cman --yes service stop db
             fsck.ext4 -fn {DISK}
-            mount {DISK} {INSPECTED}"
+            mount {DISK} {INSPECTION_MOUNT}"
         );
         self.cluster.run_on(writer, &inspect)?;
         let numbers = self.load.check(self.cluster, &[writer])?;
+
         // An empty directory keeps the next check short.
-        let clear = format!("find {INSPECTED}/records -type f -delete; umount {INSPECTED}");
+        let clear =
+            format!("find {INSPECTION_MOUNT}/records -type f -delete; umount {INSPECTION_MOUNT}");
         self.cluster.run_on(writer, &clear)?;
-        self.load = Load::of_service(INSPECTED);
+        self.load = Load::of_service(INSPECTION_MOUNT);
         // For a moment, cman still believes that the disk is mounted by hand.
         self.cluster.wait_for(&[writer], "cman service start db")?;
         Ok(numbers)
@@ -161,7 +176,7 @@ impl<'a, 'b> Site<'a, 'b> {
 
     /// Prints the state of the two guests.
     pub(super) fn print_state(&mut self) {
-        self.cluster.print_state(&PAIR, STATE);
+        self.cluster.print_state(&PAIR, DIAGNOSTICS);
     }
 }
 
@@ -169,7 +184,7 @@ impl<'a, 'b> Site<'a, 'b> {
 mod tests {
     use super::*;
 
-    /// A block without a place would go untested.
+    /// A block that does not say on which machine it runs is not read, and would go untested.
     #[test]
     fn every_block_of_the_guide_is_run() {
         let (installation, steps) = pages().unwrap();

@@ -1,14 +1,18 @@
-//! The guests, the bucket of their witness, and the client.
+//! The fixture of the suite `--drbd`: two virtual machines, or *guests*, with PostgreSQL on DRBD, a
+//! client that writes rows, and an S3 bucket for the witness, which is the cluster's tie-breaker.
 //!
-//! What counts is what the client, the kernels and the lists of processes show. cman is only asked
-//! whether it is ready for the next fault, and what it tells the operator.
+//! The checks do not rely on cman's own view. They use what the client, the kernels and the process
+//! lists show. cman is only asked whether it is ready for the next fault, and what it tells the
+//! operator.
 
 use super::guide::Guide;
-use crate::vm::cluster::{COMMAND_MAX, Cluster, GUESTS, PAIR};
-use anyhow::{Context, Result, bail, ensure};
+use crate::vm::{
+    cluster::{Cluster, GUESTS, PAIR},
+    database::{self, Database},
+};
+use anyhow::{Result, bail, ensure};
 use cman_e2e::{
     lab::Lab,
-    machines::sql_client::{CREATE_TABLE, SqlClient},
     page::FAKE_MAIL,
     witness::{Kind, Process, relay::Relay, servers},
 };
@@ -17,16 +21,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The node of the lab that has no guest. The bucket and the client are there.
+/// The number of a network namespace without a guest. The bucket's server and the client run there.
 pub(in crate::vm) const OUTSIDE: usize = GUESTS + 1;
 
-const DATABASE: &str = "10.77.0.50:5432";
-/// PostgreSQL starts a process for each row. A faster client would leave an emulated processor no
-/// time for anything else.
-const ROW_INTERVAL: Duration = Duration::from_millis(700);
 const REPLICATION_PORT: u16 = 7788;
 
-/// Prints the parts of the database that a guest has.
+/// Prints a line for each part of the service that is active on a guest.
 const PARTS: &str = "grep -qs ro:Primary /proc/drbd && echo primary
     grep -q ' /srv/db ' /proc/mounts && echo mount
     pidof -q postgres && echo server; true";
@@ -34,37 +34,39 @@ const ALL_PARTS: &str = "primary\nmount\nserver\n";
 /// Prints how often a guest has become primary since its boot, however briefly.
 const COUNT_PROMOTIONS: &str = "dmesg | grep -c 'role( Secondary -> Primary )' || true";
 const IS_IN_SYNC: &str = "grep -qs 'cs:Connected .* ds:UpToDate/UpToDate' /proc/drbd";
+/// Succeeds on a primary that may write without its peer, because the peer's copy is marked as
+/// outdated.
 pub(super) const IS_ALONE: &str = "grep -qs 'ro:Primary/.* ds:UpToDate/Outdated' /proc/drbd";
 
-/// What explains a failure.
-const STATE: &str = "set +e; cat /proc/drbd; cman status
+/// Prints the state and the log of a guest, after a scenario has failed.
+const DIAGNOSTICS: &str = "set +e; cat /proc/drbd; cman status
     journalctl --no-pager --boot | grep -v qemu-ga | tail -n 80; true";
 
-/// A keeper that may start the database does so within a few seconds.
-const WATCH: Duration = Duration::from_secs(20);
+/// If cman is going to start the database, it does so well within this time.
+const OBSERVATION_TIME: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
-pub(in crate::vm) struct Site<'a, 'b> {
+pub(in crate::vm) struct DrbdPair<'a, 'b> {
     pub(super) cluster: &'a mut Cluster<'b>,
     pub(super) guide: Guide,
-    client: Option<SqlClient>,
+    database: Database,
     _bucket: (Relay, Process),
 }
 
-impl<'a, 'b> Site<'a, 'b> {
+impl<'a, 'b> DrbdPair<'a, 'b> {
     /// Starts the server of the bucket.
     pub(super) fn new(cluster: &'a mut Cluster<'b>, guide: Guide) -> Result<Self> {
-        // The lab has given this node the hardware addresses of the other nodes, but their guests
-        // have addresses of their own.
+        // The ARP table of this namespace has the MAC addresses of the other namespaces. The guests
+        // have taken over their IP addresses, but have other MAC addresses.
         cluster.lab.ip(OUTSIDE, &["neighbour", "flush", "dev", "eth0", "nud", "all"])?;
         let (server, _) = servers::start(&cluster.lab, OUTSIDE, Kind::Minio)?;
         let relay = Relay::start(&cluster.lab, OUTSIDE)?;
-        Ok(Self { cluster, guide, client: None, _bucket: (relay, server) })
+        Ok(Self { cluster, guide, database: Database::default(), _bucket: (relay, server) })
     }
 
-    /// Gives bare guests what the guide expects of its reader, and lets the client in. Their logs
-    /// survive a reset from now on.
-    pub(super) fn furnish(&mut self, guests: &[usize]) -> Result<()> {
+    /// Gives bare guests what the guide takes for granted, and lets the client log in to the
+    /// database. The logs of the guests survive a reset from now on.
+    pub(super) fn provision(&mut self, guests: &[usize]) -> Result<()> {
         let keys = fs::read_to_string(self.cluster.lab.directory().join("keys.txt"))?;
         let outside = Lab::address(OUTSIDE);
         let script = format!(
@@ -79,12 +81,15 @@ impl<'a, 'b> Site<'a, 'b> {
 
     /// Runs the commands below a heading of the guide.
     pub(super) fn follow(&mut self, heading: &str) -> Result<()> {
-        self.guide.blocks(heading)?.iter().try_for_each(|block| self.cluster.follow(block))
+        for block in &self.guide.blocks(heading)? {
+            self.cluster.follow(block)?;
+        }
+        Ok(())
     }
 
     /// Repairs what an earlier scenario has left, and starts a new client with the database on n1.
     pub(super) fn prepare(&mut self) -> Result<()> {
-        self.client = None;
+        self.database.stop_client();
         self.recover()?;
         self.move_to(1)?;
         self.start_client()
@@ -94,10 +99,15 @@ impl<'a, 'b> Site<'a, 'b> {
     /// two could take over.
     pub(super) fn recover(&mut self) -> Result<()> {
         self.cluster.lab.heal()?;
-        self.mend_replication()?;
+        self.restore_replication()?;
         self.cluster.boot_missing()?;
-        PAIR.into_iter().try_for_each(|guest| self.wait_for(guest, IS_IN_SYNC))?;
-        PAIR.into_iter().try_for_each(|guest| self.wait_for(guest, "cman check"))
+        for guest in PAIR {
+            self.wait_for(guest, IS_IN_SYNC)?;
+        }
+        for guest in PAIR {
+            self.wait_for(guest, "cman check")?;
+        }
+        Ok(())
     }
 
     /// Repeats a command on a guest until it succeeds.
@@ -108,10 +118,6 @@ impl<'a, 'b> Site<'a, 'b> {
     /// Waits until a guest is primary, and DRBD lets it write without its peer.
     pub(super) fn wait_until_alone(&mut self, guest: usize) -> Result<()> {
         self.cluster.run_on(guest, &format!("until {IS_ALONE}; do sleep 0.3; done")).map(drop)
-    }
-
-    pub(super) fn is_on(&self, guest: usize) -> bool {
-        self.cluster.power.process(guest).is_some()
     }
 
     pub(super) fn move_to(&mut self, guest: usize) -> Result<()> {
@@ -125,19 +131,13 @@ impl<'a, 'b> Site<'a, 'b> {
         self.cluster.set_filter(1, &format!("tcp dport {port} drop; tcp sport {port} drop;"))
     }
 
-    pub(super) fn mend_replication(&self) -> Result<()> {
+    pub(super) fn restore_replication(&self) -> Result<()> {
         self.cluster.set_filter(1, "")
     }
 
     /// The guest that runs the database. No other one may have any part of it.
     pub(super) fn primary(&mut self) -> Result<usize> {
-        let guests: Vec<_> = PAIR.into_iter().filter(|guest| self.is_on(*guest)).collect();
-        let mut found: Vec<_> = guests.iter().zip(self.cluster.run(&guests, PARTS)?).collect();
-        found.retain(|(_, parts)| !parts.is_empty());
-        match &found[..] {
-            [(guest, parts)] if parts == ALL_PARTS => Ok(**guest),
-            _ => bail!("expected the database on one guest, found {found:?}"),
-        }
+        primary(self.cluster)
     }
 
     pub(super) fn expect_primary(&mut self, guest: usize) -> Result<()> {
@@ -151,26 +151,29 @@ impl<'a, 'b> Site<'a, 'b> {
         Ok(self.cluster.run_on(guest, COUNT_PROMOTIONS)?.trim().parse()?)
     }
 
-    /// Fails if the only guest that is on starts any part of the database in the near future.
+    /// Watches the only running guest for a while, and fails if it starts any part of the database.
+    /// `promotions` is how often it had become primary before the fault.
     pub(super) fn expect_no_start(&mut self, guest: usize, promotions: u32) -> Result<()> {
-        // Without these two, nothing would start anyway.
+        // The test proves nothing until cman's service manager and DRBD are up.
         self.wait_for(guest, "systemctl is-active cman-services && grep cs: /proc/drbd")?;
-        self.cluster.pass(WATCH)?;
+        self.cluster.sleep(OBSERVATION_TIME)?;
         ensure!(self.promotions(guest)? == promotions, "n{guest} has become primary");
         let parts = self.cluster.run_on(guest, PARTS)?;
         ensure!(parts.is_empty(), "n{guest} has started parts of the database: {parts:?}");
         Ok(())
     }
 
-    /// Prints what an operator sees, and returns it.
+    /// Prints and returns the output of `cman status`.
     pub(super) fn show_status(&mut self, guest: usize, situation: &str) -> Result<String> {
         let status = self.cluster.run_on(guest, "cman status || true")?;
         println!("  `cman status` on n{guest}, {situation}:");
-        status.lines().for_each(|line| println!("    {line}"));
+        for line in status.lines() {
+            println!("    {line}");
+        }
         Ok(status)
     }
 
-    /// The same, but the status must contain these words.
+    /// Like [`Self::show_status`], but fails unless the status contains these words.
     pub(super) fn expect_status(
         &mut self,
         guest: usize,
@@ -184,45 +187,49 @@ impl<'a, 'b> Site<'a, 'b> {
     }
 
     pub(super) fn query(&mut self, text: &str) -> Result<String> {
-        let primary = self.primary()?;
-        // Debian's `psql` is a Perl script, which takes seconds to start here.
-        let psql = "runuser -u postgres -- /usr/lib/postgresql/*/bin/psql";
-        self.cluster.run_on(primary, &format!("cd / && {psql} -qAtc '{text}'"))
+        query(self.cluster, text)
     }
 
     /// Replaces the client and its table by new ones, and waits for the first row.
     pub(super) fn start_client(&mut self) -> Result<()> {
-        self.client = None;
-        self.query(&format!("DROP TABLE IF EXISTS numbers; {CREATE_TABLE}"))?;
-        let (lab, server) = (&self.cluster.lab, DATABASE.parse()?);
-        self.client = Some(SqlClient::start_with_interval(lab, OUTSIDE, server, ROW_INTERVAL)?);
-        self.wait_for_row()
+        self.database.stop_client();
+        let primary = self.primary()?;
+        self.database.start_client(self.cluster, primary, OUTSIDE)
     }
 
     /// Waits until a row that is sent from now on is acknowledged.
     pub(super) fn wait_for_row(&mut self) -> Result<()> {
-        let (now, client) = (Instant::now(), self.client.as_ref().context("there is no client")?);
-        self.cluster.wait("the client writes", COMMAND_MAX, |_| Ok(client.has_written_since(now)))
+        self.database.wait_for_row(self.cluster)
     }
 
     /// Waits for a row, and returns the client's longest pause since this moment.
     pub(super) fn pause_since(&mut self, moment: Instant) -> Result<Duration> {
-        self.wait_for_row()?;
-        let pause = self.client.as_ref().and_then(|client| client.longest_gap_since(moment));
-        pause.context("the client wrote nothing")
+        self.database.pause_since(self.cluster, moment)
     }
 
     /// Returns the number of acknowledged rows. Fails if the database lacks one of them.
     pub(super) fn check_rows(&mut self) -> Result<usize> {
         self.wait_for_row()?;
-        let client = self.client.take().context("there is no client")?;
-        let rows = client.check_rows(|text| self.query(text));
-        self.client = Some(client);
-        rows
+        self.database.check_rows(|text| query(self.cluster, text))
     }
 
     /// Prints the state of the two guests.
     pub(super) fn print_state(&mut self) {
-        self.cluster.print_state(&PAIR, STATE);
+        self.cluster.print_state(&PAIR, DIAGNOSTICS);
     }
+}
+
+fn primary(cluster: &mut Cluster<'_>) -> Result<usize> {
+    let guests: Vec<_> = PAIR.into_iter().filter(|guest| cluster.is_on(*guest)).collect();
+    let mut found: Vec<_> = guests.iter().zip(cluster.run(&guests, PARTS)?).collect();
+    found.retain(|(_, parts)| !parts.is_empty());
+    match &found[..] {
+        [(guest, parts)] if parts == ALL_PARTS => Ok(**guest),
+        _ => bail!("expected the database on one guest, found {found:?}"),
+    }
+}
+
+fn query(cluster: &mut Cluster<'_>, text: &str) -> Result<String> {
+    let primary = primary(cluster)?;
+    database::query(cluster, primary, text)
 }
