@@ -84,7 +84,8 @@ pub(crate) struct Slot {
     log_requests: Vec<RequestId>,
     /// The requests that publish an interruption of the service.
     interruption_requests: Vec<RequestId>,
-    /// The requests that publish that a failed stop of the service has led to a fencing.
+    /// The requests that publish that some node has asked to be fenced, because the service failed
+    /// to stop there (KP-44).
     fencing_requests: Vec<RequestId>,
     /// The number of the pending read of a failed unit's log, while its result is still wanted.
     log_reading: Option<u64>,

@@ -90,7 +90,8 @@ pub(super) fn try_out(
     }
 
     let Some(state) = resource.state()? else {
-        // A resource that is new to cman has to be up, so that its two copies can be compared.
+        // If the resource or one of its nodes is new, it has to be up, so that the two copies can
+        // be compared.
         if trial.has_new_copy {
             problems.push(format!("the resource is down; run `drbdadm up {name}`"));
         }
@@ -136,8 +137,8 @@ fn unreplicated_mounts(steps: &[Step], minors: &[u32]) -> Result<Option<String>>
     }))
 }
 
-/// Checks that a resource which is new to cman has current data. cman knows nothing of its past, so
-/// only a connection between the two copies can show which one is current.
+/// Checks that a new resource, or one with a new node, has current data. cman has not been watching
+/// both copies, so only a connection between them can show which one is current.
 fn missing_data(state: &ResourceState, name: &str) -> Option<String> {
     if !state.has_met_peer() {
         Some(format!("the two copies are not connected; see `drbdadm status {name}`"))

@@ -324,7 +324,6 @@ impl Properties {
     /// The name of the user as whom the unit runs, unless systemd needs no account for that.
     fn needed_user(&self) -> Option<String> {
         let user = self.text("User");
-
         let is_name = user.chars().any(|character| !character.is_ascii_digit());
         (is_name && !self.is_set("DynamicUser") && !self.has_own_files()).then_some(user)
     }

@@ -468,7 +468,8 @@ impl Follower {
         Ok(())
     }
 
-    /// Removes the generated files of services that no longer have steps, and are not running.
+    /// Removes the generated files of each service that is not running, and either has been removed
+    /// or no longer has steps.
     fn remove_unused_stores(&mut self) {
         let in_use =
             self.services.iter().filter(|service| service.steps.is_some() || service.is_held);

@@ -280,8 +280,8 @@ impl TrackedService {
         // Without its trace, the stop of a step would do nothing and still count as verified.
         for (&index, saved) in &self.traces {
             let path = stores.trace_file(list, index);
-            // A real stop also removes the trace. So the trace is restored only if the step is
-            // still active after it was found missing, and it is still missing after that.
+            // A real stop also removes the trace. So systemd is asked only after the trace was
+            // found missing, and the trace is restored only if the step is still active then.
             if backup::is_missing(&path)
                 && manager.states(&[&list.unit(index)])?.iter().all(is_steady)
                 && backup::is_missing(&path)
