@@ -24,10 +24,10 @@ use std::{
 
 /// These turn off self-tests, probing of hardware and mitigations, which cost minutes on an
 /// emulated processor. With address randomization, QEMU would translate a program anew at each run.
-const KERNEL_PARAMETERS: &str = "root=/dev/vda rw console=ttyS0 quiet panic=1 net.ifnames=0 mitigations=off \
-    cryptomgr.notests random.trust_cpu=on no_timer_check tsc=reliable nowatchdog nosoftlockup \
-    rcupdate.rcu_cpu_stall_suppress=1 systemd.show_status=0 norandmaps \
-    modprobe.blacklist=floppy";
+const KERNEL_PARAMETERS: &str = "root=/dev/vda rw console=ttyS0 quiet panic=1 net.ifnames=0 \
+    mitigations=off cryptomgr.notests random.trust_cpu=on no_timer_check tsc=reliable \
+    nowatchdog nosoftlockup rcupdate.rcu_cpu_stall_suppress=1 systemd.show_status=0 \
+    norandmaps modprobe.blacklist=floppy";
 
 /// The emulated processor. With `erms`, programs would copy memory by an instruction that QEMU
 /// carries out byte by byte.

@@ -15,7 +15,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The packages of the base system, which the guides copy_out for granted.
+/// The packages of the base system, which the guides take for granted.
 const PACKAGES: &[&str] = &[
     "apt",
     "e2fsprogs",

@@ -3,7 +3,7 @@
 //! On each virtual machine, or *guest*, the program `shared_counter` increments a common counter
 //! under a file lock. For each number it also creates a record: a file that names the writer. The
 //! guest *reports* the number to the host only after it is on the disk and the lock is released. So
-//! every reported number must be unique, and must still be stored_writer after any failure.
+//! every reported number must be unique, and must still be there after any failure.
 
 use super::cluster::{ALL, COMMAND_MAX, Cluster};
 use anyhow::{Context, Result, ensure};

@@ -59,8 +59,8 @@ pub(super) fn run(pair: &mut SanPair<'_, '_>) -> Outcome {
         move_time,
     )?;
     Ok(format!(
-        "with a working BMC {with_working_bmc}; with a dead one {with_dead_bmc}; the agent took {} and {}, and a \
-         planned move {}",
+        "with a working BMC {with_working_bmc}; with a dead one {with_dead_bmc}; the agent took \
+         {} and {}, and a planned move {}",
         seconds(working_agent),
         seconds(failing_agent),
         seconds(move_time)
