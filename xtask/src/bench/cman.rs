@@ -1,10 +1,13 @@
-//! Our cluster, with its defaults, under `cman_bench`.
+//! A cluster of cman for the benchmarks, with one daemon in each network namespace.
+//!
+//! Its loads come from `cman_bench`, which uses the Rust client, or from `cpg_load`, the C program
+//! that also measures corosync, with cman's `libcpg`.
 
 use super::{
     corosync,
     plan::{Load, PACED_SIZE, Senders},
     programs::Programs,
-    system::{Client, FORMED_MAX, NOTICED_MAX, System},
+    system::{Client, FAILOVER_TIMEOUT, FORMATION_TIMEOUT, System},
     task::wait,
 };
 use crate::interrupt::Interrupt;
@@ -20,13 +23,12 @@ use cman_e2e::{
 };
 use std::{process::Command, time::Duration};
 
-/// Receivers run for this number of seconds after the senders, so that the last messages arrive,
-/// also at a client that starts late on a machine with more clients than processors. Larger
-/// clusters get one second for each node.
-const REST_SECONDS_MIN: usize = 8;
+/// Receivers run at least this much longer than the senders, so that the last messages arrive even
+/// at a client that has started late. Larger clusters get one second for each node.
+const LINGER_SECONDS_MIN: usize = 8;
 
-/// How long one look at the whole cluster may take.
-const LOOK_MAX: Duration = Duration::from_millis(500);
+/// How long one wait for the cluster lasts, before Ctrl-C is checked again.
+const FORMATION_POLL: Duration = Duration::from_millis(500);
 
 /// A running cluster.
 #[derive(Debug)]
@@ -45,8 +47,8 @@ impl CmanCluster {
         let mut cluster = Cluster::in_lab(Lab::new(conf.nodes)?, &conf.to_xml(), &programs.cman)?;
         cluster.start_all()?;
         let all: Vec<_> = (1..=conf.nodes).collect();
-        wait("cluster of cman", FORMED_MAX, interrupt, || {
-            Ok(cluster.wait_formed(&all, LOOK_MAX).ok())
+        wait("cluster of cman", FORMATION_TIMEOUT, interrupt, || {
+            Ok(cluster.wait_formed(&all, FORMATION_POLL).ok())
         })?;
         Ok(Self { cluster, programs: programs.clone() })
     }
@@ -56,9 +58,10 @@ impl CmanCluster {
         Watch::start(&self.cluster, nodes)
     }
 
-    /// The load by `cpg_load`, the client for corosync, with our libraries.
+    /// Returns the clients for a load that goes through cman's `libcpg`.
     pub(crate) fn clients_of_library(&self, group: &str, load: Load) -> Result<Vec<Client>> {
-        let (nodes, sender) = (self.cluster.lab().nodes(), self.sender(load)?);
+        let nodes = self.cluster.lab().nodes();
+        let sender = self.sender(load)?;
         let Programs { cpg_load, libraries, .. } = &self.programs;
         let client = |node: &Node| {
             let mut command = Command::new(cpg_load);
@@ -68,7 +71,8 @@ impl CmanCluster {
         Ok(self.cluster.nodes().map(client).collect())
     }
 
-    /// The only sender. Any node may be the coordinator, and its messages need one wake-up less.
+    /// Chooses the node that sends, if only one does. The coordinator, which orders the messages,
+    /// has a shorter path for its own. So a load that depends on latency is sent by another node.
     fn sender(&self, load: Load) -> Result<usize> {
         let is_timed = !matches!(load, Load::Flood { .. });
         Ok(if is_timed && coordinator_as_seen_by(&self.cluster, 1)? == 1 { 2 } else { 1 })
@@ -84,9 +88,10 @@ impl System for CmanCluster {
         let Some((send, receive)) = arguments(load, self.cluster.lab().nodes()) else {
             return self.clients_of_library(group, load);
         };
-        let (nodes, sender) = (self.cluster.lab().nodes(), self.sender(load)?);
+        let nodes = self.cluster.lab().nodes();
+        let sender = self.sender(load)?;
         let of_node = |node: &Node| {
-            let sends = node.number() == sender || is_all(load);
+            let sends = node.number() == sender || all_send(load);
             client(node, group, nodes, if sends { &send } else { &receive })
         };
         Ok(self.cluster.nodes().map(of_node).collect())
@@ -107,7 +112,8 @@ impl System for CmanCluster {
         let watch = self.watch(&survivors)?;
         let killed = now_ns();
         self.cluster.node_mut(last)?.kill()?;
-        let noticed = wait("new membership", NOTICED_MAX, interrupt, || {
+
+        let noticed = wait("new membership", FAILOVER_TIMEOUT, interrupt, || {
             let mut latest = 0;
             for &survivor in &survivors {
                 let at = watch.when_in_view(survivor, &members, killed)?;
@@ -120,7 +126,7 @@ impl System for CmanCluster {
     }
 }
 
-const fn is_all(load: Load) -> bool {
+const fn all_send(load: Load) -> bool {
     matches!(load, Load::Flood { senders: Senders::All, .. })
 }
 
@@ -128,18 +134,20 @@ const fn is_all(load: Load) -> bool {
 fn arguments(load: Load, nodes: usize) -> Option<(String, String)> {
     match load {
         Load::Flood { size, seconds, .. } => {
-            let rest = nodes.max(REST_SECONDS_MIN);
+            let linger = nodes.max(LINGER_SECONDS_MIN);
             let mut send = format!("send --size {size} --seconds {seconds}");
-            // Without this option a member ends when its own messages have arrived, and measures
-            // nothing.
-            send.extend(is_all(load).then(|| format!(" --stay {rest}")));
-            Some((send, format!("receive --seconds {}", seconds as usize + rest)))
+            if all_send(load) {
+                // Without this option, a member would end as soon as its own messages have arrived,
+                // and miss those of the others.
+                send += &format!(" --stay {linger}");
+            }
+            Some((send, format!("receive --seconds {}", seconds as usize + linger)))
         }
         Load::Pace { rate, messages } => Some((
             format!("send --size {PACED_SIZE} --rate {rate} --count {messages}"),
             format!("receive --count {messages}"),
         )),
-        Load::InTurn { .. } => None,
+        Load::SendAndWait { .. } => None,
     }
 }
 

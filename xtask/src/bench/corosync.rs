@@ -1,9 +1,12 @@
-//! Corosync with its defaults, knet with aes256 and sha256, under `cpg_load`.
+//! A cluster of corosync, with which the benchmarks compare cman.
+//!
+//! It has corosync's default timeouts, and uses knet with aes256 and sha256. The loads come from
+//! the C program `cpg_load`.
 
 use super::{
     plan::{Load, PACED_SIZE, Senders},
     programs::Programs,
-    system::{Client, FORMED_MAX, NOTICED_MAX, System},
+    system::{Client, FAILOVER_TIMEOUT, FORMATION_TIMEOUT, System},
     task::wait,
 };
 use crate::interrupt::Interrupt;
@@ -20,24 +23,27 @@ pub(crate) struct CorosyncCluster {
 }
 
 impl CorosyncCluster {
-    /// The time since `since` at which the last of these nodes reported them as the members.
-    fn when(&self, members: &[usize], since: u64) -> Option<u64> {
-        let when = members.iter().map(|&node| self.corosync.when(node, members, since));
-        when.collect::<Option<Vec<_>>>()?.into_iter().max()
+    /// Returns the time after `since` by which each of these nodes had reported exactly them as the
+    /// members, or `None` if one has not yet.
+    fn agreed_at(&self, members: &[usize], since: u64) -> Option<u64> {
+        let times = members.iter().map(|&node| self.corosync.when(node, members, since));
+        times.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 }
 
 impl System for CorosyncCluster {
     fn form(nodes: usize, programs: &Programs, interrupt: &Interrupt) -> Result<Self> {
         let corosync = Corosync::new(nodes)?;
-        let mut theirs = Self { corosync, nodes, cpg_load: programs.cpg_load.clone() };
+        let mut cluster = Self { corosync, nodes, cpg_load: programs.cpg_load.clone() };
         let start = now_ns();
         let all: Vec<_> = (1..=nodes).collect();
         for &node in &all {
-            theirs.corosync.start(node)?;
+            cluster.corosync.start(node)?;
         }
-        wait("cluster of corosync", FORMED_MAX, interrupt, || Ok(theirs.when(&all, start)))?;
-        Ok(theirs)
+        wait("cluster of corosync", FORMATION_TIMEOUT, interrupt, || {
+            Ok(cluster.agreed_at(&all, start))
+        })?;
+        Ok(cluster)
     }
 
     fn clients(&self, group: &str, load: Load) -> Result<Vec<Client>> {
@@ -60,13 +66,15 @@ impl System for CorosyncCluster {
         let survivors: Vec<_> = (1..self.nodes).collect();
         let killed = now_ns();
         self.corosync.kill(self.nodes);
-        let noticed =
-            wait("new membership", NOTICED_MAX, interrupt, || Ok(self.when(&survivors, killed)))?;
+        let noticed = wait("new membership", FAILOVER_TIMEOUT, interrupt, || {
+            Ok(self.agreed_at(&survivors, killed))
+        })?;
         Ok(ms_between(killed, noticed))
     }
 }
 
-/// The part of a node in a load: `cpg_load`, started by this command.
+/// Adds the arguments for one node's part in a load to `command`, which starts `cpg_load`. If only
+/// one node sends, that is `sender`.
 pub(crate) fn client(
     mut command: Command,
     (node, sender): (usize, usize),
@@ -74,15 +82,15 @@ pub(crate) fn client(
     group: &str,
     load: Load,
 ) -> Client {
-    let (all, words) = match load {
+    let (all_send, words) = match load {
         Load::Flood { size, senders, seconds } => {
             (senders == Senders::All, format!("{size} flood {seconds}"))
         }
         Load::Pace { rate, messages } => (false, format!("{PACED_SIZE} {rate} {messages}")),
-        Load::InTurn { seconds } => (false, format!("{PACED_SIZE} wait {seconds}")),
+        Load::SendAndWait { seconds } => (false, format!("{PACED_SIZE} wait {seconds}")),
     };
-    let senders = if all { nodes } else { 1 };
-    let sends = if all || node == sender { "yes" } else { "no" };
+    let senders = if all_send { nodes } else { 1 };
+    let sends = if all_send || node == sender { "yes" } else { "no" };
     let words = format!("{group} {nodes} {senders} {words} {sends}");
     command.args(words.split(' '));
     Client { name: format!("node {node}: cpg_load {words}"), command }

@@ -21,7 +21,7 @@ pub(super) fn processor_us(daemons: &[u32]) -> Result<f64> {
     Ok(ns? as f64 / 1e3)
 }
 
-/// The bytes that all nodes have sent, with the headers of Ethernet.
+/// The bytes that all nodes have sent, including the Ethernet headers.
 pub(super) fn bytes_sent(lab: &Lab) -> Result<f64> {
     let bytes: Result<u64> = (1..=lab.nodes()).map(|node| Ok(lab.traffic(node)?.bytes_sent)).sum();
     Ok(bytes? as f64)
@@ -41,6 +41,7 @@ impl CallCounter {
         command.args(["-f", "-c", "-U", "calls,name", "-o"]).arg(&summary).stderr(Stdio::null());
         command.args(daemons.iter().map(|pid| format!("--attach={pid}")));
         let counter = Self { strace: command.spawn().context("cannot start strace")?, summary };
+
         let is_traced = |pid: &u32| {
             let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
             status.contains(&format!("TracerPid:\t{}\n", counter.strace.id()))
@@ -49,7 +50,7 @@ impl CallCounter {
         Ok(counter)
     }
 
-    /// The calls since the start.
+    /// Stops `strace`, and returns the number of calls since it was attached.
     pub(super) fn finish(mut self) -> Result<f64> {
         kill_process(Pid::from_child(&self.strace), Signal::INT)?;
         self.strace.wait()?;
@@ -60,7 +61,7 @@ impl CallCounter {
 
 impl Drop for CallCounter {
     fn drop(&mut self) {
-        // It has usually ended.
+        // After `finish` it has already ended, so errors are expected.
         let _ = self.strace.kill();
         let _ = self.strace.wait();
     }
@@ -75,6 +76,7 @@ mod tests {
     #[test]
     fn the_total_is_read_from_the_summary() {
         let summary = "calls syscall\n----- -----\n   12 ppoll\n----- -----\n   19 total\n";
-        assert_eq!((super::total(summary), super::total("")), (Some(19.0), None));
+        assert_eq!(super::total(summary), Some(19.0));
+        assert_eq!(super::total(""), None);
     }
 }

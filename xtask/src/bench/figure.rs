@@ -1,4 +1,8 @@
-//! The measured figures, their units and their targets.
+//! The figures that `cargo xtask bench peer` measures for cman and corosync, with their units and
+//! the targets that cman should reach.
+//!
+//! Some targets are relative to corosync. Others are relative to a *reference*, which is another
+//! figure: for example, the rate under packet loss is judged against the rate without loss.
 
 use super::{
     loss::Loss,
@@ -11,19 +15,16 @@ use std::fmt;
 
 /// The target of a figure.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Wanted {
-    /// So many times as good as corosync.
+pub(crate) enum Target {
+    /// At least this many times as good as corosync.
     Ratio(f64),
-    /// At least this part of its [reference](Figure::reference).
-    Kept(f64),
-    /// At most so many times its reference.
-    Grown(f64),
-    /// At most this.
+    /// At least this multiple of its [reference](Figure::reference).
+    MinFactor(f64),
+    /// At most this multiple of its reference.
+    MaxFactor(f64),
     AtMost(f64),
-    /// At least this.
     AtLeast(f64),
-    /// Any value at all.
-    Anything,
+    AboveZero,
 }
 
 /// One row of the table.
@@ -31,23 +32,25 @@ pub(crate) enum Wanted {
 pub(crate) enum Figure {
     /// Messages a second at the slowest receiver.
     Rate { nodes: usize, size: usize, senders: Senders, loss: Loss },
-    /// The latency that so many in a hundred do not exceed, at the slowest receiver.
+    /// This percentile of the latency, at the slowest receiver.
     Latency { nodes: usize, rate: u32, percent: u8, loss: Loss },
-    /// Messages a second of a sender that waits for each.
-    InTurn { nodes: usize, loss: Loss },
-    /// The time that all daemons run for each message.
+    /// Messages per second of a sender that waits for the delivery of each.
+    SendAndWait { nodes: usize, loss: Loss },
+    /// The processor time of all daemons together, per message.
     ProcessorTime { nodes: usize, rate: u32 },
     /// The system calls of all daemons for each message.
     SystemCalls { nodes: usize, rate: u32 },
     /// The median latency between distant nodes.
     DistantLatency { nodes: usize, round_trip_ms: u32 },
-    /// What all nodes send for each message.
+    /// The bytes that all nodes together send, per message.
     Bytes { nodes: usize, round_trip_ms: u32 },
-    /// The median latency of three daemons that only forward messages.
+    /// The median latency of three minimal daemons that only forward messages. It shows how much of
+    /// the latency is due to the machine.
     BareDaemons { rate: u32 },
-    /// From kill -9 to the new membership at the last survivor.
+    /// The time from `kill -9` to the new membership at the last survivor. `token_ms` is the
+    /// timeout for a silent node, if it is not the default.
     Failover { nodes: usize, token_ms: Option<u64> },
-    /// Views and changes of quorum under full load, beside so many busy processes.
+    /// Changes of membership and of quorum under full load, while `busy` other processes spin.
     Disturbances { nodes: usize, token_ms: u64, busy: usize },
     /// What an overload does to a cluster.
     Overload { case: Case, aspect: Aspect },
@@ -65,16 +68,18 @@ impl Figure {
             Load::Pace { rate, .. } => {
                 [50, 99].map(|percent| Self::Latency { nodes, rate, percent, loss }).to_vec()
             }
-            Load::InTurn { .. } => vec![Self::InTurn { nodes, loss }],
+            Load::SendAndWait { .. } => vec![Self::SendAndWait { nodes, loss }],
         }
     }
 
-    /// The figure to which its target refers, and the words for that one.
+    /// Returns the figure with which a relative target compares this one, and its name in the
+    /// table.
     pub(crate) const fn reference(mut self) -> (Self, &'static str) {
+        if let Self::Latency { loss: Loss::NONE, rate, .. } = self {
+            return (Self::BareDaemons { rate }, "bare daemons");
+        }
+        // The other references are this same figure, but without the delay or without the loss.
         match &mut self {
-            &mut Self::Latency { loss: Loss::NONE, rate, .. } => {
-                (Self::BareDaemons { rate }, "bare daemons")
-            }
             Self::Bytes { round_trip_ms, .. } => {
                 *round_trip_ms = 0;
                 (self, "no distance")
@@ -90,7 +95,7 @@ impl Figure {
     /// The unit of its values.
     pub(crate) const fn unit(self) -> &'static str {
         match self {
-            Self::Rate { .. } | Self::InTurn { .. } | Self::Multicast { .. } => "1/s",
+            Self::Rate { .. } | Self::SendAndWait { .. } | Self::Multicast { .. } => "1/s",
             Self::Latency { .. }
             | Self::DistantLatency { .. }
             | Self::ProcessorTime { .. }
@@ -103,10 +108,10 @@ impl Figure {
         }
     }
 
-    /// How many times as good as `theirs` a value of `ours` is.
+    /// Returns how many times as good as `theirs` the value of cman is. Above 1, cman is better.
     pub(crate) fn advantage(self, cman: f64, theirs: f64) -> f64 {
         match self {
-            Self::Rate { .. } | Self::InTurn { .. } | Self::Multicast { .. } => cman / theirs,
+            Self::Rate { .. } | Self::SendAndWait { .. } | Self::Multicast { .. } => cman / theirs,
             Self::Overload {
                 aspect: Aspect::Rate | Aspect::LinkBusy | Aspect::LinkPayload,
                 ..
@@ -115,28 +120,28 @@ impl Figure {
         }
     }
 
-    /// Its target.
-    pub(crate) const fn wanted(self) -> Option<Wanted> {
+    /// The target for cman, if this figure has one.
+    pub(crate) const fn target(self) -> Option<Target> {
         match self {
             Self::Latency { nodes: BARE_NODES, loss: Loss::NONE, percent: 50, .. } => {
-                Some(Wanted::Grown(1.4))
+                Some(Target::MaxFactor(1.4))
             }
-            Self::InTurn { loss: Loss::NONE, .. } => Some(Wanted::Ratio(2.5)),
-            Self::SystemCalls { nodes: 3, .. } => Some(Wanted::AtMost(30.0)),
-            Self::Bytes { round_trip_ms: 1.., .. } => Some(Wanted::Grown(1.5)),
+            Self::SendAndWait { loss: Loss::NONE, .. } => Some(Target::Ratio(2.5)),
+            Self::SystemCalls { nodes: 3, .. } => Some(Target::AtMost(30.0)),
+            Self::Bytes { round_trip_ms: 1.., .. } => Some(Target::MaxFactor(1.5)),
             Self::Rate { loss: Loss::NONE, size: 64 | 1024, .. }
-            | Self::Failover { nodes: 3, token_ms: None } => Some(Wanted::Ratio(3.0)),
-            Self::Rate { loss: Loss::NONE, size: 65_536, .. } => Some(Wanted::Ratio(2.0)),
-            Self::Rate { loss: Loss::ONE, .. } => Some(Wanted::Kept(lossy::KEPT_AT_ONE)),
-            Self::Rate { loss: Loss::FIVE, .. } => Some(Wanted::Kept(lossy::KEPT_AT_FIVE)),
-            Self::Rate { loss: Loss::THIRTY, .. } => Some(Wanted::Anything),
+            | Self::Failover { nodes: 3, token_ms: None } => Some(Target::Ratio(3.0)),
+            Self::Rate { loss: Loss::NONE, size: 65_536, .. } => Some(Target::Ratio(2.0)),
+            Self::Rate { loss: Loss::ONE, .. } => Some(Target::MinFactor(lossy::KEPT_AT_ONE)),
+            Self::Rate { loss: Loss::FIVE, .. } => Some(Target::MinFactor(lossy::KEPT_AT_FIVE)),
+            Self::Rate { loss: Loss::THIRTY, .. } => Some(Target::AboveZero),
             Self::Latency { loss: Loss::ONE, percent: 50, .. } => {
-                Some(Wanted::Grown(lossy::MEDIAN_MAX))
+                Some(Target::MaxFactor(lossy::MEDIAN_MAX))
             }
             Self::Latency { loss: Loss::FIVE, percent: 99, .. } => {
-                Some(Wanted::AtMost(lossy::P99_MS * 1e3))
+                Some(Target::AtMost(lossy::P99_MS * 1e3))
             }
-            Self::Overload { case, aspect } => aspect.wanted(case),
+            Self::Overload { case, aspect } => aspect.target(case),
             _ => None,
         }
     }
@@ -146,17 +151,17 @@ impl fmt::Display for Figure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Rate { nodes, size, senders, loss } => {
-                let measured = match senders {
+                let senders = match senders {
                     Senders::One => "one sender",
                     Senders::All => "all send",
                 };
-                write!(f, "{nodes} nodes, {size} B, {measured}{}", under(*loss))
+                write!(f, "{nodes} nodes, {size} B, {senders}{}", loss_suffix(*loss))
             }
             Self::Latency { nodes, rate, percent, loss } => {
-                write!(f, "{nodes} nodes, latency p{percent} at {rate}/s{}", under(*loss))
+                write!(f, "{nodes} nodes, latency p{percent} at {rate}/s{}", loss_suffix(*loss))
             }
-            Self::InTurn { nodes, loss } => {
-                write!(f, "{nodes} nodes, send and wait{}", under(*loss))
+            Self::SendAndWait { nodes, loss } => {
+                write!(f, "{nodes} nodes, send and wait{}", loss_suffix(*loss))
             }
             Self::ProcessorTime { nodes, rate } => {
                 write!(f, "{nodes} nodes, processor time a message at {rate}/s")
@@ -187,7 +192,7 @@ impl fmt::Display for Figure {
     }
 }
 
-fn under(loss: Loss) -> String {
+fn loss_suffix(loss: Loss) -> String {
     if loss == Loss::NONE { String::new() } else { format!(", {loss} lost") }
 }
 

@@ -1,7 +1,9 @@
-//! `bench library`: the rate of `cpg_mcast_joined`, compared with that of the Rust client.
+//! `bench library` checks that programs written for corosync are not much slower on cman than
+//! native ones.
 //!
-//! Both send to the same cluster, in turn. `cpg_load` is the unmodified client that measures
-//! corosync in `bench peer`.
+//! It compares the rate of `cpg_mcast_joined` in cman's `libcpg` with that of the Rust client. Both
+//! send to the same cluster, alternately. The C client is `cpg_load`, which also measures corosync
+//! in `bench peer`.
 
 use super::{
     cman::CmanCluster,
@@ -17,10 +19,10 @@ use cman_e2e::cost::median;
 use std::time::Duration;
 
 /// The least part of the Rust client's rate that programs of corosync must reach.
-const WANTED: f64 = 0.8;
+const MIN_RATIO: f64 = 0.8;
 
 /// How long a new cluster is left alone.
-const REST: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// Options of `cargo xtask bench library`.
 #[derive(Debug, clap::Args)]
@@ -49,29 +51,33 @@ pub(crate) fn measure(
     interrupt: &Interrupt,
 ) -> Result<()> {
     let cluster = CmanCluster::form(plan.nodes, programs, interrupt)?;
-    interrupt.wait(REST);
+    interrupt.wait(SETTLE_TIME);
     print!("\n{}", machine.text());
+
     let mut slow = Vec::new();
     for &size in &plan.sizes {
         let load = Load::Flood { size, senders: Senders::One, seconds: plan.seconds };
-        let (mut rust, mut library) = (Vec::new(), Vec::new());
+        let mut rust = Vec::new();
+        let mut library = Vec::new();
         for run in 0..plan.repeat {
             let group = format!("rust{size}x{run}");
-            rust.extend(system::load(cluster.clients(&group, load)?, load, interrupt)?);
+            rust.extend(system::run_load(cluster.clients(&group, load)?, load, interrupt)?);
             let clients = cluster.clients_of_library(&format!("library{size}x{run}"), load)?;
-            library.extend(system::load(clients, load, interrupt)?);
+            library.extend(system::run_load(clients, load, interrupt)?);
         }
-        let (rust, library) = (median(&rust), median(&library));
+
+        let rust = median(&rust);
+        let library = median(&library);
         let ratio = library / rust;
         println!(
             "{} nodes, {size} B: {library:.0} per second through libcpg, {rust:.0} by the Rust \
              client, ratio {ratio:.2}",
             plan.nodes
         );
-        if ratio < WANTED {
+        if ratio < MIN_RATIO {
             slow.push(format!("{size} B"));
         }
     }
-    ensure!(slow.is_empty(), "the ratio is below {WANTED} for {}", slow.join(", "));
+    ensure!(slow.is_empty(), "the ratio is below {MIN_RATIO} for {}", slow.join(", "));
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! How much of the traffic is lost on purpose.
+//! The packet loss that a benchmark injects into the network. It is kept in tenths of a percent, so
+//! that it can be compared exactly and used as a key.
 
 use anyhow::{Context, Result, ensure};
 use std::{fmt, str::FromStr};
@@ -14,14 +15,13 @@ impl Loss {
     /// Nothing is lost.
     pub(crate) const NONE: Self = Self(0);
 
-    /// One in a hundred.
+    /// 1 %.
     pub(crate) const ONE: Self = Self(10);
-    /// Five in a hundred.
+    /// 5 %.
     pub(crate) const FIVE: Self = Self(50);
-    /// Thirty in a hundred.
+    /// 30 %.
     pub(crate) const THIRTY: Self = Self(300);
 
-    /// In percent.
     pub(crate) fn percent(self) -> f64 {
         f64::from(self.0) / 10.0
     }

@@ -1,9 +1,10 @@
-//! The machine of the measurement, and its other load.
+//! Describes the machine on which a benchmark runs, and warns if other work may have disturbed the
+//! results.
 
 use serde_json::{Value, json};
 use std::{fs, thread::available_parallelism};
 
-/// Waiting programs for each processor above which the machine is not quiet.
+/// The highest load average per processor at which the machine counts as quiet.
 const QUIET_MAX: f64 = 0.25;
 
 /// This machine, before anything is measured.
@@ -16,10 +17,10 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Looks at it.
     pub(crate) fn now() -> Self {
         let read = |path| fs::read_to_string(path).unwrap_or_default();
-        let load = read("/proc/loadavg").split_whitespace().next().and_then(|w| w.parse().ok());
+        let load =
+            read("/proc/loadavg").split_whitespace().next().and_then(|word| word.parse().ok());
         Self {
             processors: available_parallelism().map_or(1, usize::from),
             kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
@@ -27,7 +28,7 @@ impl Machine {
         }
     }
 
-    /// For people: a warning if other work disturbs.
+    /// Returns a line for the head of the results.
     pub(crate) fn text(&self) -> String {
         let Self { processors, kernel, .. } = self;
         let load = self.load.map_or_else(|| "unknown".to_owned(), |load| format!("{load:.2}"));
@@ -40,7 +41,6 @@ impl Machine {
         format!("{processors} processors, Linux {kernel}, load before the start {load}{warning}\n")
     }
 
-    /// For programs.
     pub(crate) fn json(&self) -> Value {
         json!({ "processors": self.processors, "kernel": self.kernel, "load_before": self.load })
     }

@@ -1,35 +1,36 @@
-//! `bench peer`: measures cman, corosync and the capacity of the network in one run.
+//! `cargo xtask bench` compares the performance of cman with that of other programs, its *peers*.
 //!
-//! Each system has a lab of its own, with a daemon on each node and the same loads. Only one of
-//! them runs at a time, and their order changes with each repetition. The labs are removed at the
-//! end, also after Ctrl-C.
+//! - `bench peer` measures the messaging of cman and of corosync, and the capacity of the network.
+//! - `bench library` compares cman's `libcpg` with its Rust client.
+//! - `bench locks` compares services and locks with keepalived and etcd.
+//! - `bench database` compares the outages of PostgreSQL with those under Pacemaker.
 //!
-//! `bench library`: measures `libcpg` against the Rust client, on the same cluster.
-//!
-//! `bench locks`: measures services and locks beside keepalived and etcd.
-//!
-//! `bench database`: measures the outages of PostgreSQL beside Pacemaker.
+//! Each cluster runs in a *lab*: a set of network namespaces on this machine, one for each node.
+//! The labs are removed at the end, also after Ctrl-C.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`library`] | `bench library` |
-//! | [`locks`] | `bench locks` |
-//! | [`database`] | `bench database` |
-//! | [`table`] | the output of these two |
-//! | [`plan`] | the requested measurements |
-//! | [`loss`] | deliberate loss of datagrams |
-//! | [`figure`] | the measured figures, their units and targets |
-//! | [`programs`] | builds and installs the programs |
-//! | [`task`] | running programs and their output |
-//! | [`system`] | a cluster under load |
-//! | [`cman`], [`corosync`] | the two kinds of clusters |
-//! | [`cost`] | processor time, system calls and bytes of a load |
-//! | [`short_token`] | cman with a token of 300 ms |
-//! | [`overload`] | slow links, slow readers and floods, with bystanders |
-//! | [`wire`] | the capacity of the network |
-//! | [`runner`] | runs all measurements |
+//! | [`library`], [`locks`], [`database`] | the benchmarks of these names |
+//! | [`table`] | the output of `bench locks` and `bench database` |
+//! | [`programs`] | building the programs |
 //! | [`machine`] | the machine of the measurement, and its other load |
-//! | [`results`] | medians, ratios, the table, JSON |
+//!
+//! The other modules make up `bench peer`:
+//!
+//! | module | content |
+//! |---|---|
+//! | [`plan`] | the requested measurements |
+//! | [`runner`] | running them |
+//! | [`figure`] | the measured figures, their units and targets |
+//! | [`results`] | medians, ratios, the table and JSON |
+//! | [`system`] | the interface of a cluster under load |
+//! | [`cman`], [`corosync`] | the two kinds of clusters |
+//! | [`task`] | running programs and collecting their output |
+//! | [`loss`] | deliberate loss of datagrams |
+//! | [`cost`] | processor time, system calls and bytes of a load |
+//! | [`short_token`] | cman with a failure timeout of 300 ms |
+//! | [`overload`] | slow links, slow readers and floods |
+//! | [`wire`] | the network without any cluster |
 
 mod cman;
 mod corosync;
@@ -78,26 +79,28 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     packages::ensure_root("bench", "run it with sudo")?;
     packages::ensure(packages::LAB)?;
     let interrupt = Interrupt::catch()?;
-    let with_corosync = || {
+
+    let build_programs = || {
         packages::ensure(programs::NEEDS)?;
         programs::build(&interrupt)
     };
     match &options.what {
         What::Peer(plan) => {
-            // Its build overwrites the programs of the checkout, so it comes first.
+            // Building the last release overwrites the programs of the checkout, so it comes first.
             let release = plan.last_release.then(programs::build_last_release).transpose()?;
-            let programs = with_corosync()?;
+            let programs = build_programs()?;
             let release = release.map(|cman| programs::Programs { cman, ..programs.clone() });
             peer(plan, &programs, release.as_ref(), &interrupt)
         }
         What::Library(plan) => {
-            library::measure(plan, &with_corosync()?, &machine::Machine::now(), &interrupt)
+            library::measure(plan, &build_programs()?, &machine::Machine::now(), &interrupt)
         }
         What::Database(plan) => database::measure(plan, &interrupt),
         What::Locks(plan) => locks::measure(plan, &interrupt),
     }
 }
 
+/// Runs `bench peer`. Fails if a measurement of cman has failed, but not if it misses a target.
 fn peer(
     plan: &plan::Plan,
     programs: &programs::Programs,
@@ -111,6 +114,7 @@ fn peer(
         let text = serde_json::to_string_pretty(&results.json(plan, &machine))?;
         std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))?;
     }
+
     let failed: Vec<_> = results.failed().iter().map(ToString::to_string).collect();
     ensure!(failed.is_empty(), "cman could not be measured: {}", failed.join("; "));
     Ok(())

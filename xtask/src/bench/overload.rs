@@ -1,6 +1,9 @@
-//! The rows for a cluster whose programs send more than it can carry.
+//! Measures what happens when programs send more than a cluster can carry.
+//!
+//! `cman_e2e::overload` runs the cases, such as a slow link or a slow reader. This module turns
+//! their outcomes into figures for the table of the benchmark, and sets the targets for cman.
 
-use super::{figure::Wanted, programs::Programs, results::Measured};
+use super::{figure::Target, programs::Programs, results::Measured};
 use anyhow::Result;
 use cman_e2e::{
     cluster::Cluster,
@@ -38,17 +41,18 @@ impl Aspect {
     }
 
     /// Its target in a case.
-    pub(crate) const fn wanted(self, case: Case) -> Option<Wanted> {
+    pub(crate) const fn target(self, case: Case) -> Option<Target> {
         match (self, case) {
-            (Self::Losses, _) => Some(Wanted::AtMost(0.0)),
-            // Nothing overtakes a large message, and the loss of a node takes a token to notice.
+            (Self::Losses, _) => Some(Target::AtMost(0.0)),
+            // Long waits are unavoidable in these cases: no message can overtake a large one, and a
+            // lost node is noticed only after a timeout.
             (Self::MessageWait | Self::LockWait, Case::LargeMessage | Case::CutOff) => None,
-            (Self::MessageWait | Self::LockWait, _) => Some(Wanted::AtMost(500.0)),
+            (Self::MessageWait | Self::LockWait, _) => Some(Target::AtMost(500.0)),
             (Self::Rate | Self::LinkPayload, _) => None,
-            (Self::LinkBusy, _) => Some(Wanted::AtLeast(70.0)),
-            // Headers add 13.5 %, and repairs may add a fifth to the sum.
-            (Self::LinkOverhead, _) => Some(Wanted::AtMost(36.0)),
-            (Self::Memory, _) => Some(Wanted::AtMost(190.0)),
+            (Self::LinkBusy, _) => Some(Target::AtLeast(70.0)),
+            // Headers add 13.5 % to the payload, and retransmissions may add a fifth to that sum.
+            (Self::LinkOverhead, _) => Some(Target::AtMost(36.0)),
+            (Self::Memory, _) => Some(Target::AtMost(190.0)),
         }
     }
 }

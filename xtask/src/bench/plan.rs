@@ -1,4 +1,8 @@
-//! The requested measurements.
+//! The options of `cargo xtask bench peer`, which compares cman with corosync, and the loads that
+//! follow from them.
+//!
+//! A *row* is one kind of measurement in the table of results. A *load* is the traffic that the
+//! clients send during a measurement.
 
 use super::loss::Loss;
 use clap::{ValueEnum, builder::RangedU64ValueParser, value_parser};
@@ -95,18 +99,19 @@ pub(crate) struct Plan {
 /// A load on a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Load {
-    /// As many messages as are taken.
+    /// Messages of `size` bytes, as fast as the cluster accepts them.
     Flood { size: usize, senders: Senders, seconds: u32 },
-    /// So many small messages from one node, `rate` a second.
+    /// A fixed number of small messages from one node, at `rate` per second.
     Pace { rate: u32, messages: u32 },
-    /// Small messages from one node, each when the one before has come back.
-    InTurn { seconds: u32 },
+    /// Small messages from one node, each sent when the previous one has been delivered to it.
+    SendAndWait { seconds: u32 },
 }
 
-/// Larger clusters take long to form, and get only few loads.
+/// Clusters with more nodes than this take long to form, so they get only a few loads.
 pub(crate) const SMALL_CLUSTER_MAX: usize = 16;
 
-/// Each of four cables gets whole milliseconds, and the default token bears 150.
+/// Parses a round trip in milliseconds. It crosses four emulated cables, each of which delays by
+/// whole milliseconds, and cman's default timeouts tolerate at most 150 ms.
 fn round_trip(text: &str) -> Result<u32, &'static str> {
     let is_possible = |ms: &u32| (4..=148).contains(ms) && ms.is_multiple_of(4);
     text.parse().ok().filter(is_possible).ok_or("expected a multiple of 4, from 4 to 148")
@@ -116,7 +121,7 @@ fn round_trip(text: &str) -> Result<u32, &'static str> {
 pub(crate) const PACED_SIZE: usize = 64;
 
 impl Plan {
-    /// Whether these rows are measured with so many nodes.
+    /// Whether this row is measured in a cluster of this size.
     pub(crate) fn includes(&self, row: Row, nodes: usize) -> bool {
         self.rows.contains(&row)
             && match row {
@@ -128,30 +133,40 @@ impl Plan {
             }
     }
 
-    /// The rate of the rows that use only one.
+    /// The lowest requested rate. The rows that are measured at only one rate use it.
     pub(crate) fn least_rate(&self) -> u32 {
         self.rates.iter().copied().min().unwrap_or(100)
     }
 
-    /// All loads that a cluster gets, in turn, and what is lost meanwhile.
+    /// Returns the loads for a cluster of this size in their order, each with the packet loss under
+    /// which it runs.
     pub(crate) fn loads(&self, nodes: usize) -> Vec<(Loss, Load)> {
-        let under = |&loss| self.kinds_of_load(nodes).into_iter().map(move |load| (loss, load));
-        self.loss.iter().flat_map(under).collect()
+        let mut loads = Vec::new();
+        for &loss in &self.loss {
+            loads.extend(self.kinds_of_load(nodes).into_iter().map(|load| (loss, load)));
+        }
+        loads
     }
 
-    /// The floods come last: a cluster that was just under full load may not have come to rest.
+    /// The floods come last, because their after-effects could disturb a measurement of latency.
     fn kinds_of_load(&self, nodes: usize) -> Vec<Load> {
         let Self { seconds, messages, .. } = *self;
-        let kinds = if nodes > SMALL_CLUSTER_MAX { 1 } else { usize::MAX };
-        let count = |row| if self.includes(row, nodes) { kinds } else { 0 };
-        let paced = self.rates.iter().map(|&rate| Load::Pace { rate, messages });
-        let floods = self.sizes.iter().flat_map(|&size| {
-            self.senders.iter().map(move |&senders| Load::Flood { size, senders, seconds })
-        });
-        paced
-            .take(count(Row::Latency))
-            .chain([Load::InTurn { seconds }].into_iter().take(count(Row::Wait)))
-            .chain(floods.take(count(Row::Throughput)))
-            .collect()
+        let variants_per_row = if nodes > SMALL_CLUSTER_MAX { 1 } else { usize::MAX };
+
+        let mut loads = Vec::new();
+        if self.includes(Row::Latency, nodes) {
+            let paced = self.rates.iter().map(|&rate| Load::Pace { rate, messages });
+            loads.extend(paced.take(variants_per_row));
+        }
+        if self.includes(Row::Wait, nodes) {
+            loads.push(Load::SendAndWait { seconds });
+        }
+        if self.includes(Row::Throughput, nodes) {
+            let floods = self.sizes.iter().flat_map(|&size| {
+                self.senders.iter().map(move |&senders| Load::Flood { size, senders, seconds })
+            });
+            loads.extend(floods.take(variants_per_row));
+        }
+        loads
     }
 }

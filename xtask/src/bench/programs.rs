@@ -1,4 +1,5 @@
-//! Builds and installs the programs of the comparison.
+//! Builds the programs that the benchmarks run: those of cman, its C libraries, and the C clients
+//! in `benches/peer`.
 
 use crate::{
     capi, dist, interrupt::Interrupt, packages::Need, releases, repository, toolchain::Toolchain,
@@ -11,7 +12,7 @@ use std::{
     process::Command,
 };
 
-/// Programs and one header; an absolute path is looked for as it is.
+/// The programs and the header that must be installed, each with its Debian packages.
 pub(crate) const NEEDS: &[Need] = &[
     ("corosync", "corosync"),
     ("cc", "gcc libc6-dev"),
@@ -22,32 +23,35 @@ pub(crate) const NEEDS: &[Need] = &[
     ("/usr/include/corosync/cpg.h", "libcpg-dev"),
 ];
 
-/// Where everything lies.
+/// The paths of the built programs.
 #[derive(Clone, Debug)]
 pub(crate) struct Programs {
     /// Our daemon and tools.
     pub(crate) cman: node::Programs,
-    /// A member of one of corosync's groups that loads and counts.
+    /// A client for corosync's `libcpg`, which sends and counts messages.
     pub(crate) cpg_load: PathBuf,
-    /// The flood, the slow reader and the bystanders of an overloaded cluster.
+    /// A client for `libcpg` in an overloaded cluster. It floods, reads slowly, or measures how
+    /// other traffic suffers.
     pub(crate) cpg_overload: PathBuf,
     /// The directory with our `libcpg`.
     pub(crate) libraries: PathBuf,
-    /// The network by itself.
+    /// A program that measures the network with plain datagrams.
     pub(crate) wire: PathBuf,
 }
 
 /// Builds everything. `CMAN_BIN_DIR` and `CMAN_CAPI_DIR` replace our own builds.
 pub(crate) fn build(interrupt: &Interrupt) -> Result<Programs> {
     let cman = build_ours(interrupt)?;
-    let beside = cman.cmand.with_file_name("cman_bench");
-    ensure!(beside.is_file(), "{} is missing: build it first", beside.display());
+    let cman_bench = cman.cmand.with_file_name("cman_bench");
+    ensure!(cman_bench.is_file(), "{} is missing: build it first", cman_bench.display());
+
     let directory = repository::target().join("bench-peer");
     fs::create_dir_all(&directory)
         .with_context(|| format!("cannot make {}", directory.display()))?;
     let cpg_load = compile("cpg_load", &["-lcpg", "-lpthread"], &directory, interrupt)?;
     let cpg_overload = compile("cpg_overload", &["-lcpg", "-lpthread"], &directory, interrupt)?;
     let wire = compile("wire", &[], &directory, interrupt)?;
+
     let libraries = match std::env::var_os("CMAN_CAPI_DIR") {
         Some(directory) => PathBuf::from(directory),
         None => capi::build(capi::INSTALLED)?,
@@ -67,12 +71,13 @@ pub(crate) fn build_ours(interrupt: &Interrupt) -> Result<node::Programs> {
         return node::Programs::find();
     }
     let mut cargo = dist::build_programs(Toolchain::Host, &dist::RELEASE)?;
-    // The package has a link of this name.
+    // In the package `cman_tool` is only a link, so it has to be requested here.
     cargo.args(["--bin", "cman_tool"]);
     ensure!(interrupt.run(&mut cargo)?.success(), "the build failed");
     node::Programs::in_directory(&repository::target().join("release"))
 }
 
+/// Compiles one of the C programs into `directory`, and returns its path.
 fn compile(
     name: &str,
     libraries: &[&str],

@@ -1,7 +1,12 @@
-//! Medians, ratios, the table, JSON.
+//! Collects the values that `cargo xtask bench peer` has measured, and prints them as a table or as
+//! JSON.
+//!
+//! A *figure* is one line of the table, such as the latency with three nodes. It is measured
+//! several times for each system. The medians are compared with each other, and with the target of
+//! the figure.
 
 use super::{
-    figure::{Figure, Wanted},
+    figure::{Figure, Target},
     machine::Machine,
     plan::Plan,
 };
@@ -15,13 +20,11 @@ use std::{
 /// The measured system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Measured {
-    /// Ours.
     Cman,
-    /// The peer.
     Corosync,
-    /// The last release of ours.
+    /// The last release of cman.
     Release,
-    /// The network and the kernel by themselves.
+    /// The network and the kernel, without any cluster.
     Wire,
 }
 
@@ -60,7 +63,8 @@ impl Runs {
             }
         };
         if !self.failures.is_empty() {
-            let (failed, all) = (self.failures.len(), self.values.len() + self.failures.len());
+            let failed = self.failures.len();
+            let all = self.values.len() + self.failures.len();
             // Writing to a string cannot fail.
             _ = write!(text, ", {failed} of {all} failed");
         }
@@ -77,21 +81,21 @@ impl Runs {
 pub(crate) struct Results(BTreeMap<Figure, BTreeMap<Measured, Runs>>);
 
 impl Results {
-    /// One more value.
-    pub(crate) fn value(&mut self, figure: Figure, measured: Measured, value: f64) {
+    pub(crate) fn add_value(&mut self, figure: Figure, measured: Measured, value: f64) {
         self.runs(figure, measured).values.push(value);
     }
 
-    /// Counts a failed run.
-    pub(crate) fn failure(&mut self, figure: Figure, measured: Measured, why: &str) {
+    pub(crate) fn add_failure(&mut self, figure: Figure, measured: Measured, why: &str) {
         self.runs(figure, measured).failures.push(why.to_owned());
     }
 
-    /// The figures whose measurement of cman has failed. The failure of a peer is only a result.
+    /// The figures for which a run of cman has failed. Failures of the other systems do not count.
     pub(crate) fn failed(&self) -> Vec<Figure> {
         let has_failed = |runs: &Runs| !runs.failures.is_empty();
-        let failed =
-            self.0.iter().filter(|(_, it)| it.get(&Measured::Cman).is_some_and(has_failed));
+        let failed = self
+            .0
+            .iter()
+            .filter(|(_, by_system)| by_system.get(&Measured::Cman).is_some_and(has_failed));
         failed.map(|(figure, _)| *figure).collect()
     }
 
@@ -99,28 +103,31 @@ impl Results {
         self.0.entry(figure).or_default().entry(measured).or_default()
     }
 
-    /// For people.
+    /// Formats the results for the terminal.
     pub(crate) fn table(&self) -> String {
-        let mut heads = vec!["figure", "unit", "cman", "corosync", "ratio"];
-        let has_release = self.0.values().any(|sides| sides.contains_key(&Measured::Release));
-        heads.extend(["last release", "ratio"].into_iter().filter(|_| has_release));
-        let mut rows = vec![heads.into_iter().chain(["wanted"]).map(str::to_owned).collect()];
-        for (&figure, sides) in &self.0 {
-            let text = |measured| sides.get(&measured).map_or_else(String::new, Runs::text);
-            let (name, unit) = (figure.to_string(), figure.unit().to_owned());
-            if sides.contains_key(&Measured::Wire) {
+        let mut headings = vec!["figure", "unit", "cman", "corosync", "ratio"];
+        let mut compared = vec![Measured::Corosync];
+        if self.0.values().any(|by_system| by_system.contains_key(&Measured::Release)) {
+            headings.extend(["last release", "ratio"]);
+            compared.push(Measured::Release);
+        }
+        headings.push("wanted");
+
+        let mut rows = vec![headings.into_iter().map(str::to_owned).collect()];
+        for (&figure, by_system) in &self.0 {
+            let text = |measured| by_system.get(&measured).map_or_else(String::new, Runs::text);
+            let name = figure.to_string();
+            let unit = figure.unit().to_owned();
+            if by_system.contains_key(&Measured::Wire) {
                 rows.push(vec![format!("machine: {name}"), unit, text(Measured::Wire)]);
                 continue;
             }
+
             let mut row = vec![name, unit, text(Measured::Cman)];
-            for other in
-                [Measured::Corosync].into_iter().chain(has_release.then_some(Measured::Release))
-            {
-                let ratio = ratio(figure, sides, other);
-                row.extend([
-                    text(other),
-                    ratio.map_or_else(|| "-".into(), |it| format!("{it:.2}")),
-                ]);
+            for &other in &compared {
+                let ratio = ratio(figure, by_system, other);
+                row.push(text(other));
+                row.push(ratio.map_or_else(|| "-".into(), |ratio| format!("{ratio:.2}")));
             }
             row.extend(self.verdict(figure));
             rows.push(row);
@@ -130,7 +137,7 @@ impl Results {
 
     /// The target of a figure, and whether it is reached.
     fn verdict(&self, figure: Figure) -> Option<String> {
-        let (text, holds) = self.judge(figure, figure.wanted()?);
+        let (text, holds) = self.check_target(figure, figure.target()?);
         let verdict = match holds {
             None => "",
             Some(true) => ": yes",
@@ -139,46 +146,56 @@ impl Results {
         Some(text + verdict)
     }
 
-    /// The target in words, and whether it is reached: by the medians, and without a failed run.
-    fn judge(&self, figure: Figure, wanted: Wanted) -> (String, Option<bool>) {
+    /// Returns the target in words, and whether cman's median reaches it. That is `None` if a
+    /// needed value is missing. A failed run of cman always misses the target.
+    fn check_target(&self, figure: Figure, target: Target) -> (String, Option<bool>) {
         let cman = |figure| self.0.get(&figure)?.get(&Measured::Cman);
         let value = cman(figure).and_then(Runs::median);
+
+        // A relative target refers to another figure, either of cman or of the bare network.
         let (reference, name) = figure.reference();
         let reference = cman(reference).or_else(|| self.0.get(&reference)?.get(&Measured::Wire));
         let factor = value.zip(reference.and_then(Runs::median)).map(|(value, base)| value / base);
-        let is = factor.map_or_else(String::new, |f| format!(" (is {f:.2})"));
-        let (text, holds) = match wanted {
-            Wanted::Ratio(least) => {
-                let ratio =
-                    self.0.get(&figure).and_then(|sides| ratio(figure, sides, Measured::Corosync));
+        let actual = factor.map_or_else(String::new, |factor| format!(" (is {factor:.2})"));
+
+        let (text, holds) = match target {
+            Target::Ratio(least) => {
+                let ratio = self
+                    .0
+                    .get(&figure)
+                    .and_then(|by_system| ratio(figure, by_system, Measured::Corosync));
                 (format!("{least}"), ratio.map(|ratio| ratio >= least))
             }
-            Wanted::Kept(least) => {
-                (format!("{least} of {name}{is}"), factor.map(|kept| kept >= least))
+            Target::MinFactor(least) => {
+                (format!("{least} of {name}{actual}"), factor.map(|kept| kept >= least))
             }
-            Wanted::Grown(most) => {
-                (format!("at most {most} of {name}{is}"), factor.map(|grown| grown <= most))
+            Target::MaxFactor(most) => {
+                (format!("at most {most} of {name}{actual}"), factor.map(|grown| grown <= most))
             }
-            Wanted::AtMost(most) => (format!("at most {most}"), value.map(|value| value <= most)),
-            Wanted::AtLeast(least) => {
+            Target::AtMost(most) => (format!("at most {most}"), value.map(|value| value <= most)),
+            Target::AtLeast(least) => {
                 (format!("at least {least}"), value.map(|value| value >= least))
             }
-            Wanted::Anything => ("more than 0".to_owned(), value.map(|value| value > 0.0)),
+            Target::AboveZero => ("more than 0".to_owned(), value.map(|value| value > 0.0)),
         };
+
         let failed = cman(figure).is_some_and(|runs| !runs.failures.is_empty());
         (text, if failed { Some(false) } else { holds })
     }
 
-    fn entry(&self, figure: Figure) -> Value {
+    fn json_entry(&self, figure: Figure) -> Value {
         let mut entry = json!({ "figure": figure.to_string(), "unit": figure.unit() });
-        if let (Some(entry), Some(sides)) = (entry.as_object_mut(), self.0.get(&figure)) {
-            for (measured, runs) in sides {
+        if let (Some(entry), Some(by_system)) = (entry.as_object_mut(), self.0.get(&figure)) {
+            for (measured, runs) in by_system {
                 entry.insert(measured.to_string(), runs.json());
             }
-            if !sides.contains_key(&Measured::Wire) {
-                let judged = figure.wanted().map(|wanted| self.judge(figure, wanted));
+            if !by_system.contains_key(&Measured::Wire) {
+                let judged = figure.target().map(|target| self.check_target(figure, target));
                 let (wanted, holds) = judged.unzip();
-                entry.insert("ratio".to_owned(), json!(ratio(figure, sides, Measured::Corosync)));
+                entry.insert(
+                    "ratio".to_owned(),
+                    json!(ratio(figure, by_system, Measured::Corosync)),
+                );
                 entry.insert("wanted".to_owned(), json!(wanted));
                 entry.insert("holds".to_owned(), json!(holds.flatten()));
             }
@@ -186,9 +203,8 @@ impl Results {
         entry
     }
 
-    /// For programs.
     pub(crate) fn json(&self, plan: &Plan, machine: &Machine) -> Value {
-        let figures: Vec<_> = self.0.keys().map(|&figure| self.entry(figure)).collect();
+        let figures: Vec<_> = self.0.keys().map(|&figure| self.json_entry(figure)).collect();
         let machine = machine.json();
         json!({
             "machine": machine, "repeat": plan.repeat, "seconds": plan.seconds,
@@ -197,10 +213,10 @@ impl Results {
     }
 }
 
-/// How many times as good we are, by the medians.
-fn ratio(figure: Figure, sides: &BTreeMap<Measured, Runs>, other: Measured) -> Option<f64> {
-    let cman = sides.get(&Measured::Cman)?.median()?;
-    let theirs = sides.get(&other)?.median()?;
+/// Returns how many times as good as the other system cman is, by the medians.
+fn ratio(figure: Figure, by_system: &BTreeMap<Measured, Runs>, other: Measured) -> Option<f64> {
+    let cman = by_system.get(&Measured::Cman)?.median()?;
+    let theirs = by_system.get(&other)?.median()?;
     Some(figure.advantage(cman, theirs)).filter(|ratio| ratio.is_finite())
 }
 
@@ -209,7 +225,7 @@ fn number(value: f64) -> String {
     if value < 100.0 { format!("{value:.1}") } else { format!("{value:.0}") }
 }
 
-/// Rows with columns below each other.
+/// Pads the cells, so that the columns line up.
 fn aligned(rows: &[Vec<String>]) -> String {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column| rows.iter().filter_map(|row| row.get(column)).map(String::len).max();
@@ -236,10 +252,10 @@ mod tests {
     fn the_table_has_medians_ratios_and_failures() {
         let mut results = Results::default();
         for ms in [2000.0, 3000.0, 1000.0] {
-            results.value(FAILOVER, Measured::Cman, ms);
+            results.add_value(FAILOVER, Measured::Cman, ms);
         }
-        results.value(FAILOVER, Measured::Corosync, 5000.0);
-        results.failure(FAILOVER, Measured::Corosync, "it did not");
+        results.add_value(FAILOVER, Measured::Corosync, 5000.0);
+        results.add_failure(FAILOVER, Measured::Corosync, "it did not");
         let table = results.table();
         assert!(table.contains("2000 (1000 .. 3000)"), "{table}");
         assert!(table.contains("5000, 1 of 2 failed"), "{table}");
@@ -250,19 +266,19 @@ mod tests {
     #[test]
     fn without_a_value_there_is_no_ratio() {
         let mut results = Results::default();
-        results.value(FAILOVER, Measured::Cman, 1000.0);
-        results.failure(FAILOVER, Measured::Corosync, "it did not");
+        results.add_value(FAILOVER, Measured::Cman, 1000.0);
+        results.add_failure(FAILOVER, Measured::Corosync, "it did not");
         assert!(results.table().contains("-, 1 of 1 failed"), "{}", results.table());
-        assert_eq!(results.entry(FAILOVER).get("ratio"), Some(&Value::Null));
+        assert_eq!(results.json_entry(FAILOVER).get("ratio"), Some(&Value::Null));
     }
 
     #[test]
     fn failed_run_misses_the_target() {
         let mut results = Results::default();
-        results.value(FAILOVER, Measured::Cman, 1000.0);
-        results.value(FAILOVER, Measured::Corosync, 5000.0);
+        results.add_value(FAILOVER, Measured::Cman, 1000.0);
+        results.add_value(FAILOVER, Measured::Corosync, 5000.0);
         assert!(results.table().contains("3: yes"), "{}", results.table());
-        results.failure(FAILOVER, Measured::Cman, "it did not");
+        results.add_failure(FAILOVER, Measured::Cman, "it did not");
         assert_eq!(results.failed(), [FAILOVER]);
         assert!(results.table().contains("3: FALLS SHORT"), "{}", results.table());
     }
@@ -271,31 +287,31 @@ mod tests {
     fn latency_is_compared_with_the_bare_daemons_at_its_rate() {
         let mut results = Results::default();
         let latency = Figure::Latency { nodes: 3, rate: 100, percent: 50, loss: Loss::NONE };
-        results.value(latency, Measured::Cman, 280.0);
-        results.value(Figure::BareDaemons { rate: 1000 }, Measured::Wire, 70.0);
+        results.add_value(latency, Measured::Cman, 280.0);
+        results.add_value(Figure::BareDaemons { rate: 1000 }, Measured::Wire, 70.0);
         assert!(results.table().contains("of bare daemons\n"), "{}", results.table());
-        results.value(Figure::BareDaemons { rate: 100 }, Measured::Wire, 250.0);
+        results.add_value(Figure::BareDaemons { rate: 100 }, Measured::Wire, 250.0);
         assert!(results.table().contains("(is 1.12): yes"), "{}", results.table());
     }
 
     #[test]
     fn the_last_release_has_columns_only_if_it_was_measured() {
         let mut results = Results::default();
-        results.value(FAILOVER, Measured::Cman, 1000.0);
+        results.add_value(FAILOVER, Measured::Cman, 1000.0);
         assert!(!results.table().contains("last release"), "{}", results.table());
-        results.value(FAILOVER, Measured::Release, 1230.0);
+        results.add_value(FAILOVER, Measured::Release, 1230.0);
         assert!(results.table().contains("1230          1.23"), "{}", results.table());
     }
 
     #[test]
-    fn under_loss_we_compare_with_ourselves() {
+    fn rate_under_loss_is_compared_with_the_lossless_rate() {
         let mut results = Results::default();
         let rate = |loss| Figure::Rate { nodes: 5, size: 1024, senders: Senders::One, loss };
-        results.value(rate(Loss::ONE), Measured::Cman, 700.0);
+        results.add_value(rate(Loss::ONE), Measured::Cman, 700.0);
         assert!(results.table().contains("0.6 of lossless\n"), "{}", results.table());
-        results.value(rate(Loss::NONE), Measured::Cman, 1000.0);
+        results.add_value(rate(Loss::NONE), Measured::Cman, 1000.0);
         assert!(results.table().contains("0.6 of lossless (is 0.70): yes"), "{}", results.table());
-        results.value(rate(Loss::FIVE), Measured::Cman, 200.0);
+        results.add_value(rate(Loss::FIVE), Measured::Cman, 200.0);
         assert!(results.table().contains("(is 0.20): FALLS SHORT"), "{}", results.table());
     }
 }

@@ -1,4 +1,8 @@
-//! Everything in turn.
+//! Runs the measurements of `cargo xtask bench peer`, which compares cman with corosync.
+//!
+//! Only one system runs at a time, so that they do not compete for the processors. Their order
+//! rotates with each repetition. The bare network is measured too, as a reference. Each measurement
+//! gives a value for one or more *figures*, which are the lines of the final table.
 
 use super::{
     cman::CmanCluster,
@@ -19,10 +23,11 @@ use cman_e2e::delay::Delay;
 use std::time::Duration;
 
 /// How long a new cluster is left alone.
-const REST: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// Measures everything in the plan. A failed measurement is a result, an interrupt is an error.
-/// `release`: the same programs with those of the last release.
+/// Measures everything in the plan. A failed measurement is recorded in the results, and only
+/// Ctrl-C causes an error. `release` has the programs of cman's last release, if that is to be
+/// measured too.
 pub(crate) fn measure(
     plan: &Plan,
     programs: &Programs,
@@ -31,38 +36,40 @@ pub(crate) fn measure(
 ) -> Result<Results> {
     let mut results = Results::default();
     let mut systems = vec![(Measured::Cman, programs), (Measured::Corosync, programs)];
-    systems.extend(release.map(|programs| (Measured::Release, programs)));
+    if let Some(release) = release {
+        systems.push((Measured::Release, release));
+    }
+
     for run in 1..=plan.repeat {
         for &nodes in &plan.nodes {
             eprintln!("run {run} of {}, {nodes} nodes", plan.repeat);
             let all = [(Measured::Wire, programs)].into_iter().chain(systems.iter().copied());
             for (measured, programs) in all {
                 let results = &mut results;
-                Turn { plan, programs, interrupt, measured, nodes, results, groups: 0 }.run()?;
+                Series { plan, programs, interrupt, measured, nodes, results, groups: 0 }.run()?;
             }
         }
-        // Each is first as often as the others.
         systems.rotate_left(1);
     }
     Ok(results)
 }
 
 /// The measurements of one system with one number of nodes.
-struct Turn<'a> {
+struct Series<'a> {
     plan: &'a Plan,
     programs: &'a Programs,
     interrupt: &'a Interrupt,
     measured: Measured,
     nodes: usize,
     results: &'a mut Results,
-    /// Groups used so far: each load has one of its own.
+    /// How many process groups have been used. Each load sends to a new group.
     groups: u32,
 }
 
-impl Turn<'_> {
+impl Series<'_> {
     fn run(&mut self) -> Result<()> {
         match self.measured {
-            Measured::Wire => self.machine(),
+            Measured::Wire => self.bare_network(),
             // On two processors, 32 of its daemons form no cluster within two minutes.
             Measured::Corosync if self.nodes > SMALL_CLUSTER_MAX => Ok(()),
             Measured::Corosync => self.system::<CorosyncCluster>(),
@@ -75,14 +82,15 @@ impl Turn<'_> {
         self.plan.includes(row, self.nodes)
     }
 
-    fn machine(&mut self) -> Result<()> {
+    fn bare_network(&mut self) -> Result<()> {
         let Self { plan, programs, interrupt, nodes, .. } = *self;
         if self.includes(Row::Latency) && nodes == wire::BARE_NODES {
             for &rate in &plan.rates {
                 let bare = wire::bare_daemons(rate, plan.messages, programs, interrupt);
-                self.note(&[Figure::BareDaemons { rate }], &bare.map(|us| vec![us]))?;
+                self.record(&[Figure::BareDaemons { rate }], &bare.map(|us| vec![us]))?;
             }
         }
+
         if !self.includes(Row::Wire) {
             return Ok(());
         }
@@ -92,7 +100,7 @@ impl Turn<'_> {
             Figure::RoundTrip { nodes, percent: 50 },
             Figure::RoundTrip { nodes, percent: 99 },
         ];
-        self.note(&figures, &measured.map(|wire| vec![wire.multicast, wire.p50_us, wire.p99_us]))
+        self.record(&figures, &measured.map(|wire| vec![wire.multicast, wire.p50_us, wire.p99_us]))
     }
 
     fn system<S: System>(&mut self) -> Result<()> {
@@ -101,22 +109,30 @@ impl Turn<'_> {
         if self.includes(Row::Cost) {
             self.cost(&mut cluster)?;
         }
+
         for (loss, load) in plan.loads(nodes) {
             let figures = Figure::of_load(nodes, load, loss);
-            self.on(&mut cluster, &figures, |turn, cluster| {
+            self.on_cluster(&mut cluster, &figures, |series, cluster| {
                 cluster.lab_mut().loss_all(loss.percent())?;
-                let values = turn.load(cluster, load);
+                let values = series.run_load(cluster, load);
                 cluster.lab_mut().heal().and(values)
             })?;
         }
         if self.includes(Row::Failover) {
             let figures = [Figure::Failover { nodes, token_ms: None }];
-            self.on(&mut cluster, &figures, |_, cluster| Ok(vec![cluster.kill_last(interrupt)?]))?;
+            self.on_cluster(&mut cluster, &figures, |_, cluster| {
+                Ok(vec![cluster.kill_last(interrupt)?])
+            })?;
         }
+
+        // The remaining measurements form clusters of their own.
         drop(cluster);
         if self.includes(Row::Distance) {
-            let mut round_trips = [0].iter().chain(&plan.round_trips);
-            round_trips.try_for_each(|&ms| self.distance::<S>(ms))?;
+            // The figures without a delay are the reference for the others.
+            self.distance::<S>(0)?;
+            for &round_trip_ms in &plan.round_trips {
+                self.distance::<S>(round_trip_ms)?;
+            }
         }
         if self.includes(Row::Overload) {
             self.overload()?;
@@ -131,53 +147,68 @@ impl Turn<'_> {
             match overload::measure(self.measured, case, span, self.programs) {
                 Ok(values) => {
                     for (aspect, value) in values {
-                        self.note(&figure(aspect), &Ok(vec![value]))?;
+                        self.record(&figure(aspect), &Ok(vec![value]))?;
                     }
                 }
-                Err(error) => self.note(&figure(Aspect::Losses), &Err(error))?,
+                Err(error) => self.record(&figure(Aspect::Losses), &Err(error))?,
             }
         }
         Ok(())
     }
 
-    /// `strace` slows the daemons down, so the two figures have a load each.
+    /// Measures processor time and system calls in separate runs, because `strace` slows the
+    /// daemons down.
     fn cost<S: System>(&mut self, cluster: &mut Option<S>) -> Result<()> {
-        let (nodes, messages) = (self.nodes, self.plan.messages);
+        let nodes = self.nodes;
+        let messages = self.plan.messages;
         for rate in self.plan.rates.clone() {
-            self.on(cluster, &[Figure::ProcessorTime { nodes, rate }], |turn, cluster| {
-                let before = cost::processor_us(&cluster.daemons())?;
-                turn.load(cluster, Load::Pace { rate, messages })?;
-                Ok(vec![(cost::processor_us(&cluster.daemons())? - before) / f64::from(messages)])
-            })?;
+            self.on_cluster(
+                cluster,
+                &[Figure::ProcessorTime { nodes, rate }],
+                |series, cluster| {
+                    let before = cost::processor_us(&cluster.daemons())?;
+                    series.run_load(cluster, Load::Pace { rate, messages })?;
+                    Ok(vec![
+                        (cost::processor_us(&cluster.daemons())? - before) / f64::from(messages),
+                    ])
+                },
+            )?;
         }
+
         let rate = self.plan.least_rate();
-        self.on(cluster, &[Figure::SystemCalls { nodes, rate }], |turn, cluster| {
+        self.on_cluster(cluster, &[Figure::SystemCalls { nodes, rate }], |series, cluster| {
             let daemons = cluster.daemons();
-            let counter = CallCounter::attach(cluster.lab_mut(), &daemons, turn.interrupt)?;
-            turn.load(cluster, Load::Pace { rate, messages })?;
+            let counter = CallCounter::attach(cluster.lab_mut(), &daemons, series.interrupt)?;
+            series.run_load(cluster, Load::Pace { rate, messages })?;
             Ok(vec![counter.finish()? / f64::from(messages)])
         })
     }
 
+    /// Measures latency and traffic on a new cluster, whose network has this round trip.
     fn distance<S: System>(&mut self, round_trip_ms: u32) -> Result<()> {
-        let (nodes, rate, messages) = (self.nodes, self.plan.least_rate(), self.plan.messages);
+        let nodes = self.nodes;
+        let rate = self.plan.least_rate();
+        let messages = self.plan.messages;
         let figures = [
             Figure::DistantLatency { nodes, round_trip_ms },
             Figure::Bytes { nodes, round_trip_ms },
         ];
-        self.on(&mut None::<S>, &figures, |turn, cluster| {
+        self.on_cluster(&mut None::<S>, &figures, |series, cluster| {
             let round_trip = Duration::from_millis(round_trip_ms.into());
             let delay = (round_trip_ms > 0).then(|| Delay::insert(cluster.lab_mut(), round_trip));
             let _delay = delay.transpose()?;
-            turn.interrupt.wait(REST);
+            series.interrupt.wait(SETTLE_TIME);
+
             let before = cost::bytes_sent(cluster.lab_mut())?;
-            let mut values = turn.load(cluster, Load::Pace { rate, messages })?;
+            let mut values = series.run_load(cluster, Load::Pace { rate, messages })?;
+            // Of the latencies, only the median is wanted.
             values.truncate(1);
             values.push((cost::bytes_sent(cluster.lab_mut())? - before) / f64::from(messages));
             Ok(values)
         })
     }
 
+    /// Measures cman with a short token timeout, after which a silent node counts as dead.
     fn short_token(&mut self) -> Result<()> {
         let Self { programs, interrupt, nodes, .. } = *self;
         if !self.includes(Row::Token) {
@@ -186,57 +217,65 @@ impl Turn<'_> {
         let token_ms = short_token::TOKEN_MS;
         let noticed = short_token::failover(nodes, programs, interrupt);
         let figure = Figure::Failover { nodes, token_ms: Some(token_ms) };
-        self.note(&[figure], &noticed.map(|ms| vec![ms]))?;
+        self.record(&[figure], &noticed.map(|ms| vec![ms]))?;
+
         for busy in short_token::BUSY_PROCESSES {
             let count = short_token::disturbances(nodes, busy, programs, interrupt);
-            self.note(
+            self.record(
                 &[Figure::Disturbances { nodes, token_ms, busy }],
-                &count.map(|it| vec![it]),
+                &count.map(|count| vec![count]),
             )?;
         }
         Ok(())
     }
 
-    fn load(&mut self, cluster: &impl System, load: Load) -> Result<Vec<f64>> {
+    fn run_load(&mut self, cluster: &impl System, load: Load) -> Result<Vec<f64>> {
         self.groups += 1;
-        system::load(cluster.clients(&format!("load{}", self.groups), load)?, load, self.interrupt)
+        system::run_load(
+            cluster.clients(&format!("load{}", self.groups), load)?,
+            load,
+            self.interrupt,
+        )
     }
 
-    /// Measures figures on the cluster, which is formed if there is none. A measurement that fails
-    /// may leave a sick cluster, so the next one gets a new one.
-    fn on<S: System>(
+    /// Runs `measure`, which returns a value for each of the figures, and records the result. A
+    /// cluster is formed if there is none. A failure may leave the cluster broken, so it is kept
+    /// for the next measurement only after a success.
+    fn on_cluster<S: System>(
         &mut self,
         cluster: &mut Option<S>,
         figures: &[Figure],
         measure: impl FnOnce(&mut Self, &mut S) -> Result<Vec<f64>>,
     ) -> Result<()> {
-        let form = || {
-            let formed = S::form(self.nodes, self.programs, self.interrupt);
-            formed.inspect(|_| self.interrupt.wait(REST))
+        let formed = match cluster.take() {
+            Some(existing) => Ok(existing),
+            None => S::form(self.nodes, self.programs, self.interrupt)
+                .inspect(|_| self.interrupt.wait(SETTLE_TIME)),
         };
-        let outcome = cluster
-            .take()
-            .map_or_else(form, Ok)
-            .and_then(|mut formed| measure(self, &mut formed).inspect(|_| *cluster = Some(formed)));
-        self.note(figures, &outcome)
+        let outcome = formed.and_then(|mut formed| {
+            let values = measure(self, &mut formed)?;
+            *cluster = Some(formed);
+            Ok(values)
+        });
+        self.record(figures, &outcome)
     }
 
-    fn note(&mut self, figures: &[Figure], outcome: &Result<Vec<f64>>) -> Result<()> {
-        // An interrupted measurement did not fail.
+    fn record(&mut self, figures: &[Figure], outcome: &Result<Vec<f64>>) -> Result<()> {
+        // A measurement that Ctrl-C has ended must not be recorded as a failure.
         self.interrupt.check()?;
         let measured = self.measured;
         match outcome {
             Ok(values) => {
                 for (&figure, &value) in figures.iter().zip(values) {
                     eprintln!("  {measured}: {figure}: {value:.1} {}", figure.unit());
-                    self.results.value(figure, measured, value);
+                    self.results.add_value(figure, measured, value);
                 }
             }
             Err(error) => {
                 let why = format!("{error:#}");
                 for &figure in figures {
                     eprintln!("  {measured}: {figure}: failed: {why}");
-                    self.results.failure(figure, measured, &why);
+                    self.results.add_failure(figure, measured, &why);
                 }
             }
         }

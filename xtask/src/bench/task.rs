@@ -1,4 +1,5 @@
-//! Programs that run, and what they print.
+//! Runs the client programs of a benchmark, and collects the JSON report that each prints at its
+//! end. All waits have a timeout, and end on Ctrl-C.
 
 use crate::interrupt::Interrupt;
 use anyhow::{Context, Result, ensure};
@@ -10,8 +11,7 @@ use std::{
     time::Duration,
 };
 
-/// How often it is looked at what is waited for.
-const LOOK: Interval = Interval::fixed_ms(5);
+const POLL_INTERVAL: Interval = Interval::fixed_ms(5);
 
 /// A program that runs and prints one JSON object at its end. It is killed when this is dropped.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    /// Starts it. `name` is what a failure calls it.
+    /// Starts the program. `name` identifies it in error messages.
     pub(crate) fn start(name: impl Into<String>, command: &mut Command) -> Result<Self> {
         let name = name.into();
         let process = command
@@ -33,16 +33,19 @@ impl Task {
         Ok(Self { name, process })
     }
 
-    /// The output of the program after its end. It is much smaller than the buffer of a pipe.
-    fn ended(&mut self) -> Result<Option<Value>> {
+    /// Returns the report if the program has ended. The output can be read that late because it is
+    /// much smaller than the buffer of a pipe.
+    fn try_report(&mut self) -> Result<Option<Value>> {
         let Some(status) = self.process.try_wait()? else { return Ok(None) };
-        let (mut printed, mut text) = (String::new(), String::new());
+        let mut printed = String::new();
+        let mut errors = String::new();
         if let (Some(stdout), Some(stderr)) = (&mut self.process.stdout, &mut self.process.stderr) {
             stdout.read_to_string(&mut printed)?;
-            stderr.read_to_string(&mut text)?;
+            stderr.read_to_string(&mut errors)?;
         }
+
         let name = &self.name;
-        ensure!(status.success(), "{name}: {status}: {}", text.trim());
+        ensure!(status.success(), "{name}: {status}: {}", errors.trim());
         let value = serde_json::from_str(&printed);
         value.map(Some).with_context(|| format!("{name} printed something else: {printed}"))
     }
@@ -56,32 +59,33 @@ impl Drop for Task {
     }
 }
 
-/// Waits until `look` finds something. Fails after `bound`, or on an interrupt.
+/// Polls until `condition` returns a value. `what` names that value in the error after a timeout.
 pub(crate) fn wait<T>(
     what: &str,
-    bound: Duration,
+    timeout: Duration,
     interrupt: &Interrupt,
-    mut look: impl FnMut() -> Result<Option<T>>,
+    mut condition: impl FnMut() -> Result<Option<T>>,
 ) -> Result<T> {
-    let found = poll::until_some(bound, LOOK, || {
-        // Before anything else: the same Ctrl-C may have ended what is looked at.
+    let found = poll::until_some(timeout, POLL_INTERVAL, || {
+        // Check this first: Ctrl-C also ends the child processes, which would look like their
+        // failure.
         interrupt.check()?;
-        look()
+        condition()
     })?;
-    found.with_context(|| format!("no {what} within {} s", bound.as_secs()))
+    found.with_context(|| format!("no {what} within {} s", timeout.as_secs()))
 }
 
-/// The output of all these programs. Fails as soon as one of them fails.
+/// Waits for all these programs, and returns their reports. Fails as soon as one of them fails.
 pub(crate) fn gather(
     mut tasks: Vec<Task>,
-    bound: Duration,
+    timeout: Duration,
     interrupt: &Interrupt,
 ) -> Result<Vec<Value>> {
     let mut printed = vec![None; tasks.len()];
-    wait("end of the load", bound, interrupt, || {
+    wait("end of the load", timeout, interrupt, || {
         for (task, printed) in tasks.iter_mut().zip(&mut printed) {
             if printed.is_none() {
-                *printed = task.ended()?;
+                *printed = task.try_report()?;
             }
         }
         Ok(printed.iter().cloned().collect())

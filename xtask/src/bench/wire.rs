@@ -1,8 +1,12 @@
-//! The network and the kernel by themselves.
+//! Measures the network and the kernel without any cluster, as a reference for the benchmarks.
+//!
+//! The C program `wire` sends plain UDP datagrams between the network namespaces of a *lab*. It can
+//! also act as a *bare daemon*, which forwards messages as a cluster daemon would, but has no
+//! protocol.
 
 use super::{
     programs::Programs,
-    system::extreme,
+    system::worst_value,
     task::{Task, gather},
 };
 use crate::interrupt::Interrupt;
@@ -13,14 +17,15 @@ use std::time::Duration;
 /// The number of bare daemons.
 pub(crate) const BARE_NODES: usize = 3;
 
-/// Bytes of a datagram of ours that is full.
-const DATAGRAM: &str = "1400";
+/// The size of a full datagram of cman.
+const DATAGRAM_BYTES: &str = "1400";
 
-/// Bytes of a datagram whose round trip is measured, and how many.
-const PING: [&str; 2] = ["64", "5000"];
+/// The size of a datagram whose round trip is measured.
+const PING_BYTES: &str = "64";
+const PING_COUNT: &str = "5000";
 
 /// How long a measurement may take.
-const BOUND: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long receivers get to start.
 const HEAD_START: Duration = Duration::from_millis(200);
@@ -32,11 +37,11 @@ pub(crate) struct Wire {
     pub(crate) multicast: f64,
     /// Median round trip, in microseconds.
     pub(crate) p50_us: f64,
-    /// 99 of 100 round trips do not exceed it, in microseconds.
+    /// The 99th percentile of the round trip, in microseconds.
     pub(crate) p99_us: f64,
 }
 
-/// Measures it with so many nodes, of which one sends for so many seconds.
+/// Lets one node multicast to the others for `seconds`, and then measures round trips.
 pub(crate) fn measure(
     nodes: usize,
     seconds: u32,
@@ -45,25 +50,28 @@ pub(crate) fn measure(
 ) -> Result<Wire> {
     let lab = Lab::new(nodes)?;
     let start = |node, verb, words: &[&str]| start_on(&lab, node, programs, verb, words);
+
     let mut tasks = Vec::new();
     for node in 2..=nodes {
-        tasks.push(start(node, "receive", &[DATAGRAM])?);
+        tasks.push(start(node, "receive", &[DATAGRAM_BYTES])?);
     }
     interrupt.wait(HEAD_START);
-    let sender = start(1, "send", &[DATAGRAM, &seconds.to_string()])?;
-    let received = gather(tasks, BOUND, interrupt)?;
-    gather(vec![sender], BOUND, interrupt)?;
+    let sender = start(1, "send", &[DATAGRAM_BYTES, &seconds.to_string()])?;
+    let received = gather(tasks, TIMEOUT, interrupt)?;
+    gather(vec![sender], TIMEOUT, interrupt)?;
 
     let echo = start(2, "echo", &[])?;
     interrupt.wait(HEAD_START);
-    let [size, count] = PING;
-    let trips =
-        gather(vec![start(1, "ping", &[&Lab::address(2), size, count])?], BOUND, interrupt)?;
+    let trips = gather(
+        vec![start(1, "ping", &[&Lab::address(2), PING_BYTES, PING_COUNT])?],
+        TIMEOUT,
+        interrupt,
+    )?;
     drop(echo);
     Ok(Wire {
-        multicast: extreme(&received, "per_second", f64::min)?,
-        p50_us: extreme(&trips, "p50_us", f64::max)?,
-        p99_us: extreme(&trips, "p99_us", f64::max)?,
+        multicast: worst_value(&received, "per_second", f64::min)?,
+        p50_us: worst_value(&trips, "p50_us", f64::max)?,
+        p99_us: worst_value(&trips, "p99_us", f64::max)?,
     })
 }
 
@@ -99,6 +107,6 @@ fn start_on(
 
 /// The median at the slowest of these receivers of `count` messages.
 fn median_latency(tasks: Vec<Task>, rate: u32, count: u32, interrupt: &Interrupt) -> Result<f64> {
-    let reports = gather(tasks, BOUND + Duration::from_secs((count / rate).into()), interrupt)?;
-    extreme(&reports, "p50_us", f64::max)
+    let reports = gather(tasks, TIMEOUT + Duration::from_secs((count / rate).into()), interrupt)?;
+    worst_value(&reports, "p50_us", f64::max)
 }

@@ -1,4 +1,7 @@
-//! The commands of the two cluster managers.
+//! The commands with which cman and Pacemaker each run PostgreSQL as a failover service, so that a
+//! benchmark can treat both alike.
+//!
+//! The machines are containers. Two or three of them are servers, and another one runs the client.
 
 use anyhow::Result;
 use cman_e2e::machines::{
@@ -14,8 +17,8 @@ mkdir -p /srv/db
 systemctl unmask pacemaker
 systemctl enable corosync pacemaker";
 
-/// The service of the guide. `pcs` adds the operations that the agents advertise. The stickiness
-/// keeps a returning node from causing a second outage.
+/// Pacemaker's equivalent of the service in cman's guide for PostgreSQL. `pcs` adds the operations
+/// that the agents advertise. The stickiness keeps a returning node from causing a second outage.
 const RESOURCES: &str = "set -e
 pcs resource defaults update resource-stickiness=100
 pcs stonith create power fence_mock pcmk_host_list=n1,n2,n3
@@ -26,7 +29,8 @@ pcs resource create postgres ocf:heartbeat:pgsql pgctl=/usr/lib/postgresql/17/bi
     pgdata=/srv/db/main config=/etc/postgresql/17/main/postgresql.conf \
     socketdir=/var/run/postgresql op monitor interval=${monitor}s timeout=30s --group db";
 
-/// A pair gets `corosync-qdevice` with its default times. The server runs beside the client.
+/// A cluster of two gets `corosync-qdevice` as its third vote, with the default timeouts. Its
+/// server runs on the machine of the client.
 const QUORUM_DEVICE: &str = "NODES='1 2'
 QUORUM_SETTINGS='device {
 model: net
@@ -40,15 +44,18 @@ tls: off
 const QUORUM_SERVER: &str =
     "systemd-run --property RuntimeDirectory=corosync-qnetd corosync-qnetd -f -s off";
 const START_QUORUM_DEVICE: &str = "systemctl enable --now corosync-qdevice";
-/// Those of three nodes, or of a pair and its quorum device.
+/// Succeeds when all votes are present: those of three nodes, or of two and their quorum device.
 const HAS_ALL_VOTES: &str = "corosync-quorumtool -s | grep 'Total votes: *3'";
 
+/// Returns a script that succeeds when Pacemaker lists all servers as online.
 fn all_online(database: &Database) -> String {
     let names: Vec<_> = database.servers().iter().map(|server| format!("n{server}")).collect();
     format!("crm_mon --one-shot | grep -F 'Online: [ {} ]'", names.join(" "))
 }
 
-/// `service start` ends the back-off of the node on which the database has crashed.
+/// Returns a script that succeeds when cman runs the database, and every other server could take
+/// over. A node on which the database has crashed is passed over for a while, which `service start`
+/// ends.
 fn all_stand_by(database: &Database) -> String {
     let standbys = vec![r#""n.""#; database.servers().len() - 1].join(",");
     format!(
@@ -57,7 +64,7 @@ fn all_stand_by(database: &Database) -> String {
     )
 }
 
-/// What runs the database.
+/// The cluster manager that runs the database.
 #[derive(Debug)]
 pub(super) enum Manager {
     Cman { package: PathBuf },
@@ -72,7 +79,7 @@ impl Manager {
         }
     }
 
-    /// The period in which the manager looks for a crash. cman receives an event from systemd.
+    /// How often the manager checks for a crash. cman does not poll: it gets an event from systemd.
     pub(super) const fn monitor_interval(&self) -> Duration {
         match self {
             Self::Cman { .. } => Duration::ZERO,
@@ -109,8 +116,10 @@ impl Manager {
                 all_online(database)
             ),
         };
-        let mut servers = database.servers().iter();
-        servers.try_for_each(|&server| database.machines.repeat(server, &script, WAIT_MAX))
+        for &server in database.servers() {
+            database.machines.repeat(server, &script, WAIT_MAX)?;
+        }
+        Ok(())
     }
 
     /// Returns as soon as this machine has quorum.
@@ -122,7 +131,7 @@ impl Manager {
         database.machines.repeat(server, script, WAIT_MAX)
     }
 
-    /// Returns when this machine has begun to start the database, or later.
+    /// Moves the database to this server, and waits until that has mounted its disk.
     pub(super) fn move_to(&self, database: &Database, server: usize) -> Result<()> {
         let script = match self {
             Self::Cman { .. } => format!("cman service move db n{server}"),

@@ -1,4 +1,12 @@
-//! `bench database`: the outages that a client of PostgreSQL sees, beside Pacemaker on corosync.
+//! `bench database` compares the outages that a client of PostgreSQL sees under cman, and under
+//! Pacemaker with corosync.
+//!
+//! The machines are containers. Each cluster manager runs the database on three nodes, and then on
+//! a pair. The client keeps inserting rows, while the database is moved, crashes, or loses its
+//! machine. An *outage* is the time in which no row is acknowledged.
+//!
+//! Short timeouts would win this comparison at the price of false failovers. So each manager's
+//! *tolerance* is measured too: the longest interruption that does no harm.
 
 mod manager;
 
@@ -23,9 +31,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A management board that works.
+/// A management controller (BMC) that works, and takes its usual time to switch a machine off.
 const SLOW_DEVICE: FenceDevice = FenceDevice::Confirms(Duration::from_secs(3));
-/// With the `power_timeout=6` of the manual, `fence_ipmilan` gives up after this time.
+/// A BMC that does not answer. With the `power_timeout=6` that the manual recommends,
+/// `fence_ipmilan` gives up after this time.
 const DEAD_DEVICE: FenceDevice = FenceDevice::Dead(Duration::from_millis(7300));
 
 /// The lengths of the interruptions that are tried, in seconds.
@@ -45,14 +54,14 @@ pub(crate) struct Plan {
     journals: Option<PathBuf>,
 }
 
-/// The seconds without a database, in each round.
+/// The length of each kind of outage, in seconds, with one value for each round.
 #[derive(Debug, Default)]
 struct Outages {
     moves: Vec<f64>,
     crashes: Vec<f64>,
     power_cuts: Vec<f64>,
     slow_fencings: Vec<f64>,
-    dead_boards: Vec<f64>,
+    dead_bmcs: Vec<f64>,
     power_cuts_in_pair: Vec<f64>,
     /// In the pair that the manual recommends, which has only its watchdogs for fencing.
     power_cuts_with_watchdogs: Vec<f64>,
@@ -73,6 +82,13 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
     let theirs = Run::new(&pacemaker, plan, interrupt).measure(&base)?;
 
     print_row("\nTolerance, seconds", cman.name(), pacemaker.name(), "", "");
+    print_tolerances(&ours, &theirs);
+    print_row("\nOutage, seconds", cman.name(), pacemaker.name(), "ratio", "goal");
+    print_outages(ours, theirs);
+    Ok(())
+}
+
+fn print_tolerances(ours: &Outages, theirs: &Outages) {
     let tolerances = ours.tolerances.iter().zip(&theirs.tolerances);
     for (title, (ours, theirs)) in ["three nodes", "pair"].into_iter().zip(tolerances) {
         let [ours, theirs] = [ours, theirs].map(|tolerance| match tolerance {
@@ -81,11 +97,13 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
         });
         print_row(title, &ours, &theirs, "", "");
     }
-    print_row("\nOutage, seconds", cman.name(), pacemaker.name(), "ratio", "goal");
+}
+
+fn print_outages(ours: Outages, theirs: Outages) {
     for (title, ours, theirs, goal) in [
         ("power cut", ours.power_cuts, theirs.power_cuts, Goal::Ratio(1.0)),
         ("the fence agent takes 3 s", ours.slow_fencings, theirs.slow_fencings, Goal::Ratio(1.25)),
-        ("dead BMC, then the watchdog", ours.dead_boards, theirs.dead_boards, Goal::Seconds(16.5)),
+        ("dead BMC, then the watchdog", ours.dead_bmcs, theirs.dead_bmcs, Goal::Seconds(16.5)),
         (
             "power cut in a pair",
             ours.power_cuts_in_pair,
@@ -116,11 +134,13 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
         let ratio = ratio.map_or("-".to_owned(), |ratio| format!("{ratio:.2}"));
         print_row(title, &spread(&ours), &spread(&theirs), &ratio, &goal);
     }
-    Ok(())
 }
 
+/// What cman's median outage should achieve.
 enum Goal {
+    /// Pacemaker's outage is at least this many times as long.
     Ratio(f64),
+    /// The outage lasts at most this long.
     Seconds(f64),
     None,
 }
@@ -139,21 +159,24 @@ impl<'a> Run<'a> {
     }
 
     fn measure(mut self, base: &Path) -> Result<Outages> {
-        self.on_new_cluster(base, SERVERS.len(), Self::play_three_nodes)?;
-        self.on_new_cluster(base, 2, Self::play_pair)?;
+        self.on_new_cluster(base, SERVERS.len(), Self::outages_of_three_nodes)?;
+        self.on_new_cluster(base, 2, Self::outages_of_pair)?;
         Ok(self.outages)
     }
 
+    /// Runs `cause_outages` on a new cluster with this many servers, and then finds the tolerance
+    /// of such a cluster.
     fn on_new_cluster(
         &mut self,
         base: &Path,
         servers: usize,
-        play: fn(&mut Self, &Database) -> Result<()>,
+        cause_outages: fn(&mut Self, &Database) -> Result<()>,
     ) -> Result<()> {
         let name = format!("{}-{servers}-nodes", self.manager.name());
         let database = Database::prepare(base, servers)?;
         let started = self.manager.start(&database).and_then(|()| database.begin_writing());
-        let result = started.and_then(|()| play(self, &database));
+        let result = started.and_then(|()| cause_outages(self, &database));
+
         if let Some(directory) = &self.plan.journals {
             let file = directory.join(&name);
             fs::create_dir_all(directory)
@@ -164,7 +187,8 @@ impl<'a> Run<'a> {
         println!("{name}: all {} acknowledged rows are there", database.check_rows()?);
         drop(database);
 
-        // This ends with a damaged cluster, and the other one may have watchdogs by now.
+        // The search for the tolerance needs a new cluster: it ends with a damaged one, and the
+        // first cluster may have been given watchdogs.
         let database = Database::prepare(base, servers)?;
         self.manager.start(&database).and_then(|()| database.begin_writing())?;
         let tolerance = self.find_tolerance(&database).with_context(|| format!("with {name}"))?;
@@ -193,8 +217,9 @@ impl<'a> Run<'a> {
         self.manager.settle(database)
     }
 
-    fn play_three_nodes(&mut self, database: &Database) -> Result<()> {
-        let (manager, rounds) = (self.manager, self.plan.rounds);
+    fn outages_of_three_nodes(&mut self, database: &Database) -> Result<()> {
+        let manager = self.manager;
+        let rounds = self.plan.rounds;
         for round in 0..rounds {
             let next = database.holder()? % SERVERS.len() + 1;
             let outage = database.outage(|| manager.move_to(database, next))?;
@@ -207,14 +232,16 @@ impl<'a> Run<'a> {
             self.outages.crashes.push(database.outage(|| database.crash(next))?.as_secs_f64());
             self.settle(database)?;
         }
+
         self.outages.power_cuts =
             self.power_cuts(database, FenceDevice::Confirms(Duration::ZERO))?;
         self.outages.slow_fencings = self.power_cuts(database, SLOW_DEVICE)?;
-        // Pacemaker would need sbd, which resets a machine through the kernel. In a container, that
-        // is the kernel of the host.
+
+        // Only cman is measured with watchdogs. Pacemaker would need sbd, which resets a machine
+        // through its kernel, and a container shares the kernel of the host.
         if matches!(manager, Manager::Cman { .. }) {
             database.add_watchdogs()?;
-            self.outages.dead_boards = self.power_cuts(database, DEAD_DEVICE)?;
+            self.outages.dead_bmcs = self.power_cuts(database, DEAD_DEVICE)?;
         }
         Ok(())
     }
@@ -231,7 +258,7 @@ impl<'a> Run<'a> {
         Ok(outages)
     }
 
-    fn play_pair(&mut self, database: &Database) -> Result<()> {
+    fn outages_of_pair(&mut self, database: &Database) -> Result<()> {
         database.set_fence_devices(SLOW_DEVICE)?;
         for _ in 0..self.plan.rounds {
             let victim = database.holder()?;
@@ -250,6 +277,7 @@ impl<'a> Run<'a> {
             database.restore_power(victim)?;
             self.settle(database)?;
         }
+
         // As with three nodes, Pacemaker would need sbd.
         if matches!(self.manager, Manager::Cman { .. }) {
             database.add_watchdogs()?;
@@ -261,8 +289,9 @@ impl<'a> Run<'a> {
     }
 }
 
-/// The time from a start of the database to its crash. The monitor counts from that start, so an
-/// immediate crash would be its worst case. The rounds cover its interval evenly.
+/// Returns how long after its start the database is crashed. Pacemaker's checks are timed from that
+/// start, so an immediate crash would always be its worst case. To be fair, the rounds are spread
+/// evenly over the interval between two checks.
 fn crash_delay(monitor_interval: Duration, round: u32, rounds: u32) -> Duration {
     monitor_interval * (2 * round + 1) / (2 * rounds)
 }

@@ -1,5 +1,8 @@
-//! Three nodes with the daemons of one system. The peers have their default times, and cman has
-//! the tolerance of keepalived.
+//! Three nodes, each a network namespace, that run the daemons of cman, keepalived or etcd for a
+//! benchmark.
+//!
+//! keepalived and etcd have their default timeouts. For a fair comparison, cman is configured to
+//! tolerate the same interruption of the network as keepalived does.
 
 use anyhow::{Context, Result};
 use cman_e2e::{cluster::Cluster, command::run, conf::Conf, lab::Lab, node::Programs};
@@ -14,11 +17,12 @@ use std::{
 
 pub(super) const NODES: [usize; 3] = [1, 2, 3];
 
-/// Bound for each step of a preparation, and for a takeover.
-pub(super) const BOUND: Duration = Duration::from_secs(60);
+/// The timeout for each step of the set-up, and for a takeover.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A standby of keepalived takes over 3.6 s after the last advertisement, which may be 1 s old when
-/// an interruption begins. The next one may come 1 s after its end.
+/// The longest interruption that keepalived survives. Its standby takes over 3.6 s after the last
+/// advertisement. That may be 1 s old when the interruption begins, and the next one may come 1 s
+/// after its end.
 const TOLERANCE: Duration = Duration::from_millis(1600);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,14 +32,15 @@ pub(super) enum System {
     Etcd,
 }
 
-/// All processes on its nodes are killed when it is dropped.
+/// The running daemons of one system. All processes on its nodes are killed when it is dropped.
 #[derive(Debug)]
-pub(super) struct Site {
+pub(super) struct Daemons {
     system: System,
-    /// The daemons of a peer, by node.
+    /// The daemons of keepalived or etcd, in the order of the nodes.
     peers: Vec<Child>,
+    /// All other processes that have been started on the nodes.
     others: Vec<Child>,
-    /// Its daemons run only if the system is cman.
+    /// Provides the nodes for every system. Its daemons of cman run only if that is the system.
     pub(super) cluster: Cluster,
 }
 
@@ -44,38 +49,41 @@ pub(super) fn service_address(index: usize) -> String {
     Lab::address(100 + index)
 }
 
-impl Site {
-    /// Starts the daemons. cman gets this many addresses, and keepalived one. `best` is the node
-    /// that is preferred for them.
+impl Daemons {
+    /// Starts the daemons. cman gets `addresses` services with one address each, and keepalived
+    /// always one address. The node `preferred` has the highest priority for them.
     pub(super) fn start(
         system: System,
         addresses: usize,
-        best: usize,
+        preferred: usize,
         programs: &Programs,
     ) -> Result<Self> {
         let service = |index| {
             let address = service_address(index);
-            format!("<service name=\"s{index}\" address=\"{address}\" nodes=\"n{best},*\"/>\n")
+            format!("<service name=\"s{index}\" address=\"{address}\" nodes=\"n{preferred},*\"/>\n")
         };
         let services: String = (0..addresses).map(service).collect();
         let conf = Conf { more: format!("<services>{services}</services>\n"), ..Conf::new(3) };
         let root = format!("<cluster feature_level=\"5\" tolerance=\"{}\" ", TOLERANCE.as_millis());
         let conf = conf.to_xml().replace("<cluster ", &root);
+
         let cluster = Cluster::in_lab(Lab::new(NODES.len())?, &conf, programs)?;
-        let mut site = Self { system, peers: Vec::new(), others: Vec::new(), cluster };
+        let mut daemons = Self { system, peers: Vec::new(), others: Vec::new(), cluster };
         for node in NODES {
             match system {
-                System::Cman => site.cluster.node_mut(node)?.start()?,
-                System::Keepalived => site.start_keepalived(node, best)?,
-                System::Etcd => site.start_etcd(node)?,
+                System::Cman => daemons.cluster.node_mut(node)?.start()?,
+                System::Keepalived => daemons.start_keepalived(node, preferred)?,
+                System::Etcd => daemons.start_etcd(node)?,
             }
         }
         match system {
-            System::Cman => drop(site.cluster.wait_formed(&NODES, BOUND)?),
-            System::Etcd => site.wait_for_etcd()?,
+            System::Cman => {
+                daemons.cluster.wait_formed(&NODES, TIMEOUT)?;
+            }
+            System::Etcd => daemons.wait_for_etcd()?,
             System::Keepalived => {}
         }
-        Ok(site)
+        Ok(daemons)
     }
 
     pub(super) fn file(&self, name: &str) -> PathBuf {
@@ -94,42 +102,46 @@ impl Site {
     }
 
     /// A program of cman on a node.
-    pub(super) fn ours(&self, node: usize, program: &str) -> Result<Command> {
+    pub(super) fn cman_command(&self, node: usize, program: &str) -> Result<Command> {
         self.command(node, self.cluster.node(node)?.program(program))
     }
 
-    /// Starts a command that this site awaits at its end.
+    /// Starts a process that will be killed and reaped together with the daemons.
     pub(super) fn spawn(&mut self, command: &mut Command) -> Result<&mut Child> {
         self.others.push(command.spawn()?);
         self.others.last_mut().context("no process")
     }
 
-    /// Starts the keeper of the services, and returns its process.
+    /// Starts the *keeper*, which is the program that runs cman's services on a node. Returns its
+    /// process id.
     pub(super) fn start_keeper(&mut self, node: usize) -> Result<u32> {
-        let mut keeper = self.ours(node, "cman-services")?;
+        let mut keeper = self.cman_command(node, "cman-services")?;
         keeper.env("CMAN_STATE_DIR", self.cluster.node(node)?.state_dir());
         keeper.arg("--guard-dir").arg(self.file(&format!("guard{node}")));
         Ok(self.spawn(&mut keeper)?.id())
     }
 
-    /// The beginning of a command line that runs a command under a lock, through the node's daemon.
-    pub(super) fn locked(&self, node: usize) -> Result<Command> {
+    /// Returns `cman run` or `etcdctl lock`, to which the caller appends the command to run under
+    /// the lock.
+    pub(super) fn command_under_lock(&self, node: usize) -> Result<Command> {
         let (mut command, verb) = match self.system {
-            System::Cman => (self.ours(node, "cman")?, "run"),
+            System::Cman => (self.cman_command(node, "cman")?, "run"),
             _ => (self.command(node, "etcdctl")?, "lock"),
         };
         command.args([verb, "bench", "--"]);
         Ok(command)
     }
 
-    fn start_keepalived(&mut self, node: usize, best: usize) -> Result<()> {
-        let (priority, address) = (if node == best { 200 } else { 100 + node }, service_address(0));
+    fn start_keepalived(&mut self, node: usize, preferred: usize) -> Result<()> {
+        let priority = if node == preferred { 200 } else { 100 + node };
+        let address = service_address(0);
         let conf = format!(
             "vrrp_instance bench {{\n interface eth0\n virtual_router_id 1\n priority {priority}\n \
              virtual_ipaddress {{\n  {address}\n }}\n}}\n"
         );
         let file = |ending| self.file(&format!("keepalived{node}.{ending}"));
         fs::write(file("conf"), conf)?;
+
         let mut keepalived = self.command(node, "keepalived")?;
         keepalived.args(["--dont-fork", "--log-console", "--no-syslog", "--vrrp"]);
         keepalived.arg("--use-file").arg(file("conf"));
@@ -138,7 +150,8 @@ impl Site {
         Ok(())
     }
 
-    /// Clients reach it at its default address, on the loopback interface of its node.
+    /// Starts etcd, which serves clients at its default address, on the loopback interface of its
+    /// node.
     fn start_etcd(&mut self, node: usize) -> Result<()> {
         let url = |node| format!("http://{}:2380", Lab::address(node));
         let all = NODES.map(|node| format!("n{node}={}", url(node))).join(",");
@@ -153,13 +166,14 @@ impl Site {
         for node in NODES {
             let namespace = self.cluster.lab().namespace(node);
             let health = ["netns", "exec", &namespace, "etcdctl", "endpoint", "health"];
-            self.cluster.wait_until("etcd answers", BOUND, |_| run("ip", &health).map(|_| true))?;
+            self.cluster
+                .wait_until("etcd answers", TIMEOUT, |_| run("ip", &health).map(|_| true))?;
         }
         Ok(())
     }
 
     /// The processes of a node's daemon, the main one first. keepalived has two.
-    pub(super) fn daemon(&self, node: usize) -> Result<Vec<Pid>> {
+    pub(super) fn daemon_processes(&self, node: usize) -> Result<Vec<Pid>> {
         let main = self.peers.get(node - 1).map(Child::id).or(self.cluster.node(node)?.pid());
         let mut numbers = main.context("no daemon")?.to_string();
         if self.system == System::Keepalived {
@@ -178,16 +192,18 @@ pub(super) fn signal(processes: &[Pid], signal: Signal) {
     }
 }
 
-impl Drop for Site {
+impl Drop for Daemons {
     fn drop(&mut self) {
-        // A waiting command may start while the others are killed.
-        for with in [Signal::STOP, Signal::KILL] {
+        // Stop everything before killing anything. Otherwise a waiting command could get the lock,
+        // start, and be missed.
+        for next_signal in [Signal::STOP, Signal::KILL] {
             for node in NODES {
-                signal(&self.cluster.lab().processes(node).unwrap_or_default(), with);
+                signal(&self.cluster.lab().processes(node).unwrap_or_default(), next_signal);
             }
         }
         for child in self.peers.iter_mut().chain(&mut self.others) {
-            let _ended = (child.kill(), child.wait());
+            let _ = child.kill();
+            let _ = child.wait();
         }
     }
 }

@@ -1,14 +1,18 @@
-//! `bench locks`: services and locks, beside keepalived and etcd.
+//! `bench locks` compares cman's services with keepalived, and its locks with etcd.
+//!
+//! The main figure is the *takeover*. One node, the *holder*, has an IP address or runs a command
+//! under a lock. It suffers a fault, and the time is measured until another node starts the same
+//! work. An *overlap* means that the old work was still running then.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`site`] | three nodes with the daemons of one system |
+//! | [`daemons`] | three nodes with the daemons of one system |
 //! | [`takeover`] | the time from a fault on the holder until its successor starts |
-//! | [`cost`] | the time for a free lock, and the processor time of an idle node |
-//! | [`units`] | the most units that a cluster can have, on machines with systemd |
+//! | [`cost`] | the time to take a free lock, and the processor time of an idle node |
+//! | [`units`] | a cluster with as many systemd units as cman allows |
 
 mod cost;
-mod site;
+mod daemons;
 mod takeover;
 mod units;
 
@@ -22,8 +26,8 @@ use crate::{
     packages::{self, Need},
 };
 use anyhow::{Result, ensure};
-use cman_e2e::cost::median;
-use site::System;
+use cman_e2e::{cost::median, node::Programs};
+use daemons::System;
 use takeover::{Fault, Round, Work};
 
 const NEEDS: &[Need] = &[
@@ -68,34 +72,44 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
     }
     let programs = programs::build_ours(interrupt)?;
     print!("{}", Machine::now().text());
+
     let faults =
         if plan.faults.is_empty() { clap::ValueEnum::value_variants() } else { &plan.faults[..] };
     for rows in &plan.rows {
-        let (work, peer) = match rows {
-            Rows::Address => (Work::Address, System::Keepalived),
-            Rows::Command => (Work::Command, System::Etcd),
-            Rows::Free => {
-                cost::free_lock(&programs, interrupt)?;
-                continue;
-            }
-            Rows::Units => {
-                units::measure(plan.rounds, interrupt)?;
-                continue;
-            }
-            Rows::Idle => {
-                cost::idle(&programs, interrupt)?;
-                continue;
-            }
-        };
-        print_row(&format!("\n{work:?}, seconds"), "cman", &format!("{peer:?}"), "ratio", "goal");
-        for &fault in faults.iter().filter(|it| **it != Fault::Move || work == Work::Address) {
-            let play =
-                |system| takeover::play(system, work, fault, plan.rounds, &programs, interrupt);
-            let ours = play(System::Cman)?;
-            let theirs = if fault == Fault::Move { Vec::new() } else { play(peer)? };
-            print_takeover(work, fault, &ours, &theirs);
-            ensure!(overlaps(&ours) == 0, "cman had two holders");
+        let compare =
+            |work, peer| compare_takeovers(work, peer, faults, plan.rounds, &programs, interrupt);
+        match rows {
+            Rows::Address => compare(Work::Address, System::Keepalived)?,
+            Rows::Command => compare(Work::Command, System::Etcd)?,
+            Rows::Free => cost::free_lock(&programs, interrupt)?,
+            Rows::Units => units::measure(plan.rounds, interrupt)?,
+            Rows::Idle => cost::idle(&programs, interrupt)?,
         }
+    }
+    Ok(())
+}
+
+/// Prints a table with a row for each fault. Fails if cman has an overlap.
+fn compare_takeovers(
+    work: Work,
+    peer: System,
+    faults: &[Fault],
+    rounds: u16,
+    programs: &Programs,
+    interrupt: &Interrupt,
+) -> Result<()> {
+    print_row(&format!("\n{work:?}, seconds"), "cman", &format!("{peer:?}"), "ratio", "goal");
+    for &fault in faults {
+        // Only an address can be moved on request, and only with cman.
+        if fault == Fault::Move && work != Work::Address {
+            continue;
+        }
+        let measure = |system| takeover::measure(system, work, fault, rounds, programs, interrupt);
+        let ours = measure(System::Cman)?;
+        let theirs = if fault == Fault::Move { Vec::new() } else { measure(peer)? };
+
+        print_takeover(work, fault, &ours, &theirs);
+        ensure!(overlaps(&ours) == 0, "cman had two holders");
     }
     Ok(())
 }
@@ -116,19 +130,20 @@ fn gaps(rounds: &[Round]) -> Vec<f64> {
     rounds.iter().filter_map(|round| Some(round.gap?.as_secs_f64())).collect()
 }
 
-/// The goal, and whether cman meets it without an overlap. A time is a limit for each round, and a
-/// comparison with the peer is one of medians.
+/// Returns the goal in words, and whether cman meets it without an overlap. A number is a limit in
+/// seconds for every round. "Sooner" means that cman's median is below that of the other system.
 fn goal(work: Work, fault: Fault, ours: &[Round], theirs: &[Round]) -> (&'static str, bool) {
-    let (most, ratio) = (longest(&seconds(ours)), ratio(ours, theirs));
+    let slowest = longest(&seconds(ours));
+    let ratio = ratio(ours, theirs);
     let (goal, is_met) = match (work, fault) {
-        (Work::Address, Fault::Move | Fault::Stop) => ("0.1", most <= 0.1),
-        (Work::Address, Fault::Kill) => ("0.2", most <= 0.2),
-        (Work::Address, _) => ("3, and sooner", most <= 3.0 && ratio > 1.0),
+        (Work::Address, Fault::Move | Fault::Stop) => ("0.1", slowest <= 0.1),
+        (Work::Address, Fault::Kill) => ("0.2", slowest <= 0.2),
+        (Work::Address, _) => ("3, and sooner", slowest <= 3.0 && ratio > 1.0),
         (Work::Command, Fault::Move | Fault::Stop) => {
             ("0.1 after its end", longest(&gaps(ours)) <= 0.1)
         }
-        (Work::Command, Fault::Kill) => ("3", most <= 3.0),
-        (Work::Command, _) => ("5.3, and sooner", most <= 5.3 && ratio > 1.0),
+        (Work::Command, Fault::Kill) => ("3", slowest <= 3.0),
+        (Work::Command, _) => ("5.3, and sooner", slowest <= 5.3 && ratio > 1.0),
     };
     (goal, is_met && overlaps(ours) == 0)
 }
@@ -158,20 +173,31 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    fn rounds(milliseconds: &[u64], overlaps: bool) -> Vec<Round> {
-        let round = |ms: &u64| Round { takeover: Duration::from_millis(*ms), gap: None, overlaps };
+    fn rounds(milliseconds: &[u64]) -> Vec<Round> {
+        let round =
+            |ms: &u64| Round { takeover: Duration::from_millis(*ms), gap: None, overlaps: false };
         milliseconds.iter().map(round).collect()
+    }
+
+    fn overlapping_round(milliseconds: u64) -> Round {
+        Round { takeover: Duration::from_millis(milliseconds), gap: None, overlaps: true }
     }
 
     #[test]
     fn one_slow_round_a_fast_peer_or_an_overlap_misses_the_goal() {
+        // An overlap of the other system does not matter.
         let is_met = |ours: &[Round], peer_ms| {
-            goal(Work::Command, Fault::Partition, ours, &rounds(&[peer_ms], true)).1
+            goal(Work::Command, Fault::Partition, ours, &[overlapping_round(peer_ms)]).1
         };
-        assert!(is_met(&rounds(&[4000, 4400], false), 9000));
-        assert!(!is_met(&rounds(&[4000, 4000, 5400], false), 20_000));
-        assert!(!is_met(&rounds(&[4000, 4400], false), 3900));
-        assert!(!is_met(&rounds(&[4000], true), 9000));
-        assert!(!goal(Work::Command, Fault::Stop, &rounds(&[10], false), &[]).1, "it never ended");
+        assert!(is_met(&rounds(&[4000, 4400]), 9000));
+
+        assert!(!is_met(&rounds(&[4000, 4000, 5400]), 20_000));
+        assert!(!is_met(&rounds(&[4000, 4400]), 3900));
+        assert!(!is_met(&[overlapping_round(4000)], 9000));
+    }
+
+    #[test]
+    fn a_command_that_never_ended_misses_the_goal_for_a_stop() {
+        assert!(!goal(Work::Command, Fault::Stop, &rounds(&[10]), &[]).1, "it never ended");
     }
 }
