@@ -227,7 +227,7 @@ fn status_satisfies(common: &Common, condition: impl FnOnce(FencingStatus) -> bo
 }
 
 /// Whether the node must be declared off before it can be removed. That is so if it is the only
-/// absent node, and the members have quorum only because the witness votes for them.
+/// absent node, and the members have quorum without a majority in a cluster with a witness.
 pub(crate) fn is_needed_to_remove(common: &Common, name: &str) -> bool {
     let is_needed = |situation: Situation| {
         situation.quorate

@@ -1,8 +1,8 @@
 //! Rewrites a command line of the original `cman_tool` so that Clap can parse it.
 //!
 //! The original tool parsed all options with one `getopt` loop. So options could precede the verb,
-//! and each verb silently ignored the options of other verbs. Scripts rely on both: `cman_tool -z
-//! -t 120 -w join` becomes `cman_tool join -t 120 -w`.
+//! and each verb silently ignored the options of other verbs. Scripts rely on both. For example,
+//! `cman_tool -z -t 120 -w join` becomes `cman_tool join -t 120 -w`.
 
 use super::cli::Cli;
 use clap::CommandFactory;

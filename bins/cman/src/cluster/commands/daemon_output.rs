@@ -35,8 +35,7 @@ impl DaemonOutput {
     /// Returns the complete log messages that have arrived, and stores the exit reason if it is
     /// among the lines. Waits up to `limit` for the first output.
     pub(super) fn lines(&mut self, limit: Duration) -> Vec<String> {
-        // Callers poll in a loop, so this has to take its time even if there is nothing to wait
-        // for.
+        // Callers poll in a loop, which would spin if this returned at once for a closed pipe.
         if self.pipe.is_none() {
             thread::sleep(limit);
         }

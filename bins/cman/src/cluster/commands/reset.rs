@@ -73,8 +73,8 @@ pub(crate) fn run(
         })?;
     }
     if uses_systemd {
-        // The blocks are created by a systemd generator. A reload runs it again, which removes
-        // them.
+        // A systemd generator creates the blocks from a list that has just been deleted. A reload
+        // runs the generator again, which removes them.
         unit::systemctl(&["daemon-reload"])?;
     }
 

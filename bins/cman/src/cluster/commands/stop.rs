@@ -116,8 +116,8 @@ fn reply_failure(error: Error, deadline: Deadline) -> Failure {
     }
 }
 
-/// Whether the daemon is delaying its departure for the sake of the other nodes (LK-17). It shows
-/// that by a file with its process id, which tells it from the file of an earlier daemon.
+/// Whether the daemon is delaying its departure for the sake of the other nodes (LK-17). If so, it
+/// writes its process id into a file. A file with another id is left over from an earlier daemon.
 fn awaits_others(common: &Common, pid: u32) -> bool {
     fs::read_to_string(common.run_dir.join(WAITING_FILE)).is_ok_and(|text| text == pid.to_string())
 }

@@ -185,8 +185,8 @@ fn joined_at(node: &NodeStatus) -> Option<u64> {
 
 /// The time of the last fencing, and whether the node has failed since. Both lines may appear.
 fn fence_lines(node: &NodeStatus, record: Option<&FenceStatus>) -> String {
-    // `node.last_fenced` only covers the node's current absence. The `record` also knows earlier
-    // fencings, and has the time 0 if there was none.
+    // `node.last_fenced` is cleared when the node fails again. The `record` keeps the last fencing
+    // even then, and has the time 0 if there was none.
     let last = match (record.filter(|record| record.at != 0), &node.last_fenced) {
         (Some(FenceStatus { at, agent, .. }), _) => {
             Some((at.saturating_mul(NANOS_PER_SECOND), agent.escape_ascii().to_string()))
