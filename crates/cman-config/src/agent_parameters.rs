@@ -143,7 +143,7 @@ impl Agent {
         let kind = self.value("fstype").unwrap_or_default();
         let device = self.value("device").unwrap_or_default();
 
-        // In a redacted copy of the file all values are hidden, and that copy must still be valid.
+        // A redacted copy of the file hides the values of all parameters, and must still be valid.
         if kind == HIDDEN || WITHOUT_DISK.contains(&kind) {
             return Some(FeatureLevel::SERVICE_STEPS);
         }

@@ -25,8 +25,9 @@ use roxmltree::Node;
 #[derive(Debug)]
 pub(crate) struct Setting<T> {
     pub(crate) name: &'static str,
-    /// The feature level that has added the attribute to its element (CF-10). It is the base level
-    /// if the element has always had the attribute.
+    /// The feature level that has added the attribute to its element. In a file of a lower level
+    /// the attribute is ignored, as earlier releases ignore it (CF-10). This is the base level if
+    /// the element has always had the attribute.
     pub(crate) level: FeatureLevel,
     pub(crate) number: Number<T>,
 }

@@ -306,7 +306,7 @@ mod tests {
     fn default_multicast_addresses_hold_the_cluster_id() {
         let config = cluster(&["n1"]);
         let v4: IpAddr = "10.0.0.1".parse().unwrap();
-        let v6: IpAddr = "fd12::1".parse().unwrap();
+        let v6: IpAddr = "2001:db8::1".parse().unwrap();
         assert_eq!(config.multicast_for(v4).to_string(), "239.192.12.109");
         assert_eq!(config.multicast_for(v6).to_string(), "ff15::c61");
     }
@@ -316,7 +316,7 @@ mod tests {
         let mut config = cluster(&["n1"]);
         config.multicast = Some("239.1.2.3".parse().unwrap());
         assert_eq!(config.multicast_for("10.0.0.1".parse().unwrap()).to_string(), "239.1.2.3");
-        assert_eq!(config.multicast_for("fd12::1".parse().unwrap()).to_string(), "ff15::c61");
+        assert_eq!(config.multicast_for("2001:db8::1".parse().unwrap()).to_string(), "ff15::c61");
     }
 
     #[test]

@@ -81,7 +81,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Decoded<'_>, Box<Diagnostic>> {
         .iter()
         .any(|name| label.eq_ignore_ascii_case(name.as_bytes()));
     match Encoding::for_label_no_replacement(label) {
-        // A file that declares ASCII is read as UTF-8, because editors save new characters so.
+        // A file that declares ASCII is read as UTF-8, because an editor saves it in UTF-8 when
+        // somebody adds another character.
         Some(encoding) if is_ascii_name || encoding == UTF_8 => {
             decode_utf_8(bytes, None).map(plain)
         }

@@ -23,8 +23,8 @@
 //! The crate also has helpers for the programs that use a configuration:
 //!
 //! - [`OwnNode`] finds the node that this machine is, and [`Overrides`] applies its command line.
-//! - [`EditableFile`] is the basis for editing a file, and [`template`] writes a new one.
-//! - [`redact`] removes the secrets of a file.
+//! - [`EditableFile`] is the basis for editing a file, and [`template()`] writes a new one.
+//! - [`redact()`] removes the secrets of a file.
 //! - [`mark`] recognises a file that a running cluster has written.
 //! - [`combinations`] lists the set-ups in which services are simulated.
 //!

@@ -210,10 +210,10 @@ mod tests {
 
     #[test]
     fn addresses_only_match_whole() {
-        let config = cluster(&["10.0.0.4", "node", "fd12:0::3"]);
+        let config = cluster(&["10.0.0.4", "node", "2001:db8:0::3"]);
         let hosts = cluster(&["10.0.0.9.lab"]);
         assert_eq!(of_host(&hosts, "10.0.0.9"), NO_NODE, "an address is no host name");
-        assert_eq!(of_host(&config, "FD12::3"), [3]);
+        assert_eq!(of_host(&config, "2001:DB8::3"), [3]);
         assert_eq!(of_host(&config, "10.0.0.4"), [1]);
         for nothing in ["10", "10.0.0.4.example", ""] {
             assert_eq!(of_host(&config, nothing), NO_NODE, "{nothing}");
@@ -226,7 +226,7 @@ mod tests {
             let nodes: Vec<_> = nodes.iter().map(|texts| addresses(texts)).collect();
             Family::of_all(&nodes)
         };
-        let (v4, v6) = ("10.0.0.1", "fd12::1");
+        let (v4, v6) = ("10.0.0.1", "2001:db8::1");
         assert_eq!(chosen(&[&[v4, v6], &[v6, v4]]), Some(Family::V6));
         assert_eq!(chosen(&[&[v4, v6], &[v4]]), Some(Family::V4));
         assert_eq!(chosen(&[&[v4], &[v6]]), None);
@@ -239,12 +239,12 @@ mod tests {
         let config = cluster(&["10.1.0.11", "10.1.0.12", "n3-hb", "n4-hb"]);
         let id = |id| NodeId::new(id).unwrap();
         let resolved = [
-            (id(3), addresses(&["10.2.0.3", "fd12::3"])),
+            (id(3), addresses(&["10.2.0.3", "2001:db8::3"])),
             (id(4), addresses(&["127.0.1.1", "10.2.0.4"])),
         ];
         let found = |own: &[&str]| ids(&config.node_of_addresses(&addresses(own), &resolved));
         assert_eq!(found(&["127.0.0.1", "10.1.0.12"]), [2]);
-        assert_eq!(found(&["127.0.0.1", "fd12::3"]), [3]);
+        assert_eq!(found(&["127.0.0.1", "2001:db8::3"]), [3]);
         assert_eq!(found(&["127.0.0.1", "::ffff:10.2.0.4"]), [4]);
         assert_eq!(found(&["127.0.1.1", "10.9.9.9"]), NO_NODE);
         assert_eq!(found(&["10.1.0.11", "10.2.0.3"]), [1, 3]);

@@ -44,8 +44,8 @@ pub(crate) fn poll_times(quorumd: Option<Node<'_, '_>>) -> (Duration, Duration) 
     }
 }
 
-/// Whether the device uses the algorithm `ffsplit`, which only decides between two equal halves.
-/// Such a device has one vote by default.
+/// Whether the device uses the algorithm `ffsplit`, which gives its vote to a part with at least
+/// half of the nodes. Such a device has one vote by default.
 pub(crate) fn splits_evenly(quorumd: Node<'_, '_>) -> bool {
     let algorithm = value::attribute(quorumd, "algorithm");
     is_on_network(quorumd) && algorithm.is_none_or(|algorithm| algorithm.value().trim() != "lms")

@@ -71,7 +71,7 @@ fn automatic(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Autom
         return None;
     }
 
-    // As in the original cman, a delay of -1 means that nodes are never fenced.
+    // As in the original cman, a delay of -1 never ends.
     let seconds = |name, default, findings: &mut Findings<'_>| match given(element, name) {
         Some(text) if text.trim() == "-1" => Duration::MAX,
         Some(text) => delay(text, name, default, element, findings),

@@ -25,7 +25,8 @@ pub fn redact(text: &str) -> String {
     safe
 }
 
-/// Copies the text between two tags if it is whitespace. Otherwise only its line breaks are kept.
+/// Copies the text between two tags if it is whitespace. Any other text becomes `***`, followed by
+/// its line breaks.
 fn push_between(safe: &mut String, text: &str) {
     if text.trim().is_empty() {
         safe.push_str(text);

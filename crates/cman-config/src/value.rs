@@ -216,8 +216,8 @@ impl Number<u64> {
     }
 }
 
-/// Reads a switch, which should be `1` or `0`. As in the original cman, any other number means on,
-/// and any other text means off.
+/// Reads a switch, which should be `1` or `0`. As in the original cman, any other positive number
+/// means on, and any other text means off.
 pub(crate) fn switch(node: Node<'_, '_>, name: &str, findings: &mut Findings<'_>) -> bool {
     let Some(attribute) = optional(node, name, findings) else { return false };
     let text = attribute.value().trim();
