@@ -43,7 +43,7 @@ use tokio::time::sleep;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Names are resolved again after so many checks.
 const RESOLVE_EVERY: u32 = 60;
-/// The datagram size at which the probing of a path begins, in bytes.
+/// The search for the largest datagram that passes on a path begins at this size, in bytes.
 const FIRST_PROBE_SIZE: u16 = 1200;
 
 /// The addresses of each host name.

@@ -223,8 +223,8 @@ impl NodeDriver {
     }
 
     /// Updates the shared memory. Besides the lease, it has the *tenure*, which identifies this
-    /// stretch of quorum, and the time until which this node has helped to renew the leases of
-    /// others. A restarted daemon is still bound by that time.
+    /// stretch of quorum, and the time at which all leases that this node has helped to renew will
+    /// have expired. A restarted daemon is still bound by those leases.
     fn publish_lease(&self) {
         let deadline = Some(self.node.lease_deadline()).filter(|end| *end != Instant::ZERO);
         self.lease.publish_tenure(self.node.tenure());

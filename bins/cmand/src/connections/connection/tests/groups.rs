@@ -208,8 +208,8 @@ impl GroupHarness {
 
 impl Client {
     /// Writes `message` again and again, until the daemon stops reading. Returns the number of
-    /// complete messages, and how many bytes of the next one were written. Fails if that number
-    /// reaches `limit`.
+    /// complete messages, and how many bytes of the next one were written. Panics if `limit`
+    /// complete messages do not block the socket.
     pub(super) async fn write_until_blocked(
         &mut self,
         message: &[u8],

@@ -172,7 +172,7 @@ fn requests_of_a_session_stay_in_order_and_wait_for_capacity() {
 }
 
 #[test]
-fn first_waiting_session_is_served_session_one() {
+fn first_waiting_session_is_served_first() {
     let mut harness = Harness::new();
     harness.send(1, b"a");
     harness.run_with_room(0);
