@@ -200,8 +200,12 @@ mod tests {
         });
         tokio::task::yield_now().await;
 
+        // The client is below the limit again, but much is still pending. The yield would let the
+        // waiting task finish if this had woken it.
         quota.release_requests(10);
+        tokio::task::yield_now().await;
         assert!(!waiting.is_finished(), "it continues when little is left, not after each release");
+
         quota.release_requests(REQUEST_BYTES_MAX - 20);
         timeout(Duration::from_secs(5), waiting).await.unwrap().unwrap();
     }

@@ -13,7 +13,7 @@ use cman_ipc::{GroupConfig, GroupEvent, GroupMessage, GroupRefused};
 use cman_node::Refused;
 use cman_replicated::{ClientRequest, GroupError, GroupRequest, Session};
 use cman_types::{GroupName, Incarnation, Instant, Process, group::Reason};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// A write or a request that takes this long counts as blocked.
 pub(super) const BLOCKED_AFTER: Duration = Duration::from_millis(300);
@@ -22,6 +22,8 @@ pub(super) const BLOCKED_AFTER: Duration = Duration::from_millis(300);
 #[derive(Debug, Default)]
 pub(super) struct Switches {
     pub(super) full: AtomicBool,
+    /// The total size of the payloads that the node has accepted.
+    accepted_bytes: AtomicUsize,
     /// Set by the node when a client has disconnected.
     closed: AtomicBool,
     /// Ends the thread of the node.
@@ -49,7 +51,7 @@ impl TestNode for Alone {
                 let event = self.handle_request(request.clone())?;
                 self.outputs.push((id, event));
             }
-            NodeRequestKind::Close => self.switches.closed.store(true, Ordering::Relaxed),
+            NodeRequestKind::Close => self.switches.closed.store(true, Ordering::Release),
             NodeRequestKind::Flush => {}
             NodeRequestKind::ListGroups => {
                 let members: Vec<Process> = (0..LARGE_GROUP_MEMBERS).map(process).collect();
@@ -84,6 +86,7 @@ impl Alone {
                 Err(Refused::Client(GroupError::NotJoined { group }.into()))
             }
             GroupRequest::Send { group, payload, .. } => {
+                self.switches.accepted_bytes.fetch_add(payload.len(), Ordering::Relaxed);
                 let message = GroupMessage {
                     group,
                     sender: process(9),
@@ -395,7 +398,7 @@ async fn closing_either_connection_closes_the_other_and_the_session() {
         let (mut kept, dropped) = if keep_events { (events, calls) } else { (calls, events) };
         drop(dropped);
         assert_eq!(kept.receive().await, None);
-        harness.wait_until(|switches| switches.closed.load(Ordering::Relaxed)).await;
+        harness.wait_until(|switches| switches.closed.load(Ordering::Acquire)).await;
     }
 }
 
@@ -404,9 +407,15 @@ async fn messages_of_a_dead_member_are_still_sent() {
     let harness = GroupHarness::new();
     let mut observer = harness.member().await;
     let mut client = harness.member().await;
+
     client.send(&Message::Request(send(chat(), 3))).await;
     drop(client);
-    harness.wait_until(|switches| switches.closed.load(Ordering::Relaxed)).await;
+
+    // The node has the message by the time that it learns of the disconnect.
+    harness.wait_until(|switches| switches.closed.load(Ordering::Acquire)).await;
+    assert_eq!(harness.switches.accepted_bytes.load(Ordering::Relaxed), 3);
+
+    // Other clients are still served.
     let members = observer.request(Request::GroupMembers { group: chat() }).await;
     assert_eq!(members, Reply::GroupMembers(vec![process(9)]));
 }
