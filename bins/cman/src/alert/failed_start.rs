@@ -51,7 +51,8 @@ impl StartWatch {
         self.sender.take()
     }
 
-    /// Asks systemd why the daemon has not started. Returns whether systemd is trying to start it.
+    /// Asks systemd why the daemon has not started. Returns whether the daemon is meant to run,
+    /// which means that systemd is trying to start it, or has given up.
     fn update_reason(&mut self, common: &Common) -> bool {
         let Some(start) = unit::pending_start(common) else {
             self.reason = None;

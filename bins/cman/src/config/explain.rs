@@ -7,7 +7,6 @@
 //! for quorum. The [`Redundancy`] says what else the nodes can do for each other, such as fencing a
 //! node or taking a service over.
 
-pub(crate) use super::node_names::node;
 use super::{
     check::counted,
     explain_distance::Farthest,

@@ -178,7 +178,8 @@ impl Jobs<'_> {
 
         let mut runner = self.runner(target, SILENT);
         devices.iter().find_map(|device| {
-            let (name, agent) = (device.name(), device.agent());
+            let name = device.name();
+            let agent = device.agent();
             if !is_installed(agent) {
                 return Some(format!("the agent {agent} is not installed"));
             }

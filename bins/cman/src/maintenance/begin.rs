@@ -215,7 +215,7 @@ fn wait_for_leases(
     ))
 }
 
-/// The text that an operator has to confirm who has not said what kind of work is planned. The
+/// An operator who has not said what kind of work is planned has to confirm this text. The
 /// default slows every failover down, which most kinds of work do not need (MT-07).
 fn kinds_of_work(default: &FailoverTimes) -> String {
     format!(

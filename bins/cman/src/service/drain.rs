@@ -7,7 +7,7 @@
 
 use super::{Goal, Services, listing::Snapshot, waiting::POLL_MAX};
 use crate::{
-    config::explain,
+    config::node_names,
     locks::job_mark::{LockNote, enclosing_token},
     ui::{
         Answer,
@@ -73,7 +73,7 @@ impl Services<'_> {
     /// `cman node drain`.
     pub(crate) fn drain(&self, node: &str) -> Result<Answer, Failure> {
         let config = self.configuration()?;
-        let id = explain::node(&config, node)?;
+        let id = node_names::node(&config, node)?;
         let mut daemon = self.common.connect_admin()?;
         let before = Snapshot::read(&mut daemon)?;
         let answer = self.change(|file| cman_edit::drain_node(file, node, true))?;
@@ -141,7 +141,7 @@ impl Services<'_> {
     fn wait_until_standby(&self, node: &str) -> Result<(), Failure> {
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
         let config = self.configuration()?;
-        let id = explain::node(&config, node)?;
+        let id = node_names::node(&config, node)?;
         let Some(node) = config.node(id) else { return Ok(()) };
 
         let limit = Deadline::after(Some(RESUME_WAIT_MAX));

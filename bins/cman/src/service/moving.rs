@@ -9,7 +9,7 @@ use super::{
     Goal, Services, find, inquiry,
     listing::{Snapshot, empty_answer},
 };
-use crate::{config::explain, ui::Answer};
+use crate::{config::node_names, ui::Answer};
 use cman_client::{
     Connection,
     locks::{LockName, MoveTarget},
@@ -25,7 +25,7 @@ impl Services<'_> {
         let mut daemon = self.common.connect_admin()?;
         let config = self.configuration()?;
         let service = find(&config, name)?;
-        let target = node.map(|node| explain::node(&config, node)).transpose()?;
+        let target = node.map(|node| node_names::node(&config, node)).transpose()?;
         let before = Snapshot::read(&mut daemon)?;
         let answer = empty_answer();
 

@@ -6,7 +6,7 @@ use crate::{
         commands::{kill, node_show, nodes},
         options::{Invite, InviteOptions},
     },
-    config::{change, explain, node_addresses, options::Files},
+    config::{change, node_addresses, node_names, options::Files},
     recovery::{
         confirm_off::{self, Declaration, Purpose},
         replace,
@@ -187,6 +187,6 @@ fn confirm_off(global: &Global, nodes: &[String]) -> Result<(), Failure> {
 pub(super) fn configured_name(cluster: &Cluster, node: &str) -> Result<String, Failure> {
     let present = cluster.configuration()?.config;
     let config = cman_config::parse(present.name(), present.bytes())?.config;
-    let id = explain::node(&config, node)?;
+    let id = node_names::node(&config, node)?;
     Ok(config.node(id).map_or(node, |found| &found.name).to_owned())
 }

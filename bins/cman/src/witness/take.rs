@@ -21,7 +21,7 @@ use std::time::Duration;
 
 const QUORUM_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A new vote counts after about this many poll intervals, and a token timeout.
+/// A new vote normally counts within this many poll intervals, plus a token timeout.
 const POLLS_UNTIL_VOTE_COUNTS: u32 = 3;
 const DEADLINE_FACTOR: u32 = 4;
 const DEADLINE_MARGIN_S: u64 = 5;
