@@ -11,8 +11,8 @@
 //!
 //! A request with `anyway` forces the departure, whatever the first two steps would say.
 //!
-//! The setting `survivor_acts` marks a pair in which one node may only continue alone after it has
-//! fenced the other, or after the other has given up its vote.
+//! `survivor_acts` is true for a `two_node` cluster with automatic fencing. A node of such a pair
+//! may continue alone only after it has fenced the other, or after the other has given up its vote.
 
 use super::last_departure::wait_for_other_nodes;
 use crate::{

@@ -38,8 +38,8 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
     reply.path_troubles.extend(context.announcements.separated(status, &config));
     StatusReply {
         config_version: context.configuration.version(),
-        // The name is taken from the start, because a removed node is no longer in the
-        // configuration.
+        // This is the name that the node had when the daemon started, because a removed node is no
+        // longer in the configuration.
         node_name: context.startup.own_node.name.clone(),
         node_votes: own_votes(context, status),
         flags: flags(context, status),

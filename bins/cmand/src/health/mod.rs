@@ -124,7 +124,6 @@ impl Health {
         });
 
         let further_down = self.further_links.get().links.into_iter().filter(|link| !link.up);
-
         let mut alarms = problems_with_text([
             (ProblemCode::LinkDown, first_link.problem.clone()),
             (ProblemCode::MulticastBlocked, first_link.multicast_problem()),
@@ -364,7 +363,7 @@ mod tests {
     #[test]
     fn interface_lookup_is_cached() {
         let health = Health::default();
-        let nowhere = "192.0.2.77".parse().unwrap();
+        let nowhere = "198.51.100.77".parse().unwrap();
         assert_eq!(health.look_up(nowhere, NOW), Some(None));
 
         // Only a new lookup replaces this entry.

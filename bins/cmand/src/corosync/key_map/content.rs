@@ -232,8 +232,7 @@ mod tests {
     #[test]
     fn members_join_and_leave() {
         let mut map = KeyMap::default();
-        // Installs a view of these nodes, and returns the status, addresses and join count of node
-        // 2.
+        // Installs a view of these nodes. Returns node 2's status, addresses and join count.
         let mut install = |members: &[u32]| {
             let members: Vec<_> = members.iter().map(|node| id(*node, 1)).collect();
             let cman_node::Event::View(event) = view(5, &members, &[1]) else { panic!("no view") };

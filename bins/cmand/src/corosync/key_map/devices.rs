@@ -25,10 +25,8 @@ impl SharedKeyMap {
     pub(crate) fn is_device_polled(&self) -> bool {
         let Some(polled) = self.number(device_key::POLLED) else { return false };
         let since = clock::now().since(Instant::from_nanos(polled));
-        since
-            <= Duration::from_millis(
-                self.number("quorum.device.timeout").unwrap_or(DEFAULT_TIMEOUT_MS),
-            )
+        let timeout_ms = self.number("quorum.device.timeout").unwrap_or(DEFAULT_TIMEOUT_MS);
+        since <= Duration::from_millis(timeout_ms)
     }
 
     /// Whether the device uses the algorithm `lms` (last man standing).

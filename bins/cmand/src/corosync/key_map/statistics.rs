@@ -46,7 +46,7 @@ pub(super) struct Statistics {
     rings: u64,
 }
 
-/// The link to another node. It counts as connected while that node is a member.
+/// The link to a configured node. It counts as connected while that node is a member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Link {
     is_connected: bool,

@@ -20,7 +20,7 @@ use cman_io::{regular_file, replace_file};
 use std::{io, path::Path};
 
 /// Writes all three files. `switch` describes the change if the node has just switched, and is
-/// `None` for any later attempt.
+/// `None` otherwise.
 pub(super) async fn write_files(context: &Context, switch: Option<&ActiveConfig>) {
     // A node that has been removed keeps the files that still name it, because a quorum may need
     // its votes after a restart.
