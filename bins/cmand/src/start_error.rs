@@ -130,8 +130,8 @@ pub(crate) enum StartError {
 }
 
 impl StartError {
-    /// Whether another attempt would fail too until an operator acts. The daemon then exits with
-    /// the status of a refused node.
+    /// Whether the node must stay out of its cluster, or has none. The daemon then exits with the
+    /// status of a refused node, after which systemd does not restart it.
     pub(crate) const fn must_not_join(&self) -> bool {
         matches!(self, Self::Dirty { .. } | Self::DirtyDamaged { .. } | Self::CorosyncFile { .. })
             || matches!(self, Self::ConfigFile(ConfigFileError::LevelUnknown { .. }))

@@ -95,7 +95,7 @@ pub fn concerns(event: &Event, node: NodeId) -> bool {
     }
 }
 
-/// Describes an event. Its recorded text is appended unchanged.
+/// Describes an event. Unlike [`named`], this leaves the ids in its recorded text as they are.
 fn describe(event: &Event, nodes: &[NodeStatus]) -> String {
     match event {
         Event::Config(event) => {

@@ -31,7 +31,7 @@ pub struct Json<'a> {
     maintenance: Option<MaintenanceJson<'a>>,
     /// The time until the normal timeouts apply again after a maintenance.
     normal_in_ms: u64,
-    /// The process groups. Their key dates from before cman had services of its own.
+    /// The process groups, which scripts expect under the key `services`.
     #[serde(rename = "services")]
     groups: Option<Vec<String>>,
     /// The services that cman runs.

@@ -350,7 +350,6 @@ impl ClusterKeys {
         let mut switched = file.clone();
         switched.switch_to(id);
         let is_same_file = path == state.path && state.file.is_some();
-
         let wanted = if is_same_file { &file } else { &switched };
         match key_file::read(&path) {
             Ok(found) if !is_same_file && *found.current() != key => {

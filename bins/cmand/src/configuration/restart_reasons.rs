@@ -1,7 +1,7 @@
 //! Finds the changes of a configuration that take effect only when this node restarts.
 //!
-//! A daemon keeps the name and the address with which it started. Everything else can change while
-//! it runs, including the names and addresses of other nodes.
+//! A daemon keeps the name and the address with which it started. Every other permitted change
+//! takes effect while it runs, including new names and addresses of other nodes.
 
 use cman_config::Config;
 use cman_types::NodeId;

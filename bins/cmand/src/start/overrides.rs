@@ -53,8 +53,8 @@ pub(crate) struct RequestedVotes {
 }
 
 impl RequestedVotes {
-    /// Converts the options into changes of votes. The expected votes come last, because their
-    /// effect depends on the votes of the nodes.
+    /// Converts the options into changes of votes. The expected votes come last, because a change
+    /// of a node's votes also changes them.
     pub(crate) fn vote_changes(&self, own_node: NodeId) -> Vec<VoteChange> {
         let own = self.votes.map(|votes| VoteChange::Votes { node: own_node, votes });
         let expected = self.expected_votes.map(|votes| VoteChange::Expected { votes });

@@ -64,7 +64,7 @@ fn join_names(nodes: Vec<&NodeConfig>) -> String {
 }
 
 /// Finds the node that has an address of this machine. It tries the addresses in the file first,
-/// which needs no name service, and then resolves the hosts. At last it resolves the names of the
+/// which needs no name service, and then resolves the hosts. Finally it resolves the names of the
 /// nodes, in case this machine has moved to a new address.
 fn node_of_addresses(config: &Config) -> OwnNode<'_> {
     let own = own_addresses();
