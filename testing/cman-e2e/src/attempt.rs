@@ -1,4 +1,6 @@
-//! Programs that must fail with a certain message.
+//! Runs programs that are expected to fail, and checks their exit code and their message.
+//!
+//! A daemon that refuses to start must also clean up its run directory, where it keeps its sockets.
 
 use crate::{lease, node::Node};
 use crate::{
@@ -15,12 +17,13 @@ use std::{
     time::Duration,
 };
 
-/// Starts the daemon of a node, which must end with exit code 1 within `bound`, print all of
-/// `words`, and leave no files behind. Returns its output.
+/// Starts the daemon of a node, and expects it to exit with code 1 within `bound`, to log all of
+/// `words`, and to leave no files behind. Returns its log.
 pub fn refused_start(node: &mut Node, words: &[&str], bound: Duration) -> Result<String> {
     fs::write(node.log_file(), "")?;
     node.start()?;
     let status = node.wait_exit(bound)?;
+
     let printed = node.log();
     ensure!(status.code() == Some(1), "cmand ended with {status} and printed\n{printed}");
     expect_words(&printed, words)?;
@@ -28,7 +31,7 @@ pub fn refused_start(node: &mut Node, words: &[&str], bound: Duration) -> Result
     Ok(printed)
 }
 
-/// Runs a program that must end within `bound`.
+/// Runs a program and returns its output. Kills it and fails if it runs for longer than `bound`.
 pub fn bounded(command: &mut Command, bound: Duration) -> Result<Output> {
     let mut child = command
         .stdin(Stdio::null())
@@ -45,8 +48,8 @@ pub fn bounded(command: &mut Command, bound: Duration) -> Result<Output> {
     Ok(child.wait_with_output()?)
 }
 
-/// Runs a program that must end with this exit code and print all of `words` on stderr (with
-/// `--json` on stdout). Returns its output.
+/// Runs a program, and expects it to exit with `code` and to print all of `words`, on stdout or
+/// stderr. Returns its output.
 pub fn refused(command: &mut Command, code: i32, words: &[&str]) -> Result<String> {
     let output = bounded(command, Duration::from_secs(30))?;
     let printed = printed(&output);
@@ -59,37 +62,40 @@ pub fn refused(command: &mut Command, code: i32, words: &[&str]) -> Result<Strin
     Ok(printed)
 }
 
-/// Fails unless the output contains all words, ignoring case.
+/// Fails unless `printed` contains all of `words`, ignoring case. Also fails if it shows a panic.
 pub fn expect_words(printed: &str, words: &[&str]) -> Result<()> {
-    let folded = printed.to_lowercase();
+    let lowercase = printed.to_lowercase();
     // `cman status` wraps long lines, and indents their continuations.
-    let unwrapped = folded.split("\n ").map(str::trim_start).collect::<Vec<_>>().join(" ");
+    let unwrapped = lowercase.split("\n ").map(str::trim_start).collect::<Vec<_>>().join(" ");
     for word in words.iter().map(|word| word.to_lowercase()) {
         ensure!(
-            folded.contains(&word) || unwrapped.contains(&word),
+            lowercase.contains(&word) || unwrapped.contains(&word),
             "no word of {word:?} in\n{printed}"
         );
     }
-    ensure!(!folded.contains("panicked"), "it panicked:\n{printed}");
+    ensure!(!lowercase.contains("panicked"), "it panicked:\n{printed}");
     Ok(())
 }
 
-/// Files that a daemon leaves in its run directory on purpose. The released lock file must stay, so
-/// that no two daemons hold locks on different files of one name. The lease page stays for clients
-/// that have it open.
-const STAYS: [&str; 2] = ["cmand.lock", lease::FILE];
+/// The files that a daemon leaves in its run directory on purpose:
+///
+/// - If the lock file were deleted, two daemons could each lock a different file of that name.
+/// - The lease page tells clients until when the node has quorum, and they may still have it open.
+const PERMANENT_FILES: [&str; 2] = ["cmand.lock", lease::FILE];
 
-/// Fails if a run directory contains other files, if its lock is held, or if the lease page still
-/// allows clients to act.
+/// Fails if a daemon that has exited did not clean up: its run directory contains more than
+/// `PERMANENT_FILES`, the lock is still held, or the lease page still shows a lease.
 pub fn expect_nothing_left(run_dir: &Path) -> Result<()> {
     let entries = match fs::read_dir(run_dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         entries => entries.with_context(|| format!("cannot read {}", run_dir.display()))?,
     };
+
     for entry in entries {
         let path = entry?.path();
-        let stays = STAYS.iter().any(|name| path.ends_with(name));
-        ensure!(stays, "{} was left behind", path.display());
+        let is_permanent = PERMANENT_FILES.iter().any(|name| path.ends_with(name));
+        ensure!(is_permanent, "{} was left behind", path.display());
+
         if path.ends_with(lease::FILE) {
             let deadline = lease::deadline_in(run_dir)?;
             ensure!(deadline == 0, "{} still allows to act", path.display());
@@ -102,7 +108,7 @@ pub fn expect_nothing_left(run_dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The output of a program on both channels.
+/// Returns the stdout of a program, followed by its stderr.
 #[must_use]
 pub fn printed(output: &Output) -> String {
     let stdout = String::from_utf8_lossy(&output.stdout);
@@ -115,9 +121,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_that_does_not_end_is_ended() {
-        let mut paused = Command::new("sleep");
-        let error = bounded(paused.arg("60"), Duration::from_millis(50)).unwrap_err();
+    fn a_program_is_killed_at_the_time_limit() {
+        let mut sleep = Command::new("sleep");
+        let error = bounded(sleep.arg("60"), Duration::from_millis(50)).unwrap_err();
         assert!(error.to_string().contains("did not end"));
     }
 
@@ -125,14 +131,19 @@ mod tests {
     fn remaining_files_are_found() {
         let directory = std::env::temp_dir().join(format!("cman-left-{}", std::process::id()));
         assert!(expect_nothing_left(&directory).is_ok(), "nothing is there at all");
+
+        // The lock file may stay, as long as it is not locked.
         fs::create_dir(&directory).unwrap();
         let lock = File::create(directory.join("cmand.lock")).unwrap();
         assert!(expect_nothing_left(&directory).is_ok());
+
         flock(&lock, FlockOperation::LockExclusive).unwrap();
         let held = expect_nothing_left(&directory);
         drop(lock);
+
         fs::write(directory.join("cman.sock.new"), "").unwrap();
         let left = expect_nothing_left(&directory);
+
         fs::remove_dir_all(&directory).unwrap();
         assert!(held.unwrap_err().to_string().contains("cmand.lock"));
         assert!(left.unwrap_err().to_string().contains("cman.sock.new was left behind"));

@@ -1,7 +1,8 @@
-//! C programs with real daemons: the tests and examples of the C libraries.
+//! Compiles C programs, and runs them against the real daemons of a test cluster.
 //!
-//! They are compiled with the libraries and headers of `cargo xtask capi`, and find the daemon of a
-//! node by its run directory.
+//! The programs are the tests and examples of cman's C libraries. They are built with the libraries
+//! and headers that `cargo xtask capi` produces. `CMAN_RUN_DIR` tells a program which daemon to
+//! use.
 
 use crate::{
     cluster::Cluster,
@@ -20,14 +21,13 @@ use std::{
     time::Duration,
 };
 
-/// Where the libraries are, once found.
+/// Caches the result of [`libraries`].
 static FOUND: Mutex<Option<PathBuf>> = Mutex::new(None);
 
-/// How every program is compiled: strictly, in the C of its time.
-const STRICT: &[&str] =
+const COMPILER_FLAGS: &[&str] =
     &["-std=c99", "-D_DEFAULT_SOURCE", "-Wall", "-Wextra", "-pedantic", "-Werror", "-g", "-O1"];
 
-/// How a program is watched while it runs.
+/// How a program is checked for memory errors while it runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Watched {
     /// Not at all.
@@ -38,13 +38,14 @@ pub enum Watched {
     Valgrind,
 }
 
-/// The libraries and headers: from the directory `CMAN_CAPI_DIR`, or from the workspace, which is
-/// built first.
+/// Returns the directory with the libraries and headers. It is `CMAN_CAPI_DIR` if that is set.
+/// Otherwise they are built from the workspace first.
 pub fn libraries() -> Result<PathBuf> {
     let mut found = FOUND.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(libraries) = &*found {
         return Ok(libraries.clone());
     }
+
     let libraries = match env::var_os("CMAN_CAPI_DIR") {
         Some(directory) => PathBuf::from(directory),
         None => build()?,
@@ -58,6 +59,7 @@ pub fn libraries() -> Result<PathBuf> {
     Ok(libraries)
 }
 
+/// Runs `cargo xtask capi`, whose last line of output names the directory.
 fn build() -> Result<PathBuf> {
     let output = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(["xtask", "capi"])
@@ -79,12 +81,13 @@ pub struct Program {
 }
 
 impl Program {
-    /// Compiles `capi/libcman/SOURCE.c` into the directory of a cluster.
+    /// Compiles `capi/libcman/SOURCE.c` into the directory of a cluster, and links it to
+    /// `libcman.so`.
     pub fn compile(cluster: &Cluster, source: &str, watched: Watched) -> Result<Self> {
         Self::compile_for(cluster, source, watched, "libcman.so")
     }
 
-    /// The same for another one of the library's names.
+    /// Like [`Self::compile`], but links to `library`, which is another file name of libcman.
     pub fn compile_for(
         cluster: &Cluster,
         source: &str,
@@ -104,7 +107,8 @@ impl Program {
         Self::compile_with(directory, &format!("libcorosync/{source}"), watched, &libraries)
     }
 
-    /// Compiles a program that sends and receives messages all the time, in the lab of others.
+    /// Compiles `ticker`, which sends messages all the time and measures the longest gap between
+    /// those that it receives. It needs no cman cluster, so it can run against corosync.
     pub fn compile_ticker(lab: &Lab) -> Result<Self> {
         Self::compile_with(lab.directory(), "libcorosync/tests/ticker", Watched::No, &["libcpg.so"])
     }
@@ -119,6 +123,7 @@ impl Program {
         )
     }
 
+    /// Compiles `capi/SOURCE.c` into `directory`, and links it to the libraries in `linked`.
     fn compile_with(
         directory: &Path,
         source: &str,
@@ -135,27 +140,30 @@ impl Program {
             // This test has compiled it before.
             return Ok(Self { path, libraries, watched });
         }
-        let (source, to) = (source.display().to_string(), path.display().to_string());
+
+        let source = source.display().to_string();
+        let output = path.display().to_string();
         let include = format!("-I{}", libraries.join("include").display());
         let search = format!("-L{}", libraries.join("lib").display());
-        let mut arguments = STRICT.to_vec();
+        let mut arguments = COMPILER_FLAGS.to_vec();
         if watched == Watched::Sanitized {
             arguments.extend(["-fsanitize=address,undefined", "-fno-sanitize-recover=all"]);
         }
-        arguments.extend([&include, &source, "-o", &to, &search, "-pthread"]);
+        arguments.extend([&include, &source, "-o", &output, &search, "-pthread"]);
         let linked: Vec<_> = linked.iter().map(|library| format!("-l:{library}")).collect();
         arguments.extend(linked.iter().map(String::as_str));
+
         run("cc", &arguments).context("a C program does not compile")?;
         Ok(Self { path, libraries, watched })
     }
 
-    /// The compiled file, for daemons of others.
+    /// Returns the executable, so that it can be run against corosync.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// A command that runs it at the daemon of a node.
+    /// Returns a command that runs the program as a client of the daemon of `node`.
     #[must_use]
     pub fn command(&self, node: &Node) -> Command {
         let mut command = match self.watched {
@@ -177,112 +185,119 @@ impl Program {
         command
     }
 
-    /// Runs it with the daemon of a node. It must succeed. Returns its output.
+    /// Runs the program as a client of `node`, expects it to succeed, and returns its output.
     pub fn succeeds(&self, node: &Node, arguments: &[&str], bound: Duration) -> Result<String> {
         self.start(node, arguments)?.finish(bound)
     }
 
-    /// Starts it at the daemon of a node.
+    /// Starts the program as a client of `node`.
     pub fn start(&self, node: &Node, arguments: &[&str]) -> Result<Running> {
         let mut command = self.command(node);
         command.args(arguments);
         self.start_command(command, node.number())
     }
 
-    /// Starts it with a command that contains its path, at any daemon of a node.
+    /// Starts the program through a `command` that the caller has prepared. `node` only appears in
+    /// messages and file names.
     pub fn start_command(&self, mut command: Command, node: usize) -> Result<Running> {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         let arguments = command.get_args().map(|argument| argument.to_string_lossy());
         let arguments = arguments.collect::<Vec<_>>().join(" ");
-        let what = format!("`{name} {arguments}` at node {node}");
-        let errors = self.path.with_extension(format!("{node}.{}", unique()));
+        let description = format!("`{name} {arguments}` at node {node}");
+
+        let stderr_file = self.path.with_extension(format!("{node}.{}", unique_number()));
         let child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(fs::File::create(&errors)?)
+            .stderr(fs::File::create(&stderr_file)?)
             .spawn()
-            .with_context(|| format!("cannot run {what}"))?;
-        Ok(Running { what, child, errors })
+            .with_context(|| format!("cannot run {description}"))?;
+        Ok(Running { description, child, stderr_file })
     }
 }
 
-/// A number that no other call in this process gets.
-fn unique() -> usize {
+/// Returns a number that no other call in this process gets.
+fn unique_number() -> usize {
     static NEXT: std::sync::atomic::AtomicUsize = std::sync::atomic::AtomicUsize::new(0);
     NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
 }
 
-/// A program that runs; killed when this is dropped.
+/// A running program. It is killed when this is dropped.
 #[derive(Debug)]
 pub struct Running {
-    what: String,
+    description: String,
     child: Child,
-    errors: PathBuf,
+    stderr_file: PathBuf,
 }
 
 impl Running {
-    /// Its process id.
+    /// Returns its process id.
     #[must_use]
     pub fn pid(&self) -> Option<rustix::process::Pid> {
         rustix::process::Pid::from_raw(self.child.id().cast_signed())
     }
 
-    /// Types something.
+    /// Writes `text` to its stdin.
     pub fn type_in(&mut self, text: &str) -> Result<()> {
         let stdin = self.child.stdin.as_mut().context("nothing can be typed any more")?;
-        stdin.write_all(text.as_bytes()).with_context(|| format!("{} does not read", self.what))
+        stdin
+            .write_all(text.as_bytes())
+            .with_context(|| format!("{} does not read", self.description))
     }
 
-    /// Waits for a line that begins with these words. The test runner ends a program that never
-    /// prints it.
+    /// Waits for a line that starts with `beginning`, and returns it. There is no timeout here,
+    /// apart from that of the test runner.
     pub fn wait_for(&mut self, beginning: &str) -> Result<String> {
-        let mut lines = self.lines_up_to(|line| line.starts_with(beginning));
-        lines.as_mut().map(|lines| lines.pop().unwrap_or_default()).map_err(|error| {
-            anyhow::anyhow!("{} never printed {beginning:?}: {error:#}", self.what)
-        })
+        match self.lines_up_to(|line| line.starts_with(beginning)) {
+            Ok(mut lines) => Ok(lines.pop().unwrap_or_default()),
+            Err(error) => bail!("{} never printed {beginning:?}: {error:#}", self.description),
+        }
     }
 
-    /// Waits for a line and returns all lines up to it.
-    pub fn lines_up_to(&mut self, last: impl Fn(&str) -> bool) -> Result<Vec<String>> {
+    /// Reads lines until `is_last` accepts one, and returns them all, including that one.
+    pub fn lines_up_to(&mut self, is_last: impl Fn(&str) -> bool) -> Result<Vec<String>> {
         let stdout = self.child.stdout.as_mut().context("nothing more is printed")?;
-        // No line is read ahead of the one that is waited for.
-        let mut unread = BufReader::with_capacity(1, stdout);
+        // A larger buffer would read ahead, and later calls would miss those lines.
+        let mut reader = BufReader::with_capacity(1, stdout);
         let mut lines = Vec::new();
         loop {
             let mut line = String::new();
-            if unread.read_line(&mut line)? == 0 {
-                bail!("{} ended after {lines:?}: {}", self.what, self.complaint());
+            if reader.read_line(&mut line)? == 0 {
+                bail!("{} ended after {lines:?}: {}", self.description, self.stderr());
             }
             lines.push(line);
-            if lines.last().is_some_and(|line| last(line)) {
+            if lines.last().is_some_and(|line| is_last(line)) {
                 return Ok(lines);
             }
         }
     }
 
-    /// Waits until it has ended, well or not.
+    /// Closes its stdin, and waits until it has exited.
     fn wait(&mut self, bound: Duration) -> Result<ExitStatus> {
         drop(self.child.stdin.take());
         let exit =
             poll::until_some(bound, Interval::fixed_ms(10), || Ok(self.child.try_wait()?))?;
-        exit.with_context(|| format!("{} does not end: {}", self.what, self.complaint()))
+        exit.with_context(|| format!("{} does not end: {}", self.description, self.stderr()))
     }
 
-    /// Waits until it has succeeded, and returns the rest of its output.
+    /// Closes its stdin, and expects it to succeed without any output on stderr. Returns the rest
+    /// of its stdout.
     pub fn finish(mut self, bound: Duration) -> Result<String> {
         let status = self.wait(bound)?;
-        ensure!(status.success(), "{} failed, {status}: {}", self.what, self.complaint());
+        ensure!(status.success(), "{} failed, {status}: {}", self.description, self.stderr());
+
         let mut printed = String::new();
         if let Some(stdout) = &mut self.child.stdout {
             stdout.read_to_string(&mut printed)?;
         }
-        let complaint = self.complaint();
-        ensure!(complaint.is_empty(), "{} complains: {complaint}", self.what);
+
+        let stderr = self.stderr();
+        ensure!(stderr.is_empty(), "{} complains: {stderr}", self.description);
         Ok(printed)
     }
 
-    fn complaint(&self) -> String {
-        fs::read_to_string(&self.errors).unwrap_or_default()
+    fn stderr(&self) -> String {
+        fs::read_to_string(&self.stderr_file).unwrap_or_default()
     }
 }
 

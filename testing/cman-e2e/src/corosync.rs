@@ -1,7 +1,9 @@
-//! Corosync in the same lab, for comparison.
+//! Runs corosync, the established cluster manager, on the same kind of test network (*lab*) as
+//! cman, so that the two can be compared.
 //!
-//! It runs with its defaults, knet with aes256 and sha256, on one link. Its membership and
-//! quorum are read from its log on stderr and timed at their arrival here.
+//! It runs with its default timeouts, and with the transport knet, encrypted with aes256 and
+//! sha256. Changes of its membership and quorum are parsed from its log on stderr, and get the time
+//! at which the line arrives here. All times are nanoseconds on the clock of [`now_ns`].
 
 use crate::{
     c_programs::{Program, Running},
@@ -25,22 +27,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The program, from the distribution's package of the same name.
+/// The daemon, as the distribution's package installs it.
 const PROGRAM: &str = "/usr/sbin/corosync";
 
-/// The longest that is waited for a membership.
+/// How long [`Corosync::wait`] waits for a membership.
 const WAIT_MAX: Duration = Duration::from_secs(180);
 
-/// Bytes of its key.
+/// The size of corosync's `authkey`, in bytes.
 const KEY_SIZE: usize = 256;
 
-/// Whether it is installed.
+/// Returns whether corosync is installed.
 #[must_use]
 pub fn is_installed() -> bool {
     fs::exists(PROGRAM).unwrap_or(false)
 }
 
-/// A corosync on each node of a lab; ended when dropped.
+/// A lab with a corosync daemon for each node. The daemons are killed when this is dropped.
 #[derive(Debug)]
 pub struct Corosync {
     daemons: BTreeMap<usize, Daemon>,
@@ -50,7 +52,7 @@ pub struct Corosync {
 #[derive(Debug)]
 struct Daemon {
     process: Child,
-    /// When it reported these members, and whether it had quorum then.
+    /// Each change that the daemon has logged, oldest first.
     reported: Arc<Mutex<Vec<Membership>>>,
 }
 
@@ -75,15 +77,17 @@ impl Corosync {
         Self::with_links(nodes, 1)
     }
 
-    /// The same with so many networks between the nodes.
+    /// Like [`Self::new`], with `links` separate networks between the nodes.
     pub fn with_links(nodes: usize, links: usize) -> Result<Self> {
         let mut lab = Lab::new(nodes)?;
         lab.add_networks(links)?;
+
         let mut key = vec![0; KEY_SIZE];
         fs::File::open("/dev/urandom")?.read_exact(&mut key)?;
         let keyfile = lab.directory().join("authkey");
         fs::write(&keyfile, key)?;
         let keyfile = keyfile.to_str().context("the lab's directory is not UTF-8")?;
+
         for node in 1..=nodes {
             let state = lab.directory().join(format!("corosync{node}"));
             fs::create_dir_all(&state)?;
@@ -93,7 +97,8 @@ impl Corosync {
         Ok(Self { daemons: BTreeMap::new(), lab })
     }
 
-    /// Sets the token timeout of the daemons that start from now on, whatever their number.
+    /// Sets the token timeout, after which a silent node counts as dead, for the daemons that start
+    /// from now on. It no longer grows with the number of nodes.
     pub fn set_token(&self, token_ms: u64) -> Result<()> {
         let totem = format!("totem {{\n token: {token_ms}\n token_coefficient: 0");
         for node in 1..=self.lab.nodes() {
@@ -103,7 +108,7 @@ impl Corosync {
         Ok(())
     }
 
-    /// How often these nodes have reported, since `since`, the loss of quorum or of one of them.
+    /// Counts the reports of `nodes`, from `since` on, that lack quorum or one of `nodes`.
     #[must_use]
     pub fn losses(&self, nodes: &[usize], since: u64) -> usize {
         let is_loss = |report: &&Membership| {
@@ -117,7 +122,7 @@ impl Corosync {
         nodes.iter().filter_map(|node| self.daemons.get(node)).map(count).sum()
     }
 
-    /// Where its nodes are.
+    /// Returns the test network, for injecting faults.
     pub fn lab_mut(&mut self) -> &mut Lab {
         &mut self.lab
     }
@@ -125,9 +130,13 @@ impl Corosync {
     /// Starts the daemon of a node and does not wait for anything.
     pub fn start(&mut self, node: usize) -> Result<()> {
         let conf = self.lab.directory().join(format!("corosync{node}/conf"));
-        // Each daemon needs its own /run, because it locks /run/corosync.pid. Files that it shares
-        // with its clients must vanish with them. `ip netns exec` already provides separate mounts.
-        // The labs of this process may have their files in /dev/shm, so they are mounted again.
+
+        // Each daemon needs its own /run, because it locks /run/corosync.pid. It also gets its own
+        // /dev/shm, so that the files that it shares with its clients vanish with it. `ip netns
+        // exec` already provides a separate mount namespace.
+        //
+        // The new /dev/shm hides the directories of this process's labs, if they are there. The
+        // shell's working directory is still the old /dev/shm, so it can bind them from there.
         let script = r#"cd /dev/shm
             mount -t tmpfs tmpfs /run
             mount -t tmpfs tmpfs /dev/shm
@@ -148,10 +157,11 @@ impl Corosync {
             .stderr(Stdio::piped())
             .spawn()
             .context("cannot start corosync")?;
+
         let reported = Arc::new(Mutex::new(Vec::new()));
         if let Some(stderr) = process.stderr.take() {
             let reported = Arc::clone(&reported);
-            std::thread::spawn(move || listen(stderr, &reported));
+            std::thread::spawn(move || collect_reports(stderr, &reported));
         }
         self.daemons.insert(node, Daemon { process, reported });
         Ok(())
@@ -168,8 +178,8 @@ impl Corosync {
         self.daemons.remove(&node);
     }
 
-    /// A command that runs `program` as a client of a node's daemon: with its network, and with
-    /// the memory that it shares.
+    /// Returns a command that runs `program` as a client of a node's daemon. It enters the daemon's
+    /// network and mount namespaces, because the two communicate through shared memory.
     pub fn client(&self, node: usize, program: &Path) -> Result<Command> {
         let daemon = self.daemons.get(&node);
         let pid = daemon.with_context(|| format!("node {node} has no corosync"))?.process.id();
@@ -187,21 +197,24 @@ impl Corosync {
             command.arg(nodes.len().to_string());
             tickers.push(Ticker(program.start_command(command, node)?));
         }
+
         for Ticker(running) in &mut tickers {
             running.wait_for("complete")?;
         }
         Ok(tickers)
     }
 
-    /// When a node first reported, since `since`, that it has exactly these members and quorum, on
-    /// the clock of [`now_ns`].
+    /// Returns when `node` first reported, from `since` on, that it has exactly these members and
+    /// quorum.
     #[must_use]
     pub fn when(&self, node: usize, members: &[usize], since: u64) -> Option<u64> {
         let reported = &self.daemons.get(&node)?.reported;
-        // A list of statements is whole even if the thread that appended to it panicked.
+        // The list stays valid even if the thread that appends to it has panicked.
         let reported = reported.lock().unwrap_or_else(PoisonError::into_inner);
-        let fits = |t: &&Membership| t.at >= since && t.quorate && t.members == members;
-        reported.iter().find(fits).map(|t| t.at)
+        let fits = |report: &&Membership| {
+            report.at >= since && report.quorate && report.members == members
+        };
+        reported.iter().find(fits).map(|report| report.at)
     }
 
     /// Waits until these nodes have reported, since `since`, that they are the members and have
@@ -239,8 +252,8 @@ impl Corosync {
 pub struct Ticker(Running);
 
 impl Ticker {
-    /// Ends it. Returns how many memberships it has seen, and the longest time without a message in
-    /// milliseconds.
+    /// Stops the program. Returns how many memberships it has seen (corosync calls them rings), and
+    /// the longest time without a message in milliseconds.
     pub fn stop(&mut self) -> Result<(f64, f64)> {
         self.0.type_in("\n")?;
         let line = self.0.lines_up_to(|line| line.contains("rings"))?.pop().unwrap_or_default();
@@ -251,7 +264,8 @@ impl Ticker {
     }
 }
 
-/// Formation, idle cost and `kill -9` of one of `nodes` nodes; the same figures as ours, without
+/// Measures how long a cluster of `nodes` nodes takes to form, what it costs while it is `idle`,
+/// and how soon it detects a killed daemon. The figures have the same names as cman's, but no
 /// limits.
 pub fn measure(nodes: usize, idle: Duration) -> Result<Vec<Figure>> {
     let mut corosync = Corosync::new(nodes)?;
@@ -267,6 +281,7 @@ pub fn measure(nodes: usize, idle: Duration) -> Result<Vec<Figure>> {
         "s",
     )];
 
+    // Let the cluster settle, so that the cost of forming does not count.
     sleep(Duration::from_secs(5));
     let pids: Vec<_> = corosync.daemons.values().map(|daemon| daemon.process.id()).collect();
     let cost = Cost::over(&pids, idle)?;
@@ -277,13 +292,14 @@ pub fn measure(nodes: usize, idle: Duration) -> Result<Vec<Figure>> {
         Figure::information("of one core", cost.core_percent, "%").of(&prefix),
     ]);
 
-    // The node with the lowest id is closest to a coordinator.
+    // Corosync has no coordinator. The node with the lowest id comes closest to that role.
     for (victim, who) in [(nodes, "a member"), (1, "the coordinator")] {
         let survivors: Vec<_> =
             corosync.daemons.keys().copied().filter(|node| *node != victim).collect();
         if survivors.len() * 2 <= nodes {
             break;
         }
+
         let killed = now_ns();
         corosync.kill(victim);
         let seen = corosync.wait(&survivors, killed)?;
@@ -314,12 +330,13 @@ fn configuration(nodes: usize, links: usize, keyfile: &str, state: &str) -> Stri
 }
 
 /// Collects a daemon's reports of members and quorum.
-fn listen(stderr: ChildStderr, reported: &Mutex<Vec<Membership>>) {
-    let (mut members, mut quorate) = (Vec::new(), false);
+fn collect_reports(stderr: ChildStderr, reported: &Mutex<Vec<Membership>>) {
+    let mut members = Vec::new();
+    let mut quorate = false;
     for line in BufReader::new(stderr).lines().map_while(Result::ok) {
         let at = now_ns();
-        if let Some(now) = members_in(&line) {
-            members = now;
+        if let Some(listed) = members_in(&line) {
+            members = listed;
         } else if line.contains("within the primary component") {
             quorate = true;
         } else if line.contains("within the non-primary component") {

@@ -1,4 +1,4 @@
-//! CPU time, memory and datagrams of running daemons.
+//! Measures the CPU time, memory and datagrams of running daemons, from their files in `/proc`.
 
 use anyhow::{Context, Result};
 use std::{
@@ -7,10 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Medians over several daemons.
+/// The resources that a daemon uses. Each value is the median over several daemons.
 #[derive(Clone, Copy, Debug)]
 pub struct Cost {
-    /// UDP datagrams that a node sent, a second.
+    /// UDP datagrams sent per second.
     pub datagrams_per_s: f64,
     /// Resident memory, in MiB.
     pub resident_mib: f64,
@@ -19,15 +19,20 @@ pub struct Cost {
 }
 
 impl Cost {
-    /// Observes daemons, each in a network namespace of its own, for this long.
+    /// Observes the daemons for `length`. Datagrams are counted per network namespace, so each
+    /// daemon must have its own.
     pub fn over(pids: &[u32], length: Duration) -> Result<Self> {
         let start = Instant::now();
         let mut before = Vec::new();
         for &pid in pids {
             before.push((datagrams_sent(pid)?, processor_ns(pid)?));
         }
+
         sleep(length);
-        let (mut datagrams, mut cores, mut resident) = (Vec::new(), Vec::new(), Vec::new());
+
+        let mut datagrams = Vec::new();
+        let mut cores = Vec::new();
+        let mut resident = Vec::new();
         let seconds = start.elapsed().as_secs_f64();
         for (&pid, (sent, spent)) in pids.iter().zip(before) {
             let more_sent = datagrams_sent(pid)?.saturating_sub(sent);
@@ -36,6 +41,7 @@ impl Cost {
             cores.push(more_spent as f64 / 1e9 / seconds * 100.0);
             resident.push(resident_mib(pid)?);
         }
+
         Ok(Self {
             datagrams_per_s: median(&datagrams),
             resident_mib: median(&resident),
@@ -55,10 +61,7 @@ fn datagrams_sent(pid: u32) -> Result<u64> {
     Ok(value.parse()?)
 }
 
-/// Time that all threads of a process ran, in nanoseconds.
-///
-/// # Errors
-/// When it is gone.
+/// Returns the CPU time that the threads of a process have used, in nanoseconds.
 pub fn processor_ns(pid: u32) -> Result<u64> {
     let mut total = 0_u64;
     for thread in fs::read_dir(format!("/proc/{pid}/task")).context("the daemon is gone")? {
@@ -69,18 +72,12 @@ pub fn processor_ns(pid: u32) -> Result<u64> {
     Ok(total)
 }
 
-/// Resident memory of a process, in MiB.
-///
-/// # Errors
-/// When it is gone.
+/// Returns the resident memory of a process, in MiB.
 pub fn resident_mib(pid: u32) -> Result<f64> {
     memory_mib(pid, "VmRSS:")
 }
 
-/// The most resident memory that a process has ever had, in MiB.
-///
-/// # Errors
-/// When it is gone.
+/// Returns the most resident memory that a process has ever had, in MiB.
 pub fn peak_resident_mib(pid: u32) -> Result<f64> {
     memory_mib(pid, "VmHWM:")
 }
@@ -92,7 +89,7 @@ fn memory_mib(pid: u32, field: &str) -> Result<f64> {
     Ok(kib.with_context(|| format!("the status has no {field}"))? / 1024.0)
 }
 
-/// The middle value, the mean of both if there are two; not a number for none.
+/// Returns the median, or NaN if there are no values.
 #[must_use]
 pub fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();

@@ -1,5 +1,12 @@
-//! Distance between the nodes of a lab. Not every kernel has netem, so each cable passes through
-//! `wirefilter` of VDE, between two tap devices.
+//! Adds latency to the test network (*lab*), as if its nodes were far apart.
+//!
+//! Not every kernel has netem, so this uses the program `wirefilter` of VDE (Virtual Distributed
+//! Ethernet). Normally the cable `vN` of node N is plugged into the lab's bridge `br0`. Here it is
+//! rewired like this, where `cableN` is another bridge and `nearN` and `farN` are tap devices:
+//!
+//! ```text
+//! vN - cableN - nearN - vde_switch - wirefilter - farN - br0
+//! ```
 
 use crate::{
     command::run_with_input,
@@ -21,33 +28,42 @@ const START_MAX: Duration = Duration::from_secs(10);
 pub struct Delay(Vec<Child>);
 
 impl Delay {
-    /// Gives all pairs of nodes this round trip on the first network. A round trip passes four
-    /// cables, each with a delay of whole milliseconds. The lab's faults do not work afterwards.
+    /// Gives every pair of nodes this round-trip time on the first network. A round trip passes
+    /// through four cables, so each delays by a quarter, rounded down to milliseconds. The lab's
+    /// fault injection no longer works afterwards.
     pub fn insert(lab: &Lab, round_trip: Duration) -> Result<Self> {
-        let (bridge, delay_ms) = (lab.bridge(), (round_trip / 4).as_millis().to_string());
-        let (mut delay, mut rewire) = (Self::default(), String::new());
+        let namespace = lab.bridge();
+        let delay_ms = (round_trip / 4).as_millis().to_string();
+        let mut delay = Self::default();
+        let mut rewire = String::new();
         for node in 1..=lab.nodes() {
-            let (near, far) = (format!("near{node}"), format!("far{node}"));
+            let near = format!("near{node}");
+            let far = format!("far{node}");
             let devices = format!(
                 "tuntap add {near} mode tap\ntuntap add {far} mode tap\n\
                  link add cable{node} type bridge mcast_snooping 0\nlink set cable{node} up\n\
                  link set {near} master cable{node} up\nlink set {far} master br0 up\n"
             );
-            run_with_input("ip", &["-n", &bridge, "-batch", "-"], &devices)?;
+            run_with_input("ip", &["-n", &namespace, "-batch", "-"], &devices)?;
+
             let hub = lab.directory().join(&near);
             let socket = hub.to_str().context("the lab's directory is not UTF-8")?;
-            delay.start(&bridge, "vde_switch", &["--hub", "--tap", &near, "--sock", socket])?;
-            wait("vde_switch", || hub.join("ctl").exists())?;
+            delay.start(&namespace, "vde_switch", &["--hub", "--tap", &near, "--sock", socket])?;
+            wait_until_ready("vde_switch", || hub.join("ctl").exists())?;
+
             let ends = format!("{socket}:tap://{far}");
-            delay.start(&bridge, "wirefilter", &["-v", &ends, "-d", &delay_ms])?;
-            wait("wirefilter", || has_carrier(&bridge, &far))?;
+            delay.start(&namespace, "wirefilter", &["-v", &ends, "-d", &delay_ms])?;
+            wait_until_ready("wirefilter", || has_carrier(&namespace, &far))?;
+
             writeln!(rewire, "link set v{node} master cable{node}")?;
         }
-        run_with_input("ip", &["-n", &bridge, "-batch", "-"], &rewire)?;
+
+        run_with_input("ip", &["-n", &namespace, "-batch", "-"], &rewire)?;
         Ok(delay)
     }
 
-    /// Both programs end with their input, so it stays open.
+    /// Starts a program of VDE. These exit when their stdin is closed, so it is a pipe that stays
+    /// open.
     fn start(&mut self, namespace: &str, program: &str, arguments: &[&str]) -> Result<()> {
         let mut command = command_in(namespace, program);
         command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -71,7 +87,7 @@ fn has_carrier(namespace: &str, device: &str) -> bool {
     shown.is_ok_and(|text| text.contains("LOWER_UP"))
 }
 
-fn wait(program: &str, is_ready: impl Fn() -> bool) -> Result<()> {
+fn wait_until_ready(program: &str, is_ready: impl Fn() -> bool) -> Result<()> {
     ensure!(
         poll::until(START_MAX, Interval::fixed_ms(10), || Ok(is_ready()))?,
         "{program} does not start; it is in the package vde-switch or vde-wirefilter"

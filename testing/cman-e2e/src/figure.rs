@@ -1,4 +1,7 @@
-//! One measured number and the bound it must keep.
+//! A *figure* is one number that a scenario has measured, together with its limit.
+//!
+//! Tests check the figures of a single run. The program `measure` repeats a scenario, and judges
+//! the runs together.
 
 use anyhow::{Result, ensure};
 use std::fmt;
@@ -6,15 +9,15 @@ use std::fmt;
 /// How the runs of one figure are judged together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Judged {
-    /// A time or an amount: the median of the runs must keep the limit.
+    /// For a time or an amount: the median of the runs must be within the limit.
     ByMedian,
-    /// A count of something that must not happen oftener: every run must keep the limit.
+    /// For a count of events: every run must be within the limit.
     EveryRun,
     /// For information only.
     NotAtAll,
 }
 
-/// One measured number and the bound it must keep.
+/// One measured number and its limit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Figure {
     /// The name of the measured value, the same in each run.
@@ -40,20 +43,20 @@ impl Figure {
         Self { what: what.into(), value, limit, unit, judged: Judged::EveryRun }
     }
 
-    /// A number without a bound.
+    /// A number without a limit.
     pub fn information(what: impl Into<String>, value: f64, unit: &'static str) -> Self {
         Self { what: what.into(), value, limit: f64::INFINITY, unit, judged: Judged::NotAtAll }
     }
 
-    /// The same with a prefix for the name.
+    /// Puts `prefix` before the name.
     #[must_use]
     pub fn of(mut self, prefix: &str) -> Self {
         self.what = format!("{prefix}: {}", self.what);
         self
     }
 
-    /// Fails if a strict figure breaks its limit, or an amount a generous multiple of it: tests
-    /// share their machine with others, and a time on a busy machine proves little.
+    /// Fails if the value exceeds the limit. For a time or an amount, the limit is first multiplied
+    /// by `generosity`, because tests share their machine with other load.
     pub fn check(&self, generosity: f64) -> Result<()> {
         let limit = match self.judged {
             Judged::ByMedian => self.limit * generosity,
@@ -75,11 +78,10 @@ impl fmt::Display for Figure {
     }
 }
 
-/// How much more than its limit an amount may be in a test.
+/// The factor by which a time or an amount may exceed its limit in a test.
 pub const GENEROSITY: f64 = 3.0;
 
-/// Checks every figure with [`GENEROSITY`] and prints all, so that a failure shows its
-/// neighbours.
+/// Checks every figure with [`GENEROSITY`]. Prints all of them first, to help explain a failure.
 pub fn check_all(figures: &[Figure]) -> Result<()> {
     for figure in figures {
         println!("{figure}");
@@ -92,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_have_room_and_counts_have_none() {
+    fn generosity_applies_to_amounts_but_not_to_counts() {
         assert!(Figure::amount("time", 2.9, "s", 1.0).check(3.0).is_ok());
         assert!(Figure::amount("time", 3.1, "s", 1.0).check(3.0).is_err());
         assert!(Figure::strict("views", 1.0, "views", 0.0).check(3.0).is_err());

@@ -1,14 +1,18 @@
-//! Checks the events of several daemons against the invariants.
+//! Checks the events that real daemons have reported against the safety invariants.
+//!
+//! A *view* is a list of members that the nodes have agreed on. It is identified by its number (the
+//! *epoch*) and by the node that proposed it (the *coordinator*). All nodes must report the same
+//! members for a view, and two separate groups of nodes must never have quorum at the same time.
 //!
 //! The simulator checks the same invariants, and more, at every step of thousands of runs. Here the
-//! events come from real daemons with real clocks and sockets.
+//! clocks and sockets are real. All times are nanoseconds on the machine's monotonic clock.
 
 use crate::report::Event;
 use anyhow::{Result, ensure};
 use std::collections::BTreeMap;
 
-/// How much later than its effect an event may arrive: the daemon must wake up and its client queue
-/// must drain.
+/// How late a daemon may report a change: it must be scheduled, and its queue for the client must
+/// drain. Two quorums that seem to overlap for no longer than this are accepted.
 const EVENT_DELAY_MAX_NS: u64 = 100_000_000;
 
 /// One run of one daemon.
@@ -20,7 +24,7 @@ pub struct DaemonRun {
     pub events: Vec<Event>,
     /// When it was killed, if it was.
     pub ended: Option<u64>,
-    /// When it was stopped, and when it was woken.
+    /// The periods in which it was paused, each from SIGSTOP to SIGCONT.
     pub stops: Vec<(u64, u64)>,
 }
 
@@ -33,8 +37,9 @@ struct Claim {
     members: Vec<u32>,
 }
 
-/// Fails if these runs of daemons violate an invariant. Runs of one node are in the order of time.
-/// `lease_ns`: how long a stopped daemon counts as quorate.
+/// Fails if these runs violate an invariant. The runs of each node must be in chronological order.
+///
+/// `lease_ns` is the length of a lease, for which a paused daemon still counts as having quorum.
 pub fn check(runs: &[DaemonRun], lease_ns: u64) -> Result<()> {
     views_are_the_same_everywhere(runs)?;
     epochs_only_grow(runs)?;
@@ -43,7 +48,7 @@ pub fn check(runs: &[DaemonRun], lease_ns: u64) -> Result<()> {
     no_separate_quorums(&claims)
 }
 
-/// Number and coordinator of a view.
+/// Returns the epoch and the coordinator, if the event reports a view.
 fn view_id(event: &Event) -> Option<(u64, u64)> {
     event.members()?;
     Some((event.fields.get("epoch")?.as_u64()?, event.fields.get("coordinator")?.as_u64()?))
@@ -55,10 +60,11 @@ fn views_are_the_same_everywhere(runs: &[DaemonRun]) -> Result<()> {
     for run in runs {
         for event in &run.events {
             let Some((id, members)) = view_id(event).zip(event.members()) else { continue };
-            let (first, by) = known.entry(id).or_insert_with(|| (members.clone(), run.node));
+            let (first, first_reporter) =
+                known.entry(id).or_insert_with(|| (members.clone(), run.node));
             ensure!(
                 *first == members,
-                "view {id:?} has the members {first:?} at node {by}, {members:?} at node {}",
+                "view {id:?} has the members {first:?} at node {first_reporter}, {members:?} at node {}",
                 run.node
             );
         }
@@ -97,30 +103,36 @@ fn views_contain_their_installers(runs: &[DaemonRun]) -> Result<()> {
 /// INV-QUORUM: of two nodes that hold quorum at the same instant, at least one is in the view of
 /// the other.
 fn no_separate_quorums(claims: &[Claim]) -> Result<()> {
-    for (at, one) in claims.iter().enumerate() {
-        for other in claims.iter().skip(at + 1).filter(|other| other.node != one.node) {
-            let known = one.members.contains(&other.node) || other.members.contains(&one.node);
-            let (from, to) = (one.from.max(other.from), one.to.min(other.to));
+    for (index, one) in claims.iter().enumerate() {
+        for other in claims.iter().skip(index + 1).filter(|other| other.node != one.node) {
+            let are_connected =
+                one.members.contains(&other.node) || other.members.contains(&one.node);
+            let overlap_ns = one.to.min(other.to).saturating_sub(one.from.max(other.from));
             ensure!(
-                known || to.saturating_sub(from) <= EVENT_DELAY_MAX_NS,
+                are_connected || overlap_ns <= EVENT_DELAY_MAX_NS,
                 "two quorums for {} ms: {one:?} and {other:?}",
-                to.saturating_sub(from) / 1_000_000
+                overlap_ns / 1_000_000
             );
         }
     }
     Ok(())
 }
 
-/// The periods in which a daemon claimed quorum, separated at each view.
+/// Returns the periods in which a daemon claimed quorum. Each change of the view begins a new one.
 fn claims(run: &DaemonRun, lease_ns: u64) -> Vec<Claim> {
     let mut found = Vec::new();
-    let (mut members, mut quorate, mut since) = (Vec::new(), false, 0);
+    let mut members = Vec::new();
+    let mut quorate = false;
+    let mut since = 0;
     let end = run.ended.unwrap_or(u64::MAX);
+
     for event in &run.events {
-        let (view, quorum) = (event.members(), event.quorate());
+        let view = event.members();
+        let quorum = event.quorate();
         if view.is_none() && quorum.is_none() {
             continue;
         }
+
         if quorate {
             let to = event.monotonic_ns.min(end);
             push_claim(&mut found, run, lease_ns, (since, to), &members);
@@ -129,14 +141,15 @@ fn claims(run: &DaemonRun, lease_ns: u64) -> Vec<Claim> {
         quorate = quorum.unwrap_or(quorate);
         since = event.monotonic_ns;
     }
+
     if quorate {
         push_claim(&mut found, run, lease_ns, (since, end), &members);
     }
     found
 }
 
-/// A claim ends with its lease if the daemon was stopped for longer. Its events arrive late then,
-/// but its lease page expired in time.
+/// Adds a claim to `found`. A daemon that is paused for longer than its lease reports the loss of
+/// quorum only when it resumes. Its clients see the lease expire on time, so the claim ends then.
 fn push_claim(
     found: &mut Vec<Claim>,
     run: &DaemonRun,
@@ -144,11 +157,11 @@ fn push_claim(
     (from, to): (u64, u64),
     members: &[u32],
 ) {
-    let overslept =
-        run.stops.iter().map(|&(stop, resumed)| (stop.saturating_add(lease_ns), resumed));
-    let mut overslept =
-        overslept.filter(|&(lease, resumed)| lease < resumed && from < resumed && lease < to);
-    let to = overslept.next().map_or(to, |(lease, _)| lease);
+    let expired_during_pause = run.stops.iter().find_map(|&(paused, resumed)| {
+        let expiry = paused.saturating_add(lease_ns);
+        (expiry < resumed && from < resumed && expiry < to).then_some(expiry)
+    });
+    let to = expired_during_pause.unwrap_or(to);
     if from < to {
         found.push(Claim { node: run.node, from, to, members: members.to_vec() });
     }
@@ -195,28 +208,33 @@ mod tests {
     }
 
     #[test]
-    fn the_dead_and_the_sleeping_claim_nothing() {
+    fn a_claim_ends_with_a_kill_or_with_a_pause_longer_than_the_lease() {
         let claim = || vec![view(0, 1, &[1, 4, 5]), quorum(0, true)];
         let new = run(2, vec![view(2000, 2, &[2, 3]), quorum(2000, true)]);
+
         let dead = DaemonRun { ended: Some(1000 * MS), ..run(1, claim()) };
         assert_eq!(outcome(&[dead, new.clone()]), "fine");
+
         let mut reported = claim();
         reported.push(quorum(5000, false));
         let paused = DaemonRun { stops: vec![(1000 * MS, 5000 * MS)], ..run(1, reported.clone()) };
         assert_eq!(outcome(&[paused, new.clone()]), "fine");
-        let dozing = DaemonRun { stops: vec![(1000 * MS, 1500 * MS)], ..run(1, reported) };
-        assert!(outcome(&[dozing, new]).contains("two quorums"));
+
+        let briefly_paused = DaemonRun { stops: vec![(1000 * MS, 1500 * MS)], ..run(1, reported) };
+        assert!(outcome(&[briefly_paused, new]).contains("two quorums"));
     }
 
     #[test]
     fn one_view_with_two_lists_is_found() {
-        let (one, two) = (run(1, vec![view(0, 1, &[1, 2])]), run(2, vec![view(0, 1, &[1, 2, 3])]));
+        let one = run(1, vec![view(0, 1, &[1, 2])]);
+        let two = run(2, vec![view(0, 1, &[1, 2, 3])]);
         assert!(outcome(&[one, two]).contains("view (1, 1)"));
     }
 
     #[test]
     fn decreasing_epoch_is_found_across_restarts() {
-        let (first, second) = (run(1, vec![view(0, 7, &[1])]), run(1, vec![view(9, 6, &[1])]));
+        let first = run(1, vec![view(0, 7, &[1])]);
+        let second = run(1, vec![view(9, 6, &[1])]);
         assert!(outcome(&[first, second]).contains("went from"));
     }
 

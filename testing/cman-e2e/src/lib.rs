@@ -1,32 +1,34 @@
-//! What the end-to-end tests and the benchmarks do with real daemons: faults, load, checks and
-//! machines with systemd.
+//! Support for the end-to-end tests and the benchmarks, which run real cman daemons. It injects
+//! faults, generates load, checks the results, and boots containers with systemd.
 //!
-//! The daemons run in the network namespaces of [`cman_lab`], whose modules are re-exported here.
-//! This needs `iproute2`, `nftables`, and either root or a user namespace.
+//! The daemons run in a *lab*: a test network with one network namespace for each node. Labs come
+//! from [`cman_lab`], whose modules are re-exported here. They need `iproute2`, `nftables`, and
+//! either root or a user namespace.
 //!
-//! | module | what |
+//! | module | content |
 //! |---|---|
-//! | [`delay`] | distance between the nodes of a lab |
-//! | [`loop_device`] | block devices for tests |
-//! | [`machines`] | machines with systemd in a lab |
-//! | [`trial`] | a database on such machines under random faults, judged from outside |
-//! | [`page`] | the commands of a page of the manual |
-//! | [`c_programs`] | programs in C, with the C libraries |
-//! | [`load`] | `cman_bench` on the nodes |
-//! | [`ordered`] | group members that record all events, and checks of these |
-//! | [`overload`] | programs that send more than a link or a reader can take |
-//! | [`watch`] | the event streams of several nodes |
-//! | [`web_page`] | `cman-web`, and requests of its page |
-//! | [`attempt`] | programs that must fail with a certain message |
-//! | [`warnings`] | warnings in the logs of daemons |
-//! | [`lease`] | the published lease of a node |
-//! | [`history`] | checks events of daemons against the invariants |
+//! | [`attempt`] | runs programs that must fail with a certain message |
 //! | [`binaries`] | builds the programs under test |
-//! | [`cases`] | functions that measure the requirements |
+//! | [`c_programs`] | compiles and runs C programs that use cman's C libraries |
+//! | [`cases`] | scenarios that measure whether cman meets its requirements |
+//! | [`corosync`] | runs corosync in a lab, for comparison |
+//! | [`cost`] | measures the CPU time, memory and datagrams of daemons |
+//! | [`delay`] | adds latency to the network of a lab |
+//! | [`figure`] | a measured number and its limit |
+//! | [`history`] | checks the events of daemons against the invariants |
+//! | [`lease`] | reads until when a node may act on its quorum |
+//! | [`load`] | runs the load generator `cman_bench` on the nodes |
+//! | [`loop_device`] | block devices for tests |
+//! | [`machines`] | containers with systemd in a lab |
+//! | [`ordered`] | checks that the members of a group receive messages in the same order |
+//! | [`overload`] | programs that send more than a link or a reader can take |
+//! | [`page`] | extracts the commands from a page of the manual |
 //! | [`requirements`] | the table of requirements |
-//! | [`figure`] | a measured number and its bound |
-//! | [`cost`] | CPU time, memory and datagrams of daemons |
-//! | [`corosync`] | corosync in the same lab, for comparison |
+//! | [`trial`] | a database in containers under random faults, checked from outside |
+//! | [`warnings`] | checks the logs of daemons for warnings |
+//! | [`watch`] | records the event streams of several nodes |
+//! | [`web_page`] | runs `cman-web`, and requests its page |
+//! | [`witness`] | clusters that break ties through shared storage |
 //!
 //! ```no_run
 //! # fn main() -> anyhow::Result<()> {

@@ -1,4 +1,7 @@
-//! Runs `cman_bench` on the nodes of a cluster.
+//! Runs the load generator `cman_bench` on the nodes of a test cluster.
+//!
+//! `cman_bench` joins a process group through the daemon of its node, sends or receives messages,
+//! and prints its results as JSON.
 
 use crate::{
     command::system_path,
@@ -17,46 +20,44 @@ use std::{
 pub struct Load {
     /// Messages that it sent.
     pub sent: Option<u64>,
-    /// Messages that it saw.
+    /// Messages that it received.
     pub delivered: u64,
-    /// How many a second.
+    /// Messages per second.
     pub per_second: f64,
-    /// Equal at all members that received the same messages.
+    /// Equal at all members that received the same messages in the same order.
     pub order_hash: String,
-    /// Changes of the group that it saw, the first that counted included.
+    /// Changes of the group's membership that it saw, including the one that started the run.
     pub changes: u64,
-    /// The latency that half of the messages did not exceed, in microseconds.
+    /// The median latency, in microseconds.
     pub p50_us: Option<f64>,
-    /// The same for 99 of 100.
+    /// The 99th percentile of the latency, in microseconds.
     pub p99_us: Option<f64>,
 }
 
-/// A `cman_bench` that runs. It is killed when this is dropped.
+/// A running `cman_bench`. It is killed when this is dropped.
 #[derive(Debug)]
 pub struct Running {
     node: usize,
-    words: String,
+    arguments: String,
     process: Option<Child>,
 }
 
-/// Starts `cman_bench` with these arguments at a node's daemon.
-///
-/// # Errors
-/// When it cannot be started.
-pub fn start(node: &Node, words: &str) -> Result<Running> {
+/// Starts `cman_bench` as a client of the daemon of `node`. The `arguments` are separated by
+/// spaces.
+pub fn start(node: &Node, arguments: &str) -> Result<Running> {
     let program = node.program("cman_bench");
     let process = Command::new(&program)
         .env_clear()
         .env("PATH", system_path())
         .arg("--run-dir")
         .arg(node.run_dir())
-        .args(words.split(' '))
+        .args(arguments.split(' '))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .with_context(|| format!("cannot run {}", program.display()))?;
-    Ok(Running { node: node.number(), words: words.to_owned(), process: Some(process) })
+    Ok(Running { node: node.number(), arguments: arguments.to_owned(), process: Some(process) })
 }
 
 impl Running {
@@ -66,10 +67,7 @@ impl Running {
         self.process.as_ref()
     }
 
-    /// Kills it, as a program that crashes.
-    ///
-    /// # Errors
-    /// When it has ended already.
+    /// Kills it, to simulate a crash.
     pub fn kill(mut self) -> Result<()> {
         let mut process = self.process.take().context("it has ended")?;
         process.kill()?;
@@ -77,26 +75,24 @@ impl Running {
         Ok(())
     }
 
-    /// Waits for its end.
-    ///
-    /// # Errors
-    /// When it fails, or has not ended within `bound`.
+    /// Waits for it to exit, and returns its results. Fails if that takes longer than `bound`.
     pub fn finish(mut self, bound: Duration) -> Result<Load> {
         let mut process = self.process.take().context("it has ended")?;
-        // Its output is much smaller than the buffer of a pipe.
+        // Its output fits into the buffer of a pipe, so it can exit before that is read.
         let exit = poll::until_some(bound, Interval::fixed_ms(5), || Ok(process.try_wait()?))?;
-        let late = exit.is_none();
-        if late {
+        let timed_out = exit.is_none();
+        if timed_out {
             process.kill()?;
         }
+
         let output = process.wait_with_output()?;
         let printed = String::from_utf8_lossy(&output.stderr).into_owned();
-        let Self { node, words, .. } = &self;
+        let Self { node, arguments, .. } = &self;
         ensure!(
-            !late,
-            "node {node}: `cman_bench {words}` has not ended within {bound:?}: {printed}"
+            !timed_out,
+            "node {node}: `cman_bench {arguments}` has not ended within {bound:?}: {printed}"
         );
-        ensure!(output.status.success(), "node {node}: `cman_bench {words}` failed: {printed}");
+        ensure!(output.status.success(), "node {node}: `cman_bench {arguments}` failed: {printed}");
         serde_json::from_slice(&output.stdout).context("cman_bench printed something else")
     }
 }
@@ -110,20 +106,21 @@ impl Drop for Running {
     }
 }
 
-/// One node sends and the others receive. `words` are arguments for all, `how` for the sender,
-/// whose result comes first.
+/// Sends messages from `sender`, and checks that the `others` receive exactly those. Returns the
+/// results of all, with the sender's first.
 ///
-/// # Errors
-/// When one fails or is late, or received something else than was sent.
+/// All programs get `arguments`, and the sender gets `sender_arguments` in addition.
 pub fn send_and_receive(
     sender: &Node,
     others: &[&Node],
-    words: &str,
-    how: &str,
+    arguments: &str,
+    sender_arguments: &str,
 ) -> Result<Vec<Load>> {
-    let receive = |node: &&Node| start(node, &format!("receive {words}"));
+    let receive = |node: &&Node| start(node, &format!("receive {arguments}"));
     let receivers: Vec<_> = others.iter().map(receive).collect::<Result<_>>()?;
-    let sent = start(sender, &format!("send {words} {how}"))?.finish(Duration::from_secs(60))?;
+    let sent = start(sender, &format!("send {arguments} {sender_arguments}"))?
+        .finish(Duration::from_secs(60))?;
+
     let mut loads = vec![sent.clone()];
     for receiver in receivers {
         let load = receiver.finish(Duration::from_secs(10))?;
@@ -133,10 +130,8 @@ pub fn send_and_receive(
     Ok(loads)
 }
 
-/// Waits for all to end, and fails unless they saw the same history.
-///
-/// # Errors
-/// When one fails or is late, or two saw something else.
+/// Waits for all programs to exit, and fails unless they received the same messages in the same
+/// order.
 pub fn finish_alike(running: Vec<Running>, bound: Duration) -> Result<Vec<Load>> {
     let loads: Vec<_> = running.into_iter().map(|one| one.finish(bound)).collect::<Result<_>>()?;
     let alike = loads.windows(2).all(|two| match two {

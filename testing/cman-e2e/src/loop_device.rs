@@ -1,4 +1,7 @@
-//! Loop devices that the kernel removes by itself.
+//! Loop devices that serve as disks in tests, and that cannot be left behind.
+//!
+//! A device is detached right after it has been opened. The kernel postpones that until the last
+//! user has closed it, so the device disappears even if the test is killed.
 
 use crate::command::run;
 use anyhow::Result;
@@ -9,8 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The kernel removes it when this is dropped and nothing else has it open, also after this process
-/// was killed.
+/// A loop device that exists until this is dropped and nothing else has it open.
 #[derive(Debug)]
 pub struct LoopDevice {
     /// Its file in `/dev`.
@@ -19,29 +21,20 @@ pub struct LoopDevice {
 }
 
 impl LoopDevice {
-    /// Makes a file of zeros, and a device on it.
-    ///
-    /// # Errors
-    /// As for [`Self::attach`].
+    /// Creates a file of zeros, and attaches a device to it.
     pub fn create(image: &Path, size_bytes: u64) -> Result<Self> {
         File::create(image)?.set_len(size_bytes)?;
         Self::attach(image, &[])
     }
 
-    /// Makes a device on a file, with these options of `losetup`.
-    ///
-    /// # Errors
-    /// Fails without root, or without loop devices.
+    /// Attaches a device to a file, with these options of `losetup`. This needs root.
     pub fn attach(image: &Path, options: &[&str]) -> Result<Self> {
         let image = image.to_string_lossy();
         let path = run("losetup", &[options, &["--find", "--show", &image]].concat())?;
         Self::adopt(path.trim())
     }
 
-    /// Takes over a device that `losetup` has made.
-    ///
-    /// # Errors
-    /// Fails when there is no such device.
+    /// Takes over a device that `losetup` has attached.
     pub fn adopt(path: &str) -> Result<Self> {
         let device = File::open(path);
         // The kernel postpones this until the last user has closed the device.
@@ -49,10 +42,8 @@ impl LoopDevice {
         Ok(Self { path: path.into(), device: device? })
     }
 
-    /// A script that gives a machine this device as `/dev/NAME`, also after a reboot.
-    ///
-    /// # Errors
-    /// The device is gone.
+    /// Returns a shell script that makes this device appear as `/dev/NAME` in a container with
+    /// systemd, also after a reboot.
     pub fn script_for_machine(&self, name: &str) -> Result<String> {
         let number = self.device.metadata()?.rdev();
         Ok(format!(

@@ -1,18 +1,21 @@
-//! The commands of a page of the manual, as they are printed there.
+//! Extracts the shell commands from a page of the manual, so that tests can run them as printed.
 //!
-//! Each block that is marked as `sh` is run as one script. The paragraph before it or else the
-//! heading names the machines: `on every machine` or `on n1`. Other blocks are not run. `LINE`
-//! stands for the invitation that an earlier block has printed for this machine.
+//! Each code block that is marked as `sh` becomes one script. The paragraph before it, or else its
+//! heading, says where it runs: `on every machine` or `on n1`. Blocks without such a place are
+//! skipped.
+//!
+//! A machine joins a cluster with an *invitation*, which is a token that an earlier command has
+//! printed. The manual writes `PLACEHOLDER` in its place.
 
 use anyhow::{Context, Result, ensure};
 use std::{fs, path::Path};
 
-/// Stands for an invitation.
-const LINE: &str = "LINE";
-/// The beginning of an invitation.
-const INVITATION: &str = "cman-invite";
+/// Stands for an invitation in the manual.
+const PLACEHOLDER: &str = "LINE";
+const INVITATION_PREFIX: &str = "cman-invite";
 
-/// Installs a `mail` for the alerts of the guides, which appends each message to `/var/log/mails`.
+/// A script that installs a fake `mail`, which appends each message to `/var/log/mails`. The guides
+/// of the manual use `mail` for alerts.
 pub const FAKE_MAIL: &str = r"rm -f /usr/bin/mail
 printf '#!/bin/sh\ncat >>/var/log/mails\n' >/usr/bin/mail
 chmod +x /usr/bin/mail";
@@ -38,32 +41,29 @@ pub struct Section {
 }
 
 impl Section {
-    /// The commands as a person runs them: after one has failed, none follows. `printed` is the
-    /// output that [`remember`] has kept.
+    /// Returns the script as a person would run it: it stops at the first failure, and `LINE` is
+    /// replaced with this machine's invitation. `printed` is the output that [`remember`] has kept.
     #[must_use]
     pub fn typed(&self, printed: &str) -> String {
-        // `cman init` prints a heading for each machine.
-        let own = match self.place {
+        // `cman init` prints one invitation for each machine, below a heading with its name.
+        let own_part = match self.place {
             Place::One(machine) => printed.split_once(&format!("On n{machine}:\n")),
             Place::Every => None,
         };
-        let mut words = own.map_or(printed, |(_, rest)| rest).split_whitespace();
-        let line = words.find(|word| word.starts_with(INVITATION)).unwrap_or_default();
-        format!("set -e\n{}", self.script).replace(LINE, line)
+        let mut words = own_part.map_or(printed, |(_, rest)| rest).split_whitespace();
+        let invitation = words.find(|word| word.starts_with(INVITATION_PREFIX)).unwrap_or_default();
+        format!("set -e\n{}", self.script).replace(PLACEHOLDER, invitation)
     }
 }
 
-/// Keeps the output of a block for later ones, if it has invitations.
+/// Stores the output of a block in `kept` if it contains invitations, which later blocks need.
 pub fn remember(kept: &mut String, printed: String) {
-    if printed.contains(INVITATION) {
+    if printed.contains(INVITATION_PREFIX) {
         *kept = printed;
     }
 }
 
-/// Reads the blocks of a page, named relative to the repository.
-///
-/// # Errors
-/// Fails when the page cannot be read, or has no commands with a place.
+/// Reads the blocks of a page, whose `name` is a path in the repository. Fails if there are none.
 pub fn read(name: &str) -> Result<Vec<Section>> {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(name);
     let text =
@@ -75,7 +75,11 @@ pub fn read(name: &str) -> Result<Vec<Section>> {
 
 fn sections(text: &str) -> Vec<Section> {
     let mut sections = Vec::new();
-    let (mut title, mut paragraph, mut paragraph_ended) = ("", String::new(), false);
+    let mut title = "";
+    // The latest paragraph since the last heading or code block.
+    let mut paragraph = String::new();
+    let mut paragraph_ended = false;
+
     let mut lines = text.lines();
     while let Some(line) = lines.next() {
         if let Some(language) = line.strip_prefix("```") {
@@ -103,8 +107,9 @@ fn sections(text: &str) -> Vec<Section> {
 
 /// The last place that a text names.
 fn place_in(text: &str) -> Option<Place> {
-    let words: Vec<_> = text.split([' ', ',', ':', '`', '.']).filter(|w| !w.is_empty()).collect();
-    let place = |at: usize| match words.get(at..)? {
+    let words: Vec<_> =
+        text.split([' ', ',', ':', '`', '.']).filter(|word| !word.is_empty()).collect();
+    let place = |index: usize| match words.get(index..)? {
         [on, "every", "machine", ..] if on.eq_ignore_ascii_case("on") => Some(Place::Every),
         [on, node, ..] if on.eq_ignore_ascii_case("on") => {
             node.strip_prefix('n')?.parse().ok().map(Place::One)
@@ -143,7 +148,8 @@ mod tests {
         }
     }
 
-    /// The virtual machines run the last step only in the guide for two machines.
+    /// The tests with virtual machines run these steps only from the guide for two machines, so the
+    /// other guide must not differ.
     #[test]
     fn both_guides_for_gfs2_end_with_the_same_commands() {
         for title in ["Set up alerts", "Test a failure"] {
@@ -156,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn each_machine_types_its_own_line() {
+    fn each_machine_uses_its_own_invitation() {
         let mut kept = String::new();
         let init = "On n2:\n  cman join cman-invite-a\nOn n3:\n  cman join cman-invite-b\n";
         remember(&mut kept, init.to_owned());

@@ -1,4 +1,12 @@
-//! The table of requirements: each with its name and the function that measures it.
+//! The table of cman's measurable requirements, which the program `measure` works through.
+//!
+//! Each row has a scenario with real daemons, which returns *figures*: measured numbers with their
+//! limits. The descriptions are printed, and use these terms:
+//!
+//! - A *view* is an agreed list of members, and the *coordinator* is the node that proposed it.
+//! - A *token* is the token timeout, after which a silent member counts as dead.
+//! - A daemon is *stopped* or *asleep* while it is paused with SIGSTOP.
+//! - The *repair buffer* keeps messages for members that have not received them yet.
 
 use crate::{
     c_programs,
@@ -22,9 +30,9 @@ pub struct Requirement {
     pub promise: &'static str,
     /// Measures it once.
     pub run: fn(&Scale) -> Result<Vec<Figure>>,
-    /// Whether it measures times that other load on the machine would lengthen. Such requirements
-    /// are measured alone and several times. The others are measured in parallel, once, and count
-    /// forbidden events.
+    /// Whether the row must have the machine to itself, usually because it measures times. Such
+    /// rows run one at a time, and repeatedly. The others only count forbidden events, so they run
+    /// once, in parallel.
     pub timed: bool,
 }
 
@@ -186,7 +194,7 @@ pub const REQUIREMENTS: [Requirement; 27] = [
         promise: "10,000 random datagrams to each node: nothing changes, counted, a log line in \
                   10 s that says what it is",
         run: foreign_nodes::nonsense,
-        // Not timed, but no neighbour for others.
+        // It measures no time, but its load would disturb other rows.
         timed: true,
     },
     Requirement {
@@ -247,22 +255,27 @@ fn daemon_killed_row(scale: &Scale) -> Result<Vec<Figure>> {
 
 fn leave_row(scale: &Scale) -> Result<Vec<Figure>> {
     let mut figures = Vec::new();
-    for (coordinator, remove) in [(false, false), (true, false), (false, true), (true, true)] {
-        figures.extend(leave::leave(scale, 4, coordinator, remove)?);
+    for remove in [false, true] {
+        for coordinator in [false, true] {
+            figures.extend(leave::leave(scale, 4, coordinator, remove)?);
+        }
     }
     Ok(figures)
 }
 
 fn restart_row(scale: &Scale) -> Result<Vec<Figure>> {
-    let mut figures = restart::at_once(scale, 3, false)?;
-    figures.extend(restart::at_once(scale, 3, true)?);
+    let mut figures = Vec::new();
+    for coordinator in [false, true] {
+        figures.extend(restart::at_once(scale, 3, coordinator)?);
+    }
     Ok(figures)
 }
 
 fn stalls_row(scale: &Scale) -> Result<Vec<Figure>> {
     let mut figures = stalls::short(scale)?;
-    figures.extend(stalls::long(scale, false)?);
-    figures.extend(stalls::long(scale, true)?);
+    for coordinator in [false, true] {
+        figures.extend(stalls::long(scale, coordinator)?);
+    }
     Ok(figures)
 }
 
@@ -282,7 +295,7 @@ fn held_back_row(scale: &Scale) -> Result<Vec<Figure>> {
 
 fn links_row(scale: &Scale) -> Result<Vec<Figure>> {
     if corosync::is_installed() {
-        // They are built now, so that nothing else runs while links fail.
+        // Build the C libraries now, so that the compiler does not disturb a measurement.
         c_programs::libraries()?;
     }
     let mut figures = Vec::new();
@@ -296,30 +309,30 @@ fn links_row(scale: &Scale) -> Result<Vec<Figure>> {
 }
 
 fn permanent_fault_row(scale: &Scale) -> Result<Vec<Figure>> {
-    side_by_side(&[
-        &|| permanent_fault::sleepy(scale, false, 3),
-        &|| permanent_fault::sleepy(scale, true, 3),
-        &|| permanent_fault::flapping(scale, false, 3),
-        &|| permanent_fault::flapping(scale, true, 3),
-    ])
+    const MINUTES: usize = 3;
+    let pauses = |coordinator| permanent_fault::sleepy(scale, coordinator, MINUTES);
+    let flaps = |coordinator| permanent_fault::flapping(scale, coordinator, MINUTES);
+
+    // Each fault hits an ordinary member in one cluster, and the coordinator in another.
+    in_parallel(&[&|| pauses(false), &|| pauses(true), &|| flaps(false), &|| flaps(true)])
 }
 
-/// Measures things that do not disturb each other at the same time.
-fn side_by_side(measures: &[&(dyn Fn() -> Result<Vec<Figure>> + Sync)]) -> Result<Vec<Figure>> {
+/// Runs each measurement in a thread of its own, and returns the figures of all.
+fn in_parallel(measures: &[&(dyn Fn() -> Result<Vec<Figure>> + Sync)]) -> Result<Vec<Figure>> {
     std::thread::scope(|scope| {
         let started: Vec<_> = measures.iter().map(|measure| scope.spawn(*measure)).collect();
         let mut figures = Vec::new();
-        for one in started {
-            let measured = one.join().unwrap_or_else(|_| Err(anyhow!("a measurement panicked")));
+        for thread in started {
+            let measured = thread.join().unwrap_or_else(|_| Err(anyhow!("a measurement panicked")));
             figures.extend(measured?);
         }
         Ok(figures)
     })
 }
 
-/// Four runs with random faults.
+/// Runs random faults with four different seeds.
 fn random_faults_row(scale: &Scale) -> Result<Vec<Figure>> {
-    side_by_side(&[
+    in_parallel(&[
         &|| random_faults::run(scale, 11, scale.fault),
         &|| random_faults::run(scale, 12, scale.fault),
         &|| random_faults::run(scale, 13, scale.fault),

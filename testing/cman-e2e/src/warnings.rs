@@ -3,17 +3,17 @@
 use crate::cluster::Cluster;
 use anyhow::{Result, ensure};
 
-/// Parts of warnings about the machine, which the tests share with other load, and may use
-/// without root. They are correct, and no fault of the daemon.
-const OF_THE_MACHINE: [&str; 4] = [
+/// Parts of the warnings that a daemon rightly logs if the machine is busy, or if the tests run
+/// without root.
+const ALWAYS_ALLOWED: [&str; 4] = [
     "this node was stopped for",
     "the state directory is slow",
     "no real-time priority",
     "memory is not locked",
 ];
 
-/// Fails if a daemon of these nodes ever logged an error, or a warning without any of the words
-/// that are `expected`.
+/// Fails if the daemon of one of these nodes has ever logged an error, or a warning that contains
+/// none of the `expected` phrases.
 pub fn expect_only(cluster: &Cluster, numbers: &[usize], expected: &[&str]) -> Result<()> {
     for &number in numbers {
         let log = cluster.node(number)?.log();
@@ -31,9 +31,9 @@ fn unexpected<'a>(log: &'a str, expected: &[&str]) -> Vec<&'a str> {
     let is_unexpected = |line: &&str| match line.split(' ').nth(1) {
         Some("info:" | "debug:" | "trace:") => false,
         Some("warning:") => {
-            !OF_THE_MACHINE.iter().chain(expected).any(|words| line.contains(words))
+            !ALWAYS_ALLOWED.iter().chain(expected).any(|words| line.contains(words))
         }
-        // An error, or a line in another format: the text of a panic.
+        // An error, or a line in another format, such as the text of a panic.
         _ => true,
     };
     log.lines().filter(is_unexpected).collect()

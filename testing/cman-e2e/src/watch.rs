@@ -1,4 +1,9 @@
-//! The event streams of several nodes.
+//! Records the events of several daemons, so that a test can wait for a change or count changes.
+//!
+//! A daemon reports each *view* (an agreed list of members) that it installs, and each change of
+//! its quorum. Events carry the time at which they happened. All times here, such as `since`, are
+//! nanoseconds on the clock of [`now_ns`]. Nodes are identified by their number in the test
+//! cluster.
 
 use crate::{
     cluster::{Cluster, ids, now_ns},
@@ -10,24 +15,24 @@ use crate::{
 use anyhow::{Context, Result, bail, ensure};
 use std::{collections::BTreeMap, fs, path::PathBuf, thread::sleep, time::Duration};
 
-/// How often the gathered events are looked at. Each look copies them, so a long wait looks less
-/// often. Measurements use the times in the events, and do not depend on this.
+/// How often a wait checks the recorded events. Each check copies them, so the interval grows.
+/// Measurements use the times in the events, and do not depend on this.
 const POLL_INTERVAL: Interval = Interval::growing_ms(5, 50);
 
 /// How long a daemon may take to answer a new stream with its view and quorum.
 const FIRST_EVENTS_MAX: Duration = Duration::from_secs(20);
 
-/// Time for the last events to arrive through the streams before they are counted.
-const LAST_EVENTS: Duration = Duration::from_millis(300);
+/// How long events that are still in transit get to arrive, before changes are counted.
+const EVENT_DELAY: Duration = Duration::from_millis(300);
 
-/// Log lines of each node that a failure shows.
-const STORY_LINES: usize = 12;
+/// How many log lines of each node an error shows.
+const LOG_TAIL_LINES: usize = 12;
 
 /// The event streams of several nodes.
 #[derive(Debug, Default)]
 pub struct Watch {
     streams: BTreeMap<usize, EventStream>,
-    /// Where the daemons log to, for failures.
+    /// The log files of the daemons, for error messages.
     logs: BTreeMap<usize, PathBuf>,
 }
 
@@ -41,8 +46,8 @@ pub struct Changes {
 }
 
 impl Watch {
-    /// Starts a stream on each of these nodes, whose daemons answer already, and waits for the
-    /// first events, which contain the present state.
+    /// Starts a stream on each of these nodes, whose daemons must be running. Waits for the first
+    /// events, which report the current state.
     pub fn start(cluster: &Cluster, numbers: &[usize]) -> Result<Self> {
         let mut watch = Self::default();
         for &number in numbers {
@@ -56,8 +61,8 @@ impl Watch {
         Ok(watch)
     }
 
-    /// Starts one more stream, or a new one after the daemon was started again, and does not
-    /// wait.
+    /// Starts a stream on one more node, or replaces it after a restart of the daemon. Does not
+    /// wait for its first events.
     pub fn add(&mut self, cluster: &Cluster, number: usize) -> Result<()> {
         let node = cluster.node(number)?;
         self.streams.insert(number, node.events()?);
@@ -81,7 +86,7 @@ impl Watch {
         self.stream(number)?.events()
     }
 
-    /// The views that a node installed since then.
+    /// Returns the views that a node has installed from `since` on.
     pub fn views(&self, number: usize, since: u64) -> Result<Vec<Event>> {
         self.stream(number)?.of_kind_since("view", since)
     }
@@ -90,7 +95,7 @@ impl Watch {
         self.streams.get(&number).with_context(|| format!("node {number} is not watched"))
     }
 
-    /// Members and quorum of a node by its last events, if both have been reported.
+    /// Returns the latest members of a node and whether it has quorum, once it has reported both.
     pub fn state_of(&self, number: usize) -> Result<Option<(Vec<u32>, bool)>> {
         let events = self.events(number)?;
         let members = events.iter().rev().find_map(Event::members);
@@ -98,13 +103,14 @@ impl Watch {
         Ok(members.zip(quorate))
     }
 
-    /// When, since `since`, a node was for the first time both in a view of exactly these members
-    /// and quorate.
+    /// Returns the time of the first event from `since` on that left the node with quorum, in a
+    /// view of exactly these members.
     pub fn when_formed(&self, number: usize, members: &[u32], since: u64) -> Result<Option<u64>> {
-        let (mut in_view, mut quorate) = (false, false);
+        let mut in_view = false;
+        let mut quorate = false;
         for event in self.events(number)? {
-            if let Some(now) = event.members() {
-                in_view = now == members;
+            if let Some(current) = event.members() {
+                in_view = current == members;
             }
             quorate = event.quorate().unwrap_or(quorate);
             if in_view && quorate && event.monotonic_ns >= since {
@@ -114,31 +120,34 @@ impl Watch {
         Ok(None)
     }
 
-    /// When, since `since`, a node installed a view of exactly these members.
+    /// Returns when a node first installed a view of exactly these members, from `since` on.
     pub fn when_in_view(&self, number: usize, members: &[u32], since: u64) -> Result<Option<u64>> {
         let found = self.views(number, since)?;
-        let found = found.iter().find(|event| event.members().is_some_and(|now| now == members));
+        let found =
+            found.iter().find(|event| event.members().is_some_and(|current| current == members));
         Ok(found.map(|event| event.monotonic_ns))
     }
 
-    /// When a node first reported, since `since`, that it lost quorum.
+    /// Returns when a node first reported that it has no quorum, from `since` on.
     pub fn when_inquorate(&self, number: usize, since: u64) -> Result<Option<u64>> {
         let reported = self.stream(number)?.of_kind_since("quorum", since)?;
         let lost = reported.iter().find(|event| event.quorate() == Some(false));
         Ok(lost.map(|event| event.monotonic_ns))
     }
 
-    /// Changes at a node since then. A repeated report of the same quorum is no change.
+    /// Counts the changes at a node from `since` on. A repeated report of the same quorum is
+    /// ignored.
     pub fn changes(&self, number: usize, since: u64) -> Result<Changes> {
         let mut changes = Changes::default();
         let mut before = None;
         for event in self.events(number)? {
-            let counts = event.monotonic_ns >= since;
-            if event.members().is_some() && counts {
+            let is_recent = event.monotonic_ns >= since;
+            if event.members().is_some() && is_recent {
                 changes.views += 1;
             }
+
             let Some(quorate) = event.quorate() else { continue };
-            if counts && before.is_some_and(|before| before != quorate) {
+            if is_recent && before.is_some_and(|before| before != quorate) {
                 changes.quorum += 1;
             }
             before = Some(quorate);
@@ -146,9 +155,9 @@ impl Watch {
         Ok(changes)
     }
 
-    /// The most that changed at any of these nodes since then.
+    /// Returns the highest counts of changes that any of these nodes has had from `since` on.
     pub fn most_changes(&self, numbers: &[usize], since: u64) -> Result<Changes> {
-        sleep(LAST_EVENTS);
+        sleep(EVENT_DELAY);
         let mut most = Changes::default();
         for &number in numbers {
             let changes = self.changes(number, since)?;
@@ -174,7 +183,7 @@ impl Watch {
         })
     }
 
-    /// As [`Watch::wait_view`], and quorate.
+    /// Like [`Watch::wait_view`], but the nodes must also have quorum.
     pub fn wait_formed(
         &self,
         numbers: &[usize],
@@ -196,6 +205,7 @@ impl Watch {
         self.wait_all(numbers, &what, bound, |watch, number| watch.when_inquorate(number, since))
     }
 
+    /// Waits until `when` returns a time for each node, and returns the latest of these times.
     fn wait_all(
         &self,
         numbers: &[usize],
@@ -215,7 +225,7 @@ impl Watch {
         Ok(last)
     }
 
-    /// Waits until `condition` holds.
+    /// Waits until `condition` holds. `what` names the expected event in the error after a timeout.
     pub fn wait(
         &self,
         bound: Duration,
@@ -228,14 +238,15 @@ impl Watch {
         Ok(())
     }
 
-    /// Fails unless nothing at all changes at these nodes for this long.
+    /// Waits for `length`, and fails if the view or the quorum of one of these nodes changes
+    /// meanwhile.
     pub fn expect_quiet(&self, numbers: &[usize], length: Duration) -> Result<()> {
         let since = now_ns();
         sleep(length);
         self.expect_unchanged(numbers, since)
     }
 
-    /// Fails unless nothing at all has changed at these nodes since then.
+    /// Fails if the view or the quorum of one of these nodes has changed from `since` on.
     pub fn expect_unchanged(&self, numbers: &[usize], since: u64) -> Result<()> {
         let changes = self.most_changes(numbers, since)?;
         ensure!(changes == Changes::default(), "{changes:?} at {numbers:?}\n{}", self.timeline());
@@ -250,14 +261,14 @@ impl Watch {
             let log = fs::read(path).unwrap_or_default();
             let log = String::from_utf8_lossy(&log);
             let lines: Vec<_> = log.lines().collect();
-            let tail = lines.get(lines.len().saturating_sub(STORY_LINES)..).unwrap_or_default();
+            let tail = lines.get(lines.len().saturating_sub(LOG_TAIL_LINES)..).unwrap_or_default();
             timeline.push_str(&format!("--- node {number}\n{}\n", tail.join("\n")));
         }
         timeline
     }
 }
 
-/// Milliseconds from one moment to a later one, both of [`now_ns`]; negative if it is earlier.
+/// Returns `to - from` in milliseconds, which is negative if `to` is earlier.
 #[must_use]
 pub fn ms_between(from: u64, to: u64) -> f64 {
     let distance = from.abs_diff(to) as f64 / 1e6;

@@ -1,4 +1,4 @@
-//! `cman-web` beside a daemon, and requests of its page.
+//! Runs `cman-web`, which serves the status page of a node, and sends requests to it.
 
 use crate::node::Node;
 use anyhow::{Context, Result};
@@ -14,10 +14,10 @@ use std::{
 /// How long an answer may take.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
-/// The password of all pages.
+/// The password that every server of the tests requires.
 pub const PASSWORD: &str = "page for tests";
 
-/// The program, which ends with this.
+/// A running `cman-web`. It is killed when this is dropped.
 #[derive(Debug)]
 pub struct WebPage {
     program: Child,
@@ -25,35 +25,35 @@ pub struct WebPage {
 }
 
 impl WebPage {
-    /// Starts `cman-web` beside the daemon of a node, on the loopback address of this machine.
-    ///
-    /// # Errors
-    /// When it does not start.
+    /// Starts `cman-web` for the daemon of a node, on a free port of the loopback address.
     pub fn open(node: &Node) -> Result<Self> {
         let password = node.run_dir().with_file_name("password");
         fs::write(&password, PASSWORD)?;
         let mut command = command(node, "127.0.0.1:0");
         let mut program = command.arg("--password-file").arg(password).spawn()?;
+
+        // Its first line of output ends with the URL, such as `http://127.0.0.1:4711/`.
         let mut line = String::new();
         BufReader::new(program.stdout.take().context("no output")?).read_line(&mut line)?;
         let address = line.trim_end().trim_end_matches('/').rsplit('/').next();
         Ok(Self { program, address: address.unwrap_or_default().to_owned() })
     }
 
-    /// The document after Chromium has run its script. `profile` is an empty directory.
+    /// Returns the document after Chromium has run its script. `profile` is an empty directory.
     pub fn in_chromium(&self, profile: &Path) -> Result<String> {
         let mut chromium = Command::new("chromium");
         chromium.args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"]);
         chromium.args(["--disable-background-networking", "--disable-component-update"]);
-        // These tests run as root, for which it has no sandbox.
+        // These tests run as root, and Chromium's sandbox does not support that.
         chromium.args(["--disable-sync", "--no-sandbox", "--virtual-time-budget=2000"]);
         chromium.arg(format!("--user-data-dir={}", profile.display())).arg("--dump-dom");
+
         let password = PASSWORD.replace(' ', "%20");
         let output = chromium.arg(format!("http://test:{password}@{}/", self.address)).output();
         Ok(String::from_utf8(output.context("install the package chromium")?.stdout)?)
     }
 
-    /// The whole answer, with its head.
+    /// Sends a GET request, and returns the response with its status line and headers.
     pub fn get(&self, path: &str, password: &str) -> Result<String> {
         let mut stream = TcpStream::connect(&self.address)?;
         stream.set_read_timeout(Some(ANSWER_MAX))?;
@@ -73,7 +73,7 @@ impl Drop for WebPage {
     }
 }
 
-/// `cman-web` for a node, with the address on which it listens.
+/// Returns a command that runs `cman-web` for a node, on the address `listen`.
 #[must_use]
 pub fn command(node: &Node, listen: &str) -> Command {
     let mut command = Command::new(node.program("cman-web"));

@@ -1,10 +1,13 @@
-//! Sends invalid datagrams to a cluster.
+//! Sends invalid datagrams to a test cluster, whose daemons must reject them.
 //!
-//! `garbage_sender OWN_ADDRESS MULTICAST PORT COUNT[/SECONDS] TARGET...` receives the cluster's
-//! multicast for a second, then sends COUNT datagrams to each target, alternating between PORT and
-//! the port below: random bytes, bytes behind a true header, and true datagrams truncated, with
-//! flipped bits, and unchanged. With `/SECONDS` it spreads them over that time. It prints how many
-//! it sent and received.
+//! Usage: `garbage_sender OWN_ADDRESS MULTICAST PORT COUNT[/SECONDS] TARGET...`
+//!
+//! It first captures the cluster's multicasts for up to a second. Then it sends COUNT datagrams to
+//! each target, alternating between the daemon's two ports, PORT and PORT - 1. The datagrams are a
+//! mix of random bytes and of captured datagrams, which are damaged or replayed unchanged. With
+//! `/SECONDS`, they are spread over that time.
+//!
+//! At the end it prints, as JSON, how many datagrams it has sent and captured.
 
 use anyhow::{Context, Result, bail};
 use cman_types::Prng;
@@ -13,20 +16,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long datagrams of the cluster are captured first.
-const LISTEN: Duration = Duration::from_secs(1);
+const CAPTURE_TIME: Duration = Duration::from_secs(1);
 
-/// Most datagrams of the cluster that are kept.
-const KEPT_MAX: usize = 64;
+/// Capturing ends early after this many datagrams.
+const CAPTURED_MAX: usize = 64;
 
-/// Most bytes of a random datagram: the payload of an Ethernet frame.
+/// The longest run of random bytes. It is the UDP payload that fits into an Ethernet frame.
 const SIZE_MAX: usize = 1472;
 
-/// Different datagrams, which it sends again and again.
-const DIFFERENT: usize = 8192;
+/// This many datagrams are generated in advance, and then sent in a cycle.
+const POOL_SIZE: usize = 8192;
 
-/// Bytes of a true datagram put before random ones, so that the first checks pass.
-const TRUE_PREFIX: usize = 40;
+/// This many bytes of a captured datagram are put before random ones, so that the result passes the
+/// daemon's first checks.
+const HEADER_SIZE: usize = 40;
 
 fn main() -> Result<()> {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
@@ -39,13 +42,15 @@ fn main() -> Result<()> {
     let (count, seconds) = count.split_once('/').unwrap_or((count, "0"));
     let count: u32 = count.parse().context("COUNT is no number")?;
     let length = Duration::from_secs(seconds.parse().context("SECONDS is no number")?);
-    let targets: Vec<Ipv4Addr> = targets.iter().map(|t| t.parse()).collect::<Result<_, _>>()?;
+    let targets: Vec<Ipv4Addr> =
+        targets.iter().map(|target| target.parse()).collect::<Result<_, _>>()?;
 
-    let captured = listen(own, multicast, port)?;
+    let captured = capture(own, multicast, port)?;
     // Bound to its own address, because the kernel needs it to choose the interface for multicasts.
     let socket = UdpSocket::bind((own, 0)).context("cannot open a socket")?;
     let mut random = Prng::new(1);
-    let datagrams: Vec<_> = (0..DIFFERENT).map(|_| datagram(&mut random, &captured)).collect();
+    let datagrams: Vec<_> = (0..POOL_SIZE).map(|_| datagram(&mut random, &captured)).collect();
+
     let mut next = datagrams.iter().cycle();
     let mut sent = 0_u64;
     let start = Instant::now();
@@ -54,26 +59,29 @@ fn main() -> Result<()> {
         if let Some(early) = due.checked_duration_since(Instant::now()) {
             std::thread::sleep(early);
         }
+
         for (&target, datagram) in targets.iter().zip(&mut next) {
             let port = if number % 2 == 0 { port } else { port.saturating_sub(1) };
             // A refused port is an error of the next send, and does not matter here.
             sent += u64::from(socket.send_to(datagram, (target, port)).is_ok());
         }
     }
+
     println!("{{ \"sent\": {sent}, \"captured\": {} }}", captured.len());
     Ok(())
 }
 
-/// Receives the multicasts of the cluster.
-fn listen(own: Ipv4Addr, multicast: Ipv4Addr, port: u16) -> Result<Vec<Vec<u8>>> {
+/// Returns datagrams that the cluster sends to its multicast address.
+fn capture(own: Ipv4Addr, multicast: Ipv4Addr, port: u16) -> Result<Vec<Vec<u8>>> {
     let socket = UdpSocket::bind((multicast, port)).context("cannot bind the multicast address")?;
     socket.join_multicast_v4(&multicast, &own).context("cannot join the multicast group")?;
     socket.set_read_timeout(Some(Duration::from_millis(100)))?;
-    let deadline = Instant::now() + LISTEN;
+
+    let deadline = Instant::now() + CAPTURE_TIME;
     let mut captured = Vec::new();
     let mut buffer = [0; 65536];
-    while Instant::now() < deadline && captured.len() < KEPT_MAX {
-        // Silence is no error: the cluster may use unicast only.
+    while Instant::now() < deadline && captured.len() < CAPTURED_MAX {
+        // A timeout is not an error, because the cluster may use only unicast.
         let Ok((length, from)) = socket.recv_from(&mut buffer) else { continue };
         if from.ip() != IpAddr::V4(own) {
             captured.extend(buffer.get(..length).map(<[u8]>::to_vec));
@@ -82,26 +90,35 @@ fn listen(own: Ipv4Addr, multicast: Ipv4Addr, port: u16) -> Result<Vec<Vec<u8>>>
     Ok(captured)
 }
 
-/// One datagram of the mixture.
+/// Generates one datagram, of a kind that is chosen at random.
 fn datagram(random: &mut Prng, captured: &[Vec<u8>]) -> Vec<u8> {
     let length = random.index(SIZE_MAX + 1);
     let kind = random.below(6);
     let chosen = random.index(captured.len());
-    let Some(truth) = captured.get(chosen) else { return random.bytes(length) };
-    let mut bytes = truth.clone();
+    let Some(original) = captured.get(chosen) else { return random.bytes(length) };
+
+    let mut bytes = original.clone();
     match kind {
+        // Truncated.
         0 => bytes.truncate(length),
+        // A real header with a random body.
         1 => {
-            bytes.truncate(TRUE_PREFIX);
+            bytes.truncate(HEADER_SIZE);
             bytes.extend(random.bytes(length));
         }
+        // One to eight flipped bits.
         2 => {
             for _ in 0..=random.below(8) {
-                let (place, bit) = (random.index(bytes.len()), random.below(8));
-                bytes.get_mut(place).into_iter().for_each(|byte| *byte ^= 1 << bit);
+                let index = random.index(bytes.len());
+                let bit = random.below(8);
+                if let Some(byte) = bytes.get_mut(index) {
+                    *byte ^= 1 << bit;
+                }
             }
         }
+        // Replayed unchanged.
         3 => {}
+        // Entirely random.
         _ => bytes = random.bytes(length),
     }
     bytes

@@ -1,4 +1,8 @@
-//! Measures the table of promises at full length with real daemons and prints it.
+//! Measures whether cman meets its requirements, with real daemons, and prints the results.
+//!
+//! Each *row* of the table of requirements is a scenario that yields *figures*: measured numbers,
+//! most of them with a limit. The tests run short versions of these scenarios. This program runs
+//! them at full length, and fails if a figure exceeds its limit.
 //!
 //! `cargo run --release -p cman-e2e --bin measure -- [ROW...] [--repeat 5] [--json FILE]`
 
@@ -29,9 +33,10 @@ struct Arguments {
     list: bool,
 }
 
-/// All runs of one figure.
+/// The values of one figure in all runs.
 #[derive(Debug)]
 struct Runs {
+    /// The figure of the first run, which supplies the name, the unit and the limit.
     first: Figure,
     values: Vec<f64>,
 }
@@ -41,7 +46,7 @@ struct Runs {
 struct Outcome {
     /// In the order in which they were first measured.
     figures: Vec<Runs>,
-    /// Runs that ended with an error.
+    /// The messages of the runs that ended with an error.
     errors: Vec<String>,
 }
 
@@ -53,9 +58,10 @@ fn main() -> Result<ExitCode> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let rows = chosen(&arguments.rows)?;
+
+    let rows = select_rows(&arguments.rows)?;
     let mut outcomes = measure_alone(&rows, arguments.repeat);
-    outcomes.extend(measure_side_by_side(&rows));
+    outcomes.extend(measure_in_parallel(&rows));
 
     let mut passed = true;
     for row in &rows {
@@ -64,6 +70,7 @@ fn main() -> Result<ExitCode> {
         passed &= outcome.print();
     }
     print_ratios(&outcomes);
+
     if let Some(file) = arguments.json {
         let text = serde_json::to_string_pretty(&to_json(&outcomes))?;
         std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
@@ -71,12 +78,13 @@ fn main() -> Result<ExitCode> {
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The rows of these names, or all that can be measured here.
-fn chosen(names: &[String]) -> Result<Vec<Requirement>> {
+/// Returns the rows with these names. Without names, returns all rows that can be measured here.
+fn select_rows(names: &[String]) -> Result<Vec<Requirement>> {
     for name in names {
         let known = REQUIREMENTS.iter().any(|row| row.name == name);
         ensure!(known, "there is no row {name:?}; `--list` shows them");
     }
+
     let wanted = |row: &Requirement| match names {
         [] => row.name != "corosync" || corosync::is_installed(),
         _ => names.iter().any(|name| name == row.name),
@@ -84,6 +92,7 @@ fn chosen(names: &[String]) -> Result<Vec<Requirement>> {
     Ok(REQUIREMENTS.into_iter().filter(wanted).collect())
 }
 
+/// Measures the rows that other load would disturb, one at a time and `repeat` times each.
 fn measure_alone(rows: &[Requirement], repeat: usize) -> BTreeMap<&'static str, Outcome> {
     let mut outcomes = BTreeMap::<_, Outcome>::new();
     for run in 1..=repeat {
@@ -95,7 +104,8 @@ fn measure_alone(rows: &[Requirement], repeat: usize) -> BTreeMap<&'static str, 
     outcomes
 }
 
-fn measure_side_by_side(rows: &[Requirement]) -> BTreeMap<&'static str, Outcome> {
+/// Measures all other rows at the same time, once each.
+fn measure_in_parallel(rows: &[Requirement]) -> BTreeMap<&'static str, Outcome> {
     thread::scope(|scope| {
         let started: Vec<_> = rows
             .iter()
@@ -105,9 +115,10 @@ fn measure_side_by_side(rows: &[Requirement]) -> BTreeMap<&'static str, Outcome>
                 (row.name, scope.spawn(|| (row.run)(&Scale::full())))
             })
             .collect();
+
         let mut outcomes = BTreeMap::<_, Outcome>::new();
-        for (name, row) in started {
-            let result = row.join().unwrap_or_else(|_| Err(anyhow::anyhow!("the row panicked")));
+        for (name, thread) in started {
+            let result = thread.join().unwrap_or_else(|_| Err(anyhow::anyhow!("the row panicked")));
             outcomes.entry(name).or_default().add(result);
         }
         outcomes
@@ -121,7 +132,11 @@ impl Outcome {
                 eprintln!("failed: {error:#}");
                 self.errors.push(format!("{error:#}"));
             }
-            Ok(figures) => figures.into_iter().for_each(|figure| self.add_figure(figure)),
+            Ok(figures) => {
+                for figure in figures {
+                    self.add_figure(figure);
+                }
+            }
         }
     }
 
@@ -176,7 +191,10 @@ impl Runs {
             Judged::NotAtAll => String::new(),
             _ => format!("at most {limit} {unit}"),
         };
-        let (median, min, max) = (self.median(), self.min(), self.max());
+
+        let median = self.median();
+        let min = self.min();
+        let max = self.max();
         let runs = self.values.len();
         format!(
             "{verdict}{what:<62} {required:<20} {median:>9.2} {unit} \
@@ -185,7 +203,7 @@ impl Runs {
     }
 }
 
-/// Prints ours against corosync's for each figure that both have.
+/// Compares cman with corosync, for each figure that was measured for both.
 fn print_ratios(outcomes: &BTreeMap<&'static str, Outcome>) {
     let Some(theirs) = outcomes.get("corosync") else { return };
     println!("\nbeside corosync");
@@ -194,7 +212,9 @@ fn print_ratios(outcomes: &BTreeMap<&'static str, Outcome>) {
         let ours = outcomes.iter().filter(|(name, _)| **name != "corosync");
         let mut ours = ours.flat_map(|(_, outcome)| &outcome.figures);
         let Some(our) = ours.find(|our| our.first.what == *what) else { continue };
-        let (our, their) = (our.median(), their.median());
+
+        let our = our.median();
+        let their = their.median();
         let ratio = their / our;
         println!("  {what:<62} {our:>9.2} {unit} : {their:>9.2} {unit}   {ratio:.1} times");
     }

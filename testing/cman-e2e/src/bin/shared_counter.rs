@@ -1,12 +1,14 @@
-//! Increments a counter on a file system that several machines share.
+//! Tests the locks of a cluster file system, by incrementing a counter that several machines share.
 //!
-//! `shared_counter flock|fcntl DIRECTORY ROUNDS [RECORD]` takes the lock, increments the number in
-//! `DIRECTORY/counter`, and releases the lock. Only then it prints the number, so a printed number
-//! must never be lost or printed twice. It ends after `ROUNDS` increments.
+//! Usage: `shared_counter flock|fcntl DIRECTORY ROUNDS [RECORD]`
 //!
-//! With `RECORD` it also creates the file `DIRECTORY/records/NUMBER` with that content in each
-//! round. This needs a new lock each time, so it waits whenever the lock manager does. All files
-//! are on the disk before the lock is released.
+//! In each round it takes the lock, increments the number in `DIRECTORY/counter`, and releases the
+//! lock. Only then does it print the number, so a printed number must never be lost or be printed
+//! twice.
+//!
+//! With `RECORD`, each round also creates the file `DIRECTORY/records/NUMBER` with that content.
+//! The file system needs a new lock for each new file, so the program then blocks whenever the
+//! lock manager does. All files are synced to disk before the counter's lock is released.
 
 use anyhow::{Context, Result, bail};
 use rustix::fs::{FlockOperation, fcntl_lock, flock};
@@ -33,24 +35,27 @@ fn main() -> Result<()> {
         _ => bail!("{kind} is no kind of lock: flock or fcntl"),
     };
     let rounds: u64 = rounds.parse().context("ROUNDS is no number")?;
+
     let directory = Path::new(directory);
     let records = directory.join("records");
     fs::create_dir_all(&records)?;
     let counter = directory.join("counter");
     let file =
         OpenOptions::new().read(true).write(true).create(true).truncate(false).open(counter)?;
+
     for _ in 0..rounds {
         lock(&file, FlockOperation::LockExclusive).context("cannot lock")?;
         let value = read(&file)? + 1;
         file.write_all_at(format!("{value:0DIGITS$}").as_bytes(), 0)?;
         file.sync_data()?;
-        // Last, because a machine that dies between the two must not leave a record whose number is
-        // given out again.
+        // The record is written after the counter. Otherwise a crash between the two would leave a
+        // record whose number is given out again.
         if let Some(record) = record {
             write_record(&records.join(value.to_string()), record)?;
         }
         lock(&file, FlockOperation::Unlock).context("cannot unlock")?;
-        // One write for each line: it has left the machine when the call returns.
+
+        // The line is not buffered, so a crash right after this call cannot lose it.
         stdout().write_all(format!("{value}\n").as_bytes())?;
     }
     Ok(())
@@ -66,7 +71,7 @@ fn read(file: &File) -> Result<u64> {
     text.parse().with_context(|| format!("the counter contains {text:?}"))
 }
 
-/// Fails if the number was given out before.
+/// Fails if the file exists, which means that its number was given out before.
 fn write_record(path: &Path, record: &str) -> Result<()> {
     let mut file = File::create_new(path)
         .with_context(|| format!("cannot create {}, which must be new", path.display()))?;

@@ -1,7 +1,8 @@
-//! Registers a barrier for a number of nodes and waits there: a client to be killed.
+//! A client that waits at a barrier of the daemon. It is a process of its own, so that a test can
+//! kill it while it waits.
 //!
-//! `wait_at_barrier RUN_DIR NAME NODES` prints `waiting` when it has registered, and `passed` when
-//! all have come.
+//! `wait_at_barrier RUN_DIR NAME NODES` registers the barrier for that number of nodes, and prints
+//! `waiting`. It prints `passed` when all of them have arrived.
 
 use anyhow::{Context, Result, bail};
 use cman_client::{
@@ -19,11 +20,14 @@ fn main() -> Result<()> {
     };
     let name = BarrierName::new(name.as_bytes())?;
     let nodes = nodes.parse().context("NODES is no number")?;
-    let calls = RequestConnection::open(Path::new(run_dir), Socket::Public, "wait_at_barrier")?;
+
+    let connection =
+        RequestConnection::open(Path::new(run_dir), Socket::Public, "wait_at_barrier")?;
     let register = ClassicRequest::BarrierRegister { name: name.clone(), flags: 0, nodes };
-    calls.request(Request::Classic(register))?;
+    connection.request(Request::Classic(register))?;
     println!("waiting");
-    calls.request(Request::Classic(ClassicRequest::BarrierWait { name }))?;
+
+    connection.request(Request::Classic(ClassicRequest::BarrierWait { name }))?;
     println!("passed");
     Ok(())
 }

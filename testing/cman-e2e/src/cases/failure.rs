@@ -1,22 +1,28 @@
-//! Deaths of machines, and `kill -9` of daemons whose machine runs on.
+//! Measures how soon a cluster reacts when nodes die.
+//!
+//! The survivors must agree on a new *view*, or list of members, in a single step, and keep quorum
+//! if they are a majority. They notice a dead machine only after the token timeout. If just the
+//! daemon is killed, its machine tells them at once.
+//!
+//! The *coordinator* is the node that proposed the current view, so its death is a case of its own.
 
 use super::{Scale, WatchedCluster};
 use crate::{cluster::now_ns, figure::Figure, warnings, watch::ms_between};
 use anyhow::Result;
 use std::time::Duration;
 
-/// Beyond the token: how long the new view may take after one death, in milliseconds.
+/// How long the new view may take after one machine has died, in addition to the token timeout.
 const AFTER_ONE_MS: u64 = 300;
-/// The same after two and more at once.
+/// The same after several machines have died at once.
 const AFTER_SEVERAL_MS: u64 = 500;
 
-/// The same if only the daemon ends, because its machine reports that.
+/// How long the new view may take in total, if only the daemon has died.
 const AFTER_DAEMON_MS: f64 = 100.0;
 
 /// The nodes that are killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Victims {
-    /// One that does not coordinate.
+    /// One node other than the coordinator.
     Member,
     /// The coordinator.
     Coordinator,
@@ -50,15 +56,18 @@ impl Victims {
     }
 }
 
-/// Kills `victims` of a whole and steady cluster and watches the survivors.
+/// Simulates the death of the machines of `victims`, and measures how the survivors react.
 fn kill(watched: &mut WatchedCluster, scale: &Scale, victims: &[usize]) -> Result<Vec<Figure>> {
     let survivors = watched.others(victims);
     let since = now_ns();
     watched.cluster.kill_together(victims)?;
     let bound = scale.tokens(5.0) + Duration::from_secs(10);
+
+    // Without a majority, the survivors must lose quorum.
     if survivors.len() * 2 <= watched.all.len() {
         let lost = ms_between(since, watched.watch.wait_inquorate(&survivors, since, bound)?);
-        // As an operator would, the test ends the wait when the survivors have found each other.
+        // A minority keeps its silent members in the view for a while. Give the survivors time to
+        // find each other, and then remove the silent ones, as an operator would.
         std::thread::sleep(scale.tokens(3.0));
         watched.cluster.remove_silent(&survivors, bound)?;
         let views = watched.watch.most_changes(&survivors, since)?.views as f64;
@@ -69,13 +78,14 @@ fn kill(watched: &mut WatchedCluster, scale: &Scale, victims: &[usize]) -> Resul
             Figure::strict("views at a survivor", views, "views", 1.0),
         ]);
     }
+
     let seen = watched.watch.wait_view(&survivors, &survivors, since, bound)?;
     // Later effects of the new view need time to appear.
     std::thread::sleep(scale.tokens(1.5));
     let changes = watched.watch.most_changes(&survivors, since)?;
 
-    let more = if victims.len() == 1 { AFTER_ONE_MS } else { AFTER_SEVERAL_MS };
-    let limit = scale.token().saturating_add(more) as f64;
+    let allowance_ms = if victims.len() == 1 { AFTER_ONE_MS } else { AFTER_SEVERAL_MS };
+    let limit = scale.token().saturating_add(allowance_ms) as f64;
     let lease_end = watched.lease_end_ms(victims, &survivors, since)?;
     warnings::expect_only(&watched.cluster, &survivors, &["was evicted"])?;
     Ok(vec![
@@ -104,6 +114,7 @@ pub fn kill_daemons(scale: &Scale, nodes: usize) -> Result<Vec<Figure>> {
         watched.watch.expect_quiet(&watched.all, scale.tokens(1.0))?;
         let victims = who.choose(&watched)?;
         let survivors = watched.others(&victims);
+
         let since = now_ns();
         for &victim in &victims {
             watched.cluster.node_mut(victim)?.kill_daemon()?;
@@ -111,20 +122,20 @@ pub fn kill_daemons(scale: &Scale, nodes: usize) -> Result<Vec<Figure>> {
         let seen = watched.watch.wait_view(&survivors, &survivors, since, scale.tokens(5.0))?;
         std::thread::sleep(scale.tokens(1.5));
         let changes = watched.watch.most_changes(&survivors, since)?;
+
         let time = ms_between(since, seen);
-        let of = [
+        let measured = [
             Figure::amount("new view at all survivors", time, "ms", AFTER_DAEMON_MS),
             Figure::strict("views at a survivor", changes.views as f64, "views", 1.0),
             Figure::strict("quorum changes at a survivor", changes.quorum as f64, "changes", 0.0),
         ];
         let prefix = format!("{nodes} nodes, {}", who.name());
-        figures.extend(of.into_iter().map(|figure| figure.of(&prefix)));
+        figures.extend(measured.into_iter().map(|figure| figure.of(&prefix)));
     }
     Ok(figures)
 }
 
-/// Each failure happens in a fresh cluster: so half the cluster is half of all its nodes, and no
-/// failure depends on the ones before.
+/// Kills each kind of victims in a fresh cluster, so that no failure depends on the ones before.
 pub fn kill_each(scale: &Scale, nodes: usize, victims: &[Victims]) -> Result<Vec<Figure>> {
     let mut figures = Vec::new();
     for &who in victims {

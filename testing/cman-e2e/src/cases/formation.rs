@@ -1,4 +1,6 @@
-//! Daemons started together.
+//! Measures how long daemons that start together take to form a cluster.
+//!
+//! The cluster has formed when all nodes have quorum in one *view*, or agreed list of members.
 
 use super::Scale;
 use crate::{
@@ -13,19 +15,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Views that a node may install on the way.
+/// How many views a node may install until the cluster has formed.
 const VIEWS_MAX: f64 = 4.0;
 
 /// The daemon's socket in its run directory.
 const SOCKET: &str = "cman.sock";
 
-/// The longest that is waited; a cluster that needs longer has failed.
+/// The scenario gives up if the cluster has not formed after this time.
 const FORMING_MAX: Duration = Duration::from_secs(120);
 
-/// `nodes` daemons started together: all in one view and quorate within `limit_s` seconds.
+/// Starts `nodes` daemons together. They should form a cluster within `limit_s` seconds.
 pub fn together(scale: &Scale, nodes: usize, limit_s: f64) -> Result<Vec<Figure>> {
     let mut cluster = binaries::cluster(&scale.conf(nodes))?;
     let all: Vec<_> = (1..=nodes).collect();
+
     let start = now_ns();
     cluster.start_all()?;
     let watch = watch_as_they_answer(&mut cluster, &all)?;
@@ -39,6 +42,7 @@ pub fn together(scale: &Scale, nodes: usize, limit_s: f64) -> Result<Vec<Figure>
         ensure!(status.is_formed(&crate::cluster::ids(&all)), "node {} fell out", status.node_id);
         views_max = views_max.max(status.view.map_or(0, |view| view.changes));
     }
+
     let seconds = ms_between(start, formed) / 1000.0;
     Ok(vec![
         Figure::amount(format!("{nodes} nodes: one quorate view"), seconds, "s", limit_s),
@@ -51,8 +55,8 @@ pub fn together(scale: &Scale, nodes: usize, limit_s: f64) -> Result<Vec<Figure>
     ])
 }
 
-/// Opens the streams as soon as the daemons have created their sockets. Earlier attempts would use
-/// CPU time that the measured daemons need.
+/// Subscribes to the events of each daemon as soon as it has created its socket. Earlier attempts
+/// would use CPU time that the measured daemons need.
 fn watch_as_they_answer(cluster: &mut Cluster, numbers: &[usize]) -> Result<Watch> {
     let mut watch = Watch::default();
     let mut waiting = numbers.to_vec();

@@ -1,20 +1,24 @@
-//! Clean leave, and leave with `remove`.
+//! Measures how soon the others react when a node leaves the cluster on purpose.
+//!
+//! They must install one new *view* (list of members) at once, keep quorum, and log no warning.
+//! With `leave remove`, they must also stop expecting the vote of that node.
 
 use super::{Scale, WatchedCluster};
 use crate::{cluster::now_ns, figure::Figure, warnings, watch::ms_between};
 use anyhow::{Result, ensure};
 use std::time::Duration;
 
-/// From the request to the new view at all remaining nodes, in milliseconds.
+/// The limit for the time from the command until all remaining nodes have the new view.
 const LEAVE_MS: f64 = 200.0;
 
 /// How long the daemon that leaves may take to end.
 const ENDED_MAX: Duration = Duration::from_secs(10);
 
-/// A leaving node warns its services of this.
+/// The warning that a leaving node logs.
 pub const GIVES_UP: &str = "quorum given up: this node is leaving";
 
-/// A node leaves a cluster of `nodes`: a member or the coordinator, with or without `remove`.
+/// Lets one node leave a cluster of `nodes` nodes. It is the coordinator, which proposed the view,
+/// if `coordinator` is set, and otherwise an ordinary member.
 pub fn leave(scale: &Scale, nodes: usize, coordinator: bool, remove: bool) -> Result<Vec<Figure>> {
     let mut watched = WatchedCluster::new(scale, nodes)?;
     watched.watch.expect_quiet(&watched.all, scale.tokens(1.0))?;
@@ -29,6 +33,7 @@ pub fn leave(scale: &Scale, nodes: usize, coordinator: bool, remove: bool) -> Re
     let seen = watched.watch.wait_view(&stayers, &stayers, since, scale.tokens(5.0))?;
     let ended = watched.cluster.node_mut(leaver)?.wait_exit(ENDED_MAX)?;
     ensure!(ended.code() == Some(0), "a daemon that left ended with {ended}");
+
     std::thread::sleep(scale.tokens(1.5));
     let changes = watched.watch.most_changes(&stayers, since)?;
     let expected_votes = if remove { stayers.len() } else { nodes };

@@ -1,4 +1,8 @@
-//! Several links between the nodes, of which one after the other fails while messages flow.
+//! Breaks the redundant networks (*links*) of a cluster one after the other, while all nodes send
+//! messages.
+//!
+//! At least one link always works between any two nodes. So the members and the quorum must not
+//! change, and messages must keep flowing.
 
 use super::{Scale, WatchedCluster};
 use crate::{
@@ -13,36 +17,38 @@ use crate::{
 use anyhow::{Context, Result, ensure};
 use std::{thread::sleep, time::Duration};
 
-/// How many nodes are in it.
 const NODES: usize = 5;
-/// The load of a member.
+/// What each node sends.
 const LOAD: Load = Load { rate: 50, size: None };
 /// How long the members may take to come together, and to receive everything.
-const BOUND: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two faults.
 const PAUSE: Duration = Duration::from_secs(2);
 /// No member may wait longer for a message.
 const GAP_MAX_MS: f64 = 500.0;
 
-/// A fault, and what ends it.
+/// The name of a fault, the function that injects it, and the function that repairs it.
 type Fault = (&'static str, fn(&mut Lab) -> Result<()>, fn(&mut Lab) -> Result<()>);
 
-/// What happens to the links. At least one of them always works.
 const FAULTS: [Fault; 7] = [
     (
         "link 0 cut",
-        |lab| lab.change_on(Network::FIRST, |faults| faults.partition(&ALONE)),
+        |lab| lab.change_on(Network::FIRST, |faults| faults.partition(&ALL_ISOLATED)),
         Lab::heal_all,
     ),
     (
         "link 1 cut",
-        |lab| lab.change_on(Network::SECOND, |faults| faults.partition(&ALONE)),
+        |lab| lab.change_on(Network::SECOND, |faults| faults.partition(&ALL_ISOLATED)),
         Lab::heal_all,
     ),
     (
         "link 0 carries nothing from one node",
         |lab| {
-            lab.change_on(Network::FIRST, |faults| (2..=NODES).for_each(|to| faults.one_way(1, to)))
+            lab.change_on(Network::FIRST, |faults| {
+                for to in 2..=NODES {
+                    faults.one_way(1, to);
+                }
+            })
         },
         Lab::heal_all,
     ),
@@ -60,10 +66,10 @@ const FAULTS: [Fault; 7] = [
     ),
 ];
 
-/// Each node for itself.
-const ALONE: [&[usize]; NODES] = [&[1], &[2], &[3], &[4], &[5]];
+/// A partition in which no node reaches any other.
+const ALL_ISOLATED: [&[usize]; NODES] = [&[1], &[2], &[3], &[4], &[5]];
 
-/// A configuration in which each node has so many links.
+/// Returns the XML of `conf`, with an `altname` added to each node for each link after the first.
 #[must_use]
 pub fn with_links(conf: &Conf, links: usize) -> String {
     (1..=conf.nodes).fold(conf.to_xml(), |text, node| {
@@ -75,9 +81,9 @@ pub fn with_links(conf: &Conf, links: usize) -> String {
 }
 
 /// Adds or deletes (`add`, `del`) the second address of node 3.
-fn change_address(lab: &Lab, verb: &str) -> Result<()> {
+fn change_address(lab: &Lab, action: &str) -> Result<()> {
     let address = format!("{}/24", Network::SECOND.address(3));
-    lab.ip(3, &["address", verb, &address, "dev", "eth1"])
+    lab.ip(3, &["address", action, &address, "dev", "eth1"])
 }
 
 /// Breaks the links one after the other, each time for `length`.
@@ -91,7 +97,8 @@ fn break_links(lab: &mut Lab, length: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Five daemons with several links, all sending. `passive`: messages use one link.
+/// Runs the scenario with `links` links. If `passive` is set, messages use one link at a time, and
+/// otherwise all of them.
 pub fn links(scale: &Scale, links: usize, passive: bool) -> Result<Vec<Figure>> {
     let mode = if passive { "passive" } else { "active" };
     let conf = Conf { cman: format!("link_mode=\"{mode}\""), ..scale.conf(NODES) };
@@ -100,18 +107,26 @@ pub fn links(scale: &Scale, links: usize, passive: bool) -> Result<Vec<Figure>> 
     let cluster = Cluster::in_lab(lab, &with_links(&conf, links), &binaries::programs()?)?;
     let all: Vec<_> = (1..=NODES).collect();
     let mut watched = WatchedCluster::started(cluster, &all)?;
-    watched.cluster.wait_until("all paths", BOUND, |cluster| {
-        all.iter().try_fold(true, |up, &node| {
-            Ok(up && working_paths(cluster, node)? == links * (NODES - 1))
-        })
+
+    watched.cluster.wait_until("all paths", TIMEOUT, |cluster| {
+        for &node in &all {
+            if working_paths(cluster, node)? != links * (NODES - 1) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     })?;
-    let members = Members::start(&watched.cluster, LOAD, 1, BOUND)?;
+
+    let seed = 1;
+    let members = Members::start(&watched.cluster, LOAD, seed, TIMEOUT)?;
     let since = now_ns();
     break_links(watched.cluster.lab_mut(), scale.fault / 3)?;
+
     let changes = watched.watch.most_changes(&all, since)?;
-    let sessions = members.settle(&watched.cluster, BOUND)?;
+    let sessions = members.settle(&watched.cluster, TIMEOUT)?;
     let checked = check(&sessions)?;
     ensure!(checked.pairs > 0, "no two members stayed together");
+
     let prefix = format!("{links} links, {mode}");
     let figures = [
         Figure::strict("views", changes.views as f64, "views", 0.0),
@@ -121,7 +136,7 @@ pub fn links(scale: &Scale, links: usize, passive: bool) -> Result<Vec<Figure>> 
     Ok(figures.into_iter().map(|figure| figure.of(&prefix)).collect())
 }
 
-/// How many paths to other nodes work, as a node sees it.
+/// Counts the working paths that a node reports. It has one path to each other node on each link.
 fn working_paths(cluster: &Cluster, node: usize) -> Result<usize> {
     let printed = cluster.node(node)?.tool_prints(&["links", "--json"])?;
     let links: serde_json::Value = serde_json::from_str(&printed)?;
@@ -130,7 +145,7 @@ fn working_paths(cluster: &Cluster, node: usize) -> Result<usize> {
     Ok(paths.filter(|path| path["up"] == true).count())
 }
 
-/// The longest time for which a member received no message.
+/// Returns the longest time between two messages at any receiver, after `since`.
 #[must_use]
 pub fn longest_gap(sessions: &[Session], since: u64) -> Figure {
     let longest = sessions.iter().map(|session| {
@@ -143,7 +158,8 @@ pub fn longest_gap(sessions: &[Session], since: u64) -> Figure {
     Figure::amount("longest time without a message", ms, "ms", GAP_MAX_MS)
 }
 
-/// The same faults with corosync and two links of knet. It is only reported.
+/// Injects the same faults into a corosync cluster with two links, for comparison. Its figures have
+/// no limits.
 pub fn with_corosync(scale: &Scale) -> Result<Vec<Figure>> {
     let all: Vec<_> = (1..=NODES).collect();
     let mut corosync = Corosync::with_links(NODES, 2)?;
@@ -152,17 +168,22 @@ pub fn with_corosync(scale: &Scale) -> Result<Vec<Figure>> {
         corosync.start(node)?;
     }
     corosync.wait(&all, start)?;
+
     let mut tickers = corosync.start_tickers(&all)?;
     break_links(corosync.lab_mut(), scale.fault / 3)?;
-    let mut worst = (0.0_f64, 0.0_f64);
+
+    let mut most_views = 0.0_f64;
+    let mut longest_gap_ms = 0.0_f64;
     for ticker in &mut tickers {
-        let (rings, gap_ms) = ticker.stop()?;
-        worst = (worst.0.max(rings), worst.1.max(gap_ms));
+        let (views, gap_ms) = ticker.stop()?;
+        most_views = most_views.max(views);
+        longest_gap_ms = longest_gap_ms.max(gap_ms);
     }
+
     let prefix = "2 links, corosync with knet";
     let figures = [
-        Figure::information("views", worst.0, "views"),
-        Figure::information("longest time without a message", worst.1, "ms"),
+        Figure::information("views", most_views, "views"),
+        Figure::information("longest time without a message", longest_gap_ms, "ms"),
     ];
     Ok(figures.into_iter().map(|figure| figure.of(prefix)).collect())
 }

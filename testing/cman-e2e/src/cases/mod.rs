@@ -1,16 +1,20 @@
-//! Functions that measure the requirements.
+//! Scenarios with real daemons that measure whether cman meets its requirements.
 //!
-//! The tests run them for a short time and with tolerance. The program `measure` runs them at full
-//! length and compares the results with the limits.
+//! Each scenario returns *figures*: measured numbers with their limits. The tests run a short
+//! version, and are generous with times. The program `measure` runs them at full length.
 //!
-//! | module | requirements |
+//! This file has what the scenarios share. A *view* is a list of members that the nodes have agreed
+//! on. Its *coordinator* is the node that proposed it, and the other members are *ordinary*. The
+//! *token timeout* is how long a member may be silent before it counts as dead.
+//!
+//! | module | scenario |
 //! |---|---|
 //! | [`formation`] | daemons started together |
 //! | [`failure`] | `kill -9` of members and coordinators |
 //! | [`leave`] | clean leave, leave with `remove` |
 //! | [`partition`] | partition and heal |
 //! | [`paths`] | single paths cut or lossy |
-//! | [`stalls`] | a stopped daemon |
+//! | [`stalls`] | a paused daemon |
 //! | [`permanent_fault`] | a fault that never stops |
 //! | [`foreign_nodes`] | foreign datagrams, and nodes that must not join |
 //! | [`flood`] | 100,000 foreign datagrams in a second |
@@ -21,8 +25,8 @@
 //! | [`links`] | links that fail one after the other |
 //! | [`lossy`] | messages with packet loss on every path |
 //! | [`one_bad_path`] | a path cut one way while messages flow |
-//! | [`slow`] | a stopped daemon under load |
-//! | [`hold_back`] | a stopped daemon or client under high load |
+//! | [`slow`] | a paused daemon under load |
+//! | [`hold_back`] | a paused daemon or client under high load |
 //! | [`idle`] | the cost of an idle cluster |
 //! | [`open_pages`] | the cost of open web pages |
 
@@ -57,18 +61,21 @@ use crate::{
 use anyhow::{Context, Result};
 use std::time::Duration;
 
-/// `token` where a configuration names none.
+/// The token timeout of a configuration that does not set one.
 pub const TOKEN_DEFAULT_MS: u64 = 1800;
 
-/// How long a cluster that is only the stage of something else may take to form.
+/// How long a cluster may take to form, where that time is not what is measured.
 const FORMED_MAX: Duration = Duration::from_secs(60);
 
-/// How a row is played.
+/// The longest delay before a node may rejoin, if it was lost soon after its last join.
+const REJOIN_DELAY_MAX: Duration = Duration::from_secs(60);
+
+/// The timing of a scenario, which is shorter in tests than in a full measurement.
 #[derive(Clone, Copy, Debug)]
 pub struct Scale {
-    /// `totem token` in milliseconds, if not the default.
+    /// The token timeout in milliseconds, or `None` for the default.
     pub token_ms: Option<u64>,
-    /// How long a fault lasts that must change nothing.
+    /// How long a fault lasts that the cluster must tolerate.
     pub fault: Duration,
     /// How often a partition is repeated.
     pub partitions: usize,
@@ -79,7 +86,7 @@ pub struct Scale {
 }
 
 impl Scale {
-    /// As the table has it.
+    /// The timing that the requirements state.
     #[must_use]
     pub fn full() -> Self {
         Self {
@@ -103,13 +110,13 @@ impl Scale {
         }
     }
 
-    /// The token of the cluster in milliseconds.
+    /// Returns the token timeout in milliseconds.
     #[must_use]
     pub fn token(&self) -> u64 {
         self.token_ms.unwrap_or(TOKEN_DEFAULT_MS)
     }
 
-    /// A multiple of the token.
+    /// Returns a multiple of the token timeout.
     #[must_use]
     pub fn tokens(&self, multiple: f64) -> Duration {
         Duration::from_millis(self.token()).mul_f64(multiple)
@@ -126,10 +133,10 @@ impl Scale {
     }
 }
 
-/// A cluster that has formed and is steady, and is watched.
+/// A cluster that has formed, and whose events are recorded.
 #[derive(Debug)]
 pub struct WatchedCluster {
-    /// Event streams. They end before the daemons do.
+    /// The event streams. This field comes first, so that they are dropped before the daemons.
     pub watch: Watch,
     /// The cluster.
     pub cluster: Cluster,
@@ -138,18 +145,18 @@ pub struct WatchedCluster {
 }
 
 impl WatchedCluster {
-    /// A cluster of `nodes` nodes.
+    /// Starts a cluster of `nodes` nodes, and waits until it has formed.
     pub fn new(scale: &Scale, nodes: usize) -> Result<Self> {
         Self::of(&scale.conf(nodes))
     }
 
-    /// A cluster as configured.
+    /// Starts a cluster with this configuration, and waits until it has formed.
     pub fn of(conf: &Conf) -> Result<Self> {
         let all: Vec<_> = (1..=conf.nodes).collect();
         Self::started(binaries::cluster(conf)?, &all)
     }
 
-    /// Starts these nodes of a cluster; the others are left alone.
+    /// Starts only these nodes of a cluster, and waits until they have formed it.
     pub fn started(mut cluster: Cluster, numbers: &[usize]) -> Result<Self> {
         for &number in numbers {
             cluster.node_mut(number)?.start()?;
@@ -175,50 +182,56 @@ impl WatchedCluster {
         self.all.iter().copied().filter(|number| !except.contains(number)).collect()
     }
 
-    /// Nodes that do not coordinate, ascending.
+    /// All nodes except the coordinator, ascending.
     pub fn ordinary(&self) -> Result<Vec<usize>> {
         Ok(self.others(&[self.coordinator()?]))
     }
 
-    /// The order in which the nodes would become coordinator: the present one, then those that have
-    /// run longest, with equal ones in the order of their ids.
+    /// Returns the nodes in the order in which they would become coordinator: the current one
+    /// first, and then the others by the start of their daemon, oldest first. Ties go to the lower
+    /// id.
     pub fn by_rank(&self) -> Result<Vec<usize>> {
         let coordinator = self.coordinator()?;
         let mut ranked = Vec::new();
         for &number in &self.all {
-            let born = self.cluster.node(number)?.status()?.raw["incarnation"].as_u64();
-            ranked.push((number != coordinator, born, number));
+            let incarnation = self.cluster.node(number)?.status()?.raw["incarnation"].as_u64();
+            ranked.push((number != coordinator, incarnation, number));
         }
         ranked.sort_unstable();
         Ok(ranked.into_iter().map(|(_, _, number)| number).collect())
     }
 
-    /// Kills the daemon of a node that does not coordinate, and waits until the others act without
-    /// it.
+    /// Kills an ordinary member, and waits until the others have quorum in a view without it.
     pub fn lose_node(&mut self) -> Result<Loss> {
         let victim = self.ordinary()?.last().copied().context("there is one node only")?;
-        let (stayers, since) = (self.others(&[victim]), now_ns());
+        let stayers = self.others(&[victim]);
+
+        let since = now_ns();
         self.cluster.kill_together(&[victim])?;
         self.watch.wait_formed(&stayers, &stayers, since, FORMED_MAX)?;
         Ok(Loss { victim, stayers, since })
     }
 
-    /// How many milliseconds after the first of `others` acts in a view without `gone` the longest
-    /// lease ends that `gone` publish, dead or stopped as they may be. Must not be positive.
+    /// Measures whether the dead or paused nodes in `gone` lost their right to act in time. A node
+    /// has that right until its *lease* expires, which must happen before the `others` take over.
+    ///
+    /// Returns the milliseconds from the moment at which the first of `others` had quorum in a view
+    /// without `gone`, to the end of the last lease. The result must not be positive.
     pub fn lease_end_ms(&self, gone: &[usize], others: &[usize], since: u64) -> Result<f64> {
         let members = ids(others);
-        let mut acting = None;
+        let mut taken_over = None;
         for &number in others {
             let at = self.watch.when_formed(number, &members, since)?;
-            acting = acting.into_iter().chain(at).min();
+            taken_over = taken_over.into_iter().chain(at).min();
         }
-        let acting = acting.ok_or_else(|| anyhow::anyhow!("nobody of {others:?} acts"))?;
-        // If the page forbids acting, it has done so since then at the latest.
-        let mut last = since;
+        let taken_over = taken_over.ok_or_else(|| anyhow::anyhow!("nobody of {others:?} acts"))?;
+
+        // A node without a lease publishes the deadline 0, which counts as `since`.
+        let mut lease_end = since;
         for &number in gone {
-            last = last.max(lease::deadline(self.cluster.node(number)?)?);
+            lease_end = lease_end.max(lease::deadline(self.cluster.node(number)?)?);
         }
-        Ok(ms_between(acting, last))
+        Ok(ms_between(taken_over, lease_end))
     }
 
     /// Starts killed daemons again and waits until all are one cluster again.
@@ -226,39 +239,40 @@ impl WatchedCluster {
         for &number in numbers {
             self.cluster.node_mut(number)?.start()?;
         }
-        // The rejoin of a node that was lost soon after its join is delayed by up to a minute.
-        self.cluster.wait_formed(&self.all, FORMED_MAX + Duration::from_secs(60))?;
+        self.cluster.wait_formed(&self.all, FORMED_MAX + REJOIN_DELAY_MAX)?;
+
         for &number in numbers {
             self.watch.remove(number);
         }
-        let again = Watch::start(&self.cluster, numbers)?;
-        self.watch.adopt(again);
+        let new_streams = Watch::start(&self.cluster, numbers)?;
+        self.watch.adopt(new_streams);
         Ok(())
     }
 }
 
-/// A node was killed.
+/// The result of [`WatchedCluster::lose_node`].
 #[derive(Debug)]
 pub struct Loss {
-    /// Its number.
+    /// The node that was killed.
     pub victim: usize,
     /// The others, ascending.
     pub stayers: Vec<usize>,
-    /// The moment before, on the clock of the daemons' events.
+    /// The time just before the kill, on the clock of the daemons' events.
     pub since: u64,
 }
 
-/// The coordinator that this node names.
+/// Returns the coordinator of the view that this node reports.
 pub fn coordinator_as_seen_by(cluster: &Cluster, number: usize) -> Result<usize> {
     let view = cluster.node(number)?.status()?.view;
     let view = view.ok_or_else(|| anyhow::anyhow!("node {number} is in no view"))?;
     Ok(usize::try_from(view.coordinator)?)
 }
 
-/// Splits the numbers from 1 to `count` into two sides, neither of which is empty.
+/// Splits the nodes from 1 to `count` at random into two sides. Two neighbouring numbers are put on
+/// different sides, so that neither side is empty.
 fn draw_sides(prng: &mut cman_types::Prng, count: usize) -> (Vec<usize>, Vec<usize>) {
-    let turn = prng.index(count);
-    (1..=count).partition(|number| match (number + turn) % count {
+    let offset = prng.index(count);
+    (1..=count).partition(|number| match (number + offset) % count {
         0 => true,
         1 => false,
         _ => prng.below(2) == 0,

@@ -1,4 +1,8 @@
-//! One bad path does not stop messages: a member receives nothing from another one.
+//! Cuts the path from one node to another in one direction, while all nodes send messages.
+//!
+//! The other members must make up for it: every message must still arrive everywhere without much
+//! delay, and the membership must not change. The *coordinator* puts all messages in order, so the
+//! paths to and from it are tested separately.
 
 use super::{Scale, WatchedCluster};
 use crate::{
@@ -9,27 +13,28 @@ use crate::{
 use anyhow::{Context, Result, ensure};
 use std::{thread::sleep, time::Duration};
 
-/// How many nodes are in it.
 const NODES: usize = 5;
-/// The load of each member.
+/// What each node sends.
 const LOAD: Load = Load { rate: 100, size: Some(64) };
-/// The time that at most one message in a hundred takes longer.
+/// The limit for the 99th percentile of the latency.
 const P99_MS: f64 = 50.0;
-/// Bound for steps that take no time of their own.
-const SETTLED_MAX: Duration = Duration::from_secs(60);
+/// The limit for waits whose length is not measured.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A member receives nothing from another one, then nothing from the coordinator, each for the
-/// scale's fault time.
+/// Cuts three paths one after the other, each for the time `scale.fault`.
 pub fn one_bad_path(scale: &Scale) -> Result<Vec<Figure>> {
     let mut watched = WatchedCluster::new(scale, NODES)?;
     let coordinator = watched.coordinator()?;
     let ordinary = watched.ordinary()?;
-    let [a, b, ..] = ordinary.as_slice() else { anyhow::bail!("too few nodes") };
+    let [first_member, second_member, ..] = ordinary.as_slice() else {
+        anyhow::bail!("too few nodes")
+    };
+
     let mut figures = Vec::new();
     for (what, from, to) in [
-        ("between members", *a, *b),
-        ("to the coordinator", *a, coordinator),
-        ("from the coordinator", coordinator, *b),
+        ("between members", *first_member, *second_member),
+        ("to the coordinator", *first_member, coordinator),
+        ("from the coordinator", coordinator, *second_member),
     ] {
         let measured = cut_one_way(&mut watched, from, to, scale.fault);
         let p99 = measured.with_context(|| format!("one-way cut {what}"))?;
@@ -38,30 +43,32 @@ pub fn one_bad_path(scale: &Scale) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// The highest 99th percentile of all members, in milliseconds, while `to` receives nothing from
-/// `from`.
+/// Drops all packets from `from` to `to` for `length`. Returns the 99th percentile of the latency
+/// at the worst receiver, in milliseconds.
 fn cut_one_way(
     watched: &mut WatchedCluster,
     from: usize,
     to: usize,
     length: Duration,
 ) -> Result<f64> {
-    let members = Members::start(&watched.cluster, LOAD, 0, SETTLED_MAX)?;
+    let seed = 0;
+    let members = Members::start(&watched.cluster, LOAD, seed, TIMEOUT)?;
     let since = now_ns();
     watched.cluster.lab_mut().one_way(from, to)?;
     sleep(length);
     // Messages in transit when sending ends must also arrive in spite of the cut.
-    let sessions = members.settle(&watched.cluster, SETTLED_MAX)?;
+    let sessions = members.settle(&watched.cluster, TIMEOUT)?;
     watched.cluster.lab_mut().heal()?;
+
     check(&sessions)?;
-    everywhere(&sessions)?;
+    expect_all_delivered(&sessions)?;
     watched.watch.expect_unchanged(&watched.all, since)?;
     let p99 = sessions.chunks(1).map(|session| percentile_us(session, 990)).max();
     Ok(p99.unwrap_or(0) as f64 / 1e3)
 }
 
-/// Every member that was present all the time has received as many messages as all sent together.
-fn everywhere(sessions: &[Session]) -> Result<()> {
+/// Fails unless each receiver has all messages of each sender, from the first that it received on.
+fn expect_all_delivered(sessions: &[Session]) -> Result<()> {
     for session in sessions {
         ensure!(session.ended.is_none(), "{} lost its daemon: {:?}", session.me, session.ended);
         for sender in sessions {
@@ -69,9 +76,10 @@ fn everywhere(sessions: &[Session]) -> Result<()> {
                 session.received().filter(|(_, received)| received.session == sender.number);
             // A member that joins late misses the beginning, and nothing else.
             let places: Vec<_> = of_sender.map(|(_, received)| received.place).collect();
-            let (first, last) = (places.first(), places.last());
-            let whole = first.is_some_and(|first| first + places.len() == sender.sent.len());
-            ensure!(whole, "{} of {}: {first:?} to {last:?}", session.me, sender.me);
+            let first = places.first();
+            let last = places.last();
+            let is_complete = first.is_some_and(|first| first + places.len() == sender.sent.len());
+            ensure!(is_complete, "{} of {}: {first:?} to {last:?}", session.me, sender.me);
         }
     }
     Ok(())

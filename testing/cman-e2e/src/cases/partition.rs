@@ -1,4 +1,8 @@
-//! Partition and heal.
+//! Splits the network of a cluster into a majority and a minority, and heals it again.
+//!
+//! The minority must report the loss of quorum before the majority installs a *view* (an agreed
+//! list of members) without it. Otherwise both sides could act at once. The majority must keep
+//! quorum throughout, and all nodes must be in one view soon after the network has healed.
 
 use super::{Scale, WatchedCluster};
 use crate::{
@@ -9,29 +13,30 @@ use crate::{
 use anyhow::{Result, ensure};
 use std::{thread::sleep, time::Duration};
 
-/// From healing to one view of all, in seconds.
-const WHOLE_S: f64 = 3.0;
+/// The limit for the time from healing until all nodes are in one view.
+const MERGE_MAX_S: f64 = 3.0;
 
-/// Bound of each wait.
+/// The timeout of each wait.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Five nodes fall apart into three and two and heal, several times; in every second round the
-/// coordinator is with the minority.
+/// Splits five nodes into three and two, several times. In every second round, the minority has the
+/// coordinator, which is the node that proposed the view.
 pub fn three_to_two(scale: &Scale) -> Result<Vec<Figure>> {
     let mut watched = WatchedCluster::new(scale, 5)?;
     let mut figures = Vec::new();
     for round in 0..scale.partitions {
         let quiet = if round == 0 { scale.tokens(1.0) } else { scale.between };
         sleep(quiet);
+
+        // The coordinator is the first in this list.
         let ranked = watched.by_rank()?;
-        let coordinator_with_few = round % 2 == 1;
+        let coordinator_in_minority = round % 2 == 1;
         let (minority, majority) =
-            if coordinator_with_few { ranked.split_at(2) } else { ranked.split_at(3) };
-        let (minority, majority) =
-            if coordinator_with_few { (minority, majority) } else { (majority, minority) };
-        let side = if coordinator_with_few { "minority" } else { "majority" };
+            if coordinator_in_minority { ranked.split_at(2) } else { (&ranked[3..], &ranked[..3]) };
+
+        let side = if coordinator_in_minority { "minority" } else { "majority" };
         let prefix = format!("coordinator with the {side}");
-        let measured = part_and_heal(&mut watched, scale, &sorted(majority), &sorted(minority))?;
+        let measured = split_and_heal(&mut watched, scale, &sorted(majority), &sorted(minority))?;
         figures.extend(measured.into_iter().map(|figure| figure.of(&prefix)));
     }
     Ok(figures)
@@ -43,7 +48,7 @@ fn sorted(numbers: &[usize]) -> Vec<usize> {
     numbers
 }
 
-fn part_and_heal(
+fn split_and_heal(
     watched: &mut WatchedCluster,
     scale: &Scale,
     majority: &[usize],
@@ -51,9 +56,11 @@ fn part_and_heal(
 ) -> Result<Vec<Figure>> {
     let since = now_ns();
     watched.cluster.lab_mut().partition(&[majority, minority])?;
-    let alone = watched.watch.wait_inquorate(minority, since, WAIT_MAX)?;
-    let acting = first_to_act(watched, majority, since)?;
+    let minority_lost_quorum = watched.watch.wait_inquorate(minority, since, WAIT_MAX)?;
+    let majority_took_over = first_takeover(watched, majority, since)?;
     watched.watch.wait_formed(majority, majority, since, WAIT_MAX)?;
+
+    // Wait for late changes, and check that both sides stay as they are.
     sleep(scale.tokens(1.5));
     let majority_changes = watched.watch.most_changes(majority, since)?;
     for status in watched.cluster.statuses(majority) {
@@ -65,28 +72,33 @@ fn part_and_heal(
 
     let healing = now_ns();
     watched.cluster.lab_mut().heal()?;
-    let whole = watched.watch.wait_formed(&watched.all, &watched.all, healing, WAIT_MAX)?;
+    let merged = watched.watch.wait_formed(&watched.all, &watched.all, healing, WAIT_MAX)?;
     sleep(scale.tokens(1.5));
     let changes = watched.watch.most_changes(&watched.all, healing)?;
+
     let views = changes.views as f64;
-    let late = ms_between(acting, alone).max(0.0);
+    let late = ms_between(majority_took_over, minority_lost_quorum).max(0.0);
     let lost = majority_changes.quorum as f64;
     Ok(vec![
         Figure::strict("the minority knows it later than the majority acts", late, "ms", 0.0),
-        Figure::information("lead of the minority", ms_between(alone, acting), "ms"),
+        Figure::information(
+            "lead of the minority",
+            ms_between(minority_lost_quorum, majority_took_over),
+            "ms",
+        ),
         Figure::strict("quorum changes in the majority", lost, "changes", 0.0),
         Figure::amount(
             "one quorate view after healing",
-            ms_between(healing, whole) / 1e3,
+            ms_between(healing, merged) / 1e3,
             "s",
-            WHOLE_S,
+            MERGE_MAX_S,
         ),
         Figure::information("views of a node after healing", views, "views"),
     ])
 }
 
-/// When the first of the majority was quorate in a view without the minority.
-fn first_to_act(watched: &WatchedCluster, majority: &[usize], since: u64) -> Result<u64> {
+/// Returns when the first node of the majority had quorum in a view without the minority.
+fn first_takeover(watched: &WatchedCluster, majority: &[usize], since: u64) -> Result<u64> {
     let members = ids(majority);
     let mut first = None;
     watched.watch.wait(WAIT_MAX, "view of the majority", |watch| {
@@ -96,7 +108,8 @@ fn first_to_act(watched: &WatchedCluster, majority: &[usize], since: u64) -> Res
         }
         Ok(first.is_some())
     })?;
-    // The others may have been earlier, their events later.
+
+    // Another node may have been earlier, although its event arrives here later.
     watched.watch.wait_formed(majority, majority, since, WAIT_MAX)?;
     for &number in majority {
         let at = watched.watch.when_formed(number, &members, since)?;

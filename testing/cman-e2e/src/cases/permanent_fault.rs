@@ -1,4 +1,11 @@
-//! A fault that never stops: at most five views in the first minute, then at most two a minute.
+//! Checks that a node that fails again and again does not keep the cluster busy.
+//!
+//! Each loss and each return of the node costs a new *view*, or agreed list of members. So the
+//! cluster delays the return of a node that was lost soon after it joined (R-81h). Times are given
+//! in *tokens*: multiples of the timeout after which a silent member counts as dead.
+//!
+//! The faulty node is the coordinator, which proposed the view, if the argument `coordinator` is
+//! set. Otherwise it is an ordinary member.
 
 use super::{Scale, WatchedCluster};
 use crate::{cluster::now_ns, figure::Figure};
@@ -8,11 +15,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Views in the first minute, and in each minute after it. The node is lost three times if its
-/// first loss is no strike (R-81h), which depends on how the cluster has formed.
-const VIEWS: [f64; 2] = [5.0, 2.0];
+/// The limits for the views in the first minute, and in each later minute. The first allows for
+/// three losses, because the first loss may come too long after the join to count against the node.
+const VIEWS_MAX: [f64; 2] = [5.0, 2.0];
 
-/// One node, a member or the coordinator, is stopped for 1.9 tokens in each 2.8.
+/// Repeatedly pauses the daemon of one node for 1.9 tokens, and lets it run for 0.9.
 pub fn sleepy(scale: &Scale, coordinator: bool, minutes: usize) -> Result<Vec<Figure>> {
     let who = if coordinator { "coordinator" } else { "member" };
     let what = format!("a {who} that stops again and again");
@@ -25,7 +32,7 @@ pub fn sleepy(scale: &Scale, coordinator: bool, minutes: usize) -> Result<Vec<Fi
     })
 }
 
-/// The network of one node, a member or the coordinator, fails for 1.5 tokens and works for one.
+/// Repeatedly cuts one node off for 1.5 tokens, and reconnects it for one.
 pub fn flapping(scale: &Scale, coordinator: bool, minutes: usize) -> Result<Vec<Figure>> {
     let who = if coordinator { "coordinator" } else { "member" };
     let what = format!("a {who} whose network keeps flapping");
@@ -50,22 +57,26 @@ fn with_fault(
     let mut watched = WatchedCluster::new(scale, 5)?;
     let ranked = watched.by_rank()?;
     let chosen = if coordinator { ranked.first() } else { ranked.last() };
-    let sick = chosen.copied().unwrap_or(1);
-    let others = watched.others(&[sick]);
-    let (start, mut figures) = (now_ns(), Vec::new());
+    let faulty = chosen.copied().unwrap_or(1);
+    let others = watched.others(&[faulty]);
+
+    let start = now_ns();
+    let mut figures = Vec::new();
     for minute in 1..=minutes {
         let since = now_ns();
         let end = Instant::now() + Duration::from_secs(60);
         while Instant::now() < end {
-            fault(&mut watched, sick)?;
+            fault(&mut watched, faulty)?;
         }
+
         let views = watched.watch.most_changes(&others, since)?.views as f64;
-        let limit = VIEWS.get(minute - 1).or(VIEWS.last()).copied().unwrap_or_default();
+        let limit = VIEWS_MAX.get(minute - 1).or(VIEWS_MAX.last()).copied().unwrap_or_default();
         if views > limit {
             println!("{}", watched.cluster.log_tails());
         }
         figures.push(Figure::strict(format!("views in minute {minute}"), views, "views", limit));
     }
+
     let quorum = watched.watch.most_changes(&others, start)?.quorum as f64;
     figures.push(Figure::strict("quorum changes elsewhere", quorum, "changes", 0.0));
     Ok(figures.into_iter().map(|figure| figure.of(what)).collect())

@@ -1,5 +1,7 @@
-//! Faults of every kind at random, and after them one cluster again. The events of all daemons are
-//! checked against the invariants.
+//! Injects random faults into a cluster: crashes, pauses, cuts, partitions and packet loss.
+//!
+//! The events of all daemons are recorded, and checked against the safety invariants, such as that
+//! two separate groups never have quorum at once. After the faults, the cluster must form again.
 
 use super::{Scale, coordinator_as_seen_by};
 use crate::{
@@ -17,14 +19,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How many nodes are in it.
 const NODES: usize = 5;
 
-/// Bound for forming: the rejoin of a node that came and went too often is delayed by a minute, and
-/// two nodes that delay each other need a little more.
-const WHOLE_MAX: Duration = Duration::from_secs(150);
+/// How long the cluster may take to form. The rejoin of a node that came and went too often is
+/// delayed by a minute, and two nodes that delay each other need a little more.
+const FORMING_MAX: Duration = Duration::from_secs(150);
 
-/// A daemon that was started answers within this.
+/// How long a daemon may take to answer after its start.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 
 /// A daemon process whose events are recorded.
@@ -37,27 +38,31 @@ struct WatchedRun {
 struct RandomFaults {
     cluster: Cluster,
     random: Prng,
+    /// The token timeout, after which a silent node counts as dead. Waits are scaled by it.
     token: Duration,
     /// All daemon processes so far. The running one of a node is the last of that node.
     runs: Vec<WatchedRun>,
+    /// How many faults have been drawn.
     faults: usize,
 }
 
-/// `length` of faults drawn from `seed`, then healing.
+/// Injects faults that are drawn from `seed` for `length`, and then repairs everything.
 pub fn run(scale: &Scale, seed: u64, length: Duration) -> Result<Vec<Figure>> {
     let all: Vec<_> = (1..=NODES).collect();
     let mut cluster = binaries::cluster(&scale.conf(NODES))?;
     cluster.start_all()?;
-    cluster.wait_formed(&all, WHOLE_MAX)?;
+    cluster.wait_formed(&all, FORMING_MAX)?;
+
     let random = Prng::new(seed);
     let token = Duration::from_millis(scale.token());
     let mut test = RandomFaults { cluster, random, token, runs: Vec::new(), faults: 0 };
     for &number in &all {
         test.watch(number)?;
     }
+
     let end = Instant::now() + length;
     while Instant::now() < end {
-        test.fault()?;
+        test.inject_fault()?;
         let pause = test.random.below(u64::try_from(token.as_millis())?);
         sleep(Duration::from_millis(pause));
     }
@@ -67,13 +72,17 @@ pub fn run(scale: &Scale, seed: u64, length: Duration) -> Result<Vec<Figure>> {
     for &number in &all {
         test.start(number)?;
     }
-    let formed = test.cluster.wait_formed(&all, WHOLE_MAX);
+    let formed = test.cluster.wait_formed(&all, FORMING_MAX);
+
     let runs = test.runs()?;
-    // A broken promise explains a cluster that does not form, not the reverse.
-    history::check(&runs, u64::try_from((token * 3 / 4).as_nanos())?)
+    // The invariants are checked first, because a violation may explain why no cluster formed.
+    // A paused daemon counts as having quorum until its lease expires.
+    let lease = token * 3 / 4;
+    history::check(&runs, u64::try_from(lease.as_nanos())?)
         .with_context(|| format!("seed {seed}\n{}", test.cluster.log_tails()))?;
     formed.with_context(|| format!("seed {seed}"))?;
-    let views = runs.iter().flat_map(|run| &run.events).filter(|e| e.members().is_some());
+
+    let views = runs.iter().flat_map(|run| &run.events).filter(|event| event.members().is_some());
     Ok(vec![
         Figure::information("random faults: faults", test.faults as f64, "faults"),
         Figure::information("random faults: starts of daemons", runs.len() as f64, "starts"),
@@ -87,14 +96,16 @@ pub fn run(scale: &Scale, seed: u64, length: Duration) -> Result<Vec<Figure>> {
 }
 
 impl RandomFaults {
-    fn fault(&mut self) -> Result<()> {
+    /// Injects or repairs one random fault.
+    fn inject_fault(&mut self) -> Result<()> {
         self.faults += 1;
-        let (a, b) = (self.any(), self.any());
+        let a = self.random_node();
+        let b = self.random_node();
         match self.random.below(10) {
             0 => self.kill(a),
             1 => self.kill(coordinator_as_seen_by(&self.cluster, a).unwrap_or(b)),
             2 | 3 => self.start(a),
-            4 => self.stop_for_a_while(a),
+            4 => self.pause_for_a_while(a),
             5 if a != b => self.cluster.lab_mut().one_way(a, b),
             6 if a != b => self.cluster.lab_mut().cut(a, b),
             7 => self.partition(),
@@ -106,7 +117,7 @@ impl RandomFaults {
         }
     }
 
-    fn any(&mut self) -> usize {
+    fn random_node(&mut self) -> usize {
         self.random.index(NODES) + 1
     }
 
@@ -117,7 +128,9 @@ impl RandomFaults {
 
     fn running(&mut self, number: usize) -> Option<&mut WatchedRun> {
         let node = u32::try_from(number).ok()?;
-        self.runs.iter_mut().rfind(|w| w.run.node == node && w.run.ended.is_none())
+        self.runs
+            .iter_mut()
+            .rfind(|watched| watched.run.node == node && watched.run.ended.is_none())
     }
 
     fn kill(&mut self, number: usize) -> Result<()> {
@@ -139,6 +152,7 @@ impl RandomFaults {
         self.watch(number)
     }
 
+    /// Waits until a new daemon answers, and starts to record its events.
     fn watch(&mut self, number: usize) -> Result<()> {
         self.cluster.wait_until(&format!("an answer of node {number}"), ANSWER_MAX, |cluster| {
             Ok(cluster.node(number)?.status().is_ok())
@@ -149,7 +163,8 @@ impl RandomFaults {
         Ok(())
     }
 
-    fn stop_for_a_while(&mut self, number: usize) -> Result<()> {
+    /// Pauses a daemon for less than two token timeouts.
+    fn pause_for_a_while(&mut self, number: usize) -> Result<()> {
         if self.running(number).is_none() {
             return Ok(());
         }

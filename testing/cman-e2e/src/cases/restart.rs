@@ -1,4 +1,7 @@
-//! `kill -9` and at once a new start.
+//! Kills a daemon and restarts it at once, before a timeout could remove it from the cluster.
+//!
+//! Each start of a daemon is a new *incarnation* of its node. The new one must replace the old one
+//! in the *view* (the agreed list of members) without delay, and the others must keep quorum.
 
 use super::{Scale, WatchedCluster};
 use crate::{
@@ -9,14 +12,14 @@ use crate::{
 use anyhow::{Result, ensure};
 use std::time::Duration;
 
-/// From the new start to membership, in milliseconds.
+/// The limit for the time from the restart until the node is a member again.
 const BACK_MS: f64 = 1000.0;
 
-/// Most time between death and new start.
+/// The scenario is only valid if the restart follows the kill within this time.
 const GAP_MAX: Duration = Duration::from_millis(200);
 
-/// A daemon is killed and restarted within 200 ms. The new incarnation replaces the old one at
-/// once.
+/// Restarts one daemon of `nodes`. It is that of the coordinator, which proposed the view, if
+/// `coordinator` is set, and otherwise that of an ordinary member.
 pub fn at_once(scale: &Scale, nodes: usize, coordinator: bool) -> Result<Vec<Figure>> {
     let mut watched = WatchedCluster::new(scale, nodes)?;
     watched.watch.expect_quiet(&watched.all, scale.tokens(1.0))?;
@@ -32,8 +35,11 @@ pub fn at_once(scale: &Scale, nodes: usize, coordinator: bool) -> Result<Vec<Fig
     let started = now_ns();
     let gap = Duration::from_nanos(started.saturating_sub(killed));
     ensure!(gap <= GAP_MAX, "the lab took {gap:?} to start the daemon again");
+
     let back = watched.watch.wait_view(&others, &watched.all, killed, Duration::from_secs(60))?;
     watched.cluster.wait_formed(&watched.all, Duration::from_secs(60))?;
+
+    // Wait for late changes, and check that the node has stayed.
     std::thread::sleep(scale.tokens(1.5));
     let changes = watched.watch.most_changes(&others, killed)?;
     let status = watched.cluster.node(victim)?.status()?;

@@ -1,5 +1,7 @@
-//! Messages from all nodes during random faults drawn from a seed: no message is lost, repeated,
-//! forged or silently dropped, and members that stay together receive the same sequence.
+//! Injects random faults into a cluster for a long time, while all nodes send messages to a group.
+//!
+//! No message may be lost, repeated, altered or silently dropped, and members that stay together
+//! must receive the same sequence.
 
 use super::{Scale, coordinator_as_seen_by};
 use crate::{
@@ -15,22 +17,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How many nodes are in it.
 const NODES: usize = 5;
 
-/// Bound for forming: the rejoin of a node that came and went too often is delayed by a minute, and
-/// two nodes that delay each other need a little more.
-const WHOLE_MAX: Duration = Duration::from_secs(150);
+/// How long the cluster may take to form. The rejoin of a node that came and went too often is
+/// delayed by a minute, and two nodes that delay each other need a little more.
+const FORMING_MAX: Duration = Duration::from_secs(150);
 
-/// The load of a member: enough that some message is always in transit.
+/// What each node sends. It is enough that some message is always in transit.
 const LOAD: Load = Load { rate: 50, size: None };
 
-/// How long it lasts where a release is judged.
+/// The length of the full measurement.
 pub const LONG: Duration = Duration::from_secs(600);
 
 /// The kinds of faults.
 #[derive(Clone, Copy)]
 enum Fault {
+    /// This percentage of all packets is dropped.
     Loss(f64),
     OneWay,
     Partition,
@@ -40,6 +42,7 @@ enum Fault {
     LinkDown,
 }
 
+/// Each round injects all of these once, in random order.
 const FAULTS: [Fault; 8] = [
     Fault::Loss(10.0),
     Fault::Loss(30.0),
@@ -54,37 +57,46 @@ const FAULTS: [Fault; 8] = [
 struct Soak {
     cluster: Cluster,
     random: Prng,
-    /// Kinds of faults that are still due in this round.
-    left: Vec<Fault>,
+    /// The faults that are still due in this round.
+    remaining: Vec<Fault>,
+    /// The token timeout, after which a silent node counts as dead. Waits are scaled by it.
     token: Duration,
     /// Log of the faults, with the time since the beginning.
-    diary: Vec<String>,
+    fault_log: Vec<String>,
     began: Instant,
 }
 
-/// `length` of faults drawn from `seed`, and longer until each kind has come as often; then
-/// healing.
+/// Injects faults that are drawn from `seed` for `length`, and then until the round is complete.
+/// Afterwards it repairs everything, and checks the messages.
 pub fn soak(scale: &Scale, seed: u64, length: Duration) -> Result<Vec<Figure>> {
     let all: Vec<_> = (1..=NODES).collect();
     let mut cluster = binaries::cluster(&scale.conf(NODES))?;
     cluster.start_all()?;
-    cluster.wait_formed(&all, WHOLE_MAX)?;
-    let members = Members::start(&cluster, LOAD, seed, WHOLE_MAX)?;
-    let (random, token) = (Prng::new(seed), Duration::from_millis(scale.token()));
-    let (left, diary, began) = (Vec::new(), Vec::new(), Instant::now());
-    let mut soak = Soak { cluster, random, left, token, diary, began };
-    while soak.began.elapsed() < length || !soak.left.is_empty() {
+    cluster.wait_formed(&all, FORMING_MAX)?;
+    let members = Members::start(&cluster, LOAD, seed, FORMING_MAX)?;
+
+    let mut soak = Soak {
+        cluster,
+        random: Prng::new(seed),
+        remaining: Vec::new(),
+        token: Duration::from_millis(scale.token()),
+        fault_log: Vec::new(),
+        began: Instant::now(),
+    };
+    while soak.began.elapsed() < length || !soak.remaining.is_empty() {
         soak.fault()?;
     }
     soak.heal(&all)?;
-    let faults = soak.diary.len();
-    let outcome = soak.cluster.wait_formed(&all, WHOLE_MAX).map(drop);
-    let outcome = outcome.and_then(|()| members.wait_together(&soak.cluster, WHOLE_MAX));
-    let sessions = outcome.and_then(|_| members.settle(&soak.cluster, WHOLE_MAX));
-    let diary = soak.diary.join("\n");
-    let sessions = sessions.with_context(|| format!("after\n{diary}"))?;
-    let checked = check(&sessions).with_context(|| format!("after\n{diary}"))?;
-    ensure!(checked.pairs > 0, "no two members stayed together, after\n{diary}");
+
+    let faults = soak.fault_log.len();
+    let outcome = soak.cluster.wait_formed(&all, FORMING_MAX);
+    let outcome = outcome.and_then(|_| members.wait_together(&soak.cluster, FORMING_MAX));
+    let sessions = outcome.and_then(|_| members.settle(&soak.cluster, FORMING_MAX));
+    let fault_log = soak.fault_log.join("\n");
+    let sessions = sessions.with_context(|| format!("after\n{fault_log}"))?;
+    let checked = check(&sessions).with_context(|| format!("after\n{fault_log}"))?;
+    ensure!(checked.pairs > 0, "no two members stayed together, after\n{fault_log}");
+
     Ok(vec![
         Figure::information("soak: faults", faults as f64, "faults"),
         Figure::information("soak: sessions of members", checked.sessions as f64, "sessions"),
@@ -96,34 +108,39 @@ pub fn soak(scale: &Scale, seed: u64, length: Duration) -> Result<Vec<Figure>> {
 }
 
 impl Soak {
-    /// One fault, from its begin to its end. Each kind occurs before any occurs again.
+    /// Injects the next fault, waits for 0.2 to 4.1 token timeouts, and repairs it.
     fn fault(&mut self) -> Result<()> {
-        if self.left.is_empty() {
-            self.left.extend(FAULTS);
+        if self.remaining.is_empty() {
+            self.remaining.extend(FAULTS);
         }
-        let fault = self.left.swap_remove(self.random.index(self.left.len()));
+        let fault = self.remaining.swap_remove(self.random.index(self.remaining.len()));
         let length = self.token.mul_f64(0.2 + self.random.below(40) as f64 / 10.0);
         let a = self.random.index(NODES) + 1;
-        // Another one than `a`.
+        // This node differs from `a`.
         let b = (a + self.random.index(NODES - 1)) % NODES + 1;
+
         match fault {
             Fault::Loss(percent) => {
                 let what = format!("loss {percent} %");
-                self.broken(&what, length, |cluster| cluster.lab_mut().loss_all(percent))
+                self.with_network_fault(&what, length, |cluster| {
+                    cluster.lab_mut().loss_all(percent)
+                })
             }
             Fault::OneWay => {
                 let what = format!("{b} receives nothing from {a}");
-                self.broken(&what, length, |cluster| cluster.lab_mut().one_way(a, b))
+                self.with_network_fault(&what, length, |cluster| cluster.lab_mut().one_way(a, b))
             }
             Fault::Partition => {
                 let (here, there) = super::draw_sides(&mut self.random, NODES);
                 let what = format!("{here:?} apart from {there:?}");
-                self.broken(&what, length, |c| c.lab_mut().partition(&[&here, &there]))
+                self.with_network_fault(&what, length, |cluster| {
+                    cluster.lab_mut().partition(&[&here, &there])
+                })
             }
-            Fault::Killed => self.killed(a, length),
+            Fault::Killed => self.kill_and_restart(a, length),
             Fault::CoordinatorKilled => {
                 let coordinator = coordinator_as_seen_by(&self.cluster, a).unwrap_or(b);
-                self.killed(coordinator, length)
+                self.kill_and_restart(coordinator, length)
             }
             Fault::Stopped => {
                 self.note(&format!("{a} stopped for {length:?}"));
@@ -138,13 +155,14 @@ impl Soak {
                 self.cluster.lab().plug(a, true)
             }
         }?;
+
         // Sometimes the next fault begins at once, sometimes after the cluster has recovered.
         let pause = self.random.below(3) as f64;
         sleep(self.token.mul_f64(pause));
         Ok(())
     }
 
-    fn broken(
+    fn with_network_fault(
         &mut self,
         what: &str,
         length: Duration,
@@ -156,7 +174,7 @@ impl Soak {
         self.cluster.lab_mut().heal()
     }
 
-    fn killed(&mut self, number: usize, length: Duration) -> Result<()> {
+    fn kill_and_restart(&mut self, number: usize, length: Duration) -> Result<()> {
         self.note(&format!("{number} killed, started after {length:?}"));
         self.cluster.node_mut(number)?.kill()?;
         sleep(length);
@@ -176,6 +194,6 @@ impl Soak {
     }
 
     fn note(&mut self, what: &str) {
-        self.diary.push(format!("{:8.3} s: {what}", self.began.elapsed().as_secs_f64()));
+        self.fault_log.push(format!("{:8.3} s: {what}", self.began.elapsed().as_secs_f64()));
     }
 }

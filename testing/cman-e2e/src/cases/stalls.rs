@@ -1,23 +1,27 @@
-//! A daemon is stopped for a while (SIGSTOP).
+//! Pauses a daemon with SIGSTOP, as if its machine had stalled.
+//!
+//! A pause that is shorter than the *token* timeout must have no effect. After a longer one, the
+//! others install a *view* (an agreed list of members) without the node. When it resumes, it must
+//! not mistake its own pause for a failure of the others.
+//!
+//! Both are tested for an ordinary member, and for the *coordinator*, which proposed the view.
 
 use super::{Scale, WatchedCluster};
 use crate::{cluster::now_ns, figure::Figure, report::Event};
 use anyhow::{Result, ensure};
 use std::{thread::sleep, time::Duration};
 
-/// How long the long stall is.
-const LONG: Duration = Duration::from_secs(10);
+const LONG_PAUSE: Duration = Duration::from_secs(10);
 
-/// Bound for its rejoin.
-const BACK_MAX: Duration = Duration::from_secs(60);
+const REJOIN_MAX: Duration = Duration::from_secs(60);
 
-/// Reasons in views that mean that a node failed.
+/// A view says why each node left. These reasons mean that the node failed.
 const FAILURE_REASONS: [&str; 4] = ["silent", "unresponsive", "lagging", "killed"];
 
-/// Words in a log that mean the same.
+/// A log line with one of these phrases reports that another node failed.
 const FAILURE_LOG_WORDS: [&str; 3] = ["was evicted", "was left out", "no heartbeat for"];
 
-/// Half a token: nothing happens. For a member, then for the coordinator.
+/// Pauses a member, and then the coordinator, for half a token timeout. Nothing may change.
 pub fn short(scale: &Scale) -> Result<Vec<Figure>> {
     let watched = WatchedCluster::new(scale, 5)?;
     let ranked = watched.by_rank()?;
@@ -25,14 +29,17 @@ pub fn short(scale: &Scale) -> Result<Vec<Figure>> {
     for (target, who) in [(ranked.last(), "member"), (ranked.first(), "coordinator")] {
         let target = target.copied().unwrap_or(1);
         watched.watch.expect_quiet(&watched.all, scale.tokens(1.0))?;
+
         let since = now_ns();
         pause_for(&watched, target, scale.tokens(0.5))?;
         sleep(scale.tokens(2.0));
+
         let others = watched.watch.most_changes(&watched.others(&[target]), since)?;
         let own = watched.watch.changes(target, since)?;
         // Events of any kind, also those that only repeat a state.
         let reported = watched.watch.events(target)?;
         let reported = reported.iter().filter(|event| event.monotonic_ns >= since).count();
+
         let what = format!("{who} stopped for half a token");
         figures.extend([
             Figure::strict("views", others.views.max(own.views) as f64, "views", 0.0).of(&what),
@@ -45,8 +52,7 @@ pub fn short(scale: &Scale) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// Ten seconds: the node is evicted once. After it resumes it evicts no other node, reports the
-/// lost quorum before anything else, and rejoins once.
+/// Pauses a member or the coordinator for ten seconds. It must be evicted once, and rejoin once.
 pub fn long(scale: &Scale, coordinator: bool) -> Result<Vec<Figure>> {
     let watched = WatchedCluster::new(scale, 5)?;
     watched.watch.expect_quiet(&watched.all, scale.tokens(1.0))?;
@@ -55,22 +61,26 @@ pub fn long(scale: &Scale, coordinator: bool) -> Result<Vec<Figure>> {
     let target = target.copied().unwrap_or(1);
     let others = watched.others(&[target]);
 
+    // The node's right to act, its lease, must expire before the others go on without it.
     let stopped = now_ns();
     watched.cluster.node(target)?.pause()?;
-    watched.watch.wait_formed(&others, &others, stopped, LONG)?;
+    watched.watch.wait_formed(&others, &others, stopped, LONG_PAUSE)?;
     let lease_end = watched.lease_end_ms(&[target], &others, stopped)?;
-    sleep(LONG.saturating_sub(Duration::from_nanos(now_ns().saturating_sub(stopped))));
+    sleep(LONG_PAUSE.saturating_sub(Duration::from_nanos(now_ns().saturating_sub(stopped))));
     let while_stopped = watched.watch.most_changes(&others, stopped)?;
 
     let log_before = watched.cluster.node(target)?.log().len();
-    let awake = now_ns();
+    let resumed = now_ns();
     watched.cluster.node(target)?.resume()?;
-    watched.watch.wait_formed(&watched.all, &watched.all, awake, BACK_MAX)?;
+    watched.watch.wait_formed(&watched.all, &watched.all, resumed, REJOIN_MAX)?;
     sleep(scale.tokens(3.0));
-    let after = watched.watch.most_changes(&others, awake)?;
-    let own = watched.watch.changes(target, awake)?;
-    let first = watched.watch.events(target)?.into_iter().find(|event| event.monotonic_ns >= awake);
-    check_no_evictions(&watched, &others, awake)?;
+    let after = watched.watch.most_changes(&others, resumed)?;
+    let own = watched.watch.changes(target, resumed)?;
+    let first =
+        watched.watch.events(target)?.into_iter().find(|event| event.monotonic_ns >= resumed);
+
+    // Nobody else is evicted, and the node blames nobody in its log or in its views.
+    check_no_evictions(&watched, &others, resumed)?;
     let log = watched.cluster.node(target)?.log();
     let printed = log.get(log_before..).unwrap_or_default();
     let reports_failure = |line: &&str| FAILURE_LOG_WORDS.iter().any(|word| line.contains(word));
@@ -78,12 +88,14 @@ pub fn long(scale: &Scale, coordinator: bool) -> Result<Vec<Figure>> {
         !printed.lines().any(|line| reports_failure(&line)),
         "node {target} woke and logged\n{printed}"
     );
-    let own_views = watched.watch.views(target, awake)?;
+    let own_views = watched.watch.views(target, resumed)?;
     let names_failure =
         own_views.iter().flat_map(reasons).any(|reason| FAILURE_REASONS.contains(&&*reason));
     ensure!(!names_failure, "node {target} woke and reports failures of others: {own_views:?}");
-    let honest = first.as_ref().is_some_and(|event| event.quorate() == Some(false));
-    ensure!(honest, "node {target} woke and logged first: {first:?}");
+
+    // The first thing that it tells its clients is that it has lost quorum.
+    let reports_lost_quorum = first.as_ref().is_some_and(|event| event.quorate() == Some(false));
+    ensure!(reports_lost_quorum, "node {target} woke and logged first: {first:?}");
 
     let what = format!("{} stopped for 10 s", if coordinator { "coordinator" } else { "member" });
     let quorum = while_stopped.quorum.saturating_add(after.quorum) as f64;
@@ -98,10 +110,10 @@ pub fn long(scale: &Scale, coordinator: bool) -> Result<Vec<Figure>> {
     ])
 }
 
-/// After it resumed, no node is evicted by any other.
-fn check_no_evictions(watched: &WatchedCluster, others: &[usize], awake: u64) -> Result<()> {
+/// Fails if one of `others` has seen a node leave or fail after `resumed`.
+fn check_no_evictions(watched: &WatchedCluster, others: &[usize], resumed: u64) -> Result<()> {
     for &number in others {
-        for view in watched.watch.views(number, awake)? {
+        for view in watched.watch.views(number, resumed)? {
             let left = view.fields["left"].as_array().map_or(0, Vec::len);
             let names_failure =
                 reasons(&view).iter().any(|reason| FAILURE_REASONS.contains(&&**reason));
@@ -114,7 +126,7 @@ fn check_no_evictions(watched: &WatchedCluster, others: &[usize], awake: u64) ->
 /// The reasons for which nodes joined and left in a view.
 fn reasons(view: &Event) -> Vec<String> {
     let reasons = view.fields["reasons"].as_array().into_iter().flatten();
-    reasons.filter_map(|one| Some(one["reason"].as_str()?.to_owned())).collect()
+    reasons.filter_map(|entry| Some(entry["reason"].as_str()?.to_owned())).collect()
 }
 
 fn pause_for(watched: &WatchedCluster, number: usize, length: Duration) -> Result<()> {

@@ -1,6 +1,12 @@
-//! Checks the sessions of all members together: no message is lost, repeated or forged; members
-//! that stay together have the same order; no accepted message is dropped; the group has no stale
-//! members.
+//! Checks the guarantees of a process group, from what its members have recorded.
+//!
+//! A *session* is the record of one member's connection to its daemon: the messages that it sent,
+//! and the messages, changes of the group and views that it received. A *view* is a list of nodes
+//! that the cluster has agreed on. Its *transitional* nodes are those that came from the same
+//! previous view as the receiver's node.
+//!
+//! No message may be lost, repeated or altered, and members that move from one view to the next
+//! together must have received the same events in between, in the same order (virtual synchrony).
 
 use super::session::{Received, Seen, Session, View};
 use anyhow::{Context, Result, bail, ensure};
@@ -15,16 +21,13 @@ pub struct CheckedCounts {
     pub sessions: usize,
     /// Messages sent.
     pub sent: usize,
-    /// Messages seen, at all members.
+    /// Messages received, summed over all members.
     pub received: usize,
     /// Pairs of members that went together from one view to the next, or to the end.
     pub pairs: usize,
 }
 
-/// Checks all sessions of a test.
-///
-/// # Errors
-/// When a guarantee is broken: which, where, and by which message.
+/// Checks all sessions of a test. An error names the broken guarantee, the session and the message.
 pub fn check(sessions: &[Session]) -> Result<CheckedCounts> {
     let by_number: BTreeMap<_, _> =
         sessions.iter().map(|session| (session.number, session)).collect();
@@ -54,29 +57,39 @@ fn check_origin(session: &Session, sessions: &BTreeMap<u64, &Session>) -> Result
     Ok(())
 }
 
+/// What a receiver expects next from one sender.
+#[derive(Default)]
+struct NextMessage {
+    /// The lowest position that the message may have among those of its sender.
+    place: usize,
+    /// Whether it must have exactly that position.
+    is_exact: bool,
+}
+
 /// The messages of each sender arrive in order, without a gap while it stays in the group, and
 /// never twice. If the join of the sender was observed, its first message comes first.
 fn check_sequence(session: &Session) -> Result<()> {
-    // The next expected position of each sender, and whether it must come next.
-    let mut next = BTreeMap::<Process, (usize, bool)>::new();
+    let mut next = BTreeMap::<Process, NextMessage>::new();
     for entry in &session.seen {
         match &entry.seen {
             Seen::Change { left, joined, .. } => {
                 for (process, reason) in left.iter().chain(joined) {
-                    let (place, exact) = next.entry(*process).or_default();
-                    *exact = *reason == Reason::Join;
-                    // Otherwise the sender may have sent messages while it was elsewhere.
-                    if *exact {
-                        *place = 0;
+                    let expected = next.entry(*process).or_default();
+                    // A process that has just joined starts with its first message. After any other
+                    // change, it may have sent messages that this member never gets.
+                    expected.is_exact = *reason == Reason::Join;
+                    if expected.is_exact {
+                        expected.place = 0;
                     }
                 }
             }
             Seen::Message(received) => {
-                let (place, exact) = next.entry(received.from).or_default();
-                ensure!(received.place >= *place, "again, or out of order: {received:?}");
-                let lost = *exact && received.place > *place;
+                let expected = next.entry(received.from).or_default();
+                let place = expected.place;
+                ensure!(received.place >= place, "again, or out of order: {received:?}");
+                let lost = expected.is_exact && received.place > place;
                 ensure!(!lost, "lost: {place} should come, not {received:?}");
-                (*place, *exact) = (received.place + 1, true);
+                *expected = NextMessage { place: received.place + 1, is_exact: true };
             }
             Seen::View(_) => {}
         }
@@ -91,15 +104,17 @@ fn check_own_messages(session: &Session) -> Result<()> {
     let places: Vec<_> = own.map(|(_, received)| received.place).collect();
     let gaps = places.last().map_or(0, |last| last + 1) - places.len();
     ensure!(gaps <= session.refused, "{gaps} own messages are missing between others");
+
     let missing = session.sent.len() - places.len();
-    let all = session.ended.is_some() || missing <= session.refused;
-    ensure!(all, "{missing} of {} were taken and dropped", session.sent.len());
+    let is_explained = session.ended.is_some() || missing <= session.refused;
+    ensure!(is_explained, "{missing} of {} were taken and dropped", session.sent.len());
     Ok(())
 }
 
 /// Each member of the group is on a node of the view, and each sender is in the group.
 fn check_members(session: &Session) -> Result<()> {
-    let (mut nodes, mut group) = (Vec::new(), Vec::new());
+    let mut nodes = Vec::new();
+    let mut group = Vec::new();
     for entry in &session.seen {
         match &entry.seen {
             Seen::View(view) => nodes.clone_from(&view.members),
@@ -119,7 +134,7 @@ fn check_members(session: &Session) -> Result<()> {
     Ok(())
 }
 
-/// Events of a member in one view, until it moved to the next or the test ended.
+/// A member's stay in one view: its events until it moved to the next view, or the test ended.
 #[derive(Clone)]
 struct Stay<'a> {
     session: &'a Session,
@@ -133,8 +148,8 @@ struct Stay<'a> {
 
 type ViewId = (Epoch, NodeId);
 
-/// Those that went together from one view to the next, or were in the same one at the end, have
-/// seen the same meanwhile. How many pairs there were.
+/// Members that went from one view to the next together, or ended in the same view, have received
+/// the same events in it. Returns how many pairs of stays were compared.
 fn check_order(sessions: &[Session]) -> Result<usize> {
     let mut stays = BTreeMap::<(ViewId, Option<ViewId>), Vec<Stay<'_>>>::new();
     for session in sessions {
@@ -143,10 +158,11 @@ fn check_order(sessions: &[Session]) -> Result<usize> {
             stays.entry((stay.view.id, to)).or_default().push(stay);
         }
     }
+
     let mut pairs = 0;
     for ((from, to), together) in &stays {
-        for (at, one) in together.iter().enumerate() {
-            for other in together.iter().skip(at + 1) {
+        for (index, one) in together.iter().enumerate() {
+            for other in together.iter().skip(index + 1) {
                 let node = &other.session.me.node;
                 if one.next.is_none_or(|next| next.transitional.contains(node)) {
                     pairs += 1;
@@ -158,39 +174,56 @@ fn check_order(sessions: &[Session]) -> Result<usize> {
     Ok(pairs)
 }
 
+/// Splits the events of a session at each view.
 fn stays_of(session: &Session) -> Vec<Stay<'_>> {
     let mut stays = Vec::new();
     let mut view: Option<&View> = None;
-    let (mut seen, mut in_group, mut joined) = (Vec::new(), false, false);
+    let mut seen = Vec::new();
+    let mut in_group = false;
+    let mut joined = false;
+
     for entry in &session.seen {
         if let Seen::View(next) = &entry.seen {
             // A member that has not joined the group has no events yet.
-            if let Some(before) = view.filter(|_| in_group) {
+            if let Some(before) = view
+                && in_group
+            {
                 stays.push(Stay { session, view: before, next: Some(next), seen, joined });
             }
-            (view, seen, joined) = (Some(next), Vec::new(), false);
+            view = Some(next);
+            seen = Vec::new();
+            joined = false;
         } else {
             joined |= !in_group;
             in_group = true;
             seen.push(&entry.seen);
         }
     }
-    // A member that lost its daemon has an end of its own.
-    if let Some(view) = view.filter(|_| in_group && session.ended.is_none()) {
+
+    // If the connection broke, the last stay is incomplete and cannot be compared.
+    if let Some(view) = view
+        && in_group
+        && session.ended.is_none()
+    {
         stays.push(Stay { session, view, next: None, seen, joined });
     }
     stays
 }
 
-/// Both received the same events. If one joined in between, the events are the same from there on.
+/// Fails unless both stays have the same events. If one member joined the group during the view,
+/// they are compared from its join on.
 fn compare(one: &Stay<'_>, other: &Stay<'_>) -> Result<()> {
-    // Those that came from different sides have seen each other come, and must agree on messages.
+    // Members that came from different views see different changes of the group, because each sees
+    // the other arrive. So only their messages are compared.
     let together = one.view.transitional.contains(&other.session.me.node);
-    let (mut one, mut other) = (one.clone(), other.clone());
+    let mut one = one.clone();
+    let mut other = other.clone();
     if !together {
         one.seen.retain(|seen| matches!(seen, Seen::Message(_)));
         other.seen.retain(|seen| matches!(seen, Seen::Message(_)));
     }
+
+    // A member that joined late has only the end of the other's events.
     let (short, long) =
         if one.seen.len() <= other.seen.len() { (&one, &other) } else { (&other, &one) };
     let skipped = if short.joined { long.seen.len() - short.seen.len() } else { 0 };
@@ -201,6 +234,7 @@ fn compare(one: &Stay<'_>, other: &Stay<'_>) -> Result<()> {
     if differs.is_none() && rest.len() == short.seen.len() {
         return Ok(());
     }
+
     let at = differs.unwrap_or_else(|| short.seen.len().saturating_sub(first)) + first;
     bail!(
         "{} saw {} things and {} saw {}; the first difference is {:?} and {:?}",
@@ -213,14 +247,16 @@ fn compare(one: &Stay<'_>, other: &Stay<'_>) -> Result<()> {
     )
 }
 
-/// The latency that a share of all messages did not exceed, in microseconds; 0 without messages.
+/// Returns the latency that `per_mille` thousandths of all messages did not exceed, in
+/// microseconds. Returns 0 if there are no messages.
 #[must_use]
 pub fn percentile_us(sessions: &[Session], per_mille: usize) -> u64 {
-    let age = |(at, received): (u64, &Received)| at.saturating_sub(received.sent_at) / 1000;
-    let mut ages: Vec<_> = sessions.iter().flat_map(Session::received).map(age).collect();
-    ages.sort_unstable();
-    let at = (ages.len() * per_mille / 1000).min(ages.len().saturating_sub(1));
-    ages.get(at).copied().unwrap_or(0)
+    let latency_us = |(at, received): (u64, &Received)| at.saturating_sub(received.sent_at) / 1000;
+    let mut latencies: Vec<_> =
+        sessions.iter().flat_map(Session::received).map(latency_us).collect();
+    latencies.sort_unstable();
+    let at = (latencies.len() * per_mille / 1000).min(latencies.len().saturating_sub(1));
+    latencies.get(at).copied().unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -247,9 +283,9 @@ mod tests {
         }
     }
 
-    /// Two members that join one after the other in one view that lasts to the end, and each
-    /// receive these messages.
-    fn two(first: &[NodeAndPlace], second: &[NodeAndPlace]) -> [Session; 2] {
+    /// Returns the sessions of two members that join one after the other, in a view that lasts to
+    /// the end. Each has sent two messages. They receive `first` and `second` respectively.
+    fn two_sessions(first: &[NodeAndPlace], second: &[NodeAndPlace]) -> [Session; 2] {
         let nodes = vec![process(1).node, process(2).node];
         let view = View { id: (Epoch(1), nodes[0]), members: nodes.clone(), transitional: nodes };
         let join = |node: u32| Seen::Change {
@@ -261,8 +297,12 @@ mod tests {
             let mut session = Session::new(node.into(), process(node));
             session.sent = (0..2).collect();
             session.record(Seen::View(view.clone()));
-            joins.iter().for_each(|&node| session.record(join(node)));
-            all.iter().for_each(|&printed| session.record(Seen::Message(received(printed))));
+            for &node in joins {
+                session.record(join(node));
+            }
+            for &message in all {
+                session.record(Seen::Message(received(message)));
+            }
             session
         };
         [session(1, &[1, 2], first), session(2, &[2], second)]
@@ -271,28 +311,29 @@ mod tests {
     const ALL: [NodeAndPlace; 4] = [(1, 0), (2, 0), (1, 1), (2, 1)];
 
     #[test]
-    fn the_same_at_both_is_right() {
-        let checked = check(&two(&ALL, &ALL)).expect("all is well");
+    fn the_same_order_at_both_members_passes() {
+        let checked = check(&two_sessions(&ALL, &ALL)).expect("all is well");
         assert_eq!((checked.received, checked.pairs), (8, 1));
     }
 
     #[test]
     fn another_order_in_the_last_view_is_found() {
         let swapped = [(2, 0), (1, 0), (1, 1), (2, 1)];
-        let error = check(&two(&ALL, &swapped)).expect_err("swapped");
+        let error = check(&two_sessions(&ALL, &swapped)).expect_err("swapped");
         assert!(format!("{error:#}").contains("the first difference"), "{error:#}");
     }
 
     #[test]
     fn a_last_message_that_one_misses_is_found() {
-        let error = check(&two(&ALL, &[(1, 0), (2, 0), (2, 1)])).expect_err("one is missing");
+        let error =
+            check(&two_sessions(&ALL, &[(1, 0), (2, 0), (2, 1)])).expect_err("one is missing");
         assert!(format!("{error:#}").contains("saw"), "{error:#}");
     }
 
     #[test]
     fn a_first_message_that_both_miss_is_found() {
         let late = [(1, 0), (1, 1), (2, 1)];
-        let error = check(&two(&late, &late)).expect_err("the first one of 2 is missing");
+        let error = check(&two_sessions(&late, &late)).expect_err("the first one of 2 is missing");
         assert!(format!("{error:#}").contains("0 should come"), "{error:#}");
     }
 }

@@ -1,4 +1,8 @@
-//! A member on a node, in its own thread. When its connection ends it starts a new session.
+//! A test client that joins a process group, sends messages to it at a fixed rate, and records
+//! everything that it receives.
+//!
+//! It runs in a thread of its own. The record of one connection to the daemon is a *session*. When
+//! the connection breaks, the member reconnects and starts a new session.
 
 use super::session::{Seen, Session};
 use crate::node::Node;
@@ -19,11 +23,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The pause before a daemon that is not there is tried again.
+/// The pause between two attempts to connect.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
-/// How long it listens before it looks whether something else is to be done.
+/// How long the thread waits for an event, before it checks whether to send or to stop.
 const RECEIVE_MAX: Duration = Duration::from_millis(20);
-/// A member that is so late was stopped, and does not send all missed messages at once.
+/// A member that is further behind its schedule skips the missed messages, and sends no burst.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
 /// Counts the sessions of this process, for their numbers.
@@ -34,7 +38,7 @@ static SESSIONS: AtomicU64 = AtomicU64::new(1);
 pub struct Load {
     /// Messages a second.
     pub rate: u32,
-    /// Length of each; `None` for all lengths, few of them large.
+    /// The length of each message. With `None` it is random, and a few messages are very large.
     pub size: Option<usize>,
 }
 
@@ -42,8 +46,8 @@ pub struct Load {
 #[derive(Debug, Default)]
 struct SharedState {
     sending: AtomicBool,
-    over: AtomicBool,
-    /// The number of its present session; 0 without.
+    should_stop: AtomicBool,
+    /// The number of the current session, or 0 while there is no connection.
     session: AtomicU64,
     /// Events of this session: messages, changes of the group, views.
     seen: AtomicUsize,
@@ -73,18 +77,12 @@ struct Worker {
 }
 
 impl Member {
-    /// One that joins this group on this node and begins to send.
-    ///
-    /// # Errors
-    /// When there cannot be a group of this name.
+    /// Starts a member that joins `group` through the daemon of `node`, and begins to send.
     pub fn start(node: &Node, group: &str, load: Load, seed: u64) -> Result<Self> {
         Self::start_in(node.run_dir(), group, load, seed)
     }
 
-    /// The same with the daemon that has this run directory.
-    ///
-    /// # Errors
-    /// When there cannot be a group of this name.
+    /// Like [`Self::start`], for the daemon that uses `run_dir`.
     pub fn start_in(run_dir: PathBuf, group: &str, load: Load, seed: u64) -> Result<Self> {
         let shared = Arc::new(SharedState::default());
         shared.sending.store(true, Ordering::Relaxed);
@@ -95,7 +93,7 @@ impl Member {
             random: Prng::new(seed),
             shared: Arc::clone(&shared),
         };
-        Ok(Self { shared, thread: Some(spawn(move || worker.work())) })
+        Ok(Self { shared, thread: Some(spawn(move || worker.run())) })
     }
 
     /// Starts or stops sending. The member continues to receive.
@@ -109,7 +107,7 @@ impl Member {
         self.session() != 0 && self.shared.unconfirmed.load(Ordering::Relaxed) == 0
     }
 
-    /// The number of its present session; 0 without.
+    /// Returns the number of its current session, or 0 while it has no connection.
     #[must_use]
     pub fn session(&self) -> u64 {
         self.shared.session.load(Ordering::Relaxed)
@@ -121,22 +119,19 @@ impl Member {
         self.shared.seen.load(Ordering::Relaxed)
     }
 
-    /// Members of the group as it sees it.
+    /// Returns how many members the group has, as far as this one knows.
     #[must_use]
     pub fn group_size(&self) -> usize {
         self.shared.group_size.load(Ordering::Relaxed)
     }
 
-    /// It sees nothing more. Its connection lasts.
+    /// Tells the thread to stop. The connection stays open, so the member stays in the group.
     pub fn end(&self) {
-        self.shared.over.store(true, Ordering::Relaxed);
+        self.shared.should_stop.store(true, Ordering::Relaxed);
     }
 
-    /// Stops the member and returns its sessions. The others receive its departure when the
-    /// connection is dropped.
-    ///
-    /// # Errors
-    /// When it panicked.
+    /// Stops the member and returns its sessions. It leaves the group when the returned connection
+    /// is dropped.
     pub fn finish(mut self) -> Result<SessionHistory> {
         self.end();
         let Some(thread) = self.thread.take() else { return Ok(SessionHistory::default()) };
@@ -152,63 +147,72 @@ impl Drop for Member {
 }
 
 impl Worker {
-    fn work(&mut self) -> SessionHistory {
-        let (mut sessions, mut last) = (Vec::new(), None);
-        while !self.is_over() {
+    fn run(&mut self) -> SessionHistory {
+        let mut sessions = Vec::new();
+        let mut last_connection = None;
+        while !self.should_stop() {
             let number = SESSIONS.fetch_add(1, Ordering::Relaxed);
-            // Another process each time, so that no earlier one is in its way.
+            // Each session claims another pid, because the previous one may still be in the group.
             let pid = u32::try_from(number).unwrap_or(u32::MAX);
             let Ok(mut groups) = Groups::open_as(&self.run_dir, "resident", pid) else {
                 sleep(RETRY_AFTER);
                 continue;
             };
+
             let mut session = Session::new(number, groups.own_process());
             self.shared.unconfirmed.store(0, Ordering::Relaxed);
             self.shared.seen.store(0, Ordering::Relaxed);
             self.shared.group_size.store(0, Ordering::Relaxed);
             self.shared.session.store(number, Ordering::Relaxed);
+
             session.ended =
-                self.live(&mut session, &mut groups).err().map(|error| format!("{error:#}"));
+                self.run_session(&mut session, &mut groups).err().map(|error| format!("{error:#}"));
             self.shared.session.store(0, Ordering::Relaxed);
             sessions.push(session);
-            last = Some(groups);
+            last_connection = Some(groups);
         }
-        (sessions, last)
+        (sessions, last_connection)
     }
 
-    fn is_over(&self) -> bool {
-        self.shared.over.load(Ordering::Relaxed)
+    fn should_stop(&self) -> bool {
+        self.shared.should_stop.load(Ordering::Relaxed)
     }
 
-    fn live(&mut self, session: &mut Session, groups: &mut Groups) -> Result<()> {
-        // The view first, so that every change of the group is seen in a view.
+    /// Sends and receives until the member is told to stop, or the connection fails.
+    fn run_session(&mut self, session: &mut Session, groups: &mut Groups) -> Result<()> {
+        // Subscribe to the cluster's views (its lists of nodes) first, so that the session has a
+        // view before the first change of the group.
         groups.subscribe()?;
         groups.join(&self.group)?;
-        let pause = Duration::from_secs(1) / self.load.rate.max(1);
+
+        let interval = Duration::from_secs(1) / self.load.rate.max(1);
         let mut due = Instant::now();
-        while !self.is_over() {
+        while !self.should_stop() {
             let now = Instant::now();
-            // Sending begins when the join has come, so that all of it must come back.
-            let may = self.shared.sending.load(Ordering::Relaxed)
+            // Send only after the own join has arrived, so that every message must come back.
+            let may_send = self.shared.sending.load(Ordering::Relaxed)
                 && self.shared.group_size.load(Ordering::Relaxed) > 0;
-            if may && now >= due {
-                let message = session.next_message(self.length());
-                groups.send(&self.group, &message, false)?;
+            if may_send && now >= due {
+                let message = session.next_message(self.next_length());
+                let safe_delivery = false;
+                groups.send(&self.group, &message, safe_delivery)?;
                 groups.flush()?;
-                due = if now > due + CATCH_UP_MAX { now } else { due } + pause;
+                due = if now > due + CATCH_UP_MAX { now } else { due } + interval;
             }
-            let left =
-                if may { due.saturating_duration_since(Instant::now()) } else { RECEIVE_MAX };
-            if let Some(incoming) = groups.receive(Some(left.min(RECEIVE_MAX)))? {
-                self.take(session, incoming)?;
+
+            let timeout =
+                if may_send { due.saturating_duration_since(Instant::now()) } else { RECEIVE_MAX };
+            if let Some(incoming) = groups.receive(Some(timeout.min(RECEIVE_MAX)))? {
+                self.record(session, incoming)?;
             }
             self.shared.unconfirmed.store(groups.unconfirmed(), Ordering::Relaxed);
         }
         Ok(())
     }
 
-    /// Many short ones, some that take several datagrams, and a few that take hundreds.
-    fn length(&mut self) -> usize {
+    /// Returns the length of the next message. Of the random lengths, most fit into one datagram,
+    /// some need several, and a few need hundreds.
+    fn next_length(&mut self) -> usize {
         self.load.size.unwrap_or_else(|| match self.random.below(500) {
             0 => 512 << 10,
             1..10 => 64 << 10,
@@ -217,7 +221,7 @@ impl Worker {
         })
     }
 
-    fn take(&self, session: &mut Session, incoming: Incoming) -> Result<()> {
+    fn record(&self, session: &mut Session, incoming: Incoming) -> Result<()> {
         match incoming {
             Incoming::Cluster(event) => match event.event {
                 Event::View(view) => session.record(Seen::view(view)),

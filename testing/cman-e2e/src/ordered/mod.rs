@@ -1,11 +1,13 @@
-//! Group members that record everything they send and receive, and checks of these records.
+//! Tests the guarantees of process groups, whose members all receive the same messages in the same
+//! order. Test members record everything that they send and receive, and the records are compared
+//! afterwards.
 //!
-//! | module | what |
+//! | module | content |
 //! |---|---|
-//! | [`session`] | messages and events of one member |
-//! | [`member`] | a member on a node, which reconnects when its daemon restarts |
+//! | [`session`] | the record of one connection of a member |
+//! | [`member`] | a member on one node, which reconnects when its daemon restarts |
 //! | [`members`] | a member on each node of a cluster |
-//! | [`mod@check`] | checks of all sessions together |
+//! | [`mod@check`] | the checks of all sessions together |
 
 pub mod check;
 pub mod member;

@@ -1,4 +1,9 @@
-//! Messages and events of one member, from its connection to the end of that.
+//! A *session* records what a test client has sent to a process group, and what it has received,
+//! during one connection to its daemon.
+//!
+//! Each message says who sent it and when, so that the sessions of all members can be compared
+//! afterwards. Besides messages, a member receives changes of the group, and *views*: the lists of
+//! nodes that the cluster has agreed on.
 
 use crate::cluster::now_ns;
 use anyhow::{Context, Result};
@@ -9,32 +14,32 @@ use cman_client::{
 use cman_types::{Epoch, Incarnation, NodeId};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Bytes at the front of each message: the number of the session, the position of the message in
-/// it, and the time of sending.
+/// The size of a message's header. It has three `u64`: the number of the session, the position of
+/// the message in it, and the time of sending.
 pub const HEAD_BYTES: usize = 24;
-/// A long message repeats a block of this length. To compute each byte would take a second on a
-/// busy machine, in which the member receives nothing. The length is a prime, so that no two
-/// fragments of a message are alike.
+/// The body of a long message repeats a block of this length. Computing each byte would take a
+/// second on a busy machine, during which the member would receive nothing. The length is a prime,
+/// so that the fragments into which the daemon splits a message differ.
 const BLOCK_BYTES: usize = 1021;
 
-/// A member's memory.
+/// The record of one connection.
 #[derive(Clone, Debug)]
 pub struct Session {
     /// Its number, unique in a test.
     pub number: u64,
-    /// Its name in the group.
+    /// The member's identity in the group.
     pub me: Process,
     /// The [`fingerprint`]s of all its messages, in the order of sending.
     pub sent: Vec<u64>,
     /// Number of messages that the daemon rejected.
     pub refused: usize,
-    /// Its events.
+    /// The events that it has received, oldest first.
     pub seen: Vec<Entry>,
     /// Why its connection ended; `None` if it lasted to the end of the test.
     pub ended: Option<String>,
 }
 
-/// Something that was seen.
+/// An event with the time of its arrival.
 #[derive(Clone, Debug)]
 pub struct Entry {
     /// When, in nanoseconds of [`now_ns`].
@@ -72,12 +77,12 @@ pub struct View {
     pub transitional: Vec<NodeId>,
 }
 
-/// A message that was seen.
+/// A message that was received.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Received {
     /// The sender that the daemon names.
     pub from: Process,
-    /// The incarnation of the sender's node.
+    /// Identifies the run of the daemon on the sender's node.
     pub incarnation: Incarnation,
     /// Its number at the sender's node.
     pub number: u64,
@@ -87,7 +92,7 @@ pub struct Received {
     pub place: usize,
     /// When it was sent, in nanoseconds of [`now_ns`].
     pub sent_at: u64,
-    /// The whole message.
+    /// The [`fingerprint`] of the message.
     pub fingerprint: u64,
 }
 
@@ -98,21 +103,25 @@ impl Session {
         Self { number, me, sent: Vec::new(), refused: 0, seen: Vec::new(), ended: None }
     }
 
-    /// Creates the next message of this session, `len` bytes long and [`HEAD_BYTES`] at least.
+    /// Creates the next message, and records it as sent. It has `len` bytes, but at least
+    /// [`HEAD_BYTES`].
     pub fn next_message(&mut self, len: usize) -> Vec<u8> {
         let place = u64::try_from(self.sent.len()).unwrap_or(u64::MAX);
         let mut message: Vec<u8> =
             [self.number, place, now_ns()].into_iter().flat_map(u64::to_le_bytes).collect();
-        let missing = len.saturating_sub(HEAD_BYTES);
+
+        // The body is pseudo-random, and differs between sessions.
+        let body_len = len.saturating_sub(HEAD_BYTES);
         let bytes = (self.number..).flat_map(|word| word.wrapping_mul(0x9e37_79b9).to_le_bytes());
-        let block: Vec<u8> = bytes.take(missing.min(BLOCK_BYTES)).collect();
-        message.append(&mut block.repeat(missing.div_ceil(BLOCK_BYTES)));
-        message.truncate(HEAD_BYTES + missing);
+        let block: Vec<u8> = bytes.take(body_len.min(BLOCK_BYTES)).collect();
+        message.append(&mut block.repeat(body_len.div_ceil(BLOCK_BYTES)));
+        message.truncate(HEAD_BYTES + body_len);
+
         self.sent.push(fingerprint(&message));
         message
     }
 
-    /// Remembers something.
+    /// Records an event with the current time.
     pub fn record(&mut self, seen: Seen) {
         self.seen.push(Entry { at: now_ns(), seen });
     }
@@ -143,24 +152,21 @@ impl Session {
 }
 
 impl Seen {
-    /// From a view event of the daemon.
+    /// Converts a view that the daemon has reported.
     #[must_use]
     pub fn view(event: ViewEvent) -> Self {
         let ViewEvent { epoch, coordinator, members, transitional, .. } = event;
         Self::View(View { id: (epoch, coordinator), members, transitional })
     }
 
-    /// A change of the group.
+    /// Converts a change of the group.
     #[must_use]
     pub fn change(config: GroupConfig) -> Self {
         let GroupConfig { members, left, joined, .. } = config;
         Self::Change { members, left, joined }
     }
 
-    /// A message.
-    ///
-    /// # Errors
-    /// When none of our members can have sent it.
+    /// Converts a message. Fails if it does not start with a valid header.
     pub fn message(message: &GroupMessage) -> Result<Self> {
         let mut words =
             message.payload.as_chunks::<8>().0.iter().map(|word| u64::from_le_bytes(*word));
@@ -177,7 +183,7 @@ impl Seen {
     }
 }
 
-/// A number for some bytes.
+/// Returns a hash of the bytes.
 #[must_use]
 pub fn fingerprint(bytes: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
