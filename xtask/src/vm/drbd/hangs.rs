@@ -19,7 +19,8 @@ const FREEZE_KEEPER: &str = "keeper=$(systemctl show --property=MainPID --value 
 
 pub(super) fn freeze_keepers(pair: &mut DrbdPair<'_, '_>) -> Outcome {
     // The standby's keeper holds a *copy lock*, which proves that its copy is current. The primary
-    // may write alone only once it has taken that lock, and a frozen keeper cannot release it.
+    // may write alone only once it has taken that lock, and a frozen keeper cannot release it. So
+    // that keeper must be ended.
     let began = Instant::now();
     let keeper = pair.cluster.run_on(2, FREEZE_KEEPER)?;
     pair.cut_replication()?;

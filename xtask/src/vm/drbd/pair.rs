@@ -219,6 +219,8 @@ impl<'a, 'b> DrbdPair<'a, 'b> {
     }
 }
 
+/// Does the work of [`DrbdPair::primary`]. It borrows only the cluster, so that it can be called
+/// while the client is borrowed too.
 fn primary(cluster: &mut Cluster<'_>) -> Result<usize> {
     let guests: Vec<_> = PAIR.into_iter().filter(|guest| cluster.is_on(*guest)).collect();
     let mut found: Vec<_> = guests.iter().zip(cluster.run(&guests, PARTS)?).collect();
@@ -229,6 +231,7 @@ fn primary(cluster: &mut Cluster<'_>) -> Result<usize> {
     }
 }
 
+/// Runs SQL on the guest that has the database.
 fn query(cluster: &mut Cluster<'_>, text: &str) -> Result<String> {
     let primary = primary(cluster)?;
     database::query(cluster, primary, text)

@@ -14,8 +14,8 @@ use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
 
 /// How long the hypervisor takes to switch the machine off. Together with the start of the fence
-/// agent, this is longer than cman would wait for a watchdog, but the agent gives up only after 20
-/// s.
+/// agent, this is longer than cman would wait for a watchdog. It stays below the 20 s after which
+/// the agent gives up.
 const SLOW_ANSWER: Duration = Duration::from_secs(12);
 
 pub(super) fn run(pair: &mut HostedPair<'_, '_>) -> Outcome {

@@ -56,8 +56,8 @@ pub(super) fn reboot(pair: &mut SanPair<'_, '_>) -> Outcome {
     let kernel_log = pair.cluster.run_on(2, "dmesg | grep EXT4")?;
     ensure!(kernel_log.contains("mounted"), "the kernel of n2 has logged no mount: {kernel_log}");
     ensure!(!kernel_log.contains("recovery"), "n1 did not unmount cleanly: {kernel_log}");
-    // n1 has new iSCSI sessions, which need its key. Moving the service back proves that they have
-    // it.
+    // n1 has new iSCSI sessions, which need its key. `prepare` moves the service back to n1,
+    // which proves that it can write through them.
     pair.prepare()?;
     Ok(format!("n2 wrote after {}, and n1 after its boot", seconds(resumed)))
 }

@@ -23,7 +23,7 @@ const SURVIVORS: [usize; 2] = [1, 2];
 const LOCK_GRACE: Duration = Duration::from_secs(4);
 
 /// When the daemon is frozen, its kernel keeps exchanging locks until the others count the node as
-/// dead. This is the time that is allowed for that.
+/// dead. That takes the *token timeout*, for which the test allows this time.
 const TOKEN: Duration = Duration::from_secs(10);
 
 /// What the lock manager and GFS2 may need after the fencing, on emulated processors.

@@ -1,6 +1,6 @@
 //! Pacemaker runs on top of cman on two virtual machines, or *guests*, while a third one only
-//! votes. It manages an IP address, which must move when its guest fails, and must never be on
-//! both.
+//! votes. Pacemaker manages an IP address, which must move when its guest fails, and must never be
+//! on both guests.
 //!
 //! The power switch is made to fail, so fencing falls back on the *guard*, which lets the watchdog
 //! reset a machine that has lost its quorum. A guest sends *reports* to the host while it has the
