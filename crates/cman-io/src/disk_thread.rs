@@ -79,9 +79,9 @@ impl<T: Clone + Default + Send + 'static> DiskThread<T> {
     }
 }
 
-/// Waits for a state to write. If the last write has `failed`, that state is returned again
-/// after a pause, unless a newer one arrives. Returns
-/// `None` when nothing is left and the thread must end.
+/// Waits for a state to write. `failed` is the state of the last write, if that has failed. It is
+/// returned again after a pause, unless a newer one arrives. Returns `None` when nothing is left
+/// and the thread must end.
 fn next_state<T>(slot: &Lock<Slot<T>>, failed: Option<T>) -> Option<T> {
     let failed_at = Instant::now();
     loop {

@@ -84,7 +84,7 @@ impl<'a> Held<'a> {
         Some(Self(holder))
     }
 
-    /// Waits for the futex in the kernel. Returns `None` if the kernel does not support that.
+    /// Waits for the futex in the kernel. Returns `None` if the kernel refuses.
     fn wait(holder: &'a AtomicU32) -> Option<Self> {
         loop {
             match futex::lock_pi(holder, futex::Flags::PRIVATE, None) {

@@ -2,7 +2,7 @@
 //!
 //! A node must never reuse the number of a membership list (its *epoch*), and must remember changes
 //! of the votes, such as nodes that were removed. Otherwise it could help a second partition to
-//! quorum after a restart.
+//! gain quorum after a restart.
 //!
 //! ```text
 //! # cman state, written by cmand

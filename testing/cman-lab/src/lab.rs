@@ -121,7 +121,7 @@ impl Lab {
     }
 
     /// Creates a lab whose names all begin with `prefix`. If that has the form `cman-lab-PID...` or
-    /// `cman-sandbox-PID...`, a later lab removes what remains when the process was killed.
+    /// `cman-sandbox-PID...`, and that process is killed, a later lab removes what remains.
     /// `check_interrupt` is called before each node is set up, and its error ends the creation.
     pub fn named(
         prefix: &str,

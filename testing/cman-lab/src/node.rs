@@ -51,7 +51,7 @@ impl Programs {
         let find = |name: &str| {
             let path = directory.join(name);
             ensure!(path.is_file(), "{} is missing: build it first", path.display());
-            // The path must be absolute, because the daemons have another working directory.
+            // An absolute path also works for a command that has another working directory.
             path.canonicalize().with_context(|| format!("cannot use {}", path.display()))
         };
         Ok(Self { cmand: find("cmand")?, cman_tool: find("cman_tool")? })

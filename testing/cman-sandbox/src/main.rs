@@ -42,8 +42,9 @@ const REFRESH: Duration = Duration::from_secs(1);
 /// well before that, so the user has something to see.
 const RESTART_AFTER: Duration = Duration::from_secs(10);
 
-/// `--once` waits for the cluster for the first time, plus the second for each node.
+/// How long `--once` waits for the cluster to form.
 const FORMED_MAX: Duration = Duration::from_secs(30);
+/// This is added to [`FORMED_MAX`] for each node, because the machine may be slow.
 const FORMED_MAX_PER_NODE: Duration = Duration::from_secs(1);
 
 /// Log lines that are shown of a daemon that ended.

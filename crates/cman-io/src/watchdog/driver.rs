@@ -52,8 +52,8 @@ impl Driver {
     }
 }
 
-/// Whether softdog only logs its expiry. The kernel may hide this parameter in `/sys`, and
-/// then it is looked for in the options of modprobe and on the kernel's command line.
+/// Whether softdog only logs its expiry. If `/sys` does not show this parameter, it is
+/// looked for in the options of modprobe and on the kernel's command line.
 fn has_soft_noboot(root: &Path) -> bool {
     let shown = fs::read_to_string(root.join("sys/module/softdog/parameters/soft_noboot"));
     if let Ok(value) = shown {
