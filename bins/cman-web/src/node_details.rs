@@ -59,7 +59,7 @@ fn fencing_text(
         Standing::Member if fencing.is_fenced_member => Some("fenced, but runs"),
         // A node that is alone cannot tell whether others could fence it.
         Standing::Member if redundancy.members.len() < 2 => None,
-        // An older daemon, whose problems have no codes, does not supply these facts.
+        // An older daemon sends no diagnosis, so the facts for `readiness` are missing.
         Standing::Member if !overview.has_codes => None,
         Standing::Member => Some(readiness(redundancy, fencing.node)),
         _ => {
@@ -88,8 +88,8 @@ fn progress(
     quorate: bool,
 ) -> Option<&'static str> {
     Some(match (fencing.standing, open) {
-        // A program has claimed the fencing of a node that is not among the open fencings. It is
-        // waiting for the watchdog of that node to fire (FR-14).
+        // After this node has been without quorum, it waits once more for the watchdog of a fenced
+        // node. The daemon shows that node as claimed, although no fencing is open (FR-14).
         (_, None) if fencing.is_claimed => "waits for its watchdog",
         (Standing::Left, _) => "left cleanly",
         (Standing::Fenced, _) => "fenced",

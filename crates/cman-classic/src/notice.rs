@@ -6,8 +6,8 @@ use crate::{
 };
 use cman_ipc::Notice;
 
-/// Converts a notice into the reason and argument of an event. `None` for messages and
-/// new lists of members, which have callbacks of their own.
+/// Converts a notice into the reason and argument of an event. `None` for messages and new lists
+/// of members, which have callbacks of their own.
 #[must_use]
 pub fn event(notice: &Notice) -> Option<(i32, i32)> {
     Some(match notice {

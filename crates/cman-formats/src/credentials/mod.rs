@@ -64,9 +64,10 @@ impl Keys {
             StoreKind::Google => &[&[SERVICE_ACCOUNT]],
         };
         all.retain(|_, value| !value.is_empty());
-        let is_missing = |names: &&&[&str]| !names.iter().any(|name| all.contains_key(*name));
-        if let Some(names) = needed.iter().find(is_missing) {
-            return Err(format!("they have no line `{} = ...`", names.join(" = ...` or `")));
+        for names in needed {
+            if !names.iter().any(|name| all.contains_key(*name)) {
+                return Err(format!("they have no line `{} = ...`", names.join(" = ...` or `")));
+            }
         }
 
         // The values become parts of host names and headers.

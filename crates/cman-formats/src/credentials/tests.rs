@@ -1,4 +1,5 @@
 //! Tests that the access keys of buckets are read from the files that providers and tools hand out.
+
 use super::{
     key_file::{KeyFile, Server},
     *,

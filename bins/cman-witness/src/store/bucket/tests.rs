@@ -1,4 +1,5 @@
 //! Tests the client for buckets against a mock HTTP server with scripted answers.
+
 use super::*;
 use crate::probe;
 use crate::store::objects::ObjectLog;
