@@ -87,8 +87,8 @@ impl ThreadStep {
         match self {
             Self::Wait { fd, events, limit_ms } => return wait_cancellably(fd, events, limit_ms),
             Self::Event { to, callback, reason, argument } => {
-                // SAFETY: the program registered the callback with this
-                // signature, and it takes nothing but values that are the program's own.
+                // SAFETY: the program registered the callback with this signature, and it receives
+                // only values that belong to the program.
                 unsafe { callback(to.known_as, to.private, reason, argument) }
             }
             Self::Data { to, callback, buffer, len, port, node } => {

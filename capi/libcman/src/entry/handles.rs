@@ -2,7 +2,7 @@
 //! it.
 //!
 //! `include/libcman.h` documents each function. [`ffi_call`] looks up the handle, and turns an
-//! error into -1 and `errno`.
+//! error into `errno` and the result -1, or NULL in the functions that open a handle.
 
 use crate::{ffi_call, handle::Handle, pointer::Out};
 use cman_client::Socket;

@@ -174,7 +174,7 @@ fn assert_fails(returned: c_int, number: c_int) {
 
 /// Records a call in the list that is the handle's private data.
 fn record(private: *mut c_void, callback: Callback) {
-    // SAFETY: the private data of every handle here are its callbacks, which outlive it.
+    // SAFETY: the private data of every handle here is such a list, which outlives the handle.
     let callbacks = unsafe { &*private.cast::<Mutex<Vec<Callback>>>() };
     callbacks.lock().unwrap().push(callback);
 }

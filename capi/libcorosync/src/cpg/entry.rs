@@ -38,12 +38,13 @@ const FLOW_CONTROL_DISABLED: c_int = 0;
 const ATOMIC_MESSAGE_SIZE: u32 = (1 << 20) - 1024;
 /// The longest message from a zero-copy buffer.
 const BUFFER_MESSAGE_MAX: usize = 1 << 20;
+/// The largest number of `iovec` parts in one message.
+const PARTS_MAX: usize = 1024;
+
 // The values of `cpg_iteration_type_t`.
 const ITERATION_NAME_ONLY: c_int = 1;
 const ITERATION_ONE_GROUP: c_int = 2;
 const ITERATION_ALL: c_int = 3;
-/// The largest number of `iovec` parts in one message.
-const PARTS_MAX: usize = 1024;
 
 #[unsafe(no_mangle)]
 extern "C" fn cpg_initialize(id: Out<u64>, callbacks: In<Callbacks>) -> c_int {

@@ -24,6 +24,7 @@ use std::{
 // The values of `quorum_model_t`, which select the structure with the callbacks.
 const MODEL_V0: c_int = 0;
 const MODEL_V1: c_int = 1;
+
 /// `QUORUM_SET`: the cluster decides by votes.
 const QUORUM_SET: u32 = 1;
 

@@ -25,7 +25,7 @@ pub(crate) type Check = unsafe extern "C-unwind" fn() -> c_int;
 const BEATS: u32 = 4;
 
 static HEALTH: Mutex<Health> = Mutex::new(Health { interval: None, check: None, was_set: false });
-/// Counts the calls of `sam_start`. Each starts a new thread, and the older one then ends.
+/// Counts the calls of `sam_start`. A thread that sends heartbeats ends when this changes.
 static STARTS: AtomicU32 = AtomicU32::new(0);
 
 #[derive(Debug)]
