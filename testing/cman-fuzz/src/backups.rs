@@ -1,11 +1,11 @@
-//! The file that an operator gives to `cman restore`.
+//! Fuzzes the reader of backups: the gzipped archives that an operator gives to `cman restore`.
 
 use crate::samples;
 use cman_formats::backup::{Backup, UNPACKED_BYTES_MAX};
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use std::io::{self, Read, Write};
 
-/// A backup never unpacks to more than the limit, and is refused if its end is missing.
+/// Checks that a backup never unpacks to more than the limit, and is refused if it is truncated.
 ///
 /// The input is also tried as the archive inside the compression, because the fuzzer would rarely
 /// guess the checksum of gzip.
@@ -27,7 +27,7 @@ fn compressed(archive: &[u8]) -> io::Result<Vec<u8>> {
     encoder.finish()
 }
 
-/// The samples, and the archives inside them.
+/// Returns the sample backup of each release, both compressed and uncompressed.
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for packed in samples::of_releases("backup") {

@@ -1,4 +1,7 @@
-//! A `corosync.conf`, as an operator imports it or as pcs writes it for the daemon.
+//! Fuzzes the conversion between `corosync.conf` and cman's own `cluster.conf`, which is XML.
+//!
+//! An operator imports a `corosync.conf` when migrating from corosync, and the tool pcs writes one
+//! for the daemon.
 
 use crate::samples;
 use cman_config::EditableFile;
@@ -11,8 +14,8 @@ netmtu: 1400\nip_version: ipv4\ninterface {\nlinknumber: 0\nmcastport: 5405\n}\n
 nodelist {\nnode {\nring0_addr: 10.0.0.1\nring1_addr: 10.0.1.1\nname: n1\nnodeid: 1\n}\n\
 node {\nring0_addr: n2\nring1_addr: m2\nnodeid: 2\nquorum_votes: 1\n}\n}\n# A comment.\n";
 
-/// Whatever the values contain, the conversion gives well-formed XML. If that is a valid
-/// configuration, then its export can be imported again.
+/// Checks that the conversion gives well-formed XML, whatever the values contain. If that XML can
+/// be exported as a `corosync.conf`, the export must be importable again.
 pub fn check(bytes: &[u8]) {
     let Ok(file) = EditableFile::read("corosync.conf", bytes) else { return };
     let _users = corosync_users(&file);

@@ -1,4 +1,8 @@
-//! The inputs that reached new code: one in each line of `corpus/TARGET.txt`, in hexadecimal.
+//! Stores the *corpus*: the inputs with which the fuzzer has reached new code.
+//!
+//! The fuzzer wants one file per input, in `fuzz/corpus/TARGET/`. The repository instead keeps one
+//! text file per target, `corpus/TARGET.txt`, with one input per line in hexadecimal. [`unpack`]
+//! and [`pack`] convert between the two forms.
 
 use crate::Target;
 use data_encoding::HEXLOWER;
@@ -15,12 +19,11 @@ fn text_file(target: &Target) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target.name).with_extension("txt")
 }
 
-/// The directory that the fuzzer uses.
-fn directory(target: &Target) -> PathBuf {
+fn fuzzer_directory(target: &Target) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus").join(target.name)
 }
 
-/// The first inputs of a target, and the kept ones.
+/// Returns the seeds of a target, followed by the inputs in its text file.
 ///
 /// # Errors
 /// The file cannot be read.
@@ -39,7 +42,7 @@ pub fn inputs(target: &Target) -> io::Result<Vec<Vec<u8>>> {
 /// # Errors
 /// A file cannot be read or written.
 pub fn unpack(target: &Target) -> io::Result<()> {
-    let directory = directory(target);
+    let directory = fuzzer_directory(target);
     fs::create_dir_all(&directory)?;
     for (number, input) in inputs(target)?.iter().enumerate() {
         fs::write(directory.join(number.to_string()), input)?;
@@ -47,18 +50,19 @@ pub fn unpack(target: &Target) -> io::Result<()> {
     Ok(())
 }
 
-/// Keeps the inputs in that directory.
+/// Replaces the target's text file with the inputs in the fuzzer's directory.
 ///
 /// # Errors
 /// A file cannot be read or written.
 pub fn pack(target: &Target) -> io::Result<()> {
     let mut lines = Vec::new();
-    for entry in fs::read_dir(directory(target))? {
+    for entry in fs::read_dir(fuzzer_directory(target))? {
         let input = fs::read(entry?.path())?;
         if input.len() <= KEPT_BYTES_MAX {
             lines.push(format!("{}\n", HEXLOWER.encode(&input)));
         }
     }
+
     lines.sort_by_key(|line| (line.len(), line.clone()));
     lines.dedup();
     fs::write(text_file(target), lines.concat())
@@ -70,7 +74,10 @@ mod tests {
     use crate::TARGETS;
     use cman_types::Prng;
 
-    /// The fixtures of the configuration are inputs as well.
+    /// How many random bytes of an input are overwritten. The input is checked after each one.
+    const DAMAGED_BYTES: usize = 20;
+
+    /// Returns the configuration files from the tests of `cman-config`.
     fn fixtures() -> Vec<Vec<u8>> {
         let directory =
             concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/cman-config/tests/fixtures");
@@ -85,9 +92,14 @@ mod tests {
         for target in TARGETS {
             let inputs = inputs(&target).unwrap();
             assert!(!inputs.is_empty(), "{}", target.name);
-            inputs.iter().for_each(|input| (target.check)(input));
+            for input in &inputs {
+                (target.check)(input);
+            }
         }
-        fixtures().iter().for_each(|file| crate::configuration::configuration(file));
+
+        for file in fixtures() {
+            crate::configuration::configuration(&file);
+        }
     }
 
     #[test]
@@ -95,11 +107,11 @@ mod tests {
         let mut prng = Prng::new(1);
         for target in TARGETS {
             for mut input in inputs(&target).unwrap() {
-                for _ in 0..20 {
+                for _ in 0..DAMAGED_BYTES {
                     let at = usize::try_from(prng.below(input.len().max(1) as u64)).unwrap();
-                    input.iter_mut().skip(at).take(1).for_each(|byte| {
+                    if let Some(byte) = input.get_mut(at) {
                         *byte = prng.next_u64().to_le_bytes()[0];
-                    });
+                    }
                     (target.check)(&input);
                 }
             }

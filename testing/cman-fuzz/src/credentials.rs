@@ -1,5 +1,6 @@
-//! Files with secrets that an operator provides: the cluster key, the keys of a bucket, and the
-//! options of a fence device.
+//! Fuzzes the parsers of the files with secrets that an operator provides: the key that encrypts
+//! the cluster's traffic, the access keys of a bucket in a cloud's object store, and the options of
+//! a fence device.
 
 use crate::samples;
 use cman_config::StoreKind;
@@ -18,13 +19,14 @@ pub fn check(bytes: &[u8]) {
     options_of_fence_device(bytes);
 }
 
-/// A key file that was read can be written, and then has the same keys.
+/// Checks that a parsed key file is unchanged after it is written and parsed again.
 fn cluster_keys(bytes: &[u8]) {
     let Ok(keys) = KeyFile::parse(bytes) else { return };
     assert_eq!(KeyFile::parse(keys.to_text().as_bytes()), Ok(keys));
 }
 
-/// Keys survive their way through the configuration, and cannot add a header to a request.
+/// Checks that the access keys contain no line break, which would add a header to an HTTP request,
+/// and that they are unchanged after they are encoded for the configuration and decoded again.
 fn bucket_keys(kind: StoreKind, bytes: &[u8]) {
     let Ok(file) = key_file::KeyFile::parse(kind, bytes) else { return };
     let Ok(keys) = Keys::new(kind, file.settings) else { return };
@@ -38,8 +40,9 @@ fn bucket_keys(kind: StoreKind, bytes: &[u8]) {
     assert_eq!(decoded.expires_at(), keys.expires_at());
 }
 
-/// An agent reads one `NAME=VALUE` from each line, so no option may turn into a second one. Nor may
-/// the file choose the action or the node.
+/// Checks that the file cannot inject options. A fence agent reads one `NAME=VALUE` from each line
+/// of its input, so no option may contain a line break. The file must also not choose what the
+/// agent does, or to which node.
 fn options_of_fence_device(bytes: &[u8]) {
     for option in fence_options::parse(bytes).unwrap_or_default() {
         assert!(!option.name.contains(['=', '\r', '\n', '\0']));

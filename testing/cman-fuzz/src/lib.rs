@@ -1,8 +1,8 @@
-//! Checks for all code that reads bytes from outside.
+//! The fuzzing targets: one check for each piece of code that reads untrusted bytes.
 //!
-//! The fuzzer (`fuzz/`) calls them with any input. It keeps the inputs that reached new code, and
-//! `corpus/` has them as text. The tests of this crate call the checks with all of these, and with
-//! damaged copies.
+//! The fuzzer in `fuzz/` calls the checks with arbitrary input. The inputs that have reached new
+//! code are kept as text in `corpus/`. The tests of this crate run all of these, and damaged copies
+//! of them, so that CI needs no fuzzer.
 //!
 //! | module | input |
 //! |---|---|
@@ -46,18 +46,18 @@ pub mod tool_output;
 pub mod witness_disk;
 pub mod witness_text;
 
-/// Code that reads bytes from outside.
+/// A check, and the inputs from which the fuzzer starts.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// The name of the fuzzing target.
+    /// The name that `cargo fuzz run` takes.
     pub name: &'static str,
-    /// Panics when something is wrong.
+    /// Runs the code on one input, and panics if it misbehaves.
     pub check: fn(&[u8]),
-    /// Inputs to begin with.
+    /// Returns the first inputs, which the fuzzer then mutates.
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-/// All of them.
+/// All targets.
 pub const TARGETS: [Target; 19] = [
     Target { name: "header", check: network::header, seeds: seeds::headers },
     Target { name: "wire", check: network::wire, seeds: seeds::frames },

@@ -1,10 +1,11 @@
-//! The kernel's mount table, in which users choose some of the names, and `/etc/fstab`.
+//! Fuzzes the parsers of `/etc/fstab` and of the kernel's mount table, `mountinfo`. Unprivileged
+//! users can choose some of the names in that table, for example through FUSE.
 
 use crate::samples;
 use cman_diagnosis::alarms::gfs2;
 use cman_service::mount_table;
 
-/// No table causes a panic, and no name can change the other columns of its line.
+/// Checks that no table causes a panic, and that no name can change the other columns of its line.
 pub fn check(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let line_count = text.lines().count();
@@ -22,7 +23,7 @@ pub fn check(bytes: &[u8]) {
     assert_eq!(line.file_system_options, "rw,user_id=1000");
 }
 
-/// A name as the kernel writes it into the table.
+/// Escapes a name as the kernel does in the table.
 fn escaped(name: &str) -> String {
     let mut escaped = String::new();
     for character in name.chars() {

@@ -1,4 +1,6 @@
-//! The daemon's records of outages and overlaps, which come from its disk and from other nodes.
+//! Fuzzes the parsers of the daemon's two logs of incidents, which come from its disk and from
+//! other nodes. One lists the outages of services. The other lists *overlaps*: times in which a
+//! service ran on two nodes. On the disk, a log is a line with a checksum.
 
 use crate::samples;
 use cman_diagnosis::{checked_line, outages::OutageLog, overlaps::OverlapLog};
@@ -6,7 +8,7 @@ use cman_diagnosis::{checked_line, outages::OutageLog, overlaps::OverlapLog};
 /// When the node last saw the services. The parser only passes it on.
 const OBSERVED_AT: u64 = 1;
 
-/// A line or a log that was read can be stored, and then has the same content.
+/// Checks that a parsed line or log is unchanged after it is stored and parsed again.
 ///
 /// The input is also given to the logs directly, because the fuzzer would rarely guess a checksum.
 pub fn check(bytes: &[u8]) {
@@ -27,7 +29,7 @@ pub fn check(bytes: &[u8]) {
     }
 }
 
-/// The lines of the samples, and their contents.
+/// Returns the lines of each release's sample file, with and without their checksums.
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for line in samples::of_releases("outages").concat().split(|byte| *byte == b'\n') {

@@ -1,12 +1,13 @@
-//! The recordings that users send in with a bug report, and that the simulator replays.
+//! Fuzzes the reader of recordings. A *recording* is a file with the inputs of one node. Users send
+//! it in with a bug report, and the simulator replays it.
 
 use cman_record::{FORMAT, MAGIC, Reader, recorder::append_check};
 use cman_types::Instant;
 
-/// More than there are kinds of records.
+/// An upper bound for the first byte of a record, which gives its kind.
 const KINDS: u8 = 24;
 
-/// No file causes a panic, and a record that was read is written as the same bytes.
+/// Checks that no file causes a panic, and that encoding a decoded record gives the same bytes.
 ///
 /// The input is also tried as the only record of a correct file, because the fuzzer would rarely
 /// guess a checksum.
@@ -30,7 +31,7 @@ fn recording_of(record: &[u8]) -> Vec<u8> {
     recording
 }
 
-/// The beginning of each kind of record, and a whole file.
+/// Returns the beginning of a record of each kind, and one complete file.
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let mut seeds: Vec<_> = (0..KINDS).map(|kind| vec![kind, 0, 0, 0, 0, 0, 0, 0, 1]).collect();
     seeds.push(recording_of(&[1]));

@@ -1,5 +1,9 @@
-//! The messages with which members change the state that they all share: groups, ports, barriers,
-//! locks and fencing records.
+//! Fuzzes the replicated state: the groups, ports, barriers, locks and fencing records that all
+//! members of a cluster share.
+//!
+//! The members stay in agreement because they apply the same messages in the same order. Whenever
+//! they install a new *view* (an agreed list of members), they also synchronise by exchanging
+//! snapshots. Here, one of three members is faulty and sends arbitrary messages.
 
 use crate::{samples, seeds::member};
 use bytes::Bytes;
@@ -10,16 +14,16 @@ use std::time::Duration;
 /// The index of the member that sends the input. The two members before it work correctly.
 const FAULTY: usize = 2;
 const SYNC_TIME_MAX: Duration = Duration::from_secs(2);
-/// The id of a machine, which a stored fencing memory names.
+/// The id of the machine that reads its stored fencing records. Any value will do.
 const MACHINE: u64 = 5;
 
 /// The states of the members of one view.
 struct Cluster(Vec<(MemberId, ReplicatedState)>);
 
-/// Whatever one member sends, the other two agree about the shared state. They still agree, and
-/// finish their synchronisation, after that member has left.
+/// Checks that the two correct members agree about the shared state, whatever the faulty one sends.
+/// After it has left, they must finish their synchronisation and still agree.
 ///
-/// The input is a series of messages, each after its length in two bytes.
+/// The input is a series of messages, each preceded by its length in two bytes.
 pub fn check(input: &[u8]) {
     let mut cluster = Cluster::new();
     cluster.install_view(Epoch(1));
@@ -56,8 +60,10 @@ impl Cluster {
         let members: Vec<_> = self.0.iter().map(|&(id, _)| Member { id, address }).collect();
         let nodes: Vec<_> = members.iter().map(|member| member.id.node).collect();
         let view = View { id: ViewId { epoch, coordinator: members[0].id }, members };
+
         for (id, state) in &mut self.0 {
-            // Before the first view, each member was alone.
+            // The transitional members are those that come from the same previous view. Before the
+            // first view, each member was alone.
             let transitional = if epoch == Epoch(1) { &[id.node][..] } else { &nodes };
             let level = FeatureLevel::HIGHEST;
             state.on_view(
@@ -71,7 +77,8 @@ impl Cluster {
     fn receive_from_faulty_member(&mut self, message: &[u8]) {
         let sender = self.0[FAULTY].0;
         // The same bytes could also be in the file in which a node remembers fencings.
-        ReplicatedState::new(sender, SYNC_TIME_MAX).restore(MACHINE, message, true);
+        let has_vote = true;
+        ReplicatedState::new(sender, SYNC_TIME_MAX).restore(MACHINE, message, has_vote);
 
         for (_, state) in &mut self.0[..FAULTY] {
             state.on_deliver(sender, Bytes::copy_from_slice(message));
@@ -113,7 +120,7 @@ impl Cluster {
     }
 }
 
-/// Each message of each release.
+/// Returns each sample message of each release, preceded by its length.
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let with_length = |message: Vec<u8>| {
         let length = u16::try_from(message.len()).ok()?;

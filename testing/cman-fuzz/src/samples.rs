@@ -1,4 +1,5 @@
-//! Files of the repository that serve as first inputs.
+//! Reads files of the repository that serve as seeds for the fuzzer. Most are *samples*: examples
+//! of what each release has stored or sent, in `testing/releases/RELEASE/`.
 
 use data_encoding::HEXLOWER;
 use std::{
@@ -17,7 +18,8 @@ pub(crate) fn of_releases(name: &str) -> Vec<Vec<u8>> {
     releases.iter().filter_map(|release| fs::read(release.join(name)).ok()).collect()
 }
 
-/// The same for samples in which each line ends with a value in hexadecimal. Returns these values.
+/// Reads a sample in which each line ends with a value in hexadecimal, and returns these values
+/// from all releases.
 pub(crate) fn values_of_releases(name: &str) -> Vec<Vec<u8>> {
     let text = of_releases(name).concat();
     let text = String::from_utf8_lossy(&text);
@@ -26,7 +28,7 @@ pub(crate) fn values_of_releases(name: &str) -> Vec<Vec<u8>> {
     values.filter_map(|value| HEXLOWER.decode(value.as_bytes()).ok()).collect()
 }
 
-/// Texts as inputs.
+/// Converts texts into inputs.
 pub(crate) fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }

@@ -1,4 +1,6 @@
-//! The text files in a node's state directory, which a failing disk may have damaged.
+//! Fuzzes the parsers of the text files in a node's state directory, which a failing disk may have
+//! damaged. These are the state file, with the node's counters and what it knows about votes, and
+//! the result of the watchdog's reset test.
 
 use crate::samples;
 use cman_io::{state_file, watchdog::reset_test::Outcome};
@@ -7,7 +9,7 @@ use std::{fs, io};
 
 const VOTES: &str = "30/2 removed=4-5 new= majority=2:1*1-3";
 
-/// A state that was read can be stored, and then has the same votes and counters.
+/// Checks that a parsed state is unchanged after it is stored and parsed again.
 pub fn check(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let _failure = Outcome::parse(&text).failure();

@@ -1,4 +1,5 @@
-//! What the tools of DRBD and of SCSI reservations print.
+//! Fuzzes the parsers for the output of storage tools: those of DRBD, and those that query the SCSI
+//! reservations of a disk array.
 
 use crate::samples;
 use cman_formats::reservations::{parse_keys, parse_reservation};
@@ -8,7 +9,8 @@ use cman_service::drbd::{self, ConfiguredResource, ResourceState};
 const RESOURCE: &str = "r0";
 const WARNING: &str = "warning: the device is slow\n";
 
-/// No output causes a panic, and a warning before an array's answer does not change that answer.
+/// Checks that no output causes a panic, and that a warning before an array's answer does not
+/// change how that answer is parsed.
 pub fn check(bytes: &[u8]) {
     let output = String::from_utf8_lossy(bytes);
     if let Ok(Some(state)) = ResourceState::parse(&output) {

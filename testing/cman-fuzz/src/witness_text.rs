@@ -1,4 +1,7 @@
-//! The records in a witness's store, and the reports that nodes send each other about it.
+//! Fuzzes the parsers for the texts of a witness.
+//!
+//! The *witness* breaks the tie when a cluster splits into equal halves. It is a log of numbered
+//! *records* on shared storage. The nodes also send each other *reports* about it.
 
 use crate::samples;
 use cman_witness_log::{Record, Report};
@@ -7,7 +10,8 @@ use cman_witness_log::{Record, Report};
 const WITNESS: &str = "ab12";
 const NUMBER: u64 = 7;
 
-/// A record or report that was read can be written, and then means the same.
+/// Checks that a decoded record or report is unchanged after it is encoded and decoded again, and
+/// that a record is accepted only for its own witness and number.
 pub fn check(bytes: &[u8]) {
     if let Some(record) = Record::decode(bytes, WITNESS, NUMBER) {
         assert_eq!(Record::decode(bytes, "another", NUMBER), None);

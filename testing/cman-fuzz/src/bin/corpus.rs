@@ -1,5 +1,6 @@
-//! `corpus unpack` writes the kept inputs to `fuzz/corpus`, and `corpus pack` keeps those that are
-//! there.
+//! Converts the fuzzer's inputs between two forms. `corpus unpack` writes the inputs from the
+//! repository's text files into `fuzz/corpus`, where the fuzzer expects them. `corpus pack` does
+//! the reverse.
 
 use cman_fuzz::{TARGETS, corpus};
 use std::{io, process::ExitCode};
