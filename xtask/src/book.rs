@@ -1,4 +1,5 @@
-//! `book`: the manual as a web site. `tidy` checks its links and its table of contents.
+//! `cargo xtask book` builds the manual as a web site, with mdBook. The manual's links and its
+//! table of contents are checked separately, by `cargo xtask tidy`.
 
 use crate::{repository, tools::Tool};
 use anyhow::{Context, Result, ensure};
@@ -11,13 +12,14 @@ const MDBOOK: Tool = Tool {
     options: &["--no-default-features", "--features", "search"],
 };
 
-/// Builds the book, and prints its first page.
+/// Builds the book, and prints the path of its first page.
 pub(crate) fn run() -> Result<()> {
     MDBOOK.ensure()?;
     let directory = repository::target().join("book");
     let mut build = MDBOOK.command();
     build.args(["build", "--dest-dir"]).arg(&directory).current_dir(repository::root());
     let output = build.env("MDBOOK_LOG", "warn").output().context("cannot run mdbook")?;
+
     // mdBook only warns about text that it drops, such as a `<name>` outside of code.
     let problems = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success() && problems.is_empty(), "mdbook: {}", problems.trim());

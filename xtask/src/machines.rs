@@ -1,7 +1,9 @@
-//! `machines`: Debian machines with systemd and the package of this checkout, in seconds.
+//! `cargo xtask machines` boots Debian machines with systemd and the package of this checkout, for
+//! tests and for trying things by hand.
 //!
-//! They are containers on a network of their own, for tests and for trying things by hand. Each
-//! laboratory stays until `down`. [`cman_e2e::machines`] runs them.
+//! The *machines* are containers, which boot in seconds. A *lab* is a set of machines on a network
+//! of their own, and it exists until `cargo xtask machines down`. All machines start from the same
+//! root file system, the *base*. [`cman_e2e::machines`] runs them.
 
 use crate::{
     dist::{self, Format, Order, fresh},
@@ -22,7 +24,7 @@ use std::{
     process::Command,
 };
 
-/// The programs that run machines.
+/// The programs that the host needs to run machines, each with its Debian package.
 pub(crate) const NEEDS: &[packages::Need] = &[
     ("ip", "iproute2"),
     ("nft", "nftables"),
@@ -34,14 +36,17 @@ pub(crate) const NEEDS: &[packages::Need] = &[
     ("nsenter", "util-linux"),
 ];
 
-/// Tests on machines mostly wait, so there are more of them than processors. But an idle
-/// machine has its cost too: with ten tests at once, two processors finish fewer of them.
+/// Tests on machines mostly wait, so more of them run at once than there are processors. An idle
+/// machine still uses some processor time, so on two processors ten at once would be slower.
 pub(crate) const TESTS_AT_ONCE: &str = "6";
 
-/// The packages of each machine besides the essential ones. The tests need corosync and needrestart
-/// because they look after services too, and pcs because it manages clusters. The quorum device of
-/// corosync is set up by `ssh`. The guide for a service uses nginx and curl. `rpm` installs
-/// the package for other distributions. HAProxy and the databases become services.
+/// The Debian packages in the base, besides the essential ones.
+///
+/// - cman has to coexist with corosync and needrestart, which also start and stop services, and
+///   with pcs, which manages clusters.
+/// - The quorum device of corosync is set up through `ssh`.
+/// - `rpm` installs cman's package for other distributions.
+/// - The tests run nginx, HAProxy and the databases as services of the cluster.
 const PACKAGES: &[&str] = &[
     "apache2",
     "apt",
@@ -77,8 +82,8 @@ const PACKAGES: &[&str] = &[
     "xfsprogs",
 ];
 
-/// Options for `mmdebstrap`. The machines have no connection to package servers, so the packages
-/// that tests install again are there as files.
+/// Options for `mmdebstrap`. The machines cannot reach package servers, so the packages that tests
+/// reinstall are downloaded into `/root`.
 const OPTIONS: &[&str] = &[
     "--dpkgopt=force-unsafe-io",
     // German is the only translation. It shows that the health checks work in any language.
@@ -92,14 +97,14 @@ const OPTIONS: &[&str] = &[
     // Only the tests of pcs and of the quorum device start these.
     "--customize-hook=systemctl --root=\"$1\" mask \
      corosync-qnetd pacemaker pcsd pcsd-ruby ssh",
-    // Only their tests start these, because they use much processor time. The first boot enables
-    // all units that no preset disables. The pattern covers sockets, and `corosync-qdevice`.
-    // MariaDB brings rsync.
+    // These use much processor time, so they are disabled until a test needs them. That takes a
+    // preset too, because the first boot enables all units that no preset disables. The `*` covers
+    // sockets and `corosync-qdevice`. rsync is installed as a dependency of MariaDB.
     "--customize-hook=mkdir -p \"$1/etc/systemd/system-preset\" && \
      for name in apache2 corosync haproxy mariadb nginx postgresql redis-server rsync tgt; do \
      systemctl --root=\"$1\" disable $name && \
      echo \"disable $name*\" >>\"$1/etc/systemd/system-preset/50-tests.preset\"; done",
-    // With its example of a configuration, corosync spins for up to 2 s after its start. At
+    // With its example configuration, corosync spins for up to 2 s after its start. At
     // real-time priority, that would pause the daemons of all other tests.
     "--customize-hook=printf 'system {\\n\\tsched_rr: no\\n}\\n' \
      >>\"$1/etc/corosync/corosync.conf\"",
@@ -179,14 +184,16 @@ enum Action {
     Prepare,
 }
 
-/// Names of network namespaces are file names.
+/// Parses the name of a lab. It becomes part of the names of network namespaces, which are files.
 fn parse_name(text: &str) -> Result<String, String> {
-    let fits = |c: char| c.is_ascii_alphanumeric();
-    let good = (1..=20).contains(&text.len()) && text.chars().all(fits);
-    good.then(|| text.to_owned()).ok_or_else(|| "expected 1 to 20 letters and digits".to_owned())
+    if (1..=20).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric()) {
+        Ok(text.to_owned())
+    } else {
+        Err("expected 1 to 20 letters and digits".to_owned())
+    }
 }
 
-/// `n2` or `2`.
+/// Parses the number of a machine, from `n2` or `2`.
 fn parse_machine(text: &str) -> Result<usize, String> {
     let number = text.strip_prefix('n').unwrap_or(text).parse().ok().filter(|number| *number > 0);
     number.ok_or_else(|| "expected a machine such as n2".to_owned())
@@ -198,7 +205,6 @@ pub(crate) fn ensure() -> Result<()> {
     packages::ensure(NEEDS)
 }
 
-/// Does what the command line requests.
 pub(crate) fn run(options: &Options) -> Result<()> {
     ensure()?;
     let prefix = format!("cman-machines-{}", options.lab);
@@ -208,15 +214,17 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Action::Upgrade { from } => upgrade(from.as_deref()),
         Action::Compatibility => compatibility(),
         Action::Prepare => {
-            packages::ensure(packages::OTHER_PROGRAMS).and_then(|()| base(&[]).map(drop))
+            packages::ensure(packages::OTHER_PROGRAMS)?;
+            base(&[]).map(drop)
         }
         Action::Down => {
+            // Dropping the machines ends them, unless `keep` is called.
             drop(find(&prefix)?);
             Ok(())
         }
         other => {
             let machines = find(&prefix)?;
-            let outcome = act(&machines, other);
+            let outcome = act_on_one_machine(&machines, other);
             machines.keep();
             outcome
         }
@@ -225,12 +233,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 fn find(prefix: &str) -> Result<Machines> {
     let lab = Lab::find(prefix).context("there are no machines: `cargo xtask machines up`")?;
-    // The machines remember the base from which they were made.
+    // `up` has left a link to the base from which it made the machines.
     let base = std::fs::read_link(lab.directory().join("base"))?;
     Ok(Machines::new(lab, &base))
 }
 
-fn act(machines: &Machines, action: &Action) -> Result<()> {
+fn act_on_one_machine(machines: &Machines, action: &Action) -> Result<()> {
     match action {
         Action::Run { machine, command } => {
             let script = if command.is_empty() { "sh".to_owned() } else { command.join(" ") };
@@ -251,6 +259,7 @@ fn up(prefix: &str, count: usize, plain: bool, include: &[String]) -> Result<()>
     ensure!(Lab::find(prefix).is_none(), "there are machines already: `down` ends them");
     let package = if plain { None } else { Some(dist::deb(&dist::TESTED)?) };
     let base = base(include)?;
+
     let lab = Lab::named(prefix, count, || Ok(()))?;
     std::os::unix::fs::symlink(&base, lab.directory().join("base"))?;
     let machines = Machines::new(lab, &base);
@@ -258,12 +267,13 @@ fn up(prefix: &str, count: usize, plain: bool, include: &[String]) -> Result<()>
     if let Some(package) = package {
         machines.install(&machines.all(), &package)?;
     }
+
     machines.keep();
     println!("n1 to n{count} are up: `cargo xtask machines run n1 COMMAND`, and `down` at the end");
     Ok(())
 }
 
-/// The file system from which machines are made.
+/// Returns the directory of the base with these additional packages, and builds it if necessary.
 pub(crate) fn base(include: &[String]) -> Result<PathBuf> {
     let more = include.iter().map(String::as_str);
     let packages: Vec<_> = PACKAGES.iter().copied().chain(more).collect();
@@ -273,27 +283,29 @@ pub(crate) fn base(include: &[String]) -> Result<PathBuf> {
     fresh::kept(&repository::target().join(name), debian, &packages, OPTIONS)
 }
 
-/// The command that makes what the tests need from Debian, as a stage of its own.
+/// Returns the command that installs what the tests need and builds the base, so that the caller
+/// can run it in the background.
 pub(crate) fn prepare() -> Command {
-    // The build of the tests has replaced the file of this process.
+    // `current_exe` would not do, because building the tests has replaced that file.
     let mut command = Command::new(repository::output(repository::PROFILE).join("xtask"));
     command.args(["machines", "prepare"]);
     command
 }
 
-/// The package that [`PACKAGE`] names, or else a new one of this checkout.
+/// Returns the package that the variable [`PACKAGE`] names, or else builds one from this checkout.
 pub(crate) fn package(how: &dist::Build) -> Result<PathBuf> {
     std::env::var_os(PACKAGE).map_or_else(|| dist::deb(how), |file| Ok(file.into()))
 }
 
-/// The variables that tell the tests where this Debian package and the machines' file systems are.
+/// Returns the environment variables that tell the tests where to find the base, a copy of it in
+/// which `package` is installed, and the package itself.
 pub(crate) fn environment(package: &Path) -> Result<[(&'static str, PathBuf); 3]> {
     let base = base(&[])?;
     let installed = image::with_package(&base, package, &base.with_file_name("installed"))?;
     Ok([(BASE, base), (INSTALLED, installed), (PACKAGE, package.to_owned())])
 }
 
-/// Runs tests on machines.
+/// Runs the tests on machines, except those that need other releases or further builds.
 fn test(words: &[String], long: bool) -> Result<()> {
     let mut tests =
         tests("not test(/^(upgrade::from_|portable::|from_source::|compatibility::)/)")?;
@@ -304,18 +316,28 @@ fn test(words: &[String], long: bool) -> Result<()> {
     in_terminal(tests.args(words))
 }
 
-/// Runs the tests that need the packages of releases, or only those from a given package.
+/// Runs the upgrade tests from each release, or only the rolling upgrades from the package `from`.
 fn upgrade(from: Option<&Path>) -> Result<()> {
-    let from_any = |package| in_terminal(tests("test(/^upgrade::from_a_/)")?.env(RELEASE, package));
     if let Some(package) = from {
-        return from_any(package.canonicalize().context("--from names no file")?);
+        return rolling_upgrade(&package.canonicalize().context("--from names no file")?);
     }
+
+    // The first run has all upgrade tests. It takes the oldest release that allows a rolling
+    // upgrade, and the last one that requires all nodes to be stopped.
     let mut tests = tests("test(/^upgrade::from_/)")?;
     tests.env(RELEASE, releases::first_mixing()?.package()?);
     let release = releases::last_before_mixing()?;
     let versions = format!("{} {}", release.wire_version, releases::wire_version()?);
     in_terminal(tests.env(STOP_RELEASE, release.package()?).env(STOP_WIRE_VERSIONS, versions))?;
-    releases::mixing()?.iter().skip(1).try_for_each(|release| from_any(release.package()?))
+
+    for release in releases::mixing()?.iter().skip(1) {
+        rolling_upgrade(&release.package()?)?;
+    }
+    Ok(())
+}
+
+fn rolling_upgrade(from_package: &Path) -> Result<()> {
+    in_terminal(tests("test(/^upgrade::from_a_/)")?.env(RELEASE, from_package))
 }
 
 fn compatibility() -> Result<()> {
@@ -323,7 +345,8 @@ fn compatibility() -> Result<()> {
     in_terminal(tests("test(/^compatibility::/)")?.env(RELEASE, release))
 }
 
-/// The tests on machines that match a filter, without any package.
+/// Returns the command that runs the tests on machines that match a filter. It gives them no
+/// package.
 pub(crate) fn plain_tests(filter: &str) -> Result<Command> {
     nextest::ensure()?;
     let mut tests = nextest::command(&[]);
@@ -333,6 +356,7 @@ pub(crate) fn plain_tests(filter: &str) -> Result<Command> {
     Ok(tests)
 }
 
+/// Like [`plain_tests`], but builds the packages of this checkout and gives them to the tests.
 fn tests(filter: &str) -> Result<Command> {
     let mut tests = plain_tests(filter)?;
     let [deb, rpm, tarball] = &Order::for_host(&Format::ALL).build(&dist::TESTED)?[..] else {

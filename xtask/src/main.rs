@@ -1,4 +1,5 @@
-//! The tasks of contributors, of CI and of a release: `cargo xtask --help`.
+//! The development tasks of cman: building, testing, packaging and releasing. Contributors and CI
+//! run them as `cargo xtask TASK`, and `cargo xtask --help` lists them.
 //!
 //! | module | content |
 //! |---|---|
@@ -115,7 +116,7 @@ fn main() -> ExitCode {
 
 fn run(task: &Task) -> Result<ExitCode> {
     match task {
-        // The command has printed the failures, so that its last line is the count.
+        // These three print their own errors, so that their last line can be the count of tests.
         Task::Test(options) => return Ok(stages::test(options)),
         Task::Check(options) => return Ok(stages::check(options)),
         Task::Lint => return Ok(stages::lint()),

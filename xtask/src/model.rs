@@ -1,4 +1,5 @@
-//! `model`: all interleavings of one view change, built as it has to be.
+//! `cargo xtask model` builds and runs `cman-model`, the model checker. It explores all
+//! interleavings of the messages in one change of the cluster's membership.
 
 use crate::{repository, runner::in_terminal};
 use anyhow::Result;
@@ -12,16 +13,15 @@ pub(crate) struct Options {
     arguments: Vec<String>,
 }
 
-/// Builds the explorer, and returns the command that runs it with these arguments. `cargo run`
+/// Builds the model checker, and returns the command that runs it with these arguments. `cargo run`
 /// would not find it, because its crate is not a default member of the workspace.
 pub(crate) fn command(arguments: &[&str]) -> Result<Command> {
     in_terminal(repository::build(&["--bin", "cman-model"]).arg("--quiet"))?;
-    let mut explorer = Command::new(repository::output(repository::PROFILE).join("cman-model"));
-    explorer.args(arguments);
-    Ok(explorer)
+    let mut checker = Command::new(repository::output(repository::PROFILE).join("cman-model"));
+    checker.args(arguments);
+    Ok(checker)
 }
 
-/// Runs it.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let arguments: Vec<&str> = options.arguments.iter().map(String::as_str).collect();
     in_terminal(&mut command(&arguments)?)

@@ -1,16 +1,17 @@
-//! `mutants`: deliberate faults, each of which the simulator must catch.
+//! `cargo xtask mutants` checks that the simulator detects deliberate faults.
 //!
-//! A checker that cannot fail proves nothing. Each file `testing/mutants/NAME.patch` breaks one
-//! rule of the protocol. This task applies it to a copy of the sources, builds the simulator from
-//! them, and runs the scenarios that the patch names, then seeds, then seeds with permanent faults.
-//! A failure that also occurs without the mutant does not count. A mutant that survives, does not
-//! apply or does not build is an error.
+//! The simulator's *checkers* watch the invariants of a simulated cluster, and a checker that
+//! cannot fail proves nothing. So each file `testing/mutants/NAME.patch`, a *mutant*, breaks one
+//! rule of the protocol. This task applies it to a copy of the sources, and builds the simulator
+//! from them. It runs the *scenarios* (fixed sequences of faults) that the patch names, and then
+//! *seeds* (runs whose faults are derived from one number). The mutant is *caught* when a run fails
+//! that succeeds without it. A mutant that survives, does not apply or does not build is an error.
 //!
-//! Two things keep this fast. The file `testing/mutants/caught.txt` contains the seeds that caught
-//! mutants last, which are tried before others. And the profile `mutants` compiles quickly: most of
-//! the time is spent on building.
+//! Two things keep this fast. The seed that last caught a mutant is stored, and is tried before
+//! other seeds. And the cargo profile `mutants` compiles quickly, because most of the time is spent
+//! on building.
 //!
-//! With `--model` the model of view changes must catch the mutants whose patch names a start.
+//! With `--model`, the model checker for changes of membership runs instead of the simulator.
 //! [`selection`] decides which mutants run before a release, and [`rebase`] repairs patches after
 //! the code around them has changed.
 
@@ -64,13 +65,13 @@ struct Mutant {
     caught_by: String,
     /// Scenarios that are likely to fail, which is faster than a search for a seed.
     scenarios: Vec<String>,
-    /// The start from which the model of view changes must catch it, if it can.
+    /// The initial state from which the model checker must catch it, if it can.
     model: Option<String>,
     /// The files that it changes.
     files: Vec<PathBuf>,
 }
 
-/// The result of a mutant.
+/// The result of running a mutant.
 #[derive(Debug)]
 enum Outcome {
     /// A checker failed.
@@ -92,19 +93,19 @@ struct Catch {
 /// The run in which a mutant was caught.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum CaughtAt {
-    /// A seed with random faults, whose nodes send no messages.
+    /// A seed with random faults, in which no application sends messages.
     Silent(u32),
     /// A seed with random faults.
     Seed(u32),
     /// A seed with a permanent fault.
     Permanent(u32),
-    /// A seed whose nodes start with different files.
+    /// A seed whose nodes start with different configuration files.
     Files(u32),
     /// A seed of a whole deployment with services.
     Services(u32),
     /// A scenario with this name.
     Scenario(String),
-    /// The model of view changes.
+    /// The model checker.
     Model,
 }
 
@@ -123,47 +124,61 @@ impl fmt::Display for CaughtAt {
     }
 }
 
-/// Runs the mutants and prints a table.
+/// Selects the mutants, and runs or rebases them.
 pub(crate) fn run(options: &Options) -> Result<()> {
     packages::ensure(&[("git", "git")])?;
-    let mut all = all()?;
-    all.retain(|mutant| !options.model || mutant.model.is_some());
+    let mut candidates = all()?;
+    if options.model {
+        candidates.retain(|mutant| mutant.model.is_some());
+    }
     if options.only_seeds {
-        all.iter_mut().for_each(|mutant| mutant.scenarios.clear());
+        for mutant in &mut candidates {
+            mutant.scenarios.clear();
+        }
     }
     if let Some(selection) = options.subset.resolve()? {
-        all.retain(|mutant| selection.contains(&mutant.name));
-        if all.is_empty() {
+        candidates.retain(|mutant| selection.contains(&mutant.name));
+        if candidates.is_empty() {
             println!("the options select no mutant, so there is nothing to run");
             return Ok(());
         }
     }
-    let mutants = chosen(all, &options.names)?;
-    if options.rebase {
-        return rebase::run(&mutants);
-    }
 
-    let mut last = LastCatches::read()?;
+    let mutants = chosen(candidates, &options.names)?;
+    if options.rebase { rebase::run(&mutants) } else { run_mutants(&mutants, options) }
+}
+
+/// Prints one row of a table for each mutant, and fails unless all are caught.
+fn run_mutants(mutants: &[Mutant], options: &Options) -> Result<()> {
+    let mut last_catches = LastCatches::read()?;
     let copy = SourceCopy::create(options.model)?;
-    let width = |of: fn(&Mutant) -> &str| mutants.iter().map(|m| of(m).len()).max().unwrap_or(0);
-    let (name, rule) = (width(|mutant| &mutant.name), width(|mutant| &mutant.rule));
-    println!("\n{:<name$}  {:<rule$}  {:<24}  checker", "mutant", "rule", "caught at");
-    let (mut caught, mut uncaught) = (Vec::new(), 0);
-    for mutant in &mutants {
+
+    let name_width = mutants.iter().map(|mutant| mutant.name.len()).max().unwrap_or(0);
+    let rule_width = mutants.iter().map(|mutant| mutant.rule.len()).max().unwrap_or(0);
+    let print_row = |name: &str, rule: &str, at: &str, checker: &str| {
+        println!("{name:<name_width$}  {rule:<rule_width$}  {at:<24}  {checker}");
+    };
+    println!();
+    print_row("mutant", "rule", "caught at", "checker");
+
+    let mut caught = Vec::new();
+    let mut uncaught = 0;
+    for mutant in mutants {
         let start = Instant::now();
-        let first = last.of(&mutant.name).filter(|_| !options.search);
-        let outcome = copy.run(mutant, options.seeds, first)?;
+        let last_catch = if options.search { None } else { last_catches.of(&mutant.name) };
+        let outcome = copy.run(mutant, options.seeds, last_catch)?;
         let (at, by) = outcome.columns(mutant);
         let seconds = start.elapsed().as_secs();
-        println!("{:<name$}  {:<rule$}  {at:<24}  {by} ({seconds} s)", mutant.name, mutant.rule);
-        match outcome {
-            Outcome::Caught(catch) => {
-                last.update(&mutant.name, &catch.at)?;
-                caught.push(catch.at);
-            }
-            _ => uncaught += 1,
+        print_row(&mutant.name, &mutant.rule, &at, &format!("{by} ({seconds} s)"));
+
+        if let Outcome::Caught(catch) = outcome {
+            last_catches.update(&mutant.name, &catch.at)?;
+            caught.push(catch.at);
+        } else {
+            uncaught += 1;
         }
     }
+
     println!("\n{}", totals(&caught, uncaught, options.seeds));
     ensure!(uncaught == 0, "{uncaught} of {} mutants were not caught as they must", mutants.len());
     Ok(())
@@ -182,7 +197,7 @@ impl Outcome {
     }
 }
 
-/// The numbers of mutants by the kind of catch, and the seeds that this took.
+/// Returns the summary: how many mutants each kind of run has caught, and how many seeds that took.
 fn totals(caught: &[CaughtAt], uncaught: usize, seeds: u32) -> String {
     let seed = |at: &CaughtAt| match at {
         CaughtAt::Silent(seed)
@@ -196,6 +211,8 @@ fn totals(caught: &[CaughtAt], uncaught: usize, seeds: u32) -> String {
     if by_model > 0 {
         return format!("{by_model} mutants caught by the model, {uncaught} not caught");
     }
+
+    // Seeds are tried from 0 upwards, so a catch at seed n has taken n + 1 seeds.
     let mut sorted: Vec<u32> = caught.iter().filter_map(seed).map(|seed| seed + 1).collect();
     sorted.sort_unstable();
     let median = sorted.get(sorted.len() / 2).copied().unwrap_or(0);
@@ -212,7 +229,7 @@ fn totals(caught: &[CaughtAt], uncaught: usize, seeds: u32) -> String {
     )
 }
 
-/// All mutants, by name.
+/// Reads all mutants, sorted by name.
 fn all() -> Result<Vec<Mutant>> {
     let directory = repository::root().join(PATCHES);
     let listed = fs::read_dir(&directory).with_context(|| format!("no mutants in {PATCHES}"))?;
@@ -229,6 +246,7 @@ fn all() -> Result<Vec<Mutant>> {
     Ok(mutants)
 }
 
+/// Keeps the mutants with these names, or all if no name is given.
 fn chosen(mut mutants: Vec<Mutant>, names: &[String]) -> Result<Vec<Mutant>> {
     for name in names {
         ensure!(mutants.iter().any(|mutant| mutant.name == *name), "no mutant is called {name}");
@@ -241,7 +259,7 @@ fn chosen(mut mutants: Vec<Mutant>, names: &[String]) -> Result<Vec<Mutant>> {
 }
 
 /// Reads the header of a patch: lines `# rule: ...` and `# caught-by: ...`, optional lines
-/// `# scenario: ...` (names, or `NAME/SEED`), and a description.
+/// `# scenario: ...` (names, or `NAME/SEED`) and `# model: ...`, and a description.
 fn parse(name: &str, text: &str) -> Result<Mutant> {
     let header = |key: &str| {
         let value = text.lines().find_map(|line| line.strip_prefix(&format!("# {key}: ")));
@@ -252,7 +270,9 @@ fn parse(name: &str, text: &str) -> Result<Mutant> {
     let changed = text.lines().filter_map(|line| line.strip_prefix("+++ b/"));
     let files: Vec<_> = changed.map(|file| PathBuf::from(file.trim_end())).collect();
     ensure!(!files.is_empty(), "{PATCHES}/{name}.patch changes no file");
-    let (rule, caught_by) = (header("rule")?, header("caught-by")?);
+
+    let rule = header("rule")?;
+    let caught_by = header("caught-by")?;
     let named = text.lines().filter_map(|line| line.strip_prefix("# scenario: "));
     let scenarios = named.flat_map(str::split_whitespace).map(str::to_owned).collect();
     let model = header("model").ok();
@@ -271,10 +291,13 @@ mod tests {
         let mutant = parse("no-wait", PATCH).unwrap();
         assert_eq!((mutant.rule.as_str(), mutant.caught_by.as_str()), ("R-85", "quorum"));
         assert_eq!(mutant.files, [PathBuf::from("x.rs")]);
+
         let named = PATCH.replace("No wait.", "# scenario: short-phase two-hubs\nNo wait.");
         assert_eq!(parse("x", &named).unwrap().scenarios, ["short-phase", "two-hubs"]);
+
         let modelled = PATCH.replace("No wait.", "# model: member dead\nNo wait.");
         assert_eq!(parse("x", &modelled).unwrap().model.as_deref(), Some("member dead"));
+
         let error = parse("no-wait", &PATCH.replace("# rule", "rule")).unwrap_err();
         assert!(error.to_string().contains("no `# rule: ` line"), "{error}");
     }
@@ -311,6 +334,7 @@ mod tests {
         assert!(text.starts_with("5 mutants: 1 caught by seeds"), "{text}");
         assert!(text.contains("1 by scenarios, 2 not caught"), "{text}");
         assert!(text.ends_with("100 at most, 500 allowed"), "{text}");
+
         let text = totals(&[CaughtAt::Model, CaughtAt::Model], 1, 500);
         assert_eq!(text, "2 mutants caught by the model, 1 not caught");
     }

@@ -1,6 +1,7 @@
-//! `release-checks`: what CI leaves out, because it takes long or needs a quiet machine.
+//! `cargo xtask release-checks` runs the checks that CI leaves out, because they take long or need
+//! an otherwise idle machine.
 //!
-//! Each check is a line for the shell, which can also be typed by itself.
+//! Each check is a shell command, which can also be typed by itself.
 
 use crate::repository;
 use anyhow::{Context, Result, ensure};
@@ -74,8 +75,8 @@ impl Part {
                 "cargo xtask test --long",
             ],
             Self::Trial => &["cargo xtask trial --minutes 10 three bucket disk"],
-            // `guard` and `poweroff` are left out: `--san` and `--disk` fence by the watchdog
-            // without a mock agent, and `shutdown` switches all guests off.
+            // The scenarios `guard` and `poweroff` are left out because others cover them: `--san`
+            // and `--disk` also fence by the watchdog, and `shutdown` also switches guests off.
             Self::Vm => &[
                 "cargo xtask vm --release --only flock --only fcntl --only killed \
                  --only disconnected --only outage --only maintenance --only survivors \
@@ -122,23 +123,29 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let parts = if options.parts.is_empty() { Part::value_variants() } else { &options.parts };
     let commands: Vec<_> = parts.iter().flat_map(|part| part.commands()).collect();
     if options.list {
-        commands.iter().for_each(|command| println!("{command}"));
+        for command in commands {
+            println!("{command}");
+        }
         return Ok(());
     }
+
     let mut outcomes = Vec::new();
     for (number, command) in (1..).zip(&commands) {
         println!("\n=== {number} of {}: {command}", commands.len());
-        outcomes.push(outcome(command)?);
+        outcomes.push(run_command(command)?);
     }
+
     println!("\n=== all checks");
-    outcomes.iter().for_each(|outcome| println!("{}", summary(outcome)));
+    for outcome in &outcomes {
+        println!("{}", summary(outcome));
+    }
     let failed = outcomes.iter().filter(|outcome| !outcome.has_passed).count();
     ensure!(failed == 0, "{failed} of {} failed; each line above repeats one", outcomes.len());
     Ok(())
 }
 
-/// Runs one command. It keeps the terminal, so that it can show its progress.
-fn outcome(command: &'static str) -> Result<Outcome> {
+/// Runs one command. Its output is not captured, so that it can show its progress.
+fn run_command(command: &'static str) -> Result<Outcome> {
     let start = Instant::now();
     let status = Command::new("sh").args(["-c", command]).current_dir(repository::root()).status();
     let has_passed = status.context("cannot run sh")?.success();
@@ -158,10 +165,10 @@ mod tests {
 
     #[test]
     fn a_failure_names_the_command() {
-        let mut failed = outcome("false it").unwrap();
+        let mut failed = run_command("false it").unwrap();
         failed.took = Duration::from_millis(1250);
         assert_eq!(summary(&failed), "FAILED      1.2 s  false it");
-        assert!(outcome("true").unwrap().has_passed);
+        assert!(run_command("true").unwrap().has_passed);
     }
 
     /// Otherwise a renamed option would be noticed only before the next release.

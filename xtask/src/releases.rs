@@ -1,4 +1,8 @@
-//! The releases in `releases.toml`, and their packages.
+//! Reads the list of cman's releases from `releases.toml`, and builds earlier releases from git, so
+//! that tests and benchmarks can run them beside this checkout.
+//!
+//! A release is called *mixing* if its nodes can be in one cluster with nodes of this checkout,
+//! which a rolling upgrade requires. That holds for all releases except 0.1.0.
 
 use crate::{
     repository::{self, text_of},
@@ -12,15 +16,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The file that names them.
 const FILE: &str = "releases.toml";
 
-/// What every release has: `cargo xtask dist` makes the package with optimised programs. For a test
-/// that would take too long.
-const OPTIMIZED: (&str, &str) = ("xtask/src/dist/mod.rs", "build(&RELEASE)");
-const TESTED: &str = "build(&TESTED)";
+/// In every release, `cargo xtask dist` builds optimised programs, which would take too long for a
+/// test. So before a release is built, one call in this file of its sources is replaced.
+const DIST_SOURCE: &str = "xtask/src/dist/mod.rs";
+const OPTIMIZED_BUILD: &str = "build(&RELEASE)";
+const QUICK_BUILD: &str = "build(&TESTED)";
 
-/// Nodes of the releases with this version form no cluster with later ones.
+/// The last version whose nodes cannot be in one cluster with those of later versions.
 const BEFORE_MIXING: &str = "0.1.0";
 
 #[derive(Debug, Deserialize)]
@@ -30,14 +34,14 @@ struct Releases {
     release: Vec<Release>,
 }
 
-/// A version that people use.
+/// An entry of `releases.toml`.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Release {
     version: String,
     pub(crate) commit: String,
     /// The version of the datagrams between nodes.
     pub(crate) wire_version: u8,
-    /// The formats of what it stored.
+    /// The versions of the file formats that it writes.
     #[cfg(test)]
     formats: tests::Formats,
 }
@@ -47,7 +51,6 @@ fn read() -> Result<Releases> {
     toml::from_str(&text).with_context(|| format!("{FILE} cannot be read"))
 }
 
-/// The last release.
 pub(crate) fn last() -> Result<Release> {
     read()?.release.pop().with_context(|| format!("{FILE} names no release"))
 }
@@ -63,12 +66,12 @@ pub(crate) fn named(version: &str) -> Result<Release> {
     found.with_context(|| format!("{FILE} names no release {version}"))
 }
 
-/// The releases with which these sources form a cluster, oldest first.
+/// Returns the mixing releases, oldest first.
 pub(crate) fn mixing() -> Result<Vec<Release>> {
     Ok(read()?.release.into_iter().filter(|release| release.version != BEFORE_MIXING).collect())
 }
 
-/// The oldest of them.
+/// Returns the oldest mixing release.
 pub(crate) fn first_mixing() -> Result<Release> {
     let found = mixing()?.into_iter().next();
     found.with_context(|| format!("{FILE} names no release after {BEFORE_MIXING}"))
@@ -79,7 +82,7 @@ pub(crate) fn last_before_mixing() -> Result<Release> {
     named(BEFORE_MIXING)
 }
 
-/// The version of the datagrams in these sources.
+/// Reads the version of the datagrams between nodes from this checkout's sources.
 pub(crate) fn wire_version() -> Result<u8> {
     let text = fs::read_to_string(repository::root().join("crates/cman-wire/src/codec.rs"))?;
     let value = text.lines().find_map(|line| line.strip_prefix("pub const WIRE_VERSION: u8 = "));
@@ -88,20 +91,20 @@ pub(crate) fn wire_version() -> Result<u8> {
 }
 
 impl Release {
-    /// Its package, which is built from git the first time.
+    /// Returns the release's Debian package, and builds it from git the first time.
     pub(crate) fn package(&self) -> Result<PathBuf> {
-        if let Some(package) = self.built_package() {
+        let package = directory().join(format!("{}.deb", self.commit));
+        if package.exists() {
             return Ok(package);
         }
-        let package = self.path();
         let built =
             self.with_sources(|sources| self.build(sources, &directory().join("target")))?;
         fs::rename(built, &package)?;
         Ok(package)
     }
 
-    /// A directory with the optimised programs of these packages. They are built in the target
-    /// directory of the checkout, and overwrite its programs there.
+    /// Returns a directory with the release's optimised programs from these cargo packages. They
+    /// are built in the target directory of the checkout, and overwrite its programs there.
     pub(crate) fn programs(&self, packages: &[&str]) -> Result<PathBuf> {
         let kept = directory().join(&self.commit);
         if kept.exists() {
@@ -109,9 +112,11 @@ impl Release {
         }
         self.with_sources(|sources| {
             let mut cargo = repository::cargo();
-            cargo.args(["build", "--release"]).args(packages.iter().flat_map(|it| ["-p", it]));
+            cargo.args(["build", "--release"]).args(packages.iter().flat_map(|name| ["-p", name]));
             in_terminal(cargo.current_dir(sources).env("CARGO_TARGET_DIR", repository::target()))
         })?;
+
+        // The directory gets its final name only when it is complete.
         let new = kept.with_extension("new");
         fs::create_dir_all(&new)?;
         for program in packages.iter().chain(&["cman_tool"]) {
@@ -121,6 +126,7 @@ impl Release {
         Ok(kept)
     }
 
+    /// Calls `build` with a temporary git worktree of the release's commit.
     fn with_sources<T>(&self, build: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
         fs::create_dir_all(directory())?;
         let sources = directory().join("sources");
@@ -128,32 +134,24 @@ impl Release {
         check_out(&self.commit, &sources)
             .context("a shallow clone needs `git fetch --unshallow`")?;
         let built = build(&sources);
-        let git = ["worktree", "remove", "--force"];
-        run("git", &[&git[..], &[text_of(&sources)?]].concat())?;
+        run("git", &["worktree", "remove", "--force", text_of(&sources)?])?;
         built
     }
 
-    /// Its package, if it was built before.
-    fn built_package(&self) -> Option<PathBuf> {
-        Some(self.path()).filter(|package| package.exists())
-    }
-
-    fn path(&self) -> PathBuf {
-        directory().join(format!("{}.deb", self.commit))
-    }
-
+    /// Builds the package from the release's checked-out sources, and returns its path.
     fn build(&self, sources: &Path, target: &Path) -> Result<PathBuf> {
-        let (file, optimized) = OPTIMIZED;
-        // Changed sources get the time of the build as their version, which is above that of any
-        // later commit.
-        run("git", &["-C", text_of(sources)?, "update-index", "--assume-unchanged", file])?;
-        let file = sources.join(file);
+        // If git reported the following edit, the package would get the current time as its
+        // version, and an upgrade to a later commit would count as a downgrade.
+        run("git", &["-C", text_of(sources)?, "update-index", "--assume-unchanged", DIST_SOURCE])?;
+        let file = sources.join(DIST_SOURCE);
         let code = fs::read_to_string(&file)?;
-        ensure!(code.contains(optimized), "release {} has another `dist`", self.commit);
-        fs::write(&file, code.replace(optimized, TESTED))?;
+        ensure!(code.contains(OPTIMIZED_BUILD), "release {} has another `dist`", self.commit);
+        fs::write(&file, code.replace(OPTIMIZED_BUILD, QUICK_BUILD))?;
+
         let mut cargo = repository::cargo();
         cargo.args(["xtask", "dist"]).current_dir(sources).env("CARGO_TARGET_DIR", target);
         in_terminal(&mut cargo)?;
+
         let built = fs::read_dir(target.join("dist-tested"))?.filter_map(Result::ok);
         let package =
             built.map(|entry| entry.path()).find(|path| path.extension() == Some("deb".as_ref()));
@@ -218,33 +216,39 @@ mod tests {
         });
         let level = cman_types::FeatureLevel::HIGHEST.0.into();
         let written = written.chain([("feature_level".to_owned(), level)]);
-        // A program that writes a new format has to read the earlier ones, too.
+
+        // Before you raise a version in `releases.toml`, make sure that the program can still read
+        // the earlier ones.
         assert_eq!(written.collect::<Formats>(), read().unwrap().checkout.formats);
     }
 
     #[test]
     fn no_version_falls_and_no_format_is_dropped() {
         let Releases { checkout, release } = read().unwrap();
-        let formats = release.iter().map(|it| &it.formats).chain([&checkout.formats]);
+        let formats = release.iter().map(|release| &release.formats).chain([&checkout.formats]);
         for (earlier, later) in formats.clone().zip(formats.skip(1)) {
             let is_kept = |(format, version)| later.get(format) >= Some(version);
             assert!(earlier.iter().all(is_kept), "{earlier:?} before {later:?}");
         }
-        let wire = release.iter().map(|it| it.wire_version).chain([wire_version().unwrap()]);
+
+        let wire =
+            release.iter().map(|release| release.wire_version).chain([wire_version().unwrap()]);
         assert!(wire.is_sorted());
-        let versions = release.iter().map(|it| &*it.version).chain([env!("CARGO_PKG_VERSION")]);
+
+        let versions =
+            release.iter().map(|release| &*release.version).chain([env!("CARGO_PKG_VERSION")]);
         let numbers = |version: &str| -> Vec<u32> {
             version.split(['.', '-']).map_while(|number| number.parse().ok()).collect()
         };
         assert!(versions.map(numbers).is_sorted());
     }
 
-    /// These sources may become a release, whose package later ones build in this way.
+    /// This checkout may become a release, and then [`Release::build`] must be able to patch it.
     #[test]
     fn the_package_of_these_sources_can_be_built_for_tests() {
-        let (file, optimized) = OPTIMIZED;
+        let file = DIST_SOURCE;
         let code = code_of(file);
-        assert!(code.contains(optimized) && code.contains("const TESTED: Build"), "{file}");
+        assert!(code.contains(OPTIMIZED_BUILD) && code.contains("const TESTED: Build"), "{file}");
         assert!(code.contains("directory: \"dist-tested\""), "{file}");
     }
 }

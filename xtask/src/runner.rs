@@ -1,5 +1,9 @@
-//! Running a stage: heading, duration, counting, how to repeat it. One stage can run in the
-//! background, beside the others.
+//! Runs the *stages* of `cargo xtask check`, `lint` and `test`. A stage is one named step, such as
+//! clippy or a suite of tests.
+//!
+//! The runner prints a heading and a verdict for each stage, counts the tests, and ends with a
+//! summary. If a stage fails, the error names the command that repeats it. A stage can also run in
+//! the background, while others go on.
 
 use crate::{
     repository::root,
@@ -31,9 +35,9 @@ pub(crate) struct Runner {
 /// How to count the tests of a stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Counting {
-    /// One check, regardless of its output.
+    /// The stage counts as one test, which passes if its command succeeds.
     One,
-    /// The tests in the closing lines of the test runners it prints.
+    /// The counts are taken from the `test result:` lines that the command prints.
     Tests,
 }
 
@@ -41,7 +45,7 @@ pub(crate) enum Counting {
 #[derive(Debug)]
 pub(crate) struct Background {
     name: String,
-    again: String,
+    repeat_command: String,
     counting: Counting,
     start: Instant,
     /// The outcome, and what the command printed.
@@ -52,8 +56,10 @@ impl Runner {
     /// Runs stages up to the first that fails, and prints a summary. Its last line counts the tests
     /// that passed and failed; a check without tests of its own counts as one.
     pub(crate) fn run(stages: impl FnOnce(&mut Self) -> Result<()>) -> ExitCode {
-        let (start, mut runner) = (Instant::now(), Self::default());
+        let start = Instant::now();
+        let mut runner = Self::default();
         let outcome = stages(&mut runner);
+
         runner.print_lists();
         if let Err(error) = &outcome {
             println!("\nerror: {error:#}");
@@ -65,27 +71,29 @@ impl Runner {
     }
 
     fn print_lists(&mut self) {
-        self.results.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
-        let stage =
-            |(name, took): &(String, Duration)| format!("{:5.1} s  {name}", took.as_secs_f64());
-        let line = |test: &TestResult| format!("{:5.1} s  {}", test.seconds, test.name);
-        let with_error =
-            |test: &TestResult, error: &[String]| [&[line(test)], error].concat().join("\n      ");
-        let results = || self.results.iter();
-        let repeated =
-            results().filter_map(|test| Some(with_error(test, test.first_error.as_ref()?)));
-        let failed =
-            results().filter(|test| !test.passed).map(|test| with_error(test, &test.error));
-        let lists: [(&str, Vec<String>); 5] = [
-            ("stages", self.stages.iter().map(stage).collect()),
-            ("slowest tests", results().take(SLOWEST).map(line).collect()),
-            ("timed out at the first attempt", repeated.collect()),
-            ("left out", self.left_out.clone()),
-            ("failed", failed.collect()),
-        ];
-        for (heading, lines) in lists.iter().filter(|(_, lines)| !lines.is_empty()) {
-            println!("\n{heading}:\n  {}", lines.join("\n  "));
+        let mut stages = Vec::new();
+        for (name, took) in &self.stages {
+            stages.push(format!("{:5.1} s  {name}", took.as_secs_f64()));
         }
+
+        self.results.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
+        let slowest: Vec<_> = self.results.iter().take(SLOWEST).map(summary_line).collect();
+        let mut repeated = Vec::new();
+        let mut failed = Vec::new();
+        for test in &self.results {
+            if let Some(first_error) = &test.first_error {
+                repeated.push(summary_with_error(test, first_error));
+            }
+            if !test.passed {
+                failed.push(summary_with_error(test, &test.error));
+            }
+        }
+
+        print_list("stages", &stages);
+        print_list("slowest tests", &slowest);
+        print_list("timed out at the first attempt", &repeated);
+        print_list("left out", &self.left_out);
+        print_list("failed", &failed);
     }
 
     /// Notes that something cannot run here. The summary repeats it.
@@ -103,11 +111,11 @@ impl Runner {
     pub(crate) fn tests(
         &mut self,
         name: &str,
-        again: &str,
+        repeat_command: &str,
         tests: impl FnOnce() -> Result<Vec<TestResult>>,
     ) -> Result<()> {
         let mut results = Vec::new();
-        let outcome = self.stage(name, again, || {
+        let outcome = self.stage(name, repeat_command, || {
             results = tests()?;
             Ok(TestCounts::of(&results))
         });
@@ -119,10 +127,10 @@ impl Runner {
     pub(crate) fn check(
         &mut self,
         name: &str,
-        again: &str,
+        repeat_command: &str,
         check: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
-        self.stage(name, again, || check().map(|()| TestCounts { passed: 1, failed: 0 }))
+        self.stage(name, repeat_command, || check().map(|()| TestCounts { passed: 1, failed: 0 }))
     }
 
     /// Runs a stage that is a command. A failure names the command that repeats it.
@@ -132,8 +140,8 @@ impl Runner {
         counting: Counting,
         mut command: Command,
     ) -> Result<()> {
-        let again = in_shell(&command);
-        self.stage(name, &again, || {
+        let repeat_command = in_shell(&command);
+        self.stage(name, &repeat_command, || {
             let (test_counts, success) = run_and_count(&mut command, |line| print!("{line}"))?;
             counting.judge(test_counts, success)
         })
@@ -142,43 +150,45 @@ impl Runner {
     /// Starts a stage that runs beside the following ones, until [`Runner::finish`].
     pub(crate) fn start(name: &str, counting: Counting, mut command: Command) -> Background {
         println!("\n=== {name}: started, and shown when the stages beside are done");
-        let (again, start) = (in_shell(&command), Instant::now());
+        let repeat_command = in_shell(&command);
+        let start = Instant::now();
         let thread = spawn(move || {
             let mut printed = String::new();
             let outcome = run_and_count(&mut command, |line| printed.push_str(line));
             (outcome, printed)
         });
-        Background { name: name.to_owned(), again, counting, start, thread }
+        Background { name: name.to_owned(), repeat_command, counting, start, thread }
     }
 
     /// Waits for a stage that was started before, and shows what it printed.
     pub(crate) fn finish(&mut self, stage: Background) -> Result<()> {
-        let Background { name, again, counting, start, thread } = stage;
+        let Background { name, repeat_command, counting, start, thread } = stage;
         println!("\n=== {name}");
         let (outcome, printed) =
             thread.join().unwrap_or_else(|_| (Err(anyhow!("its thread panicked")), String::new()));
         print!("{printed}");
         let outcome =
             outcome.and_then(|(test_counts, success)| counting.judge(test_counts, success));
-        self.conclude(&name, &again, start, outcome)
+        self.conclude(&name, &repeat_command, start, outcome)
     }
 
-    /// Runs a stage that is a function. `again` is the command that repeats it.
+    /// Runs a stage that is a function.
     pub(crate) fn stage(
         &mut self,
         name: &str,
-        again: &str,
+        repeat_command: &str,
         stage: impl FnOnce() -> Result<TestCounts>,
     ) -> Result<()> {
         println!("\n=== {name}");
         let start = Instant::now();
-        self.conclude(name, again, start, stage())
+        self.conclude(name, repeat_command, start, stage())
     }
 
+    /// Counts the outcome of a stage and prints its verdict. Returns an error if it has failed.
     fn conclude(
         &mut self,
         name: &str,
-        again: &str,
+        repeat_command: &str,
         start: Instant,
         outcome: Result<TestCounts>,
     ) -> Result<()> {
@@ -187,23 +197,38 @@ impl Runner {
         let verdict = if failed { "FAILED" } else { "ok" };
         println!("=== {name}: {verdict} after {:.1} s", start.elapsed().as_secs_f64());
         self.stages.push((name.to_owned(), start.elapsed()));
+
         if failed {
             let why = outcome.err().map_or_else(String::new, |error| format!(" ({error:#})"));
-            bail!("{name} failed{why}; to repeat it: {again}");
+            bail!("{name} failed{why}; to repeat it: {repeat_command}");
         }
         Ok(())
     }
 }
 
+fn summary_line(test: &TestResult) -> String {
+    format!("{:5.1} s  {}", test.seconds, test.name)
+}
+
+fn summary_with_error(test: &TestResult, error: &[String]) -> String {
+    [&[summary_line(test)], error].concat().join("\n      ")
+}
+
+fn print_list(heading: &str, lines: &[String]) {
+    if !lines.is_empty() {
+        println!("\n{heading}:\n  {}", lines.join("\n  "));
+    }
+}
+
 impl Counting {
-    /// The result of a command with these counts and this exit status.
+    /// Combines the counts that a command has printed with its exit status.
     fn judge(self, test_counts: TestCounts, success: bool) -> Result<TestCounts> {
         Ok(match (self, success) {
             (Self::Tests, true) if test_counts == TestCounts::default() => {
                 bail!("no tests ran: a stage without tests proves nothing")
             }
             (Self::Tests, true) => test_counts,
-            // A build that fails has no closing line, and yet it failed.
+            // If the build fails, the command prints no counts, so at least one failure is counted.
             (Self::Tests, false) => TestCounts { failed: test_counts.failed.max(1), ..test_counts },
             (Self::One, true) => TestCounts { passed: 1, failed: 0 },
             (Self::One, false) => TestCounts { passed: 0, failed: 1 },
@@ -211,21 +236,24 @@ impl Counting {
     }
 }
 
-/// Runs a command that keeps the terminal.
+/// Runs a command without capturing its output, and fails if it does.
 pub(crate) fn in_terminal(command: &mut Command) -> Result<()> {
-    let status = command.status();
-    if !status.with_context(|| format!("cannot run {}", command.get_program().display()))?.success()
-    {
+    let status = command
+        .status()
+        .with_context(|| format!("cannot run {}", command.get_program().display()))?;
+    if !status.success() {
         bail!("`{}` failed", in_shell(command));
     }
     Ok(())
 }
 
-/// A command as one would type it, in the root of the repository.
+/// Formats a command as one would type it in the root of the repository.
 pub(crate) fn in_shell(command: &Command) -> String {
     let mut words = Vec::new();
     for (name, value) in command.get_envs() {
-        if let (Some(value), true) = (value, name != "PATH") {
+        if let Some(value) = value
+            && name != "PATH"
+        {
             words.push(format!("{}={}", name.to_string_lossy(), quoted(&value.to_string_lossy())));
         }
     }
@@ -254,6 +282,7 @@ fn run_and_count(command: &mut Command, mut print: impl FnMut(&str)) -> Result<(
         .stderr(Stdio::piped())
         .spawn()
         .with_context(|| format!("cannot run {}", command.get_program().display()))?;
+
     let (sender, lines) = channel();
     if let Some(stdout) = child.stdout.take() {
         forward(stdout, sender.clone());
@@ -261,8 +290,9 @@ fn run_and_count(command: &mut Command, mut print: impl FnMut(&str)) -> Result<(
     if let Some(stderr) = child.stderr.take() {
         forward(stderr, sender);
     }
+
     let mut test_counts = TestCounts::default();
-    // Ends when both channels of the child are closed.
+    // The loop ends when the child has closed both stdout and stderr.
     for line in lines {
         let line = String::from_utf8_lossy(&line);
         test_counts += TestCounts::of_line(&line);
@@ -271,6 +301,7 @@ fn run_and_count(command: &mut Command, mut print: impl FnMut(&str)) -> Result<(
     Ok((test_counts, child.wait()?.success()))
 }
 
+/// Starts a thread that sends each line of a pipe to a channel.
 fn forward(from: impl Read + Send + 'static, to: Sender<Vec<u8>>) {
     spawn(move || {
         let mut from = BufReader::new(from);
@@ -296,11 +327,12 @@ mod tests {
     }
 
     #[test]
-    fn tests_are_counted_and_failures_believed() {
+    fn a_failing_command_counts_as_a_failure_even_if_it_reports_none() {
         let mut shell = Command::new("sh");
         shell.args(["-c", "echo 'test result: ok. 3 passed; 0 failed;' >&2; exit 1"]);
         let counted = run_and_count(&mut shell, |_| {}).unwrap();
         assert_eq!(counted, (TestCounts { passed: 3, failed: 0 }, false));
+
         let mut runner = Runner::default();
         assert!(runner.command("it", Counting::Tests, shell).is_err());
         assert_eq!(runner.test_counts, TestCounts { passed: 3, failed: 1 });

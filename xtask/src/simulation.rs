@@ -1,4 +1,4 @@
-//! `sim`: the simulator, built as it has to be.
+//! `cargo xtask sim` builds the cluster simulator `cman-sim` with assertions enabled, and runs it.
 
 use crate::{repository, runner::in_terminal};
 use anyhow::Result;
@@ -12,18 +12,19 @@ pub(crate) struct Options {
     arguments: Vec<String>,
 }
 
-/// The simulator with these arguments, and with assertions.
+/// Returns the command that runs the simulator with these arguments.
 pub(crate) fn command(arguments: &[&str]) -> Command {
     repository::checked_program("cman-sim", arguments)
 }
 
-/// Runs it.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let mut arguments = options.arguments.clone();
     if let [verb, files @ ..] = arguments.as_mut_slice()
         && matches!(verb.as_str(), "replay" | "play")
     {
-        files.iter_mut().for_each(make_absolute);
+        for file in files {
+            make_absolute(file);
+        }
     }
     in_terminal(&mut command(&with_verb(&arguments)))
 }
@@ -31,14 +32,15 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 /// The simulator runs in the root of the repository, but the user names files relative to the
 /// current directory.
 fn make_absolute(file: &mut String) {
-    if let Some(path) =
-        std::fs::canonicalize(&*file).ok().and_then(|path| path.into_os_string().into_string().ok())
+    if let Ok(path) = std::fs::canonicalize(&*file)
+        && let Ok(path) = path.into_os_string().into_string()
     {
         *file = path;
     }
 }
 
-/// `--seeds 5` alone means `run --seeds 5`.
+/// Supplies a missing subcommand: `--seeds 5` means `run --seeds 5`, and no arguments mean
+/// `--help`.
 fn with_verb(arguments: &[String]) -> Vec<&str> {
     let arguments = arguments.iter().map(String::as_str);
     match arguments.clone().next() {

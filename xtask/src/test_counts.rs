@@ -1,13 +1,12 @@
-//! Counting passed and failed tests in what test runners print.
+//! Holds the results of tests, and extracts the numbers of passed and failed tests from the output
+//! of `cargo test`.
 
 use std::ops::AddAssign;
 
-/// Tests, or other checks, that passed and failed.
+/// How many tests, or other checks, have passed and failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TestCounts {
-    /// Those that passed.
     pub(crate) passed: u64,
-    /// Those that failed.
     pub(crate) failed: u64,
 }
 
@@ -39,7 +38,7 @@ impl TestCounts {
         Self { passed, failed: results.len() as u64 - passed }
     }
 
-    /// The counts in a closing line of `cargo test`; zero for other lines.
+    /// Parses the `test result:` line with which `cargo test` ends. Any other line counts as zero.
     pub(crate) fn of_line(line: &str) -> Self {
         if !line.starts_with("test result: ") {
             return Self::default();
@@ -50,8 +49,8 @@ impl TestCounts {
 
 /// The number that stands before a word: 12 in `12 passed`; 0 if there is none.
 fn number_before(line: &str, word: &str) -> u64 {
-    let before = line.split(word).next().filter(|before| before.len() < line.len());
-    let number = before.and_then(|before| before.split_whitespace().next_back());
+    let number =
+        line.split_once(word).and_then(|(before, _)| before.split_whitespace().next_back());
     number.and_then(|number| number.parse().ok()).unwrap_or(0)
 }
 
@@ -66,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn other_lines_do_not() {
+    fn other_lines_count_as_zero() {
         let nested = "    test result: FAILED. 0 passed; 1 failed; 0 ignored";
         for line in [nested, "test a::b ... ok", "12 passed, 0 failed", "", "test result"] {
             assert_eq!(TestCounts::of_line(line), TestCounts::default(), "{line}");

@@ -1,7 +1,9 @@
-//! The compilers: those of this machine, or portable ones.
+//! Provides the compilers that build cman: either those of this machine, or portable ones.
 //!
-//! The portable ones come from conda-forge: the oldest supported Rust, and for each architecture a
-//! C compiler that links against glibc 2.28, that of RHEL 8.
+//! Programs from this machine's compilers run only on its own distribution. The packages of a
+//! release must also run on older ones, so they are built with *portable* compilers from
+//! conda-forge. These are the oldest supported Rust, and for each architecture a C compiler that
+//! links against glibc 2.28, the version of RHEL 8.
 
 use crate::{packages, repository, runner::in_terminal};
 use anyhow::{Context, Result, ensure};
@@ -19,7 +21,6 @@ pub(crate) const GLIBC: &str = "2.28";
 const RUST: &str = env!("CARGO_PKG_RUST_VERSION");
 const GCC: &str = "14";
 
-/// A kind of processor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(crate) enum Architecture {
     #[value(name = "x86_64")]
@@ -59,12 +60,12 @@ impl Architecture {
     }
 }
 
-/// What builds the programs.
+/// The choice of compilers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Toolchain {
     /// The programs run on this machine, and on others with its distribution.
     Host,
-    /// They run on every distribution with [`GLIBC`] or a later one.
+    /// The programs run on every distribution with [`GLIBC`] or a later one.
     Portable(Architecture),
 }
 
@@ -76,7 +77,7 @@ impl Toolchain {
         if self == Self::Host { Ok(()) } else { fetch(&prefix(), &wanted) }
     }
 
-    /// The processor of its programs, as Rust, RPM and the kernel name it.
+    /// Returns the target architecture, as Rust, RPM and the kernel name it.
     pub(crate) const fn architecture(self) -> &'static str {
         match self {
             Self::Host => std::env::consts::ARCH,
@@ -84,7 +85,8 @@ impl Toolchain {
         }
     }
 
-    /// That processor as Debian names it, and the directory of its libraries there.
+    /// Returns the target architecture as Debian names it, and its multiarch directory in
+    /// `/usr/lib`.
     pub(crate) fn debian_architecture(self) -> Result<(String, String)> {
         let ask = |variable| {
             let answer = cman_e2e::command::run("dpkg-architecture", &["--query", variable])?;
@@ -92,21 +94,23 @@ impl Toolchain {
         };
         match self {
             Self::Host => Ok((ask("DEB_HOST_ARCH")?, ask("DEB_HOST_MULTIARCH")?)),
-            Self::Portable(it) => Ok((it.debian_name().into(), format!("{}-linux-gnu", it.name()))),
+            Self::Portable(architecture) => Ok((
+                architecture.debian_name().into(),
+                format!("{}-linux-gnu", architecture.name()),
+            )),
         }
     }
 
-    /// A program of the C toolchain, such as `cc` or `strip`.
+    /// Returns the name or path of a program of the C toolchain, such as `cc` or `strip`.
     pub(crate) fn program(self, name: &str) -> String {
         match self {
             Self::Host => name.to_owned(),
-            Self::Portable(it) => {
-                format!("{}/bin/{}-conda-linux-gnu-{name}", prefix().display(), it.name())
+            Self::Portable(architecture) => {
+                format!("{}/bin/{}-conda-linux-gnu-{name}", prefix().display(), architecture.name())
             }
         }
     }
 
-    /// The Rust compiler.
     pub(crate) fn rustc(self) -> String {
         match self {
             Self::Host => "rustc".to_owned(),
@@ -114,14 +118,17 @@ impl Toolchain {
         }
     }
 
-    /// Cargo with these arguments, which build something.
+    /// Returns the command that runs cargo with these compilers. `arguments` must be those of a
+    /// build.
     pub(crate) fn cargo(self, arguments: &[&str]) -> Result<Command> {
         let Self::Portable(architecture) = self else {
             return Ok(repository::cargo_with(arguments));
         };
-        let (bin, triple) = (prefix().join("bin"), architecture.triple());
+        let bin = prefix().join("bin");
+        let triple = architecture.triple();
         let path = join_paths([bin.clone()].into_iter().chain(split_paths(&system_path())))?;
         let target = triple.replace('-', "_");
+
         let mut cargo = Command::new(bin.join("cargo"));
         cargo.current_dir(repository::root()).args(arguments);
         cargo.args(["--locked", "--target", &triple, "--target-dir"]).arg(target_directory());
@@ -134,20 +141,25 @@ impl Toolchain {
         Ok(cargo)
     }
 
-    /// Where that cargo puts the results of a profile.
+    /// Returns the directory in which [`Self::cargo`] puts the results of a profile.
     pub(crate) fn output(self, profile: &str) -> PathBuf {
         match self {
             Self::Host => repository::output(profile),
-            Self::Portable(it) => target_directory().join(it.triple()).join(profile),
+            Self::Portable(architecture) => {
+                target_directory().join(architecture.triple()).join(profile)
+            }
         }
     }
 }
 
-/// A directory with `bin/qemu-execve-aarch64`, and in `sysroot` the libraries for its programs.
+/// Installs an emulator that runs ARM programs. Returns a directory with the emulator in
+/// `bin/qemu-execve-aarch64`, and with the libraries that those programs need in `sysroot`.
 pub(crate) fn arm_emulator() -> Result<PathBuf> {
     let directory = repository::target().join("tools/emulator");
-    // The qemu-user 7 of Debian 12 refuses an option of multicast sockets.
+    // Debian 12's own qemu-user, version 7, would not do: it refuses an option of multicast
+    // sockets.
     fetch(&directory, &["qemu-execve-aarch64=10".to_owned()])?;
+
     let script = "mkdir -p \"$1/lib64\" && ln -sfn lib64 \"$1/lib\" && cd \"$0\" && \
         cp -L aarch64-*/sysroot/lib64/*.so* lib/gcc/aarch64-*/*/libgcc_s.so.1 \"$1/lib64\"";
     let directories = [prefix(), directory.join("sysroot")];
@@ -157,10 +169,13 @@ pub(crate) fn arm_emulator() -> Result<PathBuf> {
 
 /// Installs packages of conda-forge into a directory, unless they are there.
 fn fetch(directory: &Path, wanted: &[String]) -> Result<()> {
-    let (recipe, listed) = (directory.join("recipe"), wanted.join("\n"));
-    if fs::read_to_string(&recipe).is_ok_and(|made| made == listed) {
+    // This file lists the packages of the last complete installation.
+    let recipe = directory.join("recipe");
+    let listed = wanted.join("\n");
+    if fs::read_to_string(&recipe).is_ok_and(|installed| installed == listed) {
         return Ok(());
     }
+
     ensure!(
         packages::installed("micromamba"),
         "this needs packages of conda-forge: put `micromamba` into the PATH"
@@ -172,11 +187,13 @@ fn fetch(directory: &Path, wanted: &[String]) -> Result<()> {
     fs::write(&recipe, listed).with_context(|| format!("cannot write {}", recipe.display()))
 }
 
+/// Where the portable compilers are installed.
 fn prefix() -> PathBuf {
     repository::target().join("tools/portable")
 }
 
-/// Two compilers in one directory would rebuild each other's results.
+/// The portable builds have their own target directory, because two compilers that share one would
+/// keep rebuilding each other's results.
 fn target_directory() -> PathBuf {
     repository::target().join("portable")
 }

@@ -1,4 +1,5 @@
-//! Tools of the Rust ecosystem. A tool that the machine lacks is built once in `target/tools`.
+//! Provides tools of the Rust ecosystem, such as nextest and mdBook. If the machine lacks a tool,
+//! it is built once and kept in `target/tools`.
 
 use crate::{
     repository::{self, cargo_with},

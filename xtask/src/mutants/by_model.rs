@@ -1,25 +1,32 @@
-//! Runs the model of view changes against a mutant.
+//! Runs the model checker against a *mutant*: a patch that breaks a rule of the protocol on
+//! purpose.
+//!
+//! The model checker explores all interleavings of one change of the cluster's membership, from an
+//! initial state that the patch names. It has caught the mutant if it reports a broken property, or
+//! if it panics.
 
 use super::{Catch, CaughtAt, Mutant, Outcome, SourceCopy};
 use anyhow::{Context, Result};
 use std::process::Command;
 
-/// Most states for the second exploration of a start, which allows more losses and crashes.
-const MOST: &str = "20000";
+/// The model checker explores each initial state a second time, with more losses and crashes. This
+/// limits the states that it visits then.
+const STATES_MAX: &str = "20000";
 
-/// Explores the start that the patch names with a model that contains the mutant.
+/// Runs the model checker that was built in `copy`, to which the mutant is already applied.
 pub(super) fn run(copy: &SourceCopy, mutant: &Mutant) -> Result<Outcome> {
     let mut model = Command::new(copy.mutated());
-    model.args(["--most", MOST]).args(&mutant.model).current_dir(&copy.tree);
+    model.args(["--most", STATES_MAX]).args(&mutant.model).current_dir(&copy.tree);
     let output = model.output().context("cannot run the model")?;
     if output.status.success() {
         return Ok(Outcome::Survived);
     }
+
     let output_text = String::from_utf8_lossy(&output.stdout);
-    let died = String::from_utf8_lossy(&output.stderr);
+    let errors = String::from_utf8_lossy(&output.stderr);
     let by =
-        broken(&output_text).or_else(|| died.lines().find(|line| line.contains("panicked at")));
-    let by = by.with_context(|| format!("the model failed: {died}"))?;
+        broken(&output_text).or_else(|| errors.lines().find(|line| line.contains("panicked at")));
+    let by = by.with_context(|| format!("the model failed: {errors}"))?;
     Ok(Outcome::Caught(Catch { at: CaughtAt::Model, by: by.to_owned() }))
 }
 

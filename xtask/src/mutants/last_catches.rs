@@ -1,7 +1,8 @@
-//! The file with the run in which each mutant was caught last.
+//! Remembers in `caught.txt` which seed of the simulator last caught each mutant.
 //!
-//! The simulator is deterministic, so the same run usually catches the mutant again. That replaces
-//! a search over hundreds of seeds. If the run does not fail any more, the search takes place.
+//! A *mutant* is a patch that breaks the protocol on purpose, and a seed has *caught* it if that
+//! simulation fails. The simulator is deterministic, so the same seed usually catches the mutant
+//! again. Only if it does not is a search through hundreds of seeds needed.
 
 use super::{CaughtAt, PATCHES};
 use crate::repository;
@@ -29,17 +30,20 @@ impl LastCatches {
         }
     }
 
-    /// Ignores lines of another form: they only cost a search.
+    /// Parses lines of the form `NAME KIND SEED`. Others are ignored, which at worst causes a
+    /// search.
     fn parse(text: &str) -> Self {
         let catch = |line: &str| {
             let mut words = line.split(' ');
-            let (name, kind, value) = (words.next()?, words.next()?, words.next()?);
+            let name = words.next()?;
+            let kind = words.next()?;
+            let seed = words.next()?.parse().ok()?;
             let at = match kind {
-                "silent" => CaughtAt::Silent(value.parse().ok()?),
-                "seed" => CaughtAt::Seed(value.parse().ok()?),
-                "permanent" => CaughtAt::Permanent(value.parse().ok()?),
-                "services" => CaughtAt::Services(value.parse().ok()?),
-                "files" => CaughtAt::Files(value.parse().ok()?),
+                "silent" => CaughtAt::Silent(seed),
+                "seed" => CaughtAt::Seed(seed),
+                "permanent" => CaughtAt::Permanent(seed),
+                "services" => CaughtAt::Services(seed),
+                "files" => CaughtAt::Files(seed),
                 _ => return None,
             };
             Some((name.to_owned(), at))

@@ -1,4 +1,5 @@
-//! `mutants --rebase`: fits the patches to sources that have changed around them.
+//! `cargo xtask mutants --rebase` fits the mutants to sources that have changed around them. A
+//! *mutant* is a patch that breaks the protocol on purpose, to prove that a test detects the fault.
 //!
 //! `git apply` rejects a patch as soon as one line of its context differs, so even a new comment
 //! can break a mutant. This module searches for the patched place more leniently. It ignores

@@ -1,4 +1,5 @@
-//! Selects the mutants that run before a release.
+//! Selects the mutants that run before a release. A *mutant* is a patch that breaks the protocol on
+//! purpose, to prove that a checker of the simulator detects the fault.
 //!
 //! Running all mutants takes hours. Running only the changed ones is not enough either: a change
 //! that weakens a checker touches no patch, so it would never be noticed. Each release therefore

@@ -1,4 +1,9 @@
-//! A copy of the sources to which mutants are applied, and the simulator built from it.
+//! Builds the simulator with a mutant, and searches for a run in which it fails.
+//!
+//! A *mutant* is a patch that breaks a rule of the protocol on purpose. It is applied to a copy of
+//! the sources, so that the checkout stays untouched. A run is either a *scenario*, which is a
+//! fixed sequence of faults, or a *seed*, from which random faults are derived. The run *catches*
+//! the mutant if it fails with the mutant and succeeds without it.
 
 use super::{Catch, CaughtAt, Mutant, Outcome, PATCHES, by_model};
 use crate::repository;
@@ -15,9 +20,12 @@ use std::{
 /// The name of the cargo profile, and of its directory.
 const PROFILE: &str = "mutants";
 
-/// With how many seeds a scenario is played. Each change of the protocol changes what a seed does.
+/// With how many seeds a scenario is tried. One would not do, because the seed decides the timing,
+/// and any change of the protocol changes what a seed does.
 const SCENARIO_SEEDS: u32 = 40;
-/// The rules that only whole deployments exercise, by the beginnings of their numbers.
+/// Seeds with different configuration files are short, so this many times more of them are tried.
+const FILE_SEEDS_FACTOR: u32 = 10;
+/// The prefixes of the rules that only simulations with services and fencing exercise.
 const DEPLOYMENT_RULES: [&str; 4] = ["FR-", "KP-", "LK-", "W-"];
 
 /// A copy of the sources with a build directory that stays, so that each mutant compiles only what
@@ -26,9 +34,9 @@ const DEPLOYMENT_RULES: [&str; 4] = ["FR-", "KP-", "LK-", "W-"];
 pub(super) struct SourceCopy {
     pub(super) tree: PathBuf,
     build: PathBuf,
-    /// The simulator, or the model, without mutants.
+    /// The program that was built without any mutant.
     original: PathBuf,
-    /// Whether the model runs instead of the simulator.
+    /// Whether the model checker runs instead of the simulator.
     model: bool,
 }
 
@@ -36,11 +44,19 @@ impl SourceCopy {
     /// Copies the sources and builds the program without mutants.
     pub(super) fn create(model: bool) -> Result<Self> {
         let base = repository::target().join("mutants");
-        let (tree, build) = (base.join("tree"), base.join("build"));
-        let copy = Self { tree, build, original: base.join("without-mutants"), model };
+        let copy = Self {
+            tree: base.join("tree"),
+            build: base.join("build"),
+            original: base.join("without-mutants"),
+            model,
+        };
+
         let files = repository::files()?;
         copy.remove_others(Path::new(""), &files.iter().map(PathBuf::as_path).collect())?;
-        files.iter().try_for_each(|file| copy.restore(file))?;
+        for file in &files {
+            copy.restore(file)?;
+        }
+
         println!("building {} without mutants first", copy.program());
         copy.build().map_err(anyhow::Error::msg).context("the sources do not build")?;
         fs::copy(copy.mutated(), &copy.original).context("cannot copy the program")?;
@@ -67,7 +83,8 @@ impl SourceCopy {
     /// Restores the original content of a file. An unchanged file keeps its modification time, so
     /// that cargo does not compile it again.
     fn restore(&self, file: &Path) -> Result<()> {
-        let (from, to) = (repository::root().join(file), self.tree.join(file));
+        let from = repository::root().join(file);
+        let to = self.tree.join(file);
         let original =
             fs::read(&from).with_context(|| format!("cannot read {}", from.display()))?;
         if fs::read(&to).is_ok_and(|copied| copied == original) {
@@ -78,19 +95,21 @@ impl SourceCopy {
     }
 
     /// Applies a mutant, builds the program, runs it until it fails, and restores the sources.
-    /// `first`: the run that is tried before all others.
+    /// The seed of `last_catch` is tried before all other seeds.
     pub(super) fn run(
         &self,
         mutant: &Mutant,
         seeds: u32,
-        first: Option<&CaughtAt>,
+        last_catch: Option<&CaughtAt>,
     ) -> Result<Outcome> {
         let outcome = match self.apply(mutant).and_then(|()| self.build()) {
             Err(reason) => Outcome::Unusable(reason),
             Ok(()) if self.model => by_model::run(self, mutant)?,
-            Ok(()) => self.simulate(mutant, seeds, first)?,
+            Ok(()) => self.simulate(mutant, seeds, last_catch)?,
         };
-        mutant.files.iter().try_for_each(|file| self.restore(file))?;
+        for file in &mutant.files {
+            self.restore(file)?;
+        }
         Ok(outcome)
     }
 
@@ -113,7 +132,7 @@ impl SourceCopy {
         succeed(&mut cargo, "it does not build")
     }
 
-    /// The package, and its program.
+    /// The name of both the package and its program.
     const fn program(&self) -> &'static str {
         if self.model { "cman-model" } else { "cman-sim" }
     }
@@ -124,26 +143,29 @@ impl SourceCopy {
     }
 
     /// Runs the simulator until it fails in a run that succeeds without the mutant.
-    fn simulate(&self, mutant: &Mutant, seeds: u32, first: Option<&CaughtAt>) -> Result<Outcome> {
-        let again = match first {
-            Some(CaughtAt::Silent(seed)) => (*seed..seed + 1, SeedRuns::Silent),
-            Some(CaughtAt::Seed(seed)) => (*seed..seed + 1, SeedRuns::All),
-            Some(CaughtAt::Permanent(seed)) => (*seed..seed + 1, SeedRuns::Permanent),
-            Some(CaughtAt::Services(seed)) => (*seed..seed + 1, SeedRuns::Services),
-            Some(CaughtAt::Files(seed)) => (*seed..seed + 1, SeedRuns::Files),
-            _ => (0..0, SeedRuns::All),
-        };
+    fn simulate(
+        &self,
+        mutant: &Mutant,
+        seeds: u32,
+        last_catch: Option<&CaughtAt>,
+    ) -> Result<Outcome> {
         if let Some(catch) = self.run_scenarios(mutant)? {
             return Ok(Outcome::Caught(catch));
         }
-        let mut kinds = vec![SeedRuns::Silent, SeedRuns::All, SeedRuns::Permanent];
-        if DEPLOYMENT_RULES.iter().any(|prefix| mutant.rule.starts_with(prefix)) {
-            kinds.insert(0, SeedRuns::Services);
+
+        let mut searches = Vec::new();
+        if let Some((seed, runs)) = last_catch.and_then(SeedRuns::of_catch) {
+            searches.push((seed..seed + 1, runs));
         }
-        let all = kinds.into_iter().map(|kind| (0..seeds, kind));
-        // These are short.
-        let all = all.chain([(0..seeds.saturating_mul(10), SeedRuns::Files)]);
-        for (seeds, runs) in [again].into_iter().chain(all) {
+        if DEPLOYMENT_RULES.iter().any(|prefix| mutant.rule.starts_with(prefix)) {
+            searches.push((0..seeds, SeedRuns::Services));
+        }
+        searches.push((0..seeds, SeedRuns::Silent));
+        searches.push((0..seeds, SeedRuns::All));
+        searches.push((0..seeds, SeedRuns::Permanent));
+        searches.push((0..seeds.saturating_mul(FILE_SEEDS_FACTOR), SeedRuns::Files));
+
+        for (seeds, runs) in searches {
             if let Some(catch) = self.run_seeds(seeds, runs)? {
                 return Ok(Outcome::Caught(catch));
             }
@@ -151,6 +173,8 @@ impl SourceCopy {
         Ok(Outcome::Survived)
     }
 
+    /// Runs the scenarios that the patch names: first each with the seed that it gives, or else 1,
+    /// and then all with further seeds.
     fn run_scenarios(&self, mutant: &Mutant) -> Result<Option<Catch>> {
         let named = mutant.scenarios.iter().map(|text| text.split_once('/').unwrap_or((text, "1")));
         let as_named = named.clone().map(|(name, seed)| (name, seed.to_owned()));
@@ -167,38 +191,48 @@ impl SourceCopy {
         Ok(None)
     }
 
+    /// Returns the lowest of these seeds that fails with the mutant and succeeds without it.
     fn run_seeds(&self, seeds: Range<u32>, runs: SeedRuns) -> Result<Option<Catch>> {
-        let only = runs.arguments();
         let mut from = seeds.start;
         while from < seeds.end {
-            let (first, count) = (from.to_string(), (seeds.end - from).to_string());
-            let all = ["run", "--json", "--from", &first, "--seeds", &count];
-            let Some(report) = self.run_program(&self.mutated(), &[&all[..], only].concat())?
-            else {
+            let Some(report) = self.simulate_seeds(&self.mutated(), from..seeds.end, runs)? else {
                 return Ok(None);
             };
-            let Failure { seed, by, whole } =
+            let Failure { seed, by, entry } =
                 first_failure(&report).context("the report of the simulator names no seed")?;
-            self.replay(&whole, only)?;
-            let at = runs.caught_at(seed);
-            let first = seed.to_string();
-            let one = ["run", "--json", "--from", &first, "--seeds", "1"];
-            if self.run_program(&self.original, &[&one[..], only].concat())?.is_none() {
-                return Ok(Some(Catch { at, by }));
+            self.replay(&entry, runs)?;
+
+            let next = seed.saturating_add(1);
+            if self.simulate_seeds(&self.original, seed..next, runs)?.is_none() {
+                return Ok(Some(Catch { at: runs.caught_at(seed), by }));
             }
-            from = seed.saturating_add(1);
+            from = next;
         }
         Ok(None)
     }
 
+    /// Simulates a range of seeds. Returns the simulator's report if one of them fails.
+    fn simulate_seeds(
+        &self,
+        simulator: &Path,
+        seeds: Range<u32>,
+        runs: SeedRuns,
+    ) -> Result<Option<Value>> {
+        let first = seeds.start.to_string();
+        let count = seeds.len().to_string();
+        let arguments = ["run", "--json", "--from", &first, "--seeds", &count];
+        self.run_program(simulator, &[&arguments[..], runs.arguments()].concat())
+    }
+
     /// Runs a seed again with the arguments that the report of the failure contains. The failure
     /// must be the same.
-    fn replay(&self, failure: &Value, only: &[&str]) -> Result<()> {
+    fn replay(&self, failure: &Value, runs: SeedRuns) -> Result<()> {
         let text = |key: &str| failure.get(key).map(Value::to_string).unwrap_or_default();
-        let (seed, nodes) = (text("seed"), text("nodes"));
+        let seed = text("seed");
+        let nodes = text("nodes");
         let one = ["run", "--json", "--seeds", "1", "--from", &seed, "--nodes", &nodes];
-        let again = self.run_program(&self.mutated(), &[&one[..], only].concat())?;
-        let again = again.as_ref().and_then(first_failure).map(|failure| failure.whole);
+        let again = self.run_program(&self.mutated(), &[&one[..], runs.arguments()].concat())?;
+        let again = again.as_ref().and_then(first_failure).map(|failure| failure.entry);
         ensure!(again.as_ref() == Some(failure), "seed {seed} fails differently when replayed");
         Ok(())
     }
@@ -215,6 +249,7 @@ impl SourceCopy {
         if let Ok(report) = serde_json::from_slice(&output.stdout) {
             return Ok(Some(report));
         }
+
         let errors = String::from_utf8_lossy(&output.stderr);
         let panic = errors.lines().find(|line| line.contains("panicked at"));
         let by = panic.with_context(|| format!("the simulator failed: {errors}"))?.trim();
@@ -225,18 +260,31 @@ impl SourceCopy {
 /// What nodes do, and which faults occur, while seeds run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum SeedRuns {
-    /// Nodes send no messages. These runs are the fastest.
+    /// No application sends messages. These runs are the fastest.
     Silent,
+    /// The default: random faults, while applications send messages.
     All,
     /// Faults never end.
     Permanent,
-    /// Nodes start with different files.
+    /// Nodes start with different configuration files.
     Files,
     /// Whole deployments, with services and fencing.
     Services,
 }
 
 impl SeedRuns {
+    /// The inverse of [`Self::caught_at`].
+    const fn of_catch(at: &CaughtAt) -> Option<(u32, Self)> {
+        match at {
+            CaughtAt::Silent(seed) => Some((*seed, Self::Silent)),
+            CaughtAt::Seed(seed) => Some((*seed, Self::All)),
+            CaughtAt::Permanent(seed) => Some((*seed, Self::Permanent)),
+            CaughtAt::Services(seed) => Some((*seed, Self::Services)),
+            CaughtAt::Files(seed) => Some((*seed, Self::Files)),
+            CaughtAt::Scenario(_) | CaughtAt::Model => None,
+        }
+    }
+
     const fn arguments(self) -> &'static [&'static str] {
         match self {
             Self::Silent => &["--silent"],
@@ -265,7 +313,7 @@ struct Failure {
     /// The broken invariant.
     by: String,
     /// The complete entry of the report.
-    whole: Value,
+    entry: Value,
 }
 
 /// The lowest seed that failed, from the output of `cman-sim run --json`.
@@ -275,26 +323,27 @@ fn first_failure(report: &Value) -> Option<Failure> {
         failures.iter().min_by_key(|failure| failure.get("seed").and_then(Value::as_u64))?;
     let seed = u32::try_from(failure.get("seed")?.as_u64()?).ok()?;
     let by = failure.get("invariant")?.as_str()?.to_owned();
-    Some(Failure { seed, by, whole: failure.clone() })
+    Some(Failure { seed, by, entry: failure.clone() })
 }
 
 /// The failure in the output of `cman-sim scenario --json`.
 fn scenario_catch(report: &Value) -> Option<Catch> {
-    let (name, by) = (report.get("scenario")?.as_str()?, report.get("broken")?.as_str()?);
-    // "invariant at 9.4 s n1: ...": only the invariant matters here.
+    let name = report.get("scenario")?.as_str()?;
+    let by = report.get("broken")?.as_str()?;
+    // The text has the form "INVARIANT at 9.4 s n1: ...", and only the invariant matters here.
     let by = by.split_once(" at ").map_or(by, |(invariant, _)| invariant);
     Some(Catch { at: CaughtAt::Scenario(name.to_owned()), by: by.to_owned() })
 }
 
 /// Runs a command. If it fails, returns the reason in one line.
-fn succeed(command: &mut Command, otherwise: &str) -> Result<(), String> {
-    let output = command.output().map_err(|error| format!("{otherwise}: {error}"))?;
+fn succeed(command: &mut Command, failure_prefix: &str) -> Result<(), String> {
+    let output = command.output().map_err(|error| format!("{failure_prefix}: {error}"))?;
     if output.status.success() {
         return Ok(());
     }
     let errors = String::from_utf8_lossy(&output.stderr);
     let first = errors.lines().find(|line| line.starts_with("error")).or(errors.lines().next());
-    Err(format!("{otherwise}: {}", first.unwrap_or_default()))
+    Err(format!("{failure_prefix}: {}", first.unwrap_or_default()))
 }
 
 #[cfg(test)]

@@ -1,9 +1,12 @@
-//! Citations of rules (`R-85`, `R-10 to R-13`, `G-04`, `PT-02`, `P4`) and of invariants
-//! (`INV-QUORUM`).
+//! Finds the places where a file *cites* a rule of the specification, by mentioning its id.
+//!
+//! An id is a prefix and a number, as in `R-85`, `G-04` or `P4`, or the name of an invariant, as in
+//! `INV-QUORUM`. `R-10 to R-13` cites a range. *Mutants* cite rules too: they are patches that
+//! break a rule on purpose, to prove that a scenario of the simulator detects the fault.
 
 use std::fmt;
 
-/// Whether the citing place obeys the rule or tests it.
+/// Whether the citing place implements the rule or tests it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Role {
     Code,
@@ -15,9 +18,8 @@ pub(super) enum Role {
 pub(super) struct Citation {
     /// The first rule.
     pub from: String,
-    /// The last one; the same unless it is a range.
+    /// The last rule of a range. For a single rule, it equals `from`.
     pub to: String,
-    /// Whether it is code or a test.
     pub role: Role,
     /// The file, relative to the root of the repository.
     pub file: String,
@@ -34,26 +36,34 @@ impl fmt::Display for Citation {
     }
 }
 
-/// Begins a list, up to its `];`, of rules that a test does *not* cover.
-const NOT_SHOWN: &str = "const EXCEPTIONS: [";
+/// A test can list the rules that it does *not* cover, from this line up to `];`. The ids in that
+/// list are not citations.
+const UNCOVERED_LIST: &str = "const EXCEPTIONS: [";
 
 /// All citations of a file.
 pub(super) fn find(file: &str, text: &str) -> Vec<Citation> {
-    let mutant = file.ends_with(".patch");
+    let is_mutant = file.ends_with(".patch");
     let tests_from = text.lines().position(|line| line == "mod tests {").unwrap_or(usize::MAX);
-    let note = if mutant { scenarios(text) } else { String::new() };
+    let note = if is_mutant { scenarios(text) } else { String::new() };
+
     let mut citations = Vec::new();
-    let mut not_shown = false;
+    let mut in_uncovered_list = false;
     for (at, line) in text.lines().enumerate() {
-        not_shown = line.starts_with(NOT_SHOWN) || (not_shown && line != "];");
+        in_uncovered_list = line.starts_with(UNCOVERED_LIST) || (in_uncovered_list && line != "];");
         // Below its header, a mutant contains lines of other files.
-        if not_shown || (mutant && !line.starts_with("# ")) {
+        if in_uncovered_list || (is_mutant && !line.starts_with("# ")) {
             continue;
         }
         let role = if at > tests_from || is_test(file) { Role::Test } else { Role::Code };
         for (from, to) in in_line(line) {
-            let (file, note) = (file.to_owned(), note.clone());
-            citations.push(Citation { from, to, role, file, line: at + 1, note });
+            citations.push(Citation {
+                from,
+                to,
+                role,
+                file: file.to_owned(),
+                line: at + 1,
+                note: note.clone(),
+            });
         }
     }
     citations
@@ -78,12 +88,13 @@ fn in_line(line: &str) -> Vec<(String, String)> {
         let inside_word = before.is_some_and(|c: char| c.is_alphanumeric() || c == '-' || c == '_');
         let id = if inside_word { None } else { starts_with_id(rest) };
         // P1 to P7 are so short that code can contain them as identifiers.
-        let id = id.filter(|id| head(id) != "P" || is_prose(line, rest));
+        let id = id.filter(|id| prefix_of(id) != "P" || is_prose(line, rest));
         let Some(id) = id else {
             before = Some(first);
             rest = rest.get(first.len_utf8()..).unwrap_or_default();
             continue;
         };
+
         rest = rest.get(id.len()..).unwrap_or_default();
         before = id.chars().last();
         let last = rest.strip_prefix(" to ").and_then(starts_with_id).unwrap_or(id);
@@ -92,15 +103,15 @@ fn in_line(line: &str) -> Vec<(String, String)> {
     found
 }
 
-/// Whether the rest of a line is part of a comment or a document.
+/// Whether `rest`, the end of `line`, may be prose. It counts as code only if a `//` comment
+/// follows it on the line.
 fn is_prose(line: &str, rest: &str) -> bool {
     let before = line.len() - rest.len();
     line.starts_with("# ") || line.find("//").is_none_or(|comment| comment < before)
 }
 
-/// The prefixes of rule numbers: core protocol, groups, ports, barriers, fencing record,
-/// configuration, old library, witness, promises of the ordered stream.
-const HEADS: [&str; 17] = [
+/// The prefixes of rule numbers. Each belongs to one subject, such as `R-` to the core protocol.
+const PREFIXES: [&str; 17] = [
     "R-", "G-", "KP-", "PT-", "BR-", "FR-", "LK-", "CF-", "CL-", "AN-", "MT-", "AL-", "OU-", "W-",
     "DW-", "DR-", "P",
 ];
@@ -108,32 +119,34 @@ const HEADS: [&str; 17] = [
 /// The invariants of ARCHITECTURE.md have names instead of numbers.
 const INVARIANT: &str = "INV-";
 
-/// The number of a rule, or the name of an invariant, with which the text begins.
+/// Returns the id with which the text begins, if any.
 pub(super) fn starts_with_id(text: &str) -> Option<&str> {
     if let Some(name) = text.strip_prefix(INVARIANT) {
         // Lower case and digits count too, so that a misspelt name is found instead of skipped.
         let end = name.find(|c: char| !c.is_ascii_alphanumeric() && c != '-');
         let name = name.get(..end.unwrap_or(name.len()))?.trim_end_matches('-');
-        return text.get(..INVARIANT.len() + name.len()).filter(|_| !name.is_empty());
+        return if name.is_empty() { None } else { text.get(..INVARIANT.len() + name.len()) };
     }
-    let head = HEADS.into_iter().find(|head| text.starts_with(head))?;
-    let body = text.get(head.len()..)?;
-    let digits = body.find(|c: char| !c.is_ascii_digit()).unwrap_or(body.len());
-    let allowed = if head == "P" { 1..=1 } else { 2..=3 };
-    if !allowed.contains(&digits) {
+
+    let prefix = PREFIXES.into_iter().find(|prefix| text.starts_with(prefix))?;
+    let after_prefix = text.strip_prefix(prefix)?;
+    let mut rest = after_prefix.trim_start_matches(|c: char| c.is_ascii_digit());
+    let digits = after_prefix.len() - rest.len();
+    let allowed_digits = if prefix == "P" { 1..=1 } else { 2..=3 };
+    if !allowed_digits.contains(&digits) {
         return None;
     }
-    let mut after = body.get(digits..)?.chars();
-    let letter = after.next().filter(|c| c.is_ascii_lowercase() && head == "R-");
-    let next = if letter.is_some() { after.next() } else { body.get(digits..)?.chars().next() };
-    if next.is_some_and(|c| c.is_alphanumeric() || c == '_') {
-        return None;
+
+    // A rule of the core protocol may have one letter after its number, as in R-60r.
+    if prefix == "R-" {
+        rest = rest.strip_prefix(|c: char| c.is_ascii_lowercase()).unwrap_or(rest);
     }
-    text.get(..head.len() + digits + usize::from(letter.is_some()))
+    let word_continues = rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
+    if word_continues { None } else { text.strip_suffix(rest) }
 }
 
 /// The prefix of a rule number. An invariant has no number; its prefix is its whole name.
-pub(super) fn head(id: &str) -> &str {
+pub(super) fn prefix_of(id: &str) -> &str {
     if id.starts_with(INVARIANT) {
         return id;
     }
@@ -156,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_words() {
+    fn only_complete_words_count_as_ids() {
         assert_eq!(
             ids("/// (R-10 to R-13, R-90; G-04). R-60r."),
             ["R-10..R-13", "R-13", "R-90", "G-04", "R-60r"]
@@ -177,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn promises_are_named_in_prose_only() {
+    fn short_ids_count_only_in_prose() {
         assert_eq!(ids("let P4 = 1; // P2, not P12"), ["P2"]);
         assert_eq!(ids("# rule: P3 R-41m"), ["P3", "R-41m"]);
     }
@@ -194,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_exceptions_shows_nothing() {
+    fn a_list_of_uncovered_rules_cites_nothing() {
         let list = "const EXCEPTIONS: [(&str, &str); 1] = [\n    (\"R-11\", \"why\"),\n];\n";
         let text = format!("// R-10\n{list}// R-12\n");
         let found = find("testing/cman-sim/src/b.rs", &text);
@@ -203,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_mutant_only_the_heading_counts() {
+    fn only_the_header_of_a_mutant_cites_rules() {
         let patch = "# rule: R-76\n# scenario: twins\nText.\n\n+    // R-99\n";
         let found = find("testing/mutants/a.patch", patch);
         assert_eq!(found.len(), 1);

@@ -1,25 +1,27 @@
-//! Rules that need no code, or no test.
+//! Reads the exceptions from the requirement that both code and a test cite each rule of the
+//! specification. An exception looks like this:
 //!
 //! ```toml
 //! [R-80m]
-//! lacks = "code and test"   # or "code", or "test"
+//! lacks = "code and test"
 //! reason = "not built: ..."
 //! ```
-//! This is the only supported part of TOML.
+//!
+//! The parser accepts only this much of TOML, with comments on lines of their own.
 
 use super::citations::Role;
 use crate::tidy::Finding;
 use std::collections::BTreeMap;
 
-/// One exception.
 #[derive(Debug, Default)]
 struct Exception {
     line: usize,
+    /// What need not cite the rule: "code", "test" or "code and test".
     lacks: String,
     reason: String,
 }
 
-/// All of them, by rule.
+/// All exceptions, by the id of their rule.
 #[derive(Debug, Default)]
 pub(super) struct Exceptions(BTreeMap<String, Exception>);
 
@@ -27,12 +29,16 @@ impl Exceptions {
     /// Reads the file. Reports lines that are not supported, and incomplete exceptions.
     pub(super) fn read(file: &str, text: &str) -> (Self, Vec<Finding>) {
         let mut all = BTreeMap::<String, Exception>::new();
-        let mut wrong = Vec::new();
-        let mut find = |line: usize, what: &str| {
-            let (file, what) = (file.to_owned(), what.to_owned());
-            wrong.push(Finding { file, line: Some(line), what });
+        let mut findings = Vec::new();
+        let mut report = |line: usize, what: &str| {
+            findings.push(Finding {
+                file: file.to_owned(),
+                line: Some(line),
+                what: what.to_owned(),
+            });
         };
-        let mut open = None;
+
+        let mut current_rule = None;
         for (at, line) in text.lines().enumerate() {
             let line = line.trim();
             if line.is_empty() || line.starts_with('#') {
@@ -41,29 +47,30 @@ impl Exceptions {
             if let Some(id) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
                 let fresh = Exception { line: at + 1, ..Exception::default() };
                 if all.insert(id.to_owned(), fresh).is_some() {
-                    find(at + 1, "this rule has an exception already");
+                    report(at + 1, "this rule has an exception already");
                 }
-                open = Some(id.to_owned());
+                current_rule = Some(id.to_owned());
                 continue;
             }
-            let exception = open.as_ref().and_then(|id| all.get_mut(id));
-            match (exception, value(line)) {
+            let exception = current_rule.as_ref().and_then(|id| all.get_mut(id));
+            match (exception, key_and_value(line)) {
                 (Some(exception), Some(("lacks", value))) => value.clone_into(&mut exception.lacks),
                 (Some(exception), Some(("reason", value))) => {
                     value.clone_into(&mut exception.reason);
                 }
-                _ => find(at + 1, "write [RULE], lacks = \"...\" or reason = \"...\""),
+                _ => report(at + 1, "write [RULE], lacks = \"...\" or reason = \"...\""),
             }
         }
+
         for exception in all.values() {
             if !["code", "test", "code and test"].contains(&exception.lacks.as_str()) {
-                find(exception.line, "`lacks` is \"code\", \"test\" or \"code and test\"");
+                report(exception.line, "`lacks` is \"code\", \"test\" or \"code and test\"");
             }
             if exception.reason.is_empty() {
-                find(exception.line, "an exception has a `reason`");
+                report(exception.line, "an exception has a `reason`");
             }
         }
-        (Self(all), wrong)
+        (Self(all), findings)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -87,8 +94,8 @@ impl Exceptions {
     }
 }
 
-/// A key and its value.
-fn value(line: &str) -> Option<(&str, &str)> {
+/// Parses `key = "value"`.
+fn key_and_value(line: &str) -> Option<(&str, &str)> {
     let (key, value) = line.split_once('=')?;
     let value = value.trim().strip_prefix('"')?.strip_suffix('"')?;
     Some((key.trim(), value))
@@ -102,8 +109,8 @@ mod tests {
     fn exceptions_are_read() {
         let text = "# Why.\n[R-80m]\nlacks = \"code and test\"\nreason = \"not built\"\n\
                     [R-33]\nlacks = \"code\"\nreason = \"follows\"\n";
-        let (exceptions, wrong) = Exceptions::read("e.toml", text);
-        assert_eq!(wrong, []);
+        let (exceptions, findings) = Exceptions::read("e.toml", text);
+        assert_eq!(findings, []);
         assert!(exceptions.excuses("R-80m", Role::Code) && exceptions.excuses("R-80m", Role::Test));
         assert!(exceptions.excuses("R-33", Role::Code) && !exceptions.excuses("R-33", Role::Test));
         assert_eq!(exceptions.reason("R-33"), Some("follows"));
@@ -112,8 +119,8 @@ mod tests {
     #[test]
     fn unsupported_lines_are_reported() {
         let text = "reason = \"too early\"\n[R-1]\nlacks = \"nothing\"\n[R-1]\n";
-        let (_, wrong) = Exceptions::read("e.toml", text);
-        let lines: Vec<_> = wrong.iter().map(ToString::to_string).collect();
+        let (_, findings) = Exceptions::read("e.toml", text);
+        let lines: Vec<_> = findings.iter().map(ToString::to_string).collect();
         assert_eq!(lines.len(), 4, "{lines:?}");
         assert!(lines[1].contains("already"), "{lines:?}");
     }

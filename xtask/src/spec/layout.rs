@@ -1,9 +1,15 @@
-//! Compares the fields of each frame in `frames.md` with the encoder.
+//! Checks that the specification describes the messages between nodes, the *frames*, as they are
+//! encoded.
+//!
+//! The encoder declares each type with a macro: `record!(Name { field: Type, .. })` for a struct,
+//! and `choice!(Name { 0 = Variant, .. })` for an enum. For each of these, `frames.md` must have a
+//! heading that ends with the name, and below it a table with the same pairs in its first two
+//! columns.
 
 use crate::tidy::Finding;
 
-/// Compares each `record!` and `choice!` of the encoder with the table below the heading of the
-/// same name: field and type, or value and name.
+/// Compares the macro calls in `code` with the tables in `text`. `source` and `page` are the names
+/// of their files.
 pub(super) fn check(source: &str, code: &str, page: &str, text: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (line, name, wanted) in layouts(code) {
@@ -11,11 +17,11 @@ pub(super) fn check(source: &str, code: &str, page: &str, text: &str) -> Vec<Fin
             None => format!("{page} has no heading \"{name}\" with its layout"),
             Some(rows) if rows == wanted => continue,
             Some(rows) => {
-                let differs = wanted.iter().zip(&rows).find(|(wanted, row)| wanted != row);
-                let (wanted, row) = differs.map_or_else(
-                    || (format!("{} rows", wanted.len()), format!("{}", rows.len())),
-                    |(wanted, row)| (wanted.join(" "), row.join(" ")),
-                );
+                let first_difference = wanted.iter().zip(&rows).find(|(wanted, row)| wanted != row);
+                let (wanted, row) = match first_difference {
+                    Some((wanted, row)) => (wanted.join(" "), row.join(" ")),
+                    None => (format!("{} rows", wanted.len()), rows.len().to_string()),
+                };
                 format!("{name} in {page} has `{row}`, the encoder `{wanted}`")
             }
         };
@@ -24,25 +30,27 @@ pub(super) fn check(source: &str, code: &str, page: &str, text: &str) -> Vec<Fin
     findings
 }
 
+/// A field and its type, or a number and its variant.
 type Row = [String; 2];
 
 /// The layouts in the source, each with its line, name and rows.
 fn layouts(code: &str) -> Vec<(usize, String, Vec<Row>)> {
     let mut found = Vec::new();
     for (at, _) in code.match_indices("!(") {
-        let begin = code.get(..at).unwrap_or_default();
-        let separator = match begin.rsplit(|c: char| !c.is_alphanumeric()).next() {
+        let before = code.get(..at).unwrap_or_default();
+        let separator = match before.rsplit(|c: char| !c.is_alphanumeric()).next() {
             Some("record") => ':',
             Some("choice") => '=',
             _ => continue,
         };
         let declared = code.get(at + 2..).unwrap_or_default();
         let Some((name, fields)) = declared.split_once('{') else { continue };
-        // A number without a name, such as `record!(Epoch(u64))`, has no fields.
+        // A wrapper of one value, such as `record!(Epoch(u64))`, has no fields.
         if name.contains('(') {
             continue;
         }
-        let line = begin.lines().count();
+
+        let line = before.lines().count();
         let rows = split(fields).into_iter().filter_map(|field| {
             let (name, what) = field.split_once(separator)?;
             Some([name.trim().to_owned(), what.trim().to_owned()])
@@ -72,13 +80,14 @@ fn split(fields: &str) -> Vec<String> {
     parts
 }
 
-/// The first two columns of the table under a heading that ends with this name, without marks.
+/// The first two columns of the table under a heading that ends with this name, without backticks.
 fn table(text: &str, name: &str) -> Option<Vec<Row>> {
     let heading =
         |line: &&str| line.starts_with('#') && line.split_whitespace().last() == Some(name);
     let mut lines = text.lines().skip_while(|line| !heading(line));
     lines.next()?;
     let section = lines.take_while(|line| !line.starts_with('#'));
+    // The first two rows are the column titles and the line below them.
     let rows = section.filter(|line| line.starts_with('|')).skip(2);
     let rows = rows.map(|row| {
         let mut cells = row.split('|').skip(1).map(|cell| cell.trim().trim_matches('`').to_owned());

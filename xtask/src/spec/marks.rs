@@ -1,4 +1,5 @@
-//! Compares the rules that the specification marks with those that the proof of safety lists.
+//! Keeps the specification consistent with the proof of safety. The proof has a table of the rules
+//! on which it depends, and the specification shows a *mark* at each of these rules.
 //!
 //! The mark warns whoever edits a rule that the proof has to change too. It is useful only as long
 //! as exactly the rules in the proof's table have it.

@@ -1,4 +1,9 @@
-//! `spec`: lists the code that obeys each rule of the specification, and the tests that check it.
+//! `cargo xtask spec` lists the code that implements each rule of the specification, and the tests
+//! that check it.
+//!
+//! Each rule has an id such as R-85, and comments *cite* a rule by that id. Every rule must be
+//! cited both by code and by a test, unless it has an exception. Every citation must name a rule
+//! that exists. `cargo xtask tidy` enforces this.
 //!
 //! | module | contents |
 //! |---|---|
@@ -6,7 +11,7 @@
 //! | [`citations`] | the places where code and tests cite a rule |
 //! | [`exceptions`] | rules that need no code or no test, with the reason |
 //! | [`layout`] | compares `frames.md` with the encoder |
-//! | [`marks`] | compares the marked rules with the table in the proof of safety |
+//! | [`marks`] | checks that exactly the rules that the proof of safety uses are marked as such |
 
 mod citations;
 mod exceptions;
@@ -30,7 +35,7 @@ const PAGES: &str = "docs/spec/";
 /// The page that defines the invariants.
 const INVARIANTS: &str = "ARCHITECTURE.md";
 
-/// The page that proves that there are never two writers.
+/// The page that proves that two nodes never write to shared storage at once.
 const PROOF: &str = "docs/safety.md";
 
 /// The rules that need no code, or no test.
@@ -76,6 +81,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             println!("       exception: {reason}");
         }
     }
+
     if options.rule.is_none() {
         summarize(&survey);
     }
@@ -110,34 +116,35 @@ impl Survey {
         self.rules.iter().filter(move |rule| !cited(&rule.id) && !excused(&rule.id))
     }
 
-    /// Reports rules that lack code or a test.
-    fn holes(&self) -> Vec<Finding> {
-        let roles = [(Role::Code, "code"), (Role::Test, "test")];
-        let holes = roles.into_iter().flat_map(|(role, citing)| {
-            self.lacking(role).map(move |rule| Finding {
-                file: rule.file.clone(),
-                line: Some(rule.line),
-                what: format!(
-                    "no {citing} cites {}: cite it, or give the reason in {EXCEPTIONS}",
-                    rule.id
-                ),
-            })
-        });
-        holes.collect()
+    /// Reports the rules that no code or no test cites.
+    fn missing_citations(&self) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        for (role, citing) in [(Role::Code, "code"), (Role::Test, "test")] {
+            for rule in self.lacking(role) {
+                let id = &rule.id;
+                let what =
+                    format!("no {citing} cites {id}: cite it, or give the reason in {EXCEPTIONS}");
+                findings.push(Finding { file: rule.file.clone(), line: Some(rule.line), what });
+            }
+        }
+        findings
     }
 }
 
+/// Reads all rules and citations of the repository, and runs all checks on them.
 fn survey() -> Result<Survey> {
     let mut rules = Rules::default();
     let mut findings = Vec::new();
     let files = repository::files()?;
     let names: Vec<String> = files.iter().map(|file| file.to_string_lossy().into_owned()).collect();
+
     for name in names.iter().filter(|name| is_page(name)) {
         findings.extend(rules.read(name, &read(name)?));
     }
-    let exceptions = exceptions_of(&rules, &mut findings)?;
+    let exceptions = read_exceptions(&rules, &mut findings)?;
+
     let mut citations = BTreeMap::<String, Vec<Citation>>::new();
-    for name in names.iter().filter(|name| is_cited_from(name)) {
+    for name in names.iter().filter(|name| is_code_or_test(name)) {
         for citation in citations::find(name, &read(name)?) {
             let known = rules.expand(&citation.from, &citation.to);
             if known.is_empty() {
@@ -149,18 +156,21 @@ fn survey() -> Result<Survey> {
         }
     }
     findings.extend(unknown_in_documents(&names, &rules)?);
+
     findings.extend(marks::check(&rules, PROOF, &read(PROOF)?));
     let page = read(FRAMES)?;
     for source in ENCODER {
         findings.extend(layout::check(source, &read(source)?, FRAMES, &page));
     }
+
     let mut survey = Survey { rules, exceptions, citations, findings };
-    let holes = survey.holes();
-    survey.findings.extend(holes);
+    let missing_citations = survey.missing_citations();
+    survey.findings.extend(missing_citations);
     Ok(survey)
 }
 
-fn exceptions_of(rules: &Rules, findings: &mut Vec<Finding>) -> Result<Exceptions> {
+/// Reads the exceptions, and reports those that are malformed or name an unknown rule.
+fn read_exceptions(rules: &Rules, findings: &mut Vec<Finding>) -> Result<Exceptions> {
     let (exceptions, wrong) = Exceptions::read(EXCEPTIONS, &read(EXCEPTIONS)?);
     findings.extend(wrong);
     for (id, line) in exceptions.lines() {
@@ -172,7 +182,8 @@ fn exceptions_of(rules: &Rules, findings: &mut Vec<Finding>) -> Result<Exception
     Ok(exceptions)
 }
 
-/// Documents cite rules too, but neither obey nor test them.
+/// Reports citations of unknown rules in Markdown files. Valid citations there count neither as
+/// code nor as tests.
 fn unknown_in_documents(names: &[String], rules: &Rules) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for name in names.iter().filter(|name| has_extension(name, "md")) {
@@ -195,7 +206,7 @@ fn is_page(name: &str) -> bool {
     name == INVARIANTS || (name.starts_with(PAGES) && has_extension(name, "md"))
 }
 
-fn is_cited_from(name: &str) -> bool {
+fn is_code_or_test(name: &str) -> bool {
     let source = ["rs", "patch", "txt", "scn"].iter().any(|wanted| has_extension(name, wanted));
     source && CITING.iter().any(|directory| name.starts_with(directory))
 }
@@ -224,19 +235,19 @@ mod tests {
         for citation in citations::find("crates/a/src/b.rs", source) {
             survey.citations.entry(citation.from.clone()).or_default().push(citation);
         }
-        survey.holes().iter().map(ToString::to_string).collect()
+        survey.missing_citations().iter().map(ToString::to_string).collect()
     }
 
     #[test]
     fn rule_without_citation_is_reported() {
-        let hole = |citing: &str| {
+        let missing = |citing: &str| {
             let what = format!("no {citing} cites R-10: cite it, or give the reason in ");
             format!("docs/spec/a.md:1: {what}{EXCEPTIONS}")
         };
         let untested = "[R-10]\nlacks = \"test\"\nreason = \"seen by eye\"\n";
-        assert_eq!(findings_of("", ""), [hole("code"), hole("test")]);
-        assert_eq!(findings_of("// R-10\n", ""), [hole("test")]);
-        assert_eq!(findings_of("", untested), [hole("code")]);
+        assert_eq!(findings_of("", ""), [missing("code"), missing("test")]);
+        assert_eq!(findings_of("// R-10\n", ""), [missing("test")]);
+        assert_eq!(findings_of("", untested), [missing("code")]);
         assert_eq!(findings_of("// R-10\n", untested), [""; 0]);
         assert_eq!(findings_of("// R-10\nmod tests {\n    // R-10\n}\n", ""), [""; 0]);
     }

@@ -1,7 +1,8 @@
-//! Reads the rules and invariants that the documents define.
+//! Reads the rules and invariants that the pages of the specification define. Each has an id, by
+//! which code and tests cite it.
 
 use super::{
-    citations::{head, number, starts_with_id},
+    citations::{number, prefix_of, starts_with_id},
     marks::MARK,
 };
 use crate::tidy::Finding;
@@ -12,13 +13,13 @@ use std::collections::BTreeMap;
 pub(super) struct Rule {
     /// Its number, such as R-85, R-60r, G-12 or P4; the name of an invariant.
     pub id: String,
-    /// Its title.
     pub title: String,
-    /// Its page.
+    /// The path of the page that defines it.
     pub file: String,
     /// The line on which it begins, from 1.
     pub line: usize,
-    /// Whether that line has the mark of the rules on which the proof of safety rests.
+    /// Whether that line contains [`MARK`], which says that the proof of safety depends on the
+    /// rule.
     pub is_marked: bool,
 }
 
@@ -38,9 +39,15 @@ impl Rules {
                 twice.push(Finding { file: file.to_owned(), line: Some(at + 1), what });
                 continue;
             }
-            let (id, title) = (id.to_owned(), title.to_owned());
-            let is_marked = line.contains(MARK);
-            self.0.insert(key, Rule { id, title, file: file.to_owned(), line: at + 1, is_marked });
+
+            let rule = Rule {
+                id: id.to_owned(),
+                title: title.to_owned(),
+                file: file.to_owned(),
+                line: at + 1,
+                is_marked: line.contains(MARK),
+            };
+            self.0.insert(key, rule);
         }
         twice
     }
@@ -57,9 +64,13 @@ impl Rules {
         self.0.contains_key(&key(id))
     }
 
-    /// The rules from one number to another, both included. Empty if either end is no rule.
+    /// The rules from one number to another, both included. Empty if either end is not a rule.
     pub(super) fn expand(&self, from: &str, to: &str) -> Vec<String> {
-        if !self.knows(from) || !self.knows(to) || head(from) != head(to) || key(from) > key(to) {
+        if !self.knows(from)
+            || !self.knows(to)
+            || prefix_of(from) != prefix_of(to)
+            || key(from) > key(to)
+        {
             return Vec::new();
         }
         self.0.range(key(from)..=key(to)).map(|(_, rule)| rule.id.clone()).collect()
@@ -68,7 +79,7 @@ impl Rules {
 
 /// Sorts R-9 before R-10, and keeps rules with the same prefix together.
 fn key(id: &str) -> (String, u32, String) {
-    (head(id).to_owned(), number(id), id.to_owned())
+    (prefix_of(id).to_owned(), number(id), id.to_owned())
 }
 
 /// The number and the title of the rule that begins in this line. A rule begins in bold at the
@@ -76,14 +87,14 @@ fn key(id: &str) -> (String, u32, String) {
 fn definition(line: &str) -> Option<(&str, &str)> {
     if let Some(heading) = line.strip_prefix('#') {
         let heading = heading.trim_start_matches('#').trim();
-        return split(heading);
+        return id_and_title(heading);
     }
     let item = line.trim_start_matches(['-', '|', ' ']);
     let bold = item.strip_prefix("**")?;
-    split(bold.split("**").next()?)
+    id_and_title(bold.split("**").next()?)
 }
 
-fn split(text: &str) -> Option<(&str, &str)> {
+fn id_and_title(text: &str) -> Option<(&str, &str)> {
     let id = starts_with_id(text)?;
     let title = text.get(id.len()..)?.trim_matches([' ', '.', ':', '*', '\u{2014}']);
     Some((id, title))
@@ -104,14 +115,13 @@ mod tests {
     #[test]
     fn rules_begin_in_bold_or_as_headings() {
         let found: Vec<_> = rules().iter().map(|r| (r.id.clone(), r.title.clone())).collect();
-        let expected = [("G-01", "Groups"), ("P4", ""), ("R-10", "Beats"), ("R-11", "Late")];
-        let more = ("R-12r", "");
-        let all = expected.into_iter().chain([more]).map(|(a, b)| (a.to_owned(), b.to_owned()));
-        assert_eq!(found, all.collect::<Vec<_>>());
+        let expected =
+            [("G-01", "Groups"), ("P4", ""), ("R-10", "Beats"), ("R-11", "Late"), ("R-12r", "")];
+        assert_eq!(found, expected.map(|(id, title)| (id.to_owned(), title.to_owned())));
     }
 
     #[test]
-    fn rules_of_one_page_are_a_range_of_their_own() {
+    fn a_range_contains_only_rules_with_the_same_prefix() {
         let mut rules = Rules::default();
         let text = "**P1 A.**\n**PT-02 B.**\n**P7 C.**\n**BR-03 D.**\n";
         assert_eq!(rules.read("docs/spec/a.md", text), []);

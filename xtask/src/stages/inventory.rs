@@ -1,6 +1,7 @@
-//! `suites`: lists the tests of each suite, and checks that no test has dropped out unnoticed.
+//! `cargo xtask suites` lists the tests of each *suite* (a group of tests that run together), and
+//! checks that no test has dropped out unnoticed.
 //!
-//! Tests are selected by patterns of their names: for suites, for second attempts, for the settings
+//! Tests are selected by patterns of their names: for suites, for retries, for the settings
 //! of nextest and for the release checks. If a test is renamed, such a pattern silently stops
 //! matching it. So CI checks two things. Every alternative of every pattern must match a test, and
 //! every test that is not marked as ignored must belong to a suite.

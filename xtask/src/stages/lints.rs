@@ -1,4 +1,7 @@
-//! Formatting, tidy, clippy, shellcheck, rustdoc, the book, the workflows and the dependencies.
+//! Runs the lints of `cargo xtask lint` and `check`: rustfmt, the project's own rules (`tidy`),
+//! clippy, and the checks of scripts, documentation, workflows and dependencies.
+//!
+//! If the program for an optional lint is missing, that lint is left out, and the summary says so.
 
 use crate::{
     book,
@@ -12,7 +15,7 @@ use anyhow::Result;
 use cman_e2e::command::system_command;
 use std::{fs, process::Command};
 
-/// The lints that take seconds after a small change to these crates. None means all.
+/// Runs the lints that take only seconds. Clippy checks these crates, or all if the list is empty.
 pub(super) fn quick(runner: &mut Runner, crates: &[String]) -> Result<()> {
     runner.command("formatting", Counting::One, cargo_with(&["fmt", "--all", "--check"]))?;
     runner.stage("tidy", "cargo xtask tidy", tidy::test_counts)?;
@@ -27,11 +30,12 @@ fn scripts(runner: &mut Runner) -> Result<()> {
         runner.leave_out("the scripts of the packages", &format!("{why:#}"));
         return Ok(());
     }
+
     let root = repository::root();
     let mut files = repository::files()?;
     files.retain(|file| {
         file.starts_with("packaging")
-            && fs::read(root.join(file)).is_ok_and(|it| it.starts_with(b"#!"))
+            && fs::read(root.join(file)).is_ok_and(|content| content.starts_with(b"#!"))
     });
     let mut shellcheck = system_command("shellcheck");
     shellcheck.current_dir(root).args(["--external-sources", "--check-sourced"]).args(files);
@@ -44,24 +48,28 @@ fn python_examples(runner: &mut Runner) -> Result<()> {
         runner.leave_out("the examples in Python", &format!("{why:#}"));
         return Ok(());
     }
+
     let root = repository::root();
     let mut files = repository::files()?;
     files.retain(|file| file.starts_with("capi") && file.extension() == Some("py".as_ref()));
+
     let mut mypy = system_command("mypy");
     mypy.current_dir(root).args(["--strict", "--cache-dir=/dev/null"]).args(&files);
     runner.command("types of the examples in Python", Counting::One, mypy)?;
+
     let mut flake8 = system_command("flake8");
     flake8.current_dir(root).arg("--max-line-length=100").args(&files);
     runner.command("style of the examples in Python", Counting::One, flake8)
 }
 
-/// All lints.
 pub(super) fn all(runner: &mut Runner) -> Result<()> {
-    // These may install packages, which must be over before tests beside them install theirs.
+    // These two may install packages. They come first, so that they are done before tests that run
+    // in parallel need the package manager.
     scripts(runner)?;
     python_examples(runner)?;
     quick(runner, &[])?;
-    // All crates would take minutes, so the release checks cover the others.
+
+    // Documenting all crates would take minutes, so only the release checks do that.
     let published = rustdoc(&PUBLISHED.map(str::to_owned));
     runner.command("documentation of the client", Counting::One, published)?;
     runner.check("book", "cargo xtask book", book::run)?;
@@ -69,7 +77,8 @@ pub(super) fn all(runner: &mut Runner) -> Result<()> {
     dependencies(runner)
 }
 
-/// Builds the documentation of these crates, and fails on a warning. None means all.
+/// Returns the command that documents these crates, or all if the list is empty. It fails on a
+/// warning.
 pub(crate) fn rustdoc(crates: &[String]) -> Command {
     let mut rustdoc = cargo_with(&["doc", "--quiet"]);
     // The documentation is for developers, so it includes private items.

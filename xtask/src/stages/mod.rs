@@ -1,4 +1,8 @@
-//! `check`, `lint` and `test`: which stages run, and in which order.
+//! Decides which stages `cargo xtask check`, `lint` and `test` run, and in which order.
+//!
+//! A *stage* is one named step, such as clippy or a *suite*: a group of tests with the same needs.
+//! The basic stages test cman by itself. `--all` and `--rest` add the further ones, which take
+//! long, or need root and third-party programs.
 //!
 //! | module | content |
 //! |---|---|
@@ -70,19 +74,19 @@ pub(crate) fn check(options: &CheckOptions) -> ExitCode {
         lints::quick(runner, &options.crates)?;
         selection.leave_out_unavailable(runner);
         if options.crates.iter().any(|name| name == "cman-model") {
-            suites::MODELS.run(runner, &selection, Ok)?;
+            suites::MODELS.run(runner, &selection)?;
         }
-        suites::WITHOUT_DAEMONS.run(runner, &selection, Ok)
+        suites::WITHOUT_DAEMONS.run(runner, &selection)
     })
 }
 
 /// Runs tests, up to the first stage that fails.
 pub(crate) fn test(options: &TestOptions) -> ExitCode {
     Runner::run(|runner| {
-        let has_rest = options.all || options.rest;
-        if has_rest {
+        let with_further_tests = options.all || options.rest;
+        if with_further_tests {
             packages::ensure_root("this size of the tests", "`cargo xtask test` needs none")?;
-            // This size leaves nothing out, so CI cannot pass without a part of the tests.
+            // A missing prerequisite is an error here, so that CI cannot pass by skipping tests.
             daemons_available()?;
             suites::install_optional()?;
             packages::ensure(&[("lowdown", "lowdown")])?;
@@ -90,6 +94,7 @@ pub(crate) fn test(options: &TestOptions) -> ExitCode {
         if options.all && options.name.is_none() {
             lints::all(runner)?;
         }
+
         let mut selection = Selection::named(options.name.as_deref());
         selection.leave_out_unavailable(runner);
         nextest::ensure()?;
@@ -98,18 +103,20 @@ pub(crate) fn test(options: &TestOptions) -> ExitCode {
         } else {
             build(runner)?;
         }
-        if has_rest && options.name.is_none() {
+        if with_further_tests && options.name.is_none() {
             runner.check("every test is in a suite", "cargo xtask suites", inventory::check)?;
         }
+
         if options.long {
             let namespaces = daemons_available()?;
-            suites::LONG.run(runner, &selection, |tests| Ok(namespaces.wrap(tests)))?;
+            suites::LONG.run_with(runner, &selection, |tests| Ok(namespaces.wrap(tests)))?;
         } else {
-            own_tests(runner, options, selection.clone())?;
+            basic_tests(runner, options, selection.clone())?;
         }
-        if has_rest {
+        if with_further_tests {
             further_tests(runner, options, &selection)?;
         }
+
         ensure!(
             runner.has_run_tests(),
             "no test of this size has such a name: try a shorter part of it, --all or --long"
@@ -133,14 +140,15 @@ fn build(runner: &mut Runner) -> Result<()> {
     })
 }
 
-/// The tests of cman by itself.
-fn own_tests(runner: &mut Runner, options: &TestOptions, mut selection: Selection) -> Result<()> {
+/// Runs the tests of cman by itself. Those with real daemons are left out if they cannot run here.
+fn basic_tests(runner: &mut Runner, options: &TestOptions, mut selection: Selection) -> Result<()> {
     if !options.rest {
-        suites::WITHOUT_DAEMONS.run(runner, &selection, Ok)?;
+        suites::WITHOUT_DAEMONS.run(runner, &selection)?;
     }
     if options.name.is_none() {
         simulations::short(runner)?;
     }
+
     let available = if options.quick { Err(anyhow!("--quick")) } else { daemons_available() };
     let namespaces = match available {
         Ok(namespaces) => namespaces,
@@ -153,41 +161,43 @@ fn own_tests(runner: &mut Runner, options: &TestOptions, mut selection: Selectio
         selection.leave_out_root(runner);
     }
     runner.check("C libraries", "cargo xtask capi --tested", || capi::build(PROFILE).map(drop))?;
-    suites::SIDE_BY_SIDE.run(runner, &selection, |tests| Ok(namespaces.wrap(tests)))
+    suites::SIDE_BY_SIDE.run_with(runner, &selection, |tests| Ok(namespaces.wrap(tests)))
 }
 
+/// Checks that real daemons can be tested here, and returns how to give them network namespaces.
 fn daemons_available() -> Result<Namespaces> {
     packages::ensure(&[packages::LAB, capi::NEEDS, &[("python3", "python3")]].concat())?;
     Namespaces::find().map_err(|why| anyhow!("there are no network namespaces here ({why})"))
 }
 
-/// The tests that take long, or need root and the programs of others.
+/// Runs the tests that take long, or need root and third-party programs.
 fn further_tests(runner: &mut Runner, options: &TestOptions, selection: &Selection) -> Result<()> {
-    // The installations take minutes on a fresh machine, and much of that is waiting.
+    // The installations take minutes on a fresh machine, and much of that is waiting. So they run
+    // in the background.
     let name = "programs of others, and the file system of the machines";
     let preparation = Runner::start(name, Counting::One, machines::prepare());
     let tested = tests_during_installations(runner, options, selection);
     runner.finish(preparation).and(tested)?;
-    suites::ALONE.run(runner, selection, Ok)?;
+    suites::ALONE.run(runner, selection)?;
 
     let mut environment = Vec::new();
     runner.check("package", "cargo xtask machines up 1", || {
         environment.extend(machines::environment(&dist::deb(&dist::TESTED)?)?);
         Ok(())
     })?;
-    suites::OTHER_PROGRAMS.run(runner, selection, |mut tests| {
+    suites::OTHER_PROGRAMS.run_with(runner, selection, |mut tests| {
         tests.envs(environment.clone());
         Ok(tests)
     })
 }
 
-/// The long tests that need neither the programs of others nor an idle machine.
+/// Runs the long tests that need neither third-party programs nor an idle machine.
 fn tests_during_installations(
     runner: &mut Runner,
     options: &TestOptions,
     selection: &Selection,
 ) -> Result<()> {
-    suites::SLOW_CLUSTERS.run(runner, selection, Ok)?;
+    suites::SLOW_CLUSTERS.run(runner, selection)?;
     if options.name.is_none() {
         simulations::long(runner)?;
         let mut examples = vec!["test", "--quiet", "--workspace", "--doc"];
@@ -197,6 +207,6 @@ fn tests_during_installations(
         }
         runner.command("examples in the documentation", Counting::Tests, cargo_with(&examples))?;
     }
-    suites::LONG_SCENARIOS.run(runner, selection, Ok)?;
-    suites::MODELS.run(runner, selection, Ok)
+    suites::LONG_SCENARIOS.run(runner, selection)?;
+    suites::MODELS.run(runner, selection)
 }

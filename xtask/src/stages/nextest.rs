@@ -1,4 +1,5 @@
-//! The test runner nextest, and its report. Its settings are in `.config/nextest.toml`.
+//! Runs tests with nextest, and reads the result of each from its JUnit report. The settings of
+//! nextest are in `.config/nextest.toml`.
 
 use crate::{
     capi,
@@ -31,17 +32,20 @@ pub(crate) fn ensure() -> Result<()> {
     NEXTEST.ensure()
 }
 
-/// The command that runs the tests of these crates. None means all.
+/// Returns the command that runs the tests of these crates, or of all if the list is empty.
 pub(crate) fn command(crates: &[String]) -> Command {
     let mut tests = NEXTEST.command();
     tests.args(["nextest", "run", "--cargo-quiet"]);
-    // This overrides NEXTEST_RETRIES and every configuration file: see `second_attempt`.
+    // Retries could hide rare faults, so only `second_attempt` may repeat a test. This option
+    // overrides NEXTEST_RETRIES and every configuration file.
     tests.args(["--retries", "0"]);
     tests.args(super::crate_arguments(crates)).current_dir(repository::root());
     tests.env("CMAN_BIN_DIR", repository::output(PROFILE));
     tests.env("CMAN_CAPI_DIR", capi::directory(PROFILE));
     tests.env("PROPTEST_RNG_SEED", repository::seed().to_string());
-    tests.envs(directory_in_memory().map(|directory| ("TMPDIR", directory)));
+    if let Some(directory) = directory_in_memory() {
+        tests.env("TMPDIR", directory);
+    }
     tests
 }
 
@@ -69,8 +73,9 @@ pub(super) fn list(filter: &str, run_ignored: &str) -> Result<BTreeSet<Test>> {
     Ok(tests)
 }
 
-/// Where the daemons of tests keep their files, if the machine has such a place. On a disk that all
-/// tests share, a daemon may wait for the writes of the others for longer than its token.
+/// Returns a directory in memory for the files of the daemons under test, if the machine has a
+/// suitable one. On a disk that all tests share, a daemon can be blocked by the writes of others
+/// for so long that its cluster considers it dead.
 fn directory_in_memory() -> Option<&'static str> {
     const DIRECTORY: &str = "/dev/shm";
     const FREE_BYTES_MIN: u64 = 4 << 30;
@@ -79,9 +84,9 @@ fn directory_in_memory() -> Option<&'static str> {
     (runs_programs && found.f_bavail * found.f_frsize >= FREE_BYTES_MIN).then_some(DIRECTORY)
 }
 
-/// Runs such a command, and returns the result of each test.
+/// Runs a command from [`command`], and returns the result of each test.
 pub(super) fn run(mut tests: Command) -> Result<Vec<TestResult>> {
-    // Nextest writes it here also if cargo has another target directory.
+    // Nextest writes the report here even if cargo has another target directory.
     let report = repository::root().join("target/nextest/default/junit.xml");
     if report.exists() {
         fs::remove_file(&report)?;
@@ -89,12 +94,12 @@ pub(super) fn run(mut tests: Command) -> Result<Vec<TestResult>> {
     let status = tests.stdin(Stdio::null()).status().context("cannot run nextest")?;
     let report = fs::read_to_string(&report).with_context(|| format!("nextest: {status}"))?;
     let results = read_report(&report)?;
-    ensure!(status.success() || results.iter().any(|it| !it.passed), "nextest: {status}");
+    ensure!(status.success() || results.iter().any(|test| !test.passed), "nextest: {status}");
     Ok(results)
 }
 
 fn read_report(text: &str) -> Result<Vec<TestResult>> {
-    let has = |test: Node<'_, '_>, names: &[&str]| {
+    let has_child = |test: Node<'_, '_>, names: &[&str]| {
         test.children().any(|child| names.contains(&child.tag_name().name()))
     };
     let result = |test: Node<'_, '_>| {
@@ -104,16 +109,17 @@ fn read_report(text: &str) -> Result<Vec<TestResult>> {
         TestResult {
             name: test.attribute("name").unwrap_or_default().to_owned(),
             seconds: test.attribute("time").and_then(|time| time.parse().ok()).unwrap_or_default(),
-            passed: !has(test, &["failure", "error"]),
-            // A wait also times out if a daemon, or a thread of the test, has panicked.
+            passed: !has_child(test, &["failure", "error"]),
+            // If a daemon or a thread of the test has panicked, a timeout is only the consequence.
             timed_out: errors.contains(TimedOut::TAG) && !errors.contains("panicked"),
             error: excerpt(errors),
             first_error: None,
         }
     };
+
     let document = Document::parse(text).context("cannot read the report of nextest")?;
     let tests = document.descendants().filter(|node| node.has_tag_name("testcase"));
-    Ok(tests.filter(|test| !has(*test, &["skipped"])).map(result).collect())
+    Ok(tests.filter(|test| !has_child(*test, &["skipped"])).map(result).collect())
 }
 
 /// The first and the last lines of an error, without its backtrace.

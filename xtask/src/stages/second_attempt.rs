@@ -1,12 +1,13 @@
-//! Which failed tests get a second attempt.
+//! Decides which failed tests get a second attempt.
 //!
-//! Two writers, a lost row or a false fencing may show in one run out of a hundred, so a second
-//! attempt would hide them. A test is therefore repeated only if both of these hold:
+//! A serious fault, such as two nodes writing to one disk, may show in only one run out of a
+//! hundred, and a second attempt would hide it. A test is therefore repeated only if both of these
+//! hold:
 //!
 //! - It merely timed out. A failed assertion and a panic are final.
 //! - It is not about safety. In a test of services, locks, fencing, quorum or message order, a
 //!   timeout can be the consequence of a broken invariant, or can end the test before it has looked
-//!   for one. An outage that lasts too long is a fault there in any case.
+//!   for one. Besides, in these tests an outage that lasts too long is itself a fault.
 
 use crate::test_counts::TestResult;
 

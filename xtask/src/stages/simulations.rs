@@ -1,4 +1,7 @@
-//! Seeds of the simulator, and the model. A change of the protocol needs more than these:
+//! Runs the simulator and the model checker as part of `cargo xtask test`.
+//!
+//! The simulator puts a cluster through random faults, all of which are derived from one number,
+//! the *seed*. The few seeds here are only a regression test. A change of the protocol needs more:
 //! `cargo xtask sim run --seeds 1000`.
 
 use crate::{
@@ -8,33 +11,37 @@ use crate::{
 };
 use anyhow::Result;
 
-/// The runs of `cargo xtask test --all`, with the arguments of the simulator. The release checks
-/// run many more of the same seeds.
+/// The name and the arguments of each simulation in `cargo xtask test --all`. A run with `--from`
+/// repeats one seed that produces a rare situation.
 const LONG: &[(&str, &str)] = &[
     ("work in large clusters", "scale --nodes 100,300"),
     ("simulation", "run --seeds 15"),
     ("simulation without messages", "run --silent --seeds 30"),
-    // No scenario has the situation of this seed: coordinator and deputy die together.
+    // The coordinator of the cluster and its deputy die together. No fixed scenario has this
+    //
     ("simulation of a known hard seed", "run --silent --from 61 --seeds 1"),
     // A node is still waiting for a quorum device when its network recovers.
     ("simulation of a late vote", "run --from 212 --seeds 1 --nodes 3"),
     ("simulation of different files", "run --only mixed-files --silent --seeds 100"),
     ("simulation of faults that do not end", "run --only permanent --seeds 4"),
-    // A starting node has to keep its promises for longer than a refusal may last (CF-06).
+    // A starting node must wait for the leases that it granted to expire before it adopts another
+    // configuration, and that takes longer than a rejected node normally keeps running (CF-06).
     ("simulation of a late adoption", "run --only services --from 1798782839 --seeds 1 --nodes 2"),
-    // A tie-breaker returns to a survivor that cannot admit it for a whole long lease.
+    // The tie-breaker node returns, but the surviving node cannot admit it until a long lease has
+    // expired.
     ("simulation of a late admission", "run --only services --from 3000437 --seeds 1"),
-    // A node with a full disk takes over, and loses power while its epoch is ahead of the clock.
+    // A node with a full disk takes over, and loses power while its epoch (the number of its member
+    // list) is ahead of the clock.
     ("simulation of a forgotten epoch", "run --only disk-witness --from 71 --seeds 1 --nodes 2"),
     ("simulation of services", "run --only services --seeds 60"),
     ("simulation of DRBD", "run --only drbd --seeds 30"),
 ];
 
-/// States up to which each start of the model is explored, counting those reached again: seconds on
-/// two processors. To the end it takes minutes: `cargo xtask model`.
-const STATES: &str = "50000";
+/// How many states the model checker visits from each initial state, counting repeated visits. This
+/// takes seconds on two processors, whereas the full search of `cargo xtask model` takes minutes.
+const STATES_MAX: &str = "50000";
 
-/// Seeds that no other commit simulates, in the hope of something new.
+/// Simulates seeds that are derived from the current commit, so that each commit tries new ones.
 pub(super) fn short(runner: &mut Runner) -> Result<()> {
     let first = repository::seed();
     let arguments = format!("run --seeds 20 --from {first}");
@@ -43,10 +50,12 @@ pub(super) fn short(runner: &mut Runner) -> Result<()> {
     simulate(runner, "simulation of services with the seeds of this commit", &arguments)
 }
 
-/// Seeds that every commit simulates, and the model.
+/// Simulates the fixed seeds, and runs the model checker.
 pub(super) fn long(runner: &mut Runner) -> Result<()> {
-    LONG.iter().try_for_each(|(name, arguments)| simulate(runner, name, arguments))?;
-    let interleavings = model::command(&["--only-more", "--most", STATES])?;
+    for (name, arguments) in LONG {
+        simulate(runner, name, arguments)?;
+    }
+    let interleavings = model::command(&["--only-more", "--most", STATES_MAX])?;
     runner.command("interleavings of a view change", Counting::One, interleavings)
 }
 

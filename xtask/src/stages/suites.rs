@@ -1,4 +1,9 @@
-//! The groups of tests, and what they need. Tests are chosen by the filter expressions of nextest.
+//! Divides the tests into *suites*: groups that run in one call of nextest, because they need the
+//! same environment and tolerate the same parallelism.
+//!
+//! A suite is defined by a filter expression of nextest. The tests with real daemons are in the
+//! package `cman-e2e`, which has three test programs. Those in `small` can run side by side, those
+//! in `alone` need an idle host, and those in `machines` boot containers with systemd.
 
 use super::{nextest, second_attempt};
 use crate::{
@@ -10,7 +15,7 @@ use crate::{
 use anyhow::{Result, ensure};
 use std::{collections::BTreeSet, process::Command};
 
-/// Tests that run in one stage.
+/// A group of tests that run together.
 #[derive(Debug)]
 pub(super) struct Suite {
     pub(super) name: &'static str,
@@ -20,11 +25,11 @@ pub(super) struct Suite {
     /// How many tests run at the same time.
     threads: &'static str,
     /// The command that runs a test of this suite again.
-    again: &'static str,
+    repeat_command: &'static str,
 }
 
-const OWN: &str = "cargo xtask test NAME";
-const FURTHER: &str = "cargo xtask test --rest NAME";
+const REPEAT_BASIC: &str = "cargo xtask test NAME";
+const REPEAT_FURTHER: &str = "cargo xtask test --rest NAME";
 
 /// The filter for the tests with daemons that wait for a minute or more.
 macro_rules! slow_clusters {
@@ -39,7 +44,7 @@ pub(super) const SLOW_CLUSTERS: Suite = Suite {
     filter: concat!("(binary(small) - test(/::long::/)) & ", slow_clusters!()),
     is_ignored: false,
     threads: "16",
-    again: FURTHER,
+    repeat_command: REPEAT_FURTHER,
 };
 
 pub(super) const LONG_SCENARIOS: Suite = Suite {
@@ -47,7 +52,7 @@ pub(super) const LONG_SCENARIOS: Suite = Suite {
     filter: "(binary(scenarios) - test(/^thousand-/)) | package(xtask)",
     is_ignored: true,
     threads: "2",
-    again: FURTHER,
+    repeat_command: REPEAT_FURTHER,
 };
 
 pub(super) const WITHOUT_DAEMONS: Suite = Suite {
@@ -55,7 +60,7 @@ pub(super) const WITHOUT_DAEMONS: Suite = Suite {
     filter: "not (package(cman-e2e) | package(cman-model))",
     is_ignored: false,
     threads: "6",
-    again: OWN,
+    repeat_command: REPEAT_BASIC,
 };
 
 /// There are many more threads than processors, because these tests mostly wait.
@@ -68,7 +73,7 @@ pub(super) const SIDE_BY_SIDE: Suite = Suite {
     ),
     is_ignored: false,
     threads: "12",
-    again: OWN,
+    repeat_command: REPEAT_BASIC,
 };
 
 pub(super) const ALONE: Suite = Suite {
@@ -76,18 +81,18 @@ pub(super) const ALONE: Suite = Suite {
     filter: "binary(alone) - test(/^measured::/)",
     is_ignored: false,
     threads: "1",
-    again: FURTHER,
+    repeat_command: REPEAT_FURTHER,
 };
 
 pub(super) const OTHER_PROGRAMS: Suite = Suite {
     name: "the package on machines, and the programs of others",
-    // The others need further builds: they are among the release checks.
+    // The tests that are subtracted here form the suite `FURTHER_BUILDS`.
     filter: "(binary(machines) - test(/^(upgrade::from_|compatibility::)/) \
              - test(/^(formats|portable|from_source)::/)) \
              | test(/^other_programs::/)",
     is_ignored: false,
     threads: machines::TESTS_AT_ONCE,
-    again: FURTHER,
+    repeat_command: REPEAT_FURTHER,
 };
 
 pub(super) const MODELS: Suite = Suite {
@@ -95,7 +100,7 @@ pub(super) const MODELS: Suite = Suite {
     filter: "package(cman-model)",
     is_ignored: false,
     threads: "2",
-    again: FURTHER,
+    repeat_command: REPEAT_FURTHER,
 };
 
 pub(super) const LONG: Suite = Suite {
@@ -103,7 +108,7 @@ pub(super) const LONG: Suite = Suite {
     filter: "(binary(alone) & test(/^measured::/)) | (binary(small) & test(/::long::/))",
     is_ignored: false,
     threads: "1",
-    again: "cargo xtask test --long NAME",
+    repeat_command: "cargo xtask test --long NAME",
 };
 
 /// These tests need other releases or further package formats. The commands of the release checks
@@ -114,7 +119,7 @@ const FURTHER_BUILDS: Suite = Suite {
              & test(/^(upgrade::from_|(compatibility|formats|portable|from_source)::)/)",
     is_ignored: false,
     threads: machines::TESTS_AT_ONCE,
-    again: "cargo xtask release-checks upgrades packages",
+    repeat_command: "cargo xtask release-checks upgrades packages",
 };
 
 /// All suites. CI runs them except for the last two.
@@ -130,7 +135,7 @@ pub(super) const ALL: [Suite; 9] = [
     FURTHER_BUILDS,
 ];
 
-/// Programs that only some tests need, with those tests.
+/// Programs that only some tests need: each with its Debian package, and a filter for those tests.
 const OPTIONAL: &[(Need, &str)] = &[
     (("ping", "iputils-ping"), "binary(small) & test(/^lab::/)"),
     (("valgrind", "valgrind"), "test(/valgrind/)"),
@@ -138,7 +143,7 @@ const OPTIONAL: &[(Need, &str)] = &[
     (("ethtool", "ethtool"), "binary(small) & test(/small_mtu|^links::/)"),
 ];
 
-/// Tests that need more than the root of a user namespace may do.
+/// Tests that need real root rather than the root of a user namespace, each with the reason.
 pub(super) const NEED_ROOT: &[(&str, &str)] = &[
     ("bad_input::no_permission", "it needs root to change users"),
     ("failure::the_coordinator_of_five_with_the_shortest_token", "it needs real-time priority"),
@@ -155,8 +160,13 @@ impl Suite {
         nextest::list(self.filter, if self.is_ignored { "only" } else { "default" })
     }
 
-    /// Runs the selected tests. `prepare` completes the command.
-    pub(super) fn run(
+    /// Runs the selected tests of this suite.
+    pub(super) fn run(&self, runner: &mut Runner, selection: &Selection) -> Result<()> {
+        self.run_with(runner, selection, Ok)
+    }
+
+    /// Like [`Self::run`], but lets `prepare` change the command, for example to add variables.
+    pub(super) fn run_with(
         &self,
         runner: &mut Runner,
         selection: &Selection,
@@ -176,7 +186,8 @@ impl Suite {
             }
             nextest::run(prepare(tests)?)
         };
-        runner.tests(self.name, self.again, || {
+
+        runner.tests(self.name, self.repeat_command, || {
             let mut results = attempt(&filter)?;
             if let Some(timed_out) = second_attempt::filter(&results) {
                 println!("\nThe tests that timed out get a second attempt.");
@@ -192,11 +203,11 @@ impl Suite {
 #[derive(Clone, Default, Debug)]
 pub(super) struct Selection {
     name: Option<String>,
-    /// Only the tests of these crates are built. None means all.
+    /// Only the tests of these crates are built. An empty list means all crates.
     crates: Vec<String>,
     /// The tests of these crates are not built.
     excluded_crates: &'static [&'static str],
-    /// A test has to match all of them.
+    /// Further filter expressions, all of which a test has to match.
     filters: Vec<String>,
 }
 
@@ -211,7 +222,8 @@ impl Selection {
         let listed = cargo_with(&["tree", "--workspace", "--depth", "0"]).output()?;
         ensure!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
         let listed = String::from_utf8_lossy(&listed.stdout);
-        let all: Vec<_> = listed.lines().filter_map(|it| it.split_whitespace().next()).collect();
+        let all: Vec<_> =
+            listed.lines().filter_map(|line| line.split_whitespace().next()).collect();
         for name in crates {
             ensure!(
                 all.contains(&name.as_str()),
@@ -233,17 +245,23 @@ impl Selection {
             let why = "it needs the program minio, such as that of minio-server in conda-forge";
             self.leave_out(runner, "minio", why);
         }
+
         let Err(why) = install_optional() else { return };
-        let missing = OPTIONAL.iter().filter(|((program, _), _)| !packages::installed(program));
-        let (programs, filters): (Vec<_>, Vec<_>) =
-            missing.map(|((program, _), tests)| (*program, format!("not ({tests})"))).unzip();
-        self.filters.extend(filters);
+        let mut programs = Vec::new();
+        for ((program, _package), tests) in OPTIONAL {
+            if !packages::installed(program) {
+                programs.push(*program);
+                self.filters.push(format!("not ({tests})"));
+            }
+        }
         runner.leave_out(&format!("the tests with {}", programs.join(", ")), &format!("{why:#}"));
     }
 
     /// Leaves out the tests that cannot run in a user namespace.
     pub(super) fn leave_out_root(&mut self, runner: &mut Runner) {
-        NEED_ROOT.iter().for_each(|(test, why)| self.leave_out(runner, test, why));
+        for (test, why) in NEED_ROOT {
+            self.leave_out(runner, test, why);
+        }
     }
 
     fn leave_out(&mut self, runner: &mut Runner, test: &str, why: &str) {

@@ -1,4 +1,8 @@
-//! Which crate may use which: the arrows of ARCHITECTURE.md point one way.
+//! Checks that the dependencies between crates follow the layers in ARCHITECTURE.md, and that each
+//! third-party dependency has a documented reason.
+//!
+//! The *logic crates* contain the protocols, and must be deterministic. So they must not depend on
+//! any crate that does I/O, even indirectly.
 
 use super::{Finding, LOGIC};
 use crate::repository;
@@ -38,7 +42,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "cman-record",
+        "cman-reasons",
         &["cman-types", "cman-wire", "cman-crypto", "cman-node", "bytes", "crc32fast", "thiserror"],
     ),
     (
@@ -134,27 +138,29 @@ const IMPURE: &[&str] =
     &["aws-lc-rs", "getrandom", "libc", "mio", "quinn-udp", "rand", "rustix", "socket2", "tokio"];
 
 /// The document that gives the reason for each dependency.
-const RECORD: &str = "docs/decisions/0002-dependencies.md";
+const REASONS: &str = "docs/decisions/0002-dependencies.md";
 
-/// Crates by name, with what they use when built.
+/// The direct dependencies of each crate of the workspace, without its dev-dependencies.
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
 /// Checks the workspace as it is.
 pub(crate) fn check() -> Result<Vec<Finding>> {
-    let metadata = cargo_prints(&["metadata", "--format-version", "1", "--no-deps"])?;
+    let metadata = cargo_output(&["metadata", "--format-version", "1", "--no-deps"])?;
     let metadata = serde_json::from_str(&metadata)?;
     let mut findings = check_graph(&graph(&metadata)?);
-    let record = repository::root().join(RECORD);
-    let record = fs::read_to_string(&record).with_context(|| format!("cannot read {RECORD}"))?;
-    findings.extend(check_record(&metadata, &record));
+
+    let reasons = repository::root().join(REASONS);
+    let reasons = fs::read_to_string(&reasons).with_context(|| format!("cannot read {REASONS}"))?;
+    findings.extend(check_reasons(&metadata, &reasons));
+
     for package in LOGIC {
         let tree = ["tree", "--package", package, "--edges", "normal,build", "--prefix", "none"];
-        findings.extend(check_tree(package, &cargo_prints(&tree)?));
+        findings.extend(check_tree(package, &cargo_output(&tree)?));
     }
     Ok(findings)
 }
 
-fn cargo_prints(arguments: &[&str]) -> Result<String> {
+fn cargo_output(arguments: &[&str]) -> Result<String> {
     let printed = repository::cargo().args(arguments).output().context("cannot run cargo")?;
     ensure!(
         printed.status.success(),
@@ -165,7 +171,7 @@ fn cargo_prints(arguments: &[&str]) -> Result<String> {
     String::from_utf8(printed.stdout).context("cargo prints UTF-8")
 }
 
-/// Checks what a crate that decides is built with: a line `NAME vVERSION ...` each.
+/// Checks the output of `cargo tree` for a logic crate. Each line has the form `NAME vVERSION ...`.
 fn check_tree(package: &str, tree: &str) -> Vec<Finding> {
     let built: BTreeSet<_> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
     let impure = IMPURE.iter().filter(|name| built.contains(**name));
@@ -181,45 +187,56 @@ fn graph(metadata: &Value) -> Result<Graph> {
     packages.context("cargo metadata without packages")?.iter().map(uses).collect()
 }
 
+/// Returns the name of a package in `cargo metadata`, and its entry in the [`Graph`].
 fn uses(package: &Value) -> Result<(String, BTreeSet<String>)> {
     let name = |value: &Value| value.get("name").and_then(Value::as_str).map(str::to_owned);
-    let dependencies = package.get("dependencies").and_then(Value::as_array);
-    let built = dependencies.into_iter().flatten().filter(|d| d.get("kind") != Some(&"dev".into()));
+    let is_for_tests = |dependency: &Value| dependency.get("kind") == Some(&"dev".into());
+    let built =
+        array(package, "dependencies").iter().filter(|dependency| !is_for_tests(dependency));
     Ok((name(package).context("a package without name")?, built.filter_map(name).collect()))
 }
 
-/// Checks that each crate from elsewhere is in the record.
-fn check_record(metadata: &Value, record: &str) -> Vec<Finding> {
-    let list = |value: &Value, key: &str| -> Vec<Value> {
-        value.get(key).and_then(Value::as_array).cloned().unwrap_or_default()
-    };
-    let dependencies =
-        list(metadata, "packages").into_iter().flat_map(|p| list(&p, "dependencies"));
-    let foreign = dependencies.filter(|dependency| dependency.get("path").is_none());
-    let names = foreign.filter_map(|d| d.get("name").and_then(Value::as_str).map(str::to_owned));
-    let recorded = |name: &str| {
-        let letter = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-        record.split(|c| !letter(c)).any(|word| word == name)
-    };
-    let missing: BTreeSet<_> = names.filter(|name| !recorded(name)).collect();
-    let what = |name| format!("{name} has no line that says why it is used");
-    let finding = |name| Finding { file: RECORD.to_owned(), line: None, what: what(name) };
-    missing.into_iter().map(finding).collect()
+/// Checks that the text of [`REASONS`] mentions each third-party crate.
+fn check_reasons(metadata: &Value, reasons: &str) -> Vec<Finding> {
+    let is_part_of_name = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+    let mentioned: BTreeSet<_> = reasons.split(|c| !is_part_of_name(c)).collect();
+
+    let mut third_party = BTreeSet::new();
+    for package in array(metadata, "packages") {
+        for dependency in array(package, "dependencies") {
+            if dependency.get("path").is_none() {
+                third_party.extend(dependency.get("name").and_then(Value::as_str));
+            }
+        }
+    }
+
+    let mut findings = Vec::new();
+    for name in third_party.difference(&mentioned) {
+        let what = format!("{name} has no line that says why it is used");
+        findings.push(Finding { file: REASONS.to_owned(), line: None, what });
+    }
+    findings
 }
 
+/// Returns the elements of the array under `key`, or none if there is no such array.
+fn array<'a>(object: &'a Value, key: &str) -> &'a [Value] {
+    object.get(key).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
+
+/// Checks the graph against [`MAY_USE`] and [`NEVER`].
 fn check_graph(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut find = |package: &str, what: String| findings.push(finding(package, what));
+    let mut report = |package: &str, what: String| findings.push(finding(package, what));
     for (package, uses) in graph {
         if let Some((_, may)) = MAY_USE.iter().find(|(name, _)| name == package) {
             for used in uses.iter().filter(|used| !may.contains(&used.as_str())) {
-                find(package, format!("must not use {used}: see the table in ARCHITECTURE.md"));
+                report(package, format!("must not use {used}: see the table in ARCHITECTURE.md"));
             }
         }
         if let Some((_, never)) = NEVER.iter().find(|(name, _)| name == package) {
             let all = reachable(graph, package);
             for used in never.iter().filter(|used| all.contains(**used)) {
-                find(package, format!("must not use {used}, not even through others"));
+                report(package, format!("must not use {used}, not even through others"));
             }
         }
     }
@@ -229,11 +246,11 @@ fn check_graph(graph: &Graph) -> Vec<Finding> {
 /// Everything a package uses, itself not included, through packages of the workspace.
 fn reachable<'a>(graph: &'a Graph, package: &str) -> BTreeSet<&'a str> {
     let mut found = BTreeSet::new();
-    let mut open: Vec<&str> = vec![package];
-    while let Some(next) = open.pop() {
+    let mut to_visit: Vec<&str> = vec![package];
+    while let Some(next) = to_visit.pop() {
         for used in graph.get(next).into_iter().flatten() {
             if found.insert(used.as_str()) {
-                open.push(used);
+                to_visit.push(used);
             }
         }
     }
@@ -277,7 +294,7 @@ mod tests {
             { "name": "serde" }, { "name": "serde_json" },
             { "name": "cman-io", "path": "/x" } ] } ] }"#;
         let metadata = serde_json::from_str(text).unwrap();
-        let found = check_record(&metadata, "| serde_json | 5 |");
+        let found = check_reasons(&metadata, "| serde_json | 5 |");
         assert_eq!(found.len(), 1);
         assert!(found[0].to_string().contains(": serde has no line"));
     }

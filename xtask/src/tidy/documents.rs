@@ -1,4 +1,5 @@
-//! Links between documents lead to a file and a heading, and the book contains every page.
+//! Checks that each link in a Markdown file leads to an existing file and heading, and that the
+//! table of contents lists every page of the *book*, which is the manual as a web site.
 //!
 //! The pages in `docs` are read as a book and as plain files. The book contains nothing from
 //! outside of that directory, and no lists of directories, so its pages must not link to either.
@@ -47,7 +48,8 @@ impl Document {
     fn add_anchor(&mut self, heading: &str) {
         let mut name = heading.to_lowercase().replace(' ', "-");
         name.retain(|c| c.is_alphanumeric() || matches!(c, '-' | '_'));
-        let (mut anchor, mut number) = (name.clone(), 0);
+        let mut anchor = name.clone();
+        let mut number = 0;
         while !self.anchors.insert(anchor) {
             number += 1;
             anchor = format!("{name}-{number}");
@@ -60,11 +62,13 @@ pub(crate) fn check(documents: &Documents, files: &[PathBuf]) -> Vec<Finding> {
     let mut findings = pages_without_entry(documents);
     for (file, document) in documents {
         for (line, target) in &document.links {
-            findings.extend(link_problem(file, target, documents, files).map(|problem| Finding {
-                file: file.display().to_string(),
-                line: Some(*line),
-                what: format!("the link to {target} {problem}"),
-            }));
+            if let Some(problem) = link_problem(file, target, documents, files) {
+                findings.push(Finding {
+                    file: file.display().to_string(),
+                    line: Some(*line),
+                    what: format!("the link to {target} {problem}"),
+                });
+            }
         }
     }
     findings
@@ -79,6 +83,7 @@ fn link_problem(
     if target.contains("://") || target.starts_with("mailto:") {
         return None;
     }
+
     let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
     let Some(to) = resolve(from, path).filter(|to| files.iter().any(|file| file.starts_with(to)))
     else {
@@ -87,6 +92,7 @@ fn link_problem(
     if from.starts_with(BOOK) && !(to.starts_with(BOOK) && files.contains(&to)) {
         return Some("does not work in the book: link to a file in docs, or only name the target");
     }
+
     let has_anchor = documents.get(&to).is_some_and(|to| to.anchors.contains(anchor));
     (!anchor.is_empty() && !has_anchor).then_some("names no heading of that page")
 }

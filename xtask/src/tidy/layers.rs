@@ -1,4 +1,4 @@
-//! The modules of the daemon are layers: each uses only those below it.
+//! Checks that the daemon's top-level modules form layers, each of which uses only those below it.
 //!
 //! The order is the table in the documentation of `bins/cmand/src/main.rs`, top layer first. So the
 //! table cannot become wrong unnoticed, and no two modules depend on each other.
@@ -21,6 +21,7 @@ pub(crate) fn check() -> Result<Vec<Finding>> {
     let main = read(&root)?;
     let layers = layers(&main);
     let mut findings = undocumented(&root.to_string_lossy(), &main, &layers);
+
     for file in repository::files()? {
         let Ok(inside) = file.strip_prefix(SOURCES) else { continue };
         if let Some(module) = module_of(inside) {
@@ -39,15 +40,16 @@ fn layers(main: &str) -> Vec<String> {
 /// Top-level modules that are not in the table.
 fn undocumented(file: &str, main: &str, layers: &[String]) -> Vec<Finding> {
     let module = |line: &str| Some(line.strip_prefix("mod ")?.strip_suffix(';')?.to_owned());
-    let missing = main
-        .lines()
-        .enumerate()
-        .filter_map(|(at, line)| Some((at + 1, module(line)?)))
-        .filter(|(_, module)| !layers.contains(module));
-    let what = |module| format!("module {module} is missing in the table of layers");
-    let finding =
-        |(line, module)| Finding { file: file.to_owned(), line: Some(line), what: what(module) };
-    missing.map(finding).collect()
+    let mut findings = Vec::new();
+    for (at, line) in main.lines().enumerate() {
+        if let Some(module) = module(line)
+            && !layers.contains(&module)
+        {
+            let what = format!("module {module} is missing in the table of layers");
+            findings.push(Finding { file: file.to_owned(), line: Some(at + 1), what });
+        }
+    }
+    findings
 }
 
 /// The top-level module of a source file. `None` for `main.rs`, which may use all modules, and for
@@ -62,6 +64,7 @@ fn module_of(inside: &Path) -> Option<String> {
     (!is_test && module != "main").then(|| module.to_owned())
 }
 
+/// Reports each use of a layer above `module`, to which the file belongs.
 fn check_file(file: &str, module: &str, text: &str, layers: &[String]) -> Vec<Finding> {
     let level = |name: &str| layers.iter().position(|layer| layer == name);
     let Some(own) = level(module) else { return Vec::new() };
@@ -86,16 +89,20 @@ fn uses(text: &str) -> Vec<(usize, String)> {
         let code = line.split("//").next().unwrap_or_default();
         let mut rest = code;
         while !rest.is_empty() {
+            // Outside of braces, skip to the next `crate::`.
             if depth == 0 {
                 let Some((_, path)) = rest.split_once("crate::") else { break };
                 rest = path;
                 if let Some(group) = path.strip_prefix('{') {
-                    (depth, rest) = (1, group);
+                    depth = 1;
+                    rest = group;
                 } else {
                     found.push((at + 1, identifier(path).to_owned()));
                 }
                 continue;
             }
+
+            // Inside of braces, only the paths at depth 1 begin with a top-level module.
             let name = identifier(rest);
             if !name.is_empty() {
                 if depth == 1 {
@@ -106,6 +113,7 @@ fn uses(text: &str) -> Vec<(usize, String)> {
                 rest = rest.get(end..).unwrap_or_default();
                 continue;
             }
+
             match rest.chars().next() {
                 Some('{') => depth += 1,
                 Some('}') => depth -= 1,
@@ -151,6 +159,7 @@ mod tests {
         assert!(found("service", "use crate::{engine::Engine, log};").is_empty());
         assert!(found("engine", "/// See [`crate::service`].\nuse crate::engine::x;").is_empty());
         assert!(found("engine", "#[cfg(test)]\nmod tests {\n    use crate::service;").is_empty());
+
         let module = |path: &str| module_of(Path::new(path));
         assert_eq!(module("engine/thread.rs").as_deref(), Some("engine"));
         assert_eq!(module("engine/tests.rs"), None);

@@ -1,4 +1,4 @@
-//! Rules of the house that no compiler checks.
+//! `cargo xtask tidy` checks the project's own conventions, which no compiler knows.
 //!
 //! | module | rules about |
 //! |---|---|
@@ -7,7 +7,7 @@
 //! | [`sources`] | lengths, words and openings of source files |
 //! | [`documents`] | links between documents, and the pages of the book |
 //!
-//! And those of [`crate::spec`]: what is cited is specified, and what is specified is cited.
+//! It also runs the checks of [`crate::spec`], which compare the specification with the code.
 
 mod dependencies;
 mod documents;
@@ -18,7 +18,8 @@ use crate::{repository, spec, test_counts::TestCounts};
 use anyhow::{Context, Result, bail};
 use std::{fmt, fs};
 
-/// Crates that decide, and so do no I/O: neither their sources nor what they are built with.
+/// The *logic crates*. They must be deterministic, so that the simulator can run them. Neither
+/// their own sources nor their dependencies may do I/O.
 const LOGIC: &[&str] = &[
     "cman-types",
     "cman-wire",
@@ -64,7 +65,7 @@ pub(crate) fn run() -> Result<()> {
     test_counts().map(drop)
 }
 
-/// The same, counted as one check.
+/// Like [`run`], but returns a count in which all of tidy is one test.
 pub(crate) fn test_counts() -> Result<TestCounts> {
     let findings = findings()?;
     for finding in &findings {
@@ -81,6 +82,7 @@ fn findings() -> Result<Vec<Finding>> {
     let mut findings = dependencies::check()?;
     findings.extend(layers::check()?);
     findings.extend(spec::check()?);
+
     let files = repository::files()?;
     let mut documents = documents::Documents::new();
     for file in &files {

@@ -1,12 +1,14 @@
-//! Line lengths, words and openings of source files.
+//! Checks Rust source files for long lines and leftover markers, and checks the top of each crate's
+//! root file.
+//!
+//! The *logic crates* contain the protocols, and must behave the same in every run. So their code
+//! is also searched for uses of clocks, hash order and I/O.
 
 use super::{Finding, LOGIC};
 
-/// Most columns of a line.
 const COLUMNS_MAX: usize = 100;
 
-/// Words that logic must not contain, and their replacements. It must behave the same in every run,
-/// so it uses no clock, no random source, no hash order and no I/O.
+/// Words that a logic crate must not contain, each with the advice that is printed.
 const LOGIC_WORDS: &[(&str, &str)] = &[
     ("HashMap", "its order differs from run to run: use BTreeMap"),
     ("HashSet", "its order differs from run to run: use BTreeSet"),
@@ -28,30 +30,33 @@ const LEFTOVERS: &[&str] = &[concat!("TO", "DO"), concat!("FIX", "ME"), concat!(
 /// Checks one source file.
 pub(crate) fn check(file: &str, text: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut find = |line: Option<usize>, what: String| {
+    let mut report = |line: Option<usize>, what: String| {
         findings.push(Finding { file: file.to_owned(), line, what });
     };
     let lines: Vec<_> = text.lines().collect();
     let tests_begin = lines.iter().position(|line| *line == "mod tests {").unwrap_or(lines.len());
-    if let Some(what) = opening(file, &lines) {
-        find(Some(1), what);
+
+    if let Some(what) = crate_root_problem(file, &lines) {
+        report(Some(1), what);
     }
     for (at, line) in lines.iter().enumerate() {
-        // Code for tests is not part of the logic.
-        let logical = is_logic(file) && at < tests_begin;
-        let in_logic = if logical { in_logic(line) } else { Vec::new() };
-        for what in in_line(line).into_iter().chain(in_logic) {
-            find(Some(at + 1), what);
+        let mut problems = line_problems(line);
+        // The tests at the end of a file may do I/O.
+        if is_logic(file) && at < tests_begin {
+            problems.extend(logic_problems(line));
+        }
+        for what in problems {
+            report(Some(at + 1), what);
         }
     }
     findings
 }
 
-/// The first file of a crate describes its purpose, and forbids unsafe code if the crate needs
-/// none.
-fn opening(file: &str, lines: &[&str]) -> Option<String> {
-    let root = file.ends_with("src/lib.rs") || file.ends_with("src/main.rs");
-    if !root {
+/// The root file of a crate must describe its purpose, and must forbid unsafe code unless the crate
+/// needs it.
+fn crate_root_problem(file: &str, lines: &[&str]) -> Option<String> {
+    let is_root = file.ends_with("src/lib.rs") || file.ends_with("src/main.rs");
+    if !is_root {
         return None;
     }
     if !lines.first().is_some_and(|line| line.starts_with("//! ")) {
@@ -66,32 +71,34 @@ fn opening(file: &str, lines: &[&str]) -> Option<String> {
 }
 
 /// Problems of a single line.
-fn in_line(line: &str) -> Vec<String> {
-    let mut wrong = Vec::new();
+fn line_problems(line: &str) -> Vec<String> {
+    let mut problems = Vec::new();
     let columns = line.chars().count();
     // The row of a table cannot be broken.
-    let row = line.trim_start().starts_with("//! |");
-    if columns > COLUMNS_MAX && !row {
-        wrong.push(format!("{columns} columns; {COLUMNS_MAX} are the limit"));
+    let is_table_row = line.trim_start().starts_with("//! |");
+    if columns > COLUMNS_MAX && !is_table_row {
+        problems.push(format!("{columns} columns; {COLUMNS_MAX} are the limit"));
     }
     for word in LEFTOVERS {
         if line.contains(word) {
-            wrong.push(format!("{word} is left over: do it, or open an issue"));
+            problems.push(format!("{word} is left over: do it, or open an issue"));
         }
     }
-    wrong
+    problems
 }
 
 fn is_logic(file: &str) -> bool {
-    let beside = ["/tests/", "/examples/"].iter().any(|directory| file.contains(directory));
-    let test = beside || file.ends_with("/tests.rs");
+    let in_test_directory =
+        ["/tests/", "/examples/"].iter().any(|directory| file.contains(directory));
+    let is_test = in_test_directory || file.ends_with("/tests.rs");
     let package = file.strip_prefix("crates/").and_then(|file| file.split('/').next());
-    !test && package.is_some_and(|package| LOGIC.contains(&package))
+    !is_test && package.is_some_and(|package| LOGIC.contains(&package))
 }
 
 /// Problems of a line in a logic crate.
-fn in_logic(line: &str) -> Vec<String> {
+fn logic_problems(line: &str) -> Vec<String> {
     let code = line.split("//").next().unwrap_or_default();
+    // In `use std::time::{Duration, Instant}`, the banned path does not appear in one piece.
     let imports_clock = code.contains("std::time::{") && code.contains("Instant");
     let code = if imports_clock { "std::time::Instant" } else { code };
     let banned = LOGIC_WORDS.iter().filter(|(word, _)| code.contains(word));
@@ -102,8 +109,8 @@ fn in_logic(line: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    const OUTSIDE: &str = "bins/cmand/src/daemon.rs";
-    const LOGICAL: &str = "crates/cman-proto/src/engine.rs";
+    const DAEMON_FILE: &str = "bins/cmand/src/daemon.rs";
+    const LOGIC_FILE: &str = "crates/cman-proto/src/engine.rs";
 
     fn messages(file: &str, text: &str) -> Vec<String> {
         check(file, text).iter().map(ToString::to_string).collect()
@@ -111,21 +118,29 @@ mod tests {
 
     #[test]
     fn clean_code_is_clean() {
-        assert_eq!(messages(LOGICAL, "fn a() {\n    b();\n}\n"), [""; 0]);
+        assert_eq!(messages(LOGIC_FILE, "fn a() {\n    b();\n}\n"), [""; 0]);
     }
 
     #[test]
     fn logic_reads_no_clock_and_others_may() {
         for line in ["use std::time::Instant;", "use std::time::{Duration, Instant};"] {
-            assert_eq!(messages(LOGICAL, line).len(), 1, "{line}");
-            assert_eq!(messages(OUTSIDE, line).len(), 0, "{line}");
+            assert_eq!(messages(LOGIC_FILE, line).len(), 1, "{line}");
+            assert_eq!(messages(DAEMON_FILE, line).len(), 0, "{line}");
         }
-        assert_eq!(messages(LOGICAL, "// unlike a HashMap").len(), 0);
-        assert_eq!(messages(LOGICAL, "let m = HashMap::new();").len(), 1);
+    }
+
+    #[test]
+    fn banned_words_count_only_outside_of_comments_tests_and_examples() {
+        assert_eq!(messages(LOGIC_FILE, "// unlike a HashMap").len(), 0);
+        assert_eq!(messages(LOGIC_FILE, "let m = HashMap::new();").len(), 1);
         let test = "#[cfg(test)]\nmod tests {\n    let m = HashMap::new();\n}\n";
-        assert_eq!(messages(LOGICAL, test).len(), 0);
+        assert_eq!(messages(LOGIC_FILE, test).len(), 0);
         assert_eq!(messages("crates/cman-wire/src/tests/golden.rs", "std::fs::read()").len(), 0);
         assert_eq!(messages("crates/cman-order/examples/rate.rs", "std::fs::read()").len(), 0);
+    }
+
+    #[test]
+    fn no_logic_crate_may_read_files() {
         for package in LOGIC {
             let file = format!("crates/{package}/src/state.rs");
             assert_eq!(messages(&file, "std::fs::read()").len(), 1, "{file}");
@@ -144,9 +159,9 @@ mod tests {
 
     #[test]
     fn leftovers_and_long_lines_are_found() {
-        assert_eq!(messages(OUTSIDE, &format!("// {} later", LEFTOVERS[0])).len(), 1);
-        assert_eq!(messages(OUTSIDE, &"é".repeat(100)).len(), 0);
-        assert_eq!(messages(OUTSIDE, &"é".repeat(101)).len(), 1);
-        assert_eq!(messages(OUTSIDE, &format!("//! | {} |", "a".repeat(100))).len(), 0);
+        assert_eq!(messages(DAEMON_FILE, &format!("// {} later", LEFTOVERS[0])).len(), 1);
+        assert_eq!(messages(DAEMON_FILE, &"é".repeat(100)).len(), 0);
+        assert_eq!(messages(DAEMON_FILE, &"é".repeat(101)).len(), 1);
+        assert_eq!(messages(DAEMON_FILE, &format!("//! | {} |", "a".repeat(100))).len(), 0);
     }
 }
