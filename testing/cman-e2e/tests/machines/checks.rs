@@ -16,9 +16,9 @@ use cman_e2e::{lab::Lab, machines::Machines, timeout::TIMEOUT};
 const CHECKS: &str = "/usr/lib/cman/checks";
 
 const PASSES: u8 = 0;
-/// The check has failed for an unknown reason.
+/// The check has failed for an unknown reason, which leads to a failover.
 const FAILS: u8 = 1;
-/// This node is at fault, so the service fails over.
+/// This node is at fault, which leads to a failover.
 const NODE_FAULT: u8 = 198;
 /// The program is busy or needs an administrator, so cman only raises an alarm.
 const BUSY: u8 = 199;
@@ -261,7 +261,7 @@ fn the_check_for_redis_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     expect(machines, "timeout 5", "redis", BUSY)?;
     machines.run(1, "redis-cli client unpause")?;
 
-    // A server that is out of memory is busy, and a replica is set up wrongly.
+    // A server that is out of memory is busy, and a replica is a fault of this node.
     machines.run(1, "redis-cli config set maxmemory 1")?;
     expect(machines, "", "redis", BUSY)?;
     machines.run(1, "redis-cli config set maxmemory 0; redis-cli replicaof 127.0.0.1 1")?;

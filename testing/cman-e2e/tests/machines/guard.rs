@@ -1,8 +1,8 @@
 //! Tests the guard (`cman-guard`) under systemd.
 //!
-//! The guard protects programs that cman does not manage as services. When its node loses quorum,
-//! it ends them, and if that fails it lets the watchdog reset the machine. Here the watchdog is a
-//! plain file, and `strace` makes the guard's ioctls on it succeed.
+//! The guard can *protect* a program that cman does not manage as a service. When its node loses
+//! quorum, the guard ends that program, and if that fails it lets the watchdog reset the machine.
+//! Here the watchdog is a plain file, and `strace` makes the guard's ioctls on it succeed.
 
 use crate::cluster;
 use anyhow::{Result, ensure};

@@ -3,8 +3,8 @@
 //!
 //! HAProxy and Redis run on all nodes, and the services `lb` and `cache` only move an address. A
 //! *ready* command decides which nodes may have it: one whose proxy works, or the one with the
-//! primary of Redis (KP-21). A further setting decides what happens if no node is ready (KP-22,
-//! KP-23).
+//! primary of Redis (KP-21). If no node is ready, `lb` keeps its address (KP-22), while `cache`
+//! gives it up (KP-23).
 
 use crate::handbook::{Reader, steps};
 use anyhow::{Result, ensure};

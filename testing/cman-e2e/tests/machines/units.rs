@@ -150,8 +150,9 @@ fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
     machines.ensure_no_reset()
 }
 
-/// The watchdog fences a node on which the *protected* program `database` runs without quorum. That
-/// must not keep the service from restarting, or its node from stopping (KP-18).
+/// The service's program `database` is also *protected*: if it keeps running without quorum, the
+/// watchdog resets its node. That must hinder neither `cman service restart`, which keeps the
+/// service on its node (KP-18), nor `cman stop`.
 #[test]
 fn a_guarded_service_restarts_and_lets_its_node_stop() -> Result<()> {
     let machines = cluster(3)?;
@@ -162,7 +163,7 @@ fn a_guarded_service_restarts_and_lets_its_node_stop() -> Result<()> {
     machines
         .run(1, "cman service add db --unit db.target --nodes n1,n2 --check 'PASS=hush true'")?;
 
-    // A restart includes the mount.
+    // The restart includes the mount. That is a tmpfs, so its files disappear.
     let first = machines.run(1, "touch /srv/my-data/old && pidof database")?;
     expect_words(&machines.run(3, "cman service restart db")?, &["running on n1"])?;
     ensure!(machines.run(1, "test ! -e /srv/my-data/old && pidof database")? != first);
@@ -178,8 +179,8 @@ fn a_guarded_service_restarts_and_lets_its_node_stop() -> Result<()> {
     let read = machines.run(1, read)?;
     ensure!(!read.contains("hush") && !read.contains("daemon is not running"), "{read}");
 
-    // `cman stop` moves the service away. It refuses if the program was started outside of
-    // the service.
+    // `cman stop` moves the service away. It refuses if the program also runs outside of the
+    // service.
     machines.run(1, "cman stop")?;
     wait(&machines, 2, RUNS)?;
     machines.run(2, "systemd-run --service-type=exec database 999")?;
@@ -211,7 +212,7 @@ fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
         .run(1, "systemctl restart db.target && sleep 1 && cman service list | grep '  n1  '")?;
     ensure!(token(&machines, 1)? == first, "a restart of the unit has moved the service");
 
-    // The keeper crashes, and its successor stops the unit. Either node may get the lock next,
+    // The keeper crashes, and the next keeper stops the unit. Either node may get the lock next,
     // depending on how quick that is.
     machines.run(1, "systemctl kill --signal=KILL cman-services")?;
     let has_newer_token = |node| token(&machines, node).is_ok_and(|token| token > first);

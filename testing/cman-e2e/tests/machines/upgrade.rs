@@ -25,7 +25,7 @@ const NEWER: &str = "dpkg-deb --raw-extract cmand_*.deb newer && rm cmand_*.deb 
 const KEPT: &str = "cat /etc/cluster/cman.key; ccs_tool query /cluster/@config_version; \
     cman_tool nodes -F id,name,votes; cman_tool status | grep -E '^(Cluster|Node|Config) [NIV]'";
 
-/// Each machine sends 50 messages a second, of all lengths.
+/// Each machine sends 50 messages a second, of random lengths.
 const LOAD: Load = Load { rate: 50, size: None };
 
 /// Runs a step that concerns one machine, and waits until all are members again. The other machines

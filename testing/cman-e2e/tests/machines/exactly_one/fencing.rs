@@ -96,8 +96,8 @@ fn a_crashed_daemon_returns_while_its_unit_stops() -> Result<()> {
     })
 }
 
-/// systemd is frozen when the service should move. The stop has not failed, because it has not even
-/// begun, so the node is not fenced (KP-06).
+/// systemd is frozen when the service should move. A stop counts as failed only after systemd has
+/// tried it, so the node is not fenced (KP-06).
 #[test]
 #[ignore = "takes minutes"]
 fn a_frozen_systemd_is_no_failed_stop() -> Result<()> {

@@ -252,7 +252,8 @@ fn the_database_outlasts_a_hanging_move_and_a_crash_on_the_last_node() -> Result
         pair.expect_service(2, "a move from a hanging path", began, AFTER_HANG)?;
         pair.restore()?;
 
-        // The file system asks for a check. The service still starts, and the status mentions it.
+        // The file system is marked as having errors. The service still starts, and the status
+        // advises `fsck`.
         pair.run(1, "cman service stop db; tune2fs -E force_fsck /dev/shared")?;
         pair.restore()?;
         pair.machines().repeat(2, "cman status | grep fsck", TIMEOUT)?;

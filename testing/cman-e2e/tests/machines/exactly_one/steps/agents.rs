@@ -6,8 +6,8 @@
 //! time. In the scripts, `idler NAME` installs `sleep` under that name.
 //!
 //! The test agent `lab:daemon` runs a process with the name of its parameter `program`. Each of its
-//! actions also runs the *hook* `/root/PROGRAM.ACTION` if that exists, and then leaves the file
-//! `PROGRAM.reached`.
+//! actions also runs the *hook* `/root/PROGRAM.ACTION` if that exists. Just before the hook, it
+//! creates the file `PROGRAM.reached`.
 
 use super::with_shared_disk;
 use crate::exactly_one::service_cluster::{OPERATOR, PAIR, ServiceCluster};
@@ -55,14 +55,14 @@ fn a_container_that_does_not_stop_runs_once(cluster: &ServiceCluster) -> Result<
     wait_until_shown(cluster, &format!("if it has certainly ended, remove {trace}"))?;
     cluster.expect_only_on(1, &["container"])?;
 
-    // The file is cman's record that the step may still run. The administrator ends the container,
-    // and removes that file as advised.
+    // The file `trace` is cman's record that the agent's resource may still run. The administrator
+    // ends the container, and removes that file as advised.
     cluster.run(1, &format!("pkill -x container; rm stuck stopping {trace}"))?;
     cluster.expect_only_on(2, &["container"])
 }
 
 /// The standby cleans up after a process that has died. The agent is given in the syntax of
-/// Pacemaker's tools, and its own trace shows that it gets the timeout of its stop.
+/// Pacemaker's tools, and its debug log (`trace_ra`) shows that it gets the timeout of its stop.
 fn a_stale_pid_file_is_cleaned_up(cluster: &ServiceCluster) -> Result<()> {
     // No process can have this number.
     cluster.prepare("idler worker; echo 4194304 >/run/anything_nightly.pid")?;

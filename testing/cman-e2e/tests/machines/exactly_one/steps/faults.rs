@@ -7,9 +7,9 @@
 //! (`cman-services`) is the program on each node that starts and stops services.
 //!
 //! A fault is injected with a *hook*: a file such as `/root/export.stop`, which that step runs
-//! during that action. The step first creates a file such as `export.reached`. `expect_only_on`
-//! waits until a node has the given processes and mounts, and checks that the two nodes never had
-//! one of them at the same time.
+//! during that action. Just before that, the step creates a file such as `export.reached`.
+//! `expect_only_on` waits until a node has the given processes and mounts, and checks that the two
+//! nodes never had one of them at the same time.
 
 use super::{STEPS, TRACES, with_shared_disk};
 use crate::exactly_one::service_cluster::{IS_RESET, LONG_TIMEOUT, OPERATOR, ServiceCluster};

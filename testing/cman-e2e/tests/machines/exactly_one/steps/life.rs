@@ -27,7 +27,7 @@ const MOUNT_USERS: [&str; 8] = [
     "exec unshare -m sh -c 'mount --bind /srv/db /mnt; exec sleep infinity'",
     // A mount below the directory.
     "mkdir -p /srv/db/sub; mount -t tmpfs none /srv/db/sub; cd /srv/db/sub; exec sleep infinity",
-    // A mapped library.
+    // A library that is mapped into memory.
     "cp /lib/*/libm.so.6 /srv/db; exec env LD_PRELOAD=/srv/db/libm.so.6 sleep infinity",
     // A socket in another network namespace, whose relative path no longer exists.
     r#"cd /srv/db; exec unshare -n perl -MSocket -e '$^F = 9; socket(S, AF_UNIX, SOCK_STREAM, 0);
