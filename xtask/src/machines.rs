@@ -6,7 +6,7 @@
 //! root file system, the *base*. [`cman_e2e::machines`] runs them.
 
 use crate::{
-    dist::{self, Format, Order, fresh},
+    dist::{self, Format, PackageSet, fresh},
     packages, releases, repository,
     runner::in_terminal,
     stages::nextest,
@@ -359,7 +359,7 @@ pub(crate) fn plain_tests(filter: &str) -> Result<Command> {
 /// Like [`plain_tests`], but builds the packages of this checkout and gives them to the tests.
 fn tests(filter: &str) -> Result<Command> {
     let mut tests = plain_tests(filter)?;
-    let [deb, rpm, tarball] = &Order::for_host(&Format::ALL).build(&dist::TESTED)?[..] else {
+    let [deb, rpm, tarball] = &PackageSet::for_host(&Format::ALL).build(&dist::TESTED)?[..] else {
         bail!("expected one package of each format");
     };
     tests.envs(environment(deb)?).envs([(RPM, rpm), (TARBALL, tarball)]);

@@ -1,12 +1,16 @@
-//! Checks a library and its header.
+//! Checks a C library after it has been linked: which symbols it exports, which other libraries it
+//! needs, and whether its headers compile.
+//!
+//! The symbols that a library should export are listed in its *map*, the version script for the
+//! linker.
 
 use super::Library;
 use anyhow::{Context, Result, ensure};
 use cman_e2e::command::run as run_command;
 use std::{collections::BTreeSet, fs, path::Path};
 
-/// Libraries that any machine has: the parts of that of C, and the loader itself.
-const ALWAYS_THERE: &[&str] = &[
+/// The libraries that every machine has: the parts of glibc, and the dynamic loader.
+const SYSTEM_LIBRARIES: &[&str] = &[
     "libc.so.6",
     "libdl.so.2",
     "libpthread.so.0",
@@ -15,7 +19,7 @@ const ALWAYS_THERE: &[&str] = &[
     "ld-linux-aarch64.so.1",
 ];
 
-/// As which languages a header must compile.
+/// The compiler options for each language standard in which the headers must compile.
 const LANGUAGES: &[&[&str]] = &[
     &["-std=c89", "-xc"],
     &["-std=c99", "-xc"],
@@ -24,30 +28,33 @@ const LANGUAGES: &[&[&str]] = &[
     &["-std=c++17", "-xc++"],
 ];
 
-/// The library exports exactly the names of its map, and needs only the library of C.
+/// Checks that the library exports exactly the symbols in its map, and needs only glibc.
 pub(super) fn library(library: &Library, target: &Path) -> Result<()> {
     let map = fs::read_to_string(library.map()).context("cannot read the map")?;
     let expected = names_in_map(&map);
     for soname in library.sonames() {
         let path = target.join("lib").join(&soname);
         let path = path.to_str().context("the target directory is not UTF-8")?;
+
         let exported = run_command("nm", &["--dynamic", "--defined-only", "--format=posix", path])?;
         let exported = exported_names(&exported);
         let missing: Vec<_> = expected.difference(&exported).collect();
         ensure!(missing.is_empty(), "{soname} does not export {missing:?}");
         let others: Vec<_> = exported.difference(&expected).collect();
         ensure!(others.is_empty(), "{soname} exports {others:?}, which its map does not name");
+
         let dynamic = run_command("readelf", &["--dynamic", "--wide", path])?;
-        let (needed, own) = (tagged(&dynamic, "(NEEDED)"), tagged(&dynamic, "(SONAME)"));
+        let needed = tagged(&dynamic, "(NEEDED)");
+        let own = tagged(&dynamic, "(SONAME)");
         ensure!(own == [soname.as_str()], "{soname} calls itself {own:?}");
-        let more: Vec<_> = needed.iter().filter(|name| !ALWAYS_THERE.contains(name)).collect();
+        let more: Vec<_> = needed.iter().filter(|name| !SYSTEM_LIBRARIES.contains(name)).collect();
         ensure!(more.is_empty(), "{soname} needs {more:?}");
     }
     Ok(())
 }
 
-/// The headers of a crate compile in all languages, without a warning, with the test of the
-/// layouts.
+/// Checks that the crate's `tests/layouts.c`, which includes its headers and tests the layouts of
+/// their structs, compiles without a warning in all [`LANGUAGES`].
 pub(super) fn headers(library: &Library, target: &Path) -> Result<()> {
     let test = library.directory().join("tests/layouts.c");
     let test = test.to_str().context("the path of the repository is not UTF-8")?;
@@ -60,7 +67,8 @@ pub(super) fn headers(library: &Library, target: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The names of functions, without their versions. The name of a version itself is absolute.
+/// Parses the output of `nm`, and returns the symbols without their `@VERSION`. Each version is
+/// also listed as a symbol of type `A`, and those are left out.
 fn exported_names(listed: &str) -> BTreeSet<String> {
     let name = |line: &str| {
         let (name, rest) = line.split_once(' ')?;
@@ -78,7 +86,8 @@ fn names_in_map(map: &str) -> BTreeSet<String> {
     names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
-/// The text in brackets in the lines with this tag.
+/// Returns the values in square brackets from those lines of `readelf --dynamic` that have this
+/// tag.
 fn tagged<'a>(dynamic: &'a str, tag: &str) -> Vec<&'a str> {
     let lines = dynamic.lines().filter(|line| line.contains(tag));
     lines.filter_map(|line| line.split(['[', ']']).nth(1)).collect()

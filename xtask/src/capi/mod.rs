@@ -1,13 +1,12 @@
-//! `capi`: the C libraries, as programs find them: `target/capi/{lib,include}`, and those that the
-//! end-to-end tests use: `target/debug/capi`.
+//! `cargo xtask capi` builds cman's C libraries, which are written in Rust, in the directory
+//! `capi`.
 //!
-//! The compiler builds an archive of each crate in `capi`, and the C compiler links it into a
-//! shared library. So the library exports exactly the names of its map. Then this task checks the
-//! exported names, the libraries that it needs, and the header in three languages.
+//! rustc builds a static archive of each crate, and the C compiler links that into a shared
+//! library. This detour lets a *map*, the linker's version script, decide exactly which symbols are
+//! exported. [`check`] then verifies each library and its headers.
 //!
-//! | module | content |
-//! |---|---|
-//! | [`check`] | checks a library and its header |
+//! The results go to `target/capi/{lib,include}`. The variant for the end-to-end tests goes to
+//! `target/debug/capi`.
 
 mod check;
 
@@ -24,7 +23,7 @@ use std::{
 pub(crate) const NEEDS: &[packages::Need] =
     &[("cc", "gcc"), ("g++", "g++"), ("nm", "binutils"), ("readelf", "binutils")];
 
-/// The profile of the C libraries that are installed.
+/// The cargo profile of the C libraries that are installed.
 pub(crate) const INSTALLED: &str = "c-library";
 
 /// Options of `cargo xtask capi`.
@@ -44,17 +43,18 @@ pub(crate) struct Library {
     archive: &'static str,
     /// The name for `-l`.
     pub(crate) name: &'static str,
-    /// The numbers of the interfaces that it serves, the one that new programs get first.
+    /// The ABI versions under which it is installed, as in `libcman.so.3`. New programs link
+    /// against the first.
     pub(crate) versions: &'static [u32],
-    /// The list of its exported names: a file in the directory of the crate.
+    /// The version script that lists its exported symbols, in the directory of the crate.
     map: &'static str,
     /// Its headers, in `include`.
     pub(crate) headers: &'static [&'static str],
-    /// The file for `pkg-config`, in the directory of the crate.
+    /// The template of its file for `pkg-config`, in the directory of the crate.
     package_config: &'static str,
 }
 
-/// Those that are installed for all programs.
+/// The libraries that are installed in the system's library directory.
 pub(crate) const LIBRARIES: &[Library] = &[Library {
     package: "libcman",
     archive: "cman",
@@ -65,7 +65,7 @@ pub(crate) const LIBRARIES: &[Library] = &[Library {
     package_config: "libcman.pc.in",
 }];
 
-/// Those with the names of corosync's. All are parts of one archive.
+/// The replacements for corosync's libraries. All are linked from the same archive.
 pub(crate) const COROSYNC: &[Library] = &[
     corosync("cpg", &[4], "maps/libcpg.map", &["corosync/cpg.h"]),
     corosync("quorum", &[5], "maps/libquorum.map", &["corosync/quorum.h"]),
@@ -87,8 +87,15 @@ const fn corosync(
     map: &'static str,
     headers: &'static [&'static str],
 ) -> Library {
-    let (package, archive, package_config) = ("libcorosync", "corosync", "corosync.pc.in");
-    Library { package, archive, name, versions, map, headers, package_config }
+    Library {
+        package: "libcorosync",
+        archive: "corosync",
+        name,
+        versions,
+        map,
+        headers,
+        package_config: "corosync.pc.in",
+    }
 }
 
 impl Library {
@@ -101,7 +108,7 @@ impl Library {
         format!("lib{}.so", self.name)
     }
 
-    /// The names that programs ask for.
+    /// The names with a version, by which programs load the library.
     pub(crate) fn sonames(&self) -> impl Iterator<Item = String> {
         self.versions.iter().map(|version| format!("{}.{version}", self.link_name()))
     }
@@ -111,24 +118,26 @@ impl Library {
     }
 }
 
-/// Builds and checks all of them.
+/// Builds and checks all libraries, and prints their directory.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let directory = build(if options.tested { repository::PROFILE } else { INSTALLED })?;
     println!("{}", directory.display());
     Ok(())
 }
 
-/// Builds and checks all of them, with this profile. Returns where they are.
+/// Builds and checks all libraries with this cargo profile, and returns their directory.
 pub(crate) fn build(profile: &str) -> Result<PathBuf> {
     build_with(Toolchain::Host, profile)
 }
 
-/// The same with these compilers.
+/// Like [`build`], but with a choice of compilers.
 pub(crate) fn build_with(toolchain: Toolchain, profile: &str) -> Result<PathBuf> {
     packages::ensure(NEEDS)?;
     let archives = toolchain.output(profile);
     let target =
         if toolchain == Toolchain::Host { directory(profile) } else { archives.join("capi") };
+
+    // The libraries of each list share one crate, so its first library can stand for all.
     for libraries in [LIBRARIES, COROSYNC] {
         let Some(first) = libraries.first() else { continue };
         build_archive(toolchain, first, profile)?;
@@ -161,37 +170,43 @@ fn build_archive(toolchain: Toolchain, library: &Library, profile: &str) -> Resu
     Ok(())
 }
 
-/// Links the archive once under each name, and puts beside it what programs are built with.
+/// Links the archive once for each ABI version, and adds the development files: the unversioned
+/// link, the headers, and the file for `pkg-config`.
 fn build_library(
     toolchain: Toolchain,
     library: &Library,
     archives: &Path,
     target: &Path,
 ) -> Result<()> {
-    let (lib, include) = (target.join("lib"), target.join("include"));
+    let lib = target.join("lib");
+    let include = target.join("include");
     fs::create_dir_all(lib.join("pkgconfig"))?;
+
     let archive = archives.join(format!("lib{}.a", library.archive));
     for soname in library.sonames() {
         replace(&lib.join(&soname), |to| link(toolchain, &archive, &library.map(), &soname, to))?;
     }
     let newest = library.sonames().next().context("a library without a version")?;
     replace(&lib.join(library.link_name()), |to| Ok(symlink(newest, to)?))?;
+
     for header in library.headers {
-        let (from, to) = (library.directory().join("include").join(header), include.join(header));
+        let from = library.directory().join("include").join(header);
+        let to = include.join(header);
         fs::create_dir_all(to.parent().unwrap_or(&include))?;
         replace(&to, |to| Ok(fs::copy(&from, to).map(drop)?))?;
     }
+
     let prefix = target.to_str().context("the target directory is not UTF-8")?;
     let file = lib.join(format!("pkgconfig/lib{}.pc", library.name));
     let text = package_config(library, prefix, "lib")?;
     replace(&file, |to| Ok(fs::write(to, &text)?))
 }
 
-/// Writes a file under another name, and renames it when it is complete. Tests that run at the same
-/// time use the old one.
+/// Writes a file under another name, and renames it when it is complete. Tests that run meanwhile
+/// thus never see a missing or partial file.
 fn replace(file: &Path, make: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
     let new = file.with_extension(format!("{}.new", std::process::id()));
-    // Of a process that was killed and had the same number.
+    // A killed process with the same id may have left such a file behind.
     if new.symlink_metadata().is_ok() {
         fs::remove_file(&new)?;
     }
@@ -209,9 +224,11 @@ pub(crate) fn package_config(library: &Library, prefix: &str, lib: &str) -> Resu
 }
 
 fn link(toolchain: Toolchain, archive: &Path, map: &Path, soname: &str, to: &Path) -> Result<()> {
-    let option = |name: &str, value: &Path| format!("-Wl,{name}{}", value.display());
-    let (script, archive) = (option("--version-script=", map), archive.display().to_string());
-    let (soname, to) = (format!("-Wl,-soname,{soname}"), to.display().to_string());
+    let script = format!("-Wl,--version-script={}", map.display());
+    let archive = archive.display().to_string();
+    let soname = format!("-Wl,-soname,{soname}");
+    let to = to.display().to_string();
+
     let arguments = [
         "-shared",
         "-o",
@@ -225,9 +242,9 @@ fn link(toolchain: Toolchain, archive: &Path, map: &Path, soname: &str, to: &Pat
         // symbols at once.
         "-Wl,--gc-sections,--strip-all,--as-needed",
         "-Wl,-z,defs,-z,relro,-z,now,-z,noexecstack",
-        // SUSE expects the old table of symbols, too.
+        // SUSE expects the old SysV hash table in addition to the GNU one.
         "-Wl,--hash-style=both",
-        // So that it needs no more than the library of C.
+        // The library should need nothing but glibc.
         "-static-libgcc",
         // Before version 2.34, glibc has these parts in files of their own.
         "-lpthread",
@@ -242,11 +259,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_library_is_there_while_it_is_made_anew() {
+    fn the_old_file_stays_until_its_replacement_is_complete() {
         let directory = std::env::temp_dir().join(format!("cman-capi-{}", std::process::id()));
         fs::create_dir_all(&directory).unwrap();
         let file = directory.join("libcman.so.3");
         fs::write(&file, "old").unwrap();
+
         let made = replace(&file, |to| {
             fs::write(to, "new")?;
             assert_eq!(fs::read_to_string(&file)?, "old");
@@ -255,6 +273,7 @@ mod tests {
         let now = fs::read_to_string(&file).unwrap();
         let files = fs::read_dir(&directory).unwrap().count();
         fs::remove_dir_all(&directory).unwrap();
+
         made.unwrap();
         assert_eq!((now.as_str(), files), ("new", 1));
     }

@@ -1,6 +1,8 @@
-//! `dist-check`: checks the ways in which cman reaches its users. They take too long for CI.
+//! `cargo xtask dist-check` checks the forms in which cman is distributed: its packages, its
+//! published crates, and `cargo install`. These checks take too long for CI, so they run before a
+//! release.
 
-use super::{Order, RELEASE, hardening, make_empty, reproducible, source, text_of};
+use super::{PackageSet, RELEASE, hardening, make_empty, reproducible, source, text_of};
 use crate::{
     machines,
     packages::{self, Need},
@@ -70,12 +72,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
 }
 
-/// Allows only additions, although a new version 0.x would by convention allow everything.
+/// Compares the API of the published crates with that of the last release. Only additions are
+/// allowed, although by convention a new version 0.x could change anything.
 fn api() -> Result<()> {
     SEMVER_CHECKS.ensure()?;
     let mut check = SEMVER_CHECKS.command();
     check.args(["semver-checks", "--release-type=minor", "--all-features"]);
-    // The client exports types of the other crates, which the tool does not follow.
+    // The client re-exports types of the other crates. The tool does not follow re-exports, so
+    // those crates are checked too.
     check.args(PUBLISHED.iter().flat_map(|name| ["--package", name]));
     check.args(["--baseline-rev", &releases::last()?.commit]);
     in_terminal(check.current_dir(repository::root()))
@@ -84,12 +88,15 @@ fn api() -> Result<()> {
 fn all_packages() -> Result<()> {
     machines::ensure()?;
     packages::ensure(NEEDS)?;
-    let built: Result<[PathBuf; 6], _> = Order::all().build(&RELEASE)?.try_into();
+
+    let built: Result<[PathBuf; 6], _> = PackageSet::all().build(&RELEASE)?.try_into();
     let [deb, rpm, tarball, arm_deb, arm_rpm, arm_tarball] =
         built.map_err(|built| anyhow!("unexpected packages: {built:?}"))?;
+
     hardening::check(&deb)?;
     hardening::check(&arm_deb)?;
     lint([&deb, &arm_deb], [&rpm, &arm_rpm])?;
+
     let mut tests = machines::plain_tests("test(/^formats::|^portable::|the_tutorial_shows/)")?;
     tests.envs(machines::environment(&deb)?);
     tests.envs([(RPM, rpm), (TARBALL, tarball), (ARM_TARBALL, arm_tarball)]);
@@ -110,18 +117,20 @@ fn oldest_rust() -> Result<()> {
     in_terminal(&mut toolchain.cargo(&check)?)
 }
 
-/// Runs the command of the manual on the last commit of this repository.
+/// Runs the manual's `cargo install` command on the last commit of this repository, and tests the
+/// installed programs on machines.
 fn install() -> Result<()> {
     machines::ensure()?;
     let page = source("docs/manual/installation.md")?;
     let printed = page.lines().find_map(|line| line.strip_prefix("cargo install "));
     let printed = printed.context("the page on installation has no `cargo install`")?;
+
     let url = format!("file://{}", text_of(repository::root())?);
     let root = repository::target().join("dist-installed");
     make_empty(&root)?;
     let mut cargo = cargo_with(&["install", "--root", text_of(&root)?]);
     cargo.args(printed.split(' ').map(|word| if word.starts_with("file:") { &url } else { word }));
-    // The dependencies may have been built there.
+    // Reusing the target directory saves building the dependencies again.
     in_terminal(cargo.env("CARGO_TARGET_DIR", repository::target()))?;
     in_terminal(machines::plain_tests("test(/^from_source::/)")?.env(FROM_SOURCE, root.join("bin")))
 }

@@ -1,7 +1,8 @@
-//! The file `copyright`, with the licence notices of cman and of everything that it links.
+//! Writes the file `copyright` of a package, with the licence notices of cman and of everything
+//! that it links.
 //!
 //! All packages have it in Debian's machine-readable format: `packaging/debian/copyright`, followed
-//! by one paragraph for each component.
+//! by one paragraph for each *component*: a third-party crate, or the standard library.
 
 use super::{
     Format, install,

@@ -1,4 +1,7 @@
-//! The files of the packages, and the tree in which a package has them.
+//! Lists the files of cman's packages, and copies them into a *tree*: a directory that mirrors the
+//! root of the target system, and from which a package is made.
+//!
+//! The paths here are those of Debian. [`Layout`] adapts them to the other formats.
 
 use super::{
     Format, copyright, install, layout::Layout, library, manual, programs::Programs, source,
@@ -86,11 +89,12 @@ const TEXTS: &[(&[Format], &str, &str)] = &[
 ];
 
 const CHECKS: &str = "usr/lib/cman/checks/";
-/// Where the RPM of release 0.6.0 had the checks. Configurations may still name that path.
+/// Where the RPM of release 0.6.0 had the health checks for services. Configurations may still name
+/// that path.
 const FORMER_RPM_CHECKS: &str = "usr/lib64/cman/checks/";
 const UNITS: &str = "usr/lib/systemd/system/";
 
-/// The names that print completion scripts, with the option for that.
+/// The commands that have shell completion, each with the argument that makes it print its script.
 const COMPLETED: &[(&str, &str)] = &[
     ("cman", "completions"),
     ("cman_tool", "completions"),
@@ -98,7 +102,7 @@ const COMPLETED: &[(&str, &str)] = &[
     ("fence_node", "--completions"),
 ];
 
-/// The shells, and the paths where they expect the scripts for `@`.
+/// The shells, and the paths where they expect the scripts. `@` stands for the command's name.
 const COMPLETIONS: &[(&str, &str)] = &[
     ("bash", "usr/share/bash-completion/completions/@"),
     ("fish", "usr/share/fish/vendor_completions.d/@.fish"),
@@ -116,15 +120,17 @@ pub(super) fn fill(tree: &Path, layout: &Layout, programs: &Programs) -> Result<
         fs::create_dir_all(&directory)?;
         fs::set_permissions(&directory, fs::Permissions::from_mode(mode))?;
     }
+
     add_programs(&tree.join("usr/sbin"), programs)?;
     add_texts(tree, layout)?;
     if FOR_DEBIAN.contains(&layout.format) {
-        // There, only root has `/usr/sbin` in its PATH.
+        // On Debian, only root has `/usr/sbin` in its PATH.
         symlink("../sbin/cman", tree.join("usr/bin/cman")).context("cannot link cman")?;
     }
     if layout.format == Format::Rpm {
         link_former_checks(tree)?;
     }
+
     add_completions(tree, layout, &programs.native_cman)?;
     copyright::fill(tree, layout.format, &programs.linked)?;
     library::fill(tree, layout, &programs.libraries)?;
@@ -146,7 +152,7 @@ fn add_programs(directory: &Path, programs: &Programs) -> Result<()> {
 
 fn add_texts(tree: &Path, layout: &Layout) -> Result<()> {
     for (_, from, to) in TEXTS.iter().filter(|(formats, ..)| formats.contains(&layout.format)) {
-        let name = from.rsplit('/').next().filter(|_| to.ends_with('/')).unwrap_or_default();
+        let name = if to.ends_with('/') { from.rsplit('/').next().unwrap_or_default() } else { "" };
         let text = layout.adapted(&source(from)?);
         let mode = if text.starts_with("#!") { 0o755 } else { 0o644 };
         write(&tree.join(layout.adapted(&format!("{to}{name}"))), text, mode)?;
@@ -154,7 +160,8 @@ fn add_texts(tree: &Path, layout: &Layout) -> Result<()> {
     Ok(())
 }
 
-/// Each file gets its own link, because an upgrade of an RPM cannot turn a directory into a link.
+/// Keeps the paths in [`FORMER_RPM_CHECKS`] working. Each file gets its own link, because an
+/// upgrade of an RPM cannot turn a directory into a link.
 fn link_former_checks(tree: &Path) -> Result<()> {
     let former = tree.join(FORMER_RPM_CHECKS);
     fs::create_dir_all(&former)?;

@@ -1,5 +1,5 @@
-//! The compiler flags of a release: they harden its C code, and keep the directories of the build
-//! machine out of its programs.
+//! Sets the compiler flags for a release. They harden its C code, and keep the directories of the
+//! build machine out of its programs.
 
 use super::text_of;
 use crate::{repository, toolchain::Toolchain};
@@ -20,14 +20,15 @@ const HARDENING: &str = "-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2 -fstack-protector
 /// What separates the flags in `CARGO_ENCODED_RUSTFLAGS`, so that they may contain spaces.
 const FLAG_SEPARATOR: &str = "\x1f";
 
-/// Cargo with these arguments, which build something for a release.
+/// Returns the command that runs cargo with these arguments and the flags for a release.
 pub(crate) fn release_cargo(toolchain: Toolchain, arguments: &[&str]) -> Result<Command> {
     let architecture = toolchain.architecture();
     let mut cargo = toolchain.cargo(arguments)?;
     cargo.env(format!("CFLAGS_{architecture}_unknown_linux_gnu"), c_flags(architecture));
     cargo.env("CARGO_ENCODED_RUSTFLAGS", rust_flags(toolchain)?.join(FLAG_SEPARATOR));
-    // Cargo hashes the absolute path of the wrapper into the names of symbols, and these names
-    // decide the order of the code. Only tests need the wrapper.
+    // The repository configures a wrapper for rustc, which only tests need. Cargo hashes its
+    // absolute path into the names of symbols, and these names decide the order of the code, so the
+    // build would not be reproducible.
     cargo.env("RUSTC_WORKSPACE_WRAPPER", "");
     Ok(cargo)
 }

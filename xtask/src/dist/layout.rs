@@ -1,8 +1,10 @@
-//! The places that differ between the formats. The sources name those of Debian.
+//! Adapts installation paths to the format of a package. The repository's scripts, units and
+//! documents name the paths of Debian, and some of these are different on distributions that use
+//! RPM.
 
 use super::Format;
 
-/// The places of Debian, and those of the distributions with RPM.
+/// Debian's paths, each with its replacement in an RPM. They are applied in this order.
 const IN_RPM: &[(&str, &str)] = &[
     ("etc/default/cman", "etc/sysconfig/cman"),
     ("usr/lib/cman", "usr/lib64/cman"),
@@ -21,13 +23,14 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// A path or a text of the sources, with the places of this format.
+    /// Replaces Debian's paths in a text with those of this format.
     pub(super) fn adapted(&self, text: &str) -> String {
         let moved = if self.format == Format::Rpm { IN_RPM } else { &[] };
         moved.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
     }
 
-    /// RPM looks for dependencies only in executable files, and Debian forbids that mode.
+    /// Returns the file mode of shared libraries. RPM looks for dependencies only in executable
+    /// files, whereas Debian forbids executable libraries.
     pub(super) fn library_mode(&self) -> u32 {
         if self.format == Format::Rpm { 0o755 } else { 0o644 }
     }

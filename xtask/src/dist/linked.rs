@@ -1,4 +1,4 @@
-//! Finds the code of others that is linked into the programs and libraries of a package, and the
+//! Finds the third-party code that is linked into the programs and libraries of a package, and the
 //! files in which it states its licences.
 
 use super::{flags, programs, text_of};
@@ -92,11 +92,11 @@ fn crates(target: &str) -> Result<Vec<Component>> {
     tree.extend(["--prefix=none", "--no-dedupe"]);
     let libraries = capi::LIBRARIES.iter().chain(capi::COROSYNC).map(|library| library.package);
     tree.extend(programs::packages().chain(libraries).flat_map(|name| ["--package", name]));
-    let tree = cargo_prints(&tree)?;
+    let tree = cargo_output(&tree)?;
     let linked: BTreeSet<_> = tree.lines().collect();
 
     let metadata = ["metadata", "--locked", "--format-version=1", "--filter-platform", target];
-    let metadata: Metadata = serde_json::from_str(&cargo_prints(&metadata)?)?;
+    let metadata: Metadata = serde_json::from_str(&cargo_output(&metadata)?)?;
     let mut crates = Vec::new();
     for package in metadata.packages {
         let line = format!("{} v{}", package.name, package.version);
@@ -150,7 +150,7 @@ fn read(file: &Path) -> Result<String> {
     fs::read_to_string(file).with_context(|| format!("cannot read the licence {}", file.display()))
 }
 
-fn cargo_prints(arguments: &[&str]) -> Result<String> {
+fn cargo_output(arguments: &[&str]) -> Result<String> {
     let output = repository::cargo_with(arguments).output().context("cannot run cargo")?;
     ensure!(output.status.success(), "cargo failed: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)

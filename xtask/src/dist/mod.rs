@@ -1,22 +1,23 @@
-//! `dist`: the packages.
+//! `cargo xtask dist` builds cman's packages: Debian packages, RPMs and tarballs.
 //!
-//! The files of [`files`] are put into a tree, at the places of a [`layout`]. The tools of each
-//! format make the package from that tree, and from the scripts in `packaging`.
+//! For each format, the programs and all other files are first copied into a *tree*: a directory
+//! that mirrors the root of the target system. The tools of the format then make the package from
+//! that tree, and from the scripts in `packaging`.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`programs`] | builds the programs and libraries |
 //! | [`flags`] | the compiler flags of a release |
-//! | [`linked`], [`copyright`] | the code of others in the package, and its licence notices |
+//! | [`linked`], [`copyright`] | the third-party code in the package, and its licence notices |
 //! | [`files`] | the list of files, and the tree |
-//! | [`layout`] | the places that differ between the formats |
+//! | [`layout`] | the paths that differ between the formats |
 //! | [`library`] | the C libraries in the package |
 //! | [`manual`] | manual pages and documents, made from those of the repository |
 //! | [`mod@deb`], [`rpm`], [`tarball`] | the formats |
 //! | [`version`] | the version of the package |
 //! | [`checks`] | `dist-check`: what is checked before a release |
 //! | [`hardening`], [`reproducible`] | two of these checks |
-//! | [`fresh`] | a fresh system in a directory |
+//! | [`fresh`] | a minimal Debian system in a directory, for tests |
 
 pub(crate) mod checks;
 mod copyright;
@@ -103,16 +104,16 @@ impl Format {
 /// How a package is built, and where in the target directory it goes.
 #[derive(Debug)]
 pub(crate) struct Build {
-    /// The profile of the programs.
+    /// The cargo profile of the programs.
     programs: &'static str,
-    /// The profile of the C libraries.
+    /// The cargo profile of the C libraries.
     libraries: &'static str,
     directory: &'static str,
-    /// From 1 to 9. The best one takes longer than a test.
+    /// The level of compression, from 1 to 9. High levels are slow.
     compression: u8,
 }
 
-/// The package that is installed.
+/// The package for users.
 pub(crate) const RELEASE: Build =
     Build { programs: "release", libraries: capi::INSTALLED, directory: "dist", compression: 2 };
 
@@ -137,14 +138,14 @@ struct Job<'a> {
     output: &'a Path,
 }
 
-/// The packages to build.
+/// The packages to build: one of each format for each toolchain.
 #[derive(Debug)]
-pub(crate) struct Order {
+pub(crate) struct PackageSet {
     toolchains: Vec<Toolchain>,
     formats: Vec<Format>,
 }
 
-impl Order {
+impl PackageSet {
     /// These formats, for this machine.
     pub(crate) fn for_host(formats: &[Format]) -> Self {
         Self { toolchains: vec![Toolchain::Host], formats: formats.to_vec() }
@@ -157,39 +158,47 @@ impl Order {
     }
 
     fn of(options: &Options) -> Self {
-        let mut order =
+        let mut set =
             if options.all { Self::all() } else { Self::for_host(&[Format::of_this_machine()]) };
         if !options.arch.is_empty() {
-            let asked = Architecture::ALL.into_iter().filter(|it| options.arch.contains(it));
-            order.toolchains = asked.map(Toolchain::Portable).collect();
+            let asked = Architecture::ALL.into_iter().filter(|arch| options.arch.contains(arch));
+            set.toolchains = asked.map(Toolchain::Portable).collect();
         }
         if !options.format.is_empty() {
-            let asked = Format::ALL.into_iter().filter(|it| options.format.contains(it));
-            order.formats = asked.collect();
+            let asked = Format::ALL.into_iter().filter(|format| options.format.contains(format));
+            set.formats = asked.collect();
         }
-        order
+        set
     }
 
     /// Builds the packages, and the list of their checksums. Returns their files: all formats of
     /// the first toolchain, then those of the next one.
     pub(crate) fn build(&self, how: &Build) -> Result<Vec<PathBuf>> {
         packages::ensure(NEEDS)?;
-        self.formats.iter().try_for_each(|format| packages::ensure(format.needs()))?;
-        // Before the long build, so that sources without git fail at once.
-        let version = version::current()?;
+        for format in &self.formats {
+            packages::ensure(format.needs())?;
+        }
+
+        // The version comes from git. It is read before the long build, so that a failure shows at
+        // once.
+        let version = &version::current()?;
         let time = &version::commit_time()?;
         let built = self.toolchains.iter().map(|&toolchain| Programs::build(toolchain, how));
         let built = built.collect::<Result<Vec<_>>>()?;
+
         // The modes in a package must not depend on the user who builds it.
         rustix::process::umask(Mode::WGRP | Mode::WOTH);
         let output = &repository::target().join(how.directory);
-        // Packages of earlier builds go too, so that `cmand_*.deb` names one.
+        // This also deletes the packages of earlier builds, so that `cmand_*.deb` matches only new
+        // ones.
         make_empty(output)?;
-        let (version, compression, mut made) = (&version, how.compression, Vec::new());
+
+        let mut made = Vec::new();
         for programs in &built {
             for format in &self.formats {
                 let work = output.join("work");
-                let job = Job { programs, version, time, compression, work, output };
+                let job =
+                    Job { programs, version, time, compression: how.compression, work, output };
                 make_empty(&job.work)?;
                 made.push(match format {
                     Format::Deb => deb::make(&job),
@@ -199,6 +208,7 @@ impl Order {
                 fs::remove_dir_all(&job.work)?;
             }
         }
+
         let list = "cd \"$0\" && sha256sum cmand* >SHA256SUMS";
         run_command("sh", &["-c", list, text_of(output)?])?;
         Ok(made)
@@ -207,7 +217,7 @@ impl Order {
 
 /// Builds the requested packages. `cargo xtask machines` tests them.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    for package in Order::of(options).build(&RELEASE)? {
+    for package in PackageSet::of(options).build(&RELEASE)? {
         println!("{}", package.display());
     }
     Ok(())
@@ -215,7 +225,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 /// Builds the Debian package for this machine. Returns its file.
 pub(crate) fn deb(how: &Build) -> Result<PathBuf> {
-    Order::for_host(&[Format::Deb]).build(how)?.pop().context("no package was built")
+    PackageSet::for_host(&[Format::Deb]).build(how)?.pop().context("no package was built")
 }
 
 fn make_empty(directory: &Path) -> Result<()> {
@@ -226,7 +236,7 @@ fn make_empty(directory: &Path) -> Result<()> {
     fs::create_dir_all(directory).with_context(|| format!("cannot make {}", directory.display()))
 }
 
-/// A text file of the repository.
+/// Reads a text file of the repository.
 fn source(name: &str) -> Result<String> {
     fs::read_to_string(repository::root().join(name)).with_context(|| format!("cannot read {name}"))
 }

@@ -1,8 +1,12 @@
 //! Builds the programs and libraries of a package.
+//!
+//! A build uses either the compilers of this machine, or *portable* ones from conda-forge, whose
+//! results also run on distributions with an older glibc.
 
 use super::{Build, files, linked::Linked, release_cargo, text_of};
 use crate::{
-    capi, packages, repository,
+    capi::{self, Library},
+    packages, repository,
     runner::in_terminal,
     toolchain::{GLIBC, Toolchain},
 };
@@ -23,7 +27,7 @@ pub(super) struct Programs {
     pub(super) libraries: PathBuf,
     /// A `cman` that runs on this machine, and prints the completion scripts.
     pub(super) native_cman: PathBuf,
-    /// The code of others in the programs and libraries.
+    /// The third-party code in the programs and libraries.
     pub(super) linked: Linked,
 }
 
@@ -33,6 +37,7 @@ impl Programs {
         if toolchain != Toolchain::Host {
             packages::ensure(&[("patchelf", "patchelf")])?;
         }
+
         // A missing licence should stop the task before the long build.
         let linked = Linked::find(toolchain)?;
         in_terminal(&mut build_programs(toolchain, how)?).context("the programs do not build")?;
@@ -40,10 +45,12 @@ impl Programs {
         let libraries = capi::build_with(toolchain, how.libraries)?;
         if toolchain != Toolchain::Host {
             let programs = files::PROGRAMS.iter().map(|name| directory.join(name));
-            let names = capi::LIBRARIES.iter().chain(capi::COROSYNC).flat_map(|it| it.sonames());
-            let mut all = programs.chain(names.map(|name| libraries.join("lib").join(name)));
-            all.try_for_each(|file| make_portable(&file))?;
+            let names = capi::LIBRARIES.iter().chain(capi::COROSYNC).flat_map(Library::sonames);
+            for file in programs.chain(names.map(|name| libraries.join("lib").join(name))) {
+                make_portable(&file)?;
+            }
         }
+
         let native_cman = if toolchain.architecture() == Toolchain::Host.architecture() {
             directory.join("cman")
         } else {
@@ -60,7 +67,8 @@ pub(crate) fn build_programs(toolchain: Toolchain, how: &Build) -> Result<Comman
         repository::build(&[])
     } else {
         let mut cargo = release_cargo(toolchain, &["build", "--profile", how.programs])?;
-        // Without the other packages, no feature for tests is built in.
+        // Cargo unifies the features of all selected crates. Selecting only these keeps test
+        // features out.
         cargo.args(packages().flat_map(|name| ["--package", name]));
         cargo
     };
@@ -82,7 +90,8 @@ fn make_portable(file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The words of `readelf` that tie a file to a newer glibc, or to a directory of this machine.
+/// Returns the words in the output of `readelf` that tie a file to a newer glibc, or to a directory
+/// of this machine.
 fn obstacles(shown: &str) -> Vec<&str> {
     let numbers = |version: &str| -> Vec<u32> {
         version.split('.').map(|number| number.parse().unwrap_or(u32::MAX)).collect()

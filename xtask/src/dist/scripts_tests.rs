@@ -1,5 +1,10 @@
-//! Runs the scripts of the package and the commands of its unit with a root directory of their own
-//! (`DPKG_ROOT`), and with programs that only record their arguments.
+//! Tests the shell scripts that the package installs, and the stop commands of `cman.service`.
+//!
+//! The scripts run against a temporary root directory (`DPKG_ROOT`), in which systemd's programs
+//! are replaced by stubs that only record their arguments.
+//!
+//! Several scripts let cman stand in for corosync. `cman-libraries enable` makes all programs load
+//! cman's libraries instead of corosync's, and gives the name `corosync.service` to a unit of cman.
 
 use crate::repository;
 use cman_e2e::command::run as run_command;
@@ -19,6 +24,10 @@ const RECORDED: [&str; 5] = [
     "systemd-tmpfiles",
 ];
 
+/// The exit status by which `policy-rc.d` forbids an action on a service.
+const FORBIDDEN: i32 = 101;
+
+/// A temporary root directory with the stubs.
 struct System {
     root: PathBuf,
 }
@@ -69,17 +78,25 @@ impl Drop for System {
 fn an_installation_starts_the_service_and_an_upgrade_does_not() {
     const START: &str = "deb-systemd-invoke start cman.service";
     let system = System::new("scripts");
+
+    // The first installation.
     system.script("preinst", &["install"]);
     assert!(system.script("postinst", &["configure"]).contains(START), "installed");
+
+    // An upgrade from version 1 to version 2.
     system.script("prerm", &["upgrade", "2"]);
     system.script("preinst", &["upgrade", "1", "2"]);
     system.script("postrm", &["upgrade", "2"]);
     assert!(!system.script("postinst", &["configure", "1"]).contains(START), "upgraded");
+
+    // A removal, and a new installation.
     system.script("prerm", &["remove"]);
     system.script("postrm", &["remove"]);
     // The package manager remembers the version that was configured last.
     system.script("preinst", &["install", "2", "2"]);
     assert!(system.script("postinst", &["configure", "2"]).contains(START), "installed again");
+
+    // A purge leaves nothing behind.
     system.script("prerm", &["remove"]);
     system.script("postrm", &["remove"]);
     system.script("postrm", &["purge"]);
@@ -87,12 +104,14 @@ fn an_installation_starts_the_service_and_an_upgrade_does_not() {
     assert_eq!(fs::read_dir(system.root.join("run")).unwrap().count(), 1, "only systemd's");
 }
 
+/// The units of a cluster's service must start only on the node that holds its lock. Since 0.4.0,
+/// cman blocks them on all other nodes, so they may be enabled. Earlier releases cannot do that.
 #[test]
-fn a_release_without_blocks_starts_no_unit_of_a_service_at_boot() {
+fn a_downgrade_below_0_4_disables_the_blocked_units() {
     let system = System::new("downgrade");
     let file = |name: &str| system.root.join("etc").join(name);
-    let (list, boot) =
-        (file("cluster/blocked-units"), file("systemd/system/multi-user.target.wants"));
+    let list = file("cluster/blocked-units");
+    let boot = file("systemd/system/multi-user.target.wants");
     let links = [
         boot.join("app.service"),
         boot.join("other.service"),
@@ -104,14 +123,19 @@ fn a_release_without_blocks_starts_no_unit_of_a_service_at_boot() {
     }
     fs::create_dir(file("cluster")).unwrap();
     fs::write(&list, "# units\napp.service web\n").unwrap();
-    let remain = || (links.each_ref().map(|link| link.is_symlink()), list.exists());
+    let existing_links = || links.each_ref().map(|link| link.is_symlink());
+
     system.script("prerm", &["upgrade", "0.4.0+1"]);
-    assert_eq!(remain(), ([true; 3], true));
+    assert_eq!(existing_links(), [true; 3]);
+    assert!(list.exists());
+
+    // Only the link that would start the blocked unit at boot is removed.
     system.script("prerm", &["upgrade", "0.3.0+1"]);
-    assert_eq!(remain(), ([false, true, true], false));
+    assert_eq!(existing_links(), [false, true, true]);
+    assert!(!list.exists());
 }
 
-/// The library that a program of this system gets under this name.
+/// Returns the path of the library that the loader would choose for this name.
 fn first_library(system: &System, name: &str) -> Option<String> {
     let root = system.root.to_str().unwrap();
     let listed = run_command("ldconfig", &["-r", root, "-p"]).unwrap();
@@ -123,7 +147,8 @@ fn first_library(system: &System, name: &str) -> Option<String> {
 fn placeholder(system: &System, directory: &str, name: &str) {
     let directory = system.root.join(directory);
     fs::create_dir_all(&directory).unwrap();
-    let (file, soname) = (directory.join(name), format!("-Wl,-soname,{name}"));
+    let file = directory.join(name);
+    let soname = format!("-Wl,-soname,{name}");
     let arguments = ["-shared", "-nostdlib", &soname, "-x", "c", "/dev/null"];
     run_command("cc", &[&arguments[..], &["-o", file.to_str().unwrap()]].concat()).unwrap();
 }
@@ -131,9 +156,11 @@ fn placeholder(system: &System, directory: &str, name: &str) {
 #[test]
 #[ignore = "needs root"]
 fn one_file_decides_whose_libraries_programs_get() {
-    // The loader's configuration is read in another root directory.
+    // The system has both cman's and corosync's version of a library. `ldconfig` needs root to work
+    // in another root directory.
     let system = System::new("libraries");
-    let (ours, others) = ("/usr/lib/cman/lib/libcpg.so.4", "/usr/lib/libcpg.so.4");
+    let ours = "/usr/lib/cman/lib/libcpg.so.4";
+    let others = "/usr/lib/libcpg.so.4";
     for library in [ours, others] {
         let (directory, name) = library.trim_start_matches('/').rsplit_once('/').unwrap();
         placeholder(&system, directory, name);
@@ -144,18 +171,23 @@ fn one_file_decides_whose_libraries_programs_get() {
     let script = |arguments: &[&str]| system.run("packaging/cman-libraries", arguments);
     let library = || first_library(&system, "libcpg.so.4");
 
+    // `enable` selects cman's library and installs its policy. It can be repeated.
     let policy = system.root.join("usr/sbin/policy-rc.d");
     for _again in 0..2 {
         assert!(script(&["enable"]).status.success());
         assert_eq!(fs::read_link(&policy).unwrap(), PathBuf::from("/usr/lib/cman/policy-rc.d"));
         assert_eq!(library().as_deref(), Some(ours));
     }
-    // What `systemctl enable corosync` does.
+
+    // Meanwhile `systemctl enable corosync` has made links to cman's unit. `disable` must select
+    // corosync's library again, and give corosync its unit back.
     let units = system.root.join("etc/systemd/system");
     let links = ["corosync.service", "multi-user.target.wants/corosync.service"];
     let links = links.map(|link| units.join(link));
     fs::create_dir_all(links[1].parent().unwrap()).unwrap();
-    links.iter().for_each(|link| symlink("/usr/lib/cman/corosync.service", link).unwrap());
+    for link in &links {
+        symlink("/usr/lib/cman/corosync.service", link).unwrap();
+    }
     fs::create_dir_all(system.root.join("lib/systemd/system")).unwrap();
     fs::write(system.root.join("lib/systemd/system/corosync.service"), "").unwrap();
     for _again in 0..2 {
@@ -166,14 +198,19 @@ fn one_file_decides_whose_libraries_programs_get() {
         assert_eq!(leads_to, [None, Some(unit)], "corosync has its unit back");
     }
     assert!(!policy.is_symlink());
+
+    // The administrator writes a policy of their own, which must survive all that follows.
     fs::write(&policy, "of the administrator").unwrap();
-    // Interrupted before the loader's list was recreated.
+
+    // An `enable` was interrupted before it ran `ldconfig`. `status` notices, and `enable` repairs
+    // it.
     fs::write(&switch, "/usr/lib/cman/lib\n").unwrap();
     let status = script(&["status"]);
     assert!(!status.status.success(), "{status:?}");
     assert!(script(&["enable"]).status.success());
     assert_eq!(script(&["status"]).stdout, b"enabled\n");
-    // Without corosync's own libraries.
+
+    // `enable` also works if corosync's libraries are not installed.
     fs::remove_file(system.root.join("usr/lib/libcpg.so.4")).unwrap();
     assert!(script(&["enable"]).status.success());
 
@@ -189,11 +226,12 @@ fn one_file_decides_whose_libraries_programs_get() {
 
 #[test]
 #[ignore = "needs root"]
-fn one_file_decides_whose_libraries_are_used_only_beside_corosync_3() {
+fn the_libraries_cannot_be_enabled_beside_corosync_2() {
     let system = System::new("corosync2");
     placeholder(&system, "usr/lib", "libcfg.so.6");
     fs::create_dir_all(system.root.join("etc")).unwrap();
     run_command("ldconfig", &["-r", system.root.to_str().unwrap()]).unwrap();
+
     let refused = system.run("packaging/cman-libraries", &["enable"]);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("corosync 2"), "{refused:?}");
     assert!(!refused.status.success() && !system.root.join("etc/ld.so.conf.d").exists());
@@ -203,9 +241,9 @@ fn one_file_decides_whose_libraries_are_used_only_beside_corosync_3() {
 fn the_policy_only_forbids_what_concerns_corosync_or_disabled_services() {
     let system = System::new("policy");
     for (question, status) in [
-        ("corosync.service restart", 101),
-        ("--quiet corosync stop 5", 101),
-        ("ssh (start) 5", 101),
+        ("corosync.service restart", FORBIDDEN),
+        ("--quiet corosync stop 5", FORBIDDEN),
+        ("ssh (start) 5", FORBIDDEN),
         ("corosync-qdevice.service restart", 0),
         ("--quiet ssh start 5", 0),
     ] {
@@ -217,6 +255,8 @@ fn the_policy_only_forbids_what_concerns_corosync_or_disabled_services() {
 #[test]
 fn corosync_keeps_its_unit_until_cman_replaces_it() {
     let system = System::new("generator");
+    // systemd gives a generator three directories. A unit in "early" overrides the installed units,
+    // and one in "late" is overridden by them.
     let directories = ["normal", "early", "late"].map(|name| system.root.join(name));
     let generate = || {
         for directory in &directories {
@@ -229,7 +269,10 @@ fn corosync_keeps_its_unit_until_cman_replaces_it() {
         directories.each_ref().map(unit)
     };
     let cman = Some(PathBuf::from("/usr/lib/cman/corosync.service"));
+
     assert_eq!(generate(), [None, None, cman.clone()], "behind that of corosync");
+
+    // `cman-libraries enable` creates this file.
     fs::create_dir_all(system.root.join("etc/ld.so.conf.d")).unwrap();
     fs::write(system.root.join("etc/ld.so.conf.d/00-cman.conf"), "").unwrap();
     assert_eq!(generate(), [None, cman, None], "before that of corosync");
@@ -241,13 +284,18 @@ fn a_program_runs_with_the_private_libraries() {
     assert_runs("packaging/cman-run", &[]);
 }
 
-fn assert_runs(script: &str, words: &[&str]) {
+/// Checks that a wrapper puts cman's libraries first in `LD_LIBRARY_PATH`, and passes on the
+/// program's arguments and exit status.
+fn assert_runs(script: &str, subcommand: &[&str]) {
     let run = |arguments: &[&str], path: Option<&str>| {
         let mut command = Command::new(repository::root().join(script));
-        command.args(words).args(arguments).env_remove("LD_LIBRARY_PATH");
-        command.envs(path.map(|path| ("LD_LIBRARY_PATH", path)));
+        command.args(subcommand).args(arguments).env_remove("LD_LIBRARY_PATH");
+        if let Some(path) = path {
+            command.env("LD_LIBRARY_PATH", path);
+        }
         command.output().unwrap()
     };
+
     let print = ["sh", "-c", "echo \"$LD_LIBRARY_PATH $1\"; exit 7", "sh", "a  b"];
     let output = run(&print, None);
     assert_eq!(
@@ -258,18 +306,19 @@ fn assert_runs(script: &str, words: &[&str]) {
     assert_eq!(run(&[], None).status.code(), Some(1));
 }
 
-/// Runs the commands of the unit that stop the daemon: the one that asks, and the one that insists.
-/// `MAINPID` is the process of the daemon, if it runs.
+/// Runs the three `ExecStop` commands of `cman.service`. The first asks the daemon to leave the
+/// cluster, the second waits for it, and the third sends it SIGTERM. `pid` is the daemon's process,
+/// if it is running.
 fn stop(pid: Option<u32>) -> [Output; 3] {
     let unit = repository::root().join("packaging/cman.service");
-    // As systemd reads it.
+    // Join continued lines and unescape `$$`, as systemd does.
     let unit = fs::read_to_string(unit).unwrap().replace("\\\n", " ").replace("$$", "$");
     let lines = unit.lines().filter_map(|line| line.strip_prefix("ExecStop=-/bin/sh -c '"));
     let outputs: Vec<_> = lines
         .map(|line| {
             let mut shell = Command::new("/bin/sh");
             shell.args(["-c", line.strip_suffix('\'').unwrap()]).env_remove("MAINPID");
-            // Without a cluster, even if this machine has one.
+            // The commands must not reach a real daemon on this machine.
             shell.env("CMAN_RUN_DIR", "/nonexistent");
             if let Some(pid) = pid {
                 shell.env("MAINPID", pid.to_string());
@@ -289,10 +338,10 @@ fn a_stop_is_silent_after_the_daemon_has_ended() {
 }
 
 #[test]
-fn a_stop_insists_while_there_is_a_daemon() {
+fn a_stop_terminates_a_daemon_that_does_not_leave() {
     let mut daemon = Command::new("sleep").arg("60").spawn().unwrap();
-    let [.., insisted] = stop(Some(daemon.id()));
+    let [.., terminated] = stop(Some(daemon.id()));
     let ended = daemon.try_wait().unwrap();
     daemon.kill().unwrap();
-    assert!(insisted.status.success() && ended.is_some(), "{insisted:?}");
+    assert!(terminated.status.success() && ended.is_some(), "{terminated:?}");
 }

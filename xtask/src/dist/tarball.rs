@@ -1,4 +1,5 @@
-//! The tarball: the tree, and the script that installs it.
+//! Makes the tarball, for distributions that use neither Debian packages nor RPMs. It contains the
+//! directory tree of the package's files, and a script that installs them.
 
 use super::{Format, Job, files, layout::Layout, source, text_of, write};
 use anyhow::Result;
@@ -13,6 +14,7 @@ pub(super) fn make(job: &Job<'_>) -> Result<PathBuf> {
     let layout = Layout { format: Format::Tar, lib: "lib".to_owned() };
     files::fill(&top.join("files"), &layout, job.programs)?;
     write(&top.join("install"), source("packaging/tarball/install")?, 0o755)?;
+
     let package = job.output.join(format!("{name}.tar.gz"));
     let gzip = format!("--use-compress-program=gzip --no-name -{}", job.compression);
     let time = format!("--mtime=@{}", job.time);

@@ -1,5 +1,5 @@
-//! The version of the package: a package of newer sources has a higher one, so that the package
-//! manager upgrades to it.
+//! Derives a package's version and dates from git. A package of newer sources gets a higher
+//! version, so that the package manager upgrades to it.
 
 use crate::repository;
 use anyhow::{Context, Result};
@@ -18,8 +18,8 @@ pub(super) fn maintainer() -> Result<String> {
 
 /// The time of the last commit in UTC, in this format of `strftime`, with English names.
 pub(super) fn date(format: &str) -> Result<String> {
-    let (root, format) =
-        (super::text_of(repository::root())?, format!("--date=format-local:{format}"));
+    let root = super::text_of(repository::root())?;
+    let format = format!("--date=format-local:{format}");
     let git = ["TZ=UTC", "LC_ALL=C", "git", "-C", root, "log", "-1", "--format=%cd", &format];
     Ok(run_command("env", &git)?.trim().to_owned())
 }
@@ -35,22 +35,24 @@ pub(super) fn current() -> Result<String> {
     of_sources(env!("CARGO_PKG_VERSION"), repository::root())
 }
 
-/// `BASE+TIME.COMMIT`. The time is that of the commit, so that each machine builds the same version
-/// from the same commit. Sources with changes that are not committed have the time of the build:
-/// they are newer than their commit and older than the next.
+/// Returns `BASE+TIME.COMMIT`. The time is that of the commit, so that each machine builds the same
+/// version from the same commit. Sources with changes that are not committed have the time of the
+/// build: they are newer than their commit and older than the next.
 fn of_sources(base: &str, repository: &Path) -> Result<String> {
     let directory = repository.to_str().context("the path of the repository is not UTF-8")?;
     let git = |arguments: &[&str]| run_command("git", &[&["-C", directory], arguments].concat());
-    // git lengthens an abbreviation that is ambiguous, which would differ between clones.
+    // `--short` would not do: git lengthens an ambiguous id, so the result could differ between
+    // clones.
     let mut commit = git(&["rev-parse", "HEAD"])?;
     commit.truncate(COMMIT_DIGITS);
+
     let changed = !git(&["status", "--porcelain", "--untracked-files=no"])?.is_empty();
     let seconds =
         if changed { run_command("date", &["+%s"])? } else { git(&["log", "-1", "--format=%ct"])? };
     let since_epoch = format!("--date=@{}", seconds.trim());
     let time = run_command("date", &["--utc", &since_epoch, "+%Y%m%d%H%M%S"])?;
-    let changed = if changed { ".changed" } else { "" };
-    Ok(format!("{base}+{}.{commit}{changed}", time.trim()))
+    let suffix = if changed { ".changed" } else { "" };
+    Ok(format!("{base}+{}.{commit}{suffix}", time.trim()))
 }
 
 #[cfg(test)]
@@ -82,15 +84,19 @@ mod tests {
         let directory = std::env::temp_dir().join(format!("cman-version-{}", std::process::id()));
         fs::create_dir(&directory).unwrap();
         let version = || of_sources("0.1.0", &directory).unwrap();
+
         fs::write(directory.join("a"), "1").unwrap();
         commit(&directory, 1_700_000_000);
         let first = version();
         let again = version();
+
         fs::write(directory.join("a"), "2").unwrap();
         let changed = version();
+
         commit(&directory, 1_700_000_001);
         let second = version();
         fs::remove_dir_all(&directory).unwrap();
+
         assert!(first.starts_with("0.1.0+20231114221320."), "{first}");
         assert_eq!(first, again, "the same sources make the same version");
         assert!(is_upgrade(&first, &second), "{first} to {second}");
