@@ -1,3 +1,6 @@
+//! The entry point for `cargo fuzz run tool_output`.
+//! The check itself is in `testing/cman-fuzz`, so that ordinary tests can run it too.
+
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| cman_fuzz::tool_output::check(bytes));
