@@ -1,4 +1,8 @@
-//! What every command has: the way to the daemon, and the form of its output.
+//! The options that every command has, and what they control: how the command connects to the
+//! daemon of this node, and in which form it reports success.
+//!
+//! The same commands are reached through `cman` and through the *classic* tools, such as
+//! `cman_tool`, which imitate the programs of the original cman. [`Dialect`] tells the two apart.
 
 use super::output;
 use crate::submit::Cluster;
@@ -13,13 +17,15 @@ use cman_tool_support::Failure;
 use serde::Serialize;
 use std::{path::PathBuf, time::Duration};
 
-/// Monitoring programs give up after 10 seconds, and would not learn that the daemon hangs.
+/// Monitoring programs give up after 10 seconds. With a shorter timeout, the command can still tell
+/// them that the daemon hangs.
 const MONITOR_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How long a command waits for information that it can do without.
 const OPTIONAL_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The command line that the operator uses. Scripts compare the texts of the classic tools.
+/// Which program the operator has called. The classic tools keep the wording of the originals,
+/// because existing scripts depend on it.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) enum Dialect {
     #[default]
@@ -32,7 +38,7 @@ impl Dialect {
         self == Self::Classic
     }
 
-    /// A failure with the advice of this dialect.
+    /// Adapts the advice in `failure` to the program that the operator has called.
     pub(crate) fn failure(self, failure: Failure) -> Failure {
         if self.is_classic() { failure.into_classic() } else { failure }
     }
@@ -60,6 +66,7 @@ pub(crate) struct Common {
     pub(crate) dialect: Dialect,
 }
 
+/// The result for `--json` of a command that has only its success to report.
 #[derive(Serialize)]
 struct Done<'a> {
     done: bool,
@@ -88,15 +95,16 @@ impl Common {
         self.open(Socket::Admin, OPTIONAL_REPLY_TIMEOUT).ok()
     }
 
-    pub(crate) fn open_to_read(&self, patience: Duration) -> Result<Connection, Error> {
-        Connection::open_to_read(&self.run_dir, output::program(), patience)
+    pub(crate) fn open_to_read(&self, timeout: Duration) -> Result<Connection, Error> {
+        Connection::open_to_read(&self.run_dir, output::program(), timeout)
     }
 
-    pub(crate) fn open(&self, socket: Socket, patience: Duration) -> Result<Connection, Error> {
-        Connection::open_within(&self.run_dir, socket, output::program(), patience)
+    pub(crate) fn open(&self, socket: Socket, timeout: Duration) -> Result<Connection, Error> {
+        Connection::open_within(&self.run_dir, socket, output::program(), timeout)
     }
 
-    /// The cluster of the daemon with this status.
+    /// Returns the handle for reading and changing the cluster's configuration. It uses the
+    /// configuration file that the daemon names in `status`.
     pub(crate) fn cluster(&self, status: &StatusReply) -> Cluster {
         Cluster::new(
             self.run_dir.clone(),
@@ -105,15 +113,18 @@ impl Common {
         )
     }
 
-    /// The cluster of this daemon, and the configuration that a change begins with.
+    /// Prepares a change of the configuration. Returns the handle of [`Self::cluster`], and the
+    /// current configuration to edit.
     pub(crate) fn configuration(
         &self,
         daemon: &mut Connection,
     ) -> Result<(Cluster, EditableFile), Failure> {
         let cluster = self.cluster(&daemon.status()?);
-        let present = cluster.configuration()?;
-        present.notice.iter().for_each(|notice| output::message(notice));
-        Ok((cluster, present.config))
+        let current = cluster.configuration()?;
+        if let Some(notice) = &current.notice {
+            output::message(notice);
+        }
+        Ok((cluster, current.config))
     }
 
     /// Reports success. Without `--json`, `cman_tool` is silent, like the original.
@@ -124,7 +135,8 @@ impl Common {
         if self.dialect.is_classic() { Ok(()) } else { output::text(&format!("{text}\n")) }
     }
 
-    /// Reports a success that `cman_tool` prints too, as a message.
+    /// Reports success like [`Self::done`], except that `cman_tool` is not silent: it prints the
+    /// text on standard error.
     pub(crate) fn announce(&self, text: &str) -> Result<(), Failure> {
         if self.dialect.is_classic() {
             self.tell(text);
@@ -132,7 +144,7 @@ impl Common {
         self.done(text)
     }
 
-    /// Prints a message for people, unless `--json` puts it into the result.
+    /// Prints a message on standard error, except with `--json`.
     pub(crate) fn tell(&self, text: &str) {
         if !self.json {
             output::message(text);

@@ -1,4 +1,7 @@
-//! Time limits.
+//! The time limit of a command that waits for something, usually set with `--timeout`.
+//!
+//! A command may wait in several steps, and ask the daemon many times. All steps share one
+//! [`Deadline`], from which they derive their own timeouts.
 
 use cman_client::connection::REPLY_TIMEOUT;
 use cman_tool_support::Failure;
@@ -7,13 +10,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The minimum time for the last reply, after the time limit has passed.
+/// The daemon gets at least this long to reply, even if the time limit is near or has passed.
+/// Otherwise a healthy daemon would seem to hang.
 const LAST_REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The exit status after a time limit, and for nothing else.
+/// The exit status that tells a script that the time limit has passed.
 const TIMED_OUT: u8 = 2;
 
-/// The failure when the time limit has passed.
+/// Creates the failure for a command whose time limit has passed.
 pub(crate) fn timed_out(sentence: impl Into<String>, advice: impl Into<String>) -> Failure {
     Failure { status: TIMED_OUT, ..Failure::new(sentence, advice) }
 }
@@ -23,12 +27,12 @@ pub(crate) fn timed_out(sentence: impl Into<String>, advice: impl Into<String>) 
 pub(crate) struct Deadline(Option<Instant>);
 
 impl Deadline {
-    /// Starts a limit; there is none without a time, or with 0.
+    /// Sets the deadline to `time` from now. Both `None` and zero mean that there is no limit.
     pub(crate) fn after(time: Option<Duration>) -> Self {
         Self(time.filter(|time| !time.is_zero()).and_then(|time| Instant::now().checked_add(time)))
     }
 
-    /// Starts a limit of this many seconds.
+    /// Sets the deadline to this many seconds from now.
     pub(crate) fn in_seconds(seconds: u64) -> Self {
         Self::after(Some(Duration::from_secs(seconds)))
     }
@@ -38,12 +42,13 @@ impl Deadline {
         self.0.map(|end| end.saturating_duration_since(Instant::now()))
     }
 
-    /// The timeout for a reply. After the limit it still leaves a healthy daemon enough time.
+    /// Returns how long to wait for an ordinary reply of the daemon.
     pub(crate) fn patience(self) -> Duration {
         self.left().map_or(REPLY_TIMEOUT, |left| left.clamp(LAST_REPLY_TIMEOUT, REPLY_TIMEOUT))
     }
 
-    /// The timeout for a reply that may take long; `None` without a limit.
+    /// Returns how long to wait for a reply that may take long, such as that to a shutdown request.
+    /// `None` means forever.
     pub(crate) fn long_patience(self) -> Option<Duration> {
         self.left().map(|left| left.max(LAST_REPLY_TIMEOUT))
     }
@@ -56,10 +61,8 @@ impl Deadline {
     /// Reads a state at intervals, until `is_done` accepts it or the limit has passed. Returns the
     /// last state in both cases, so that the caller can say what is still missing.
     ///
-    /// The state is read at least once, and once more when the limit has passed.
-    ///
-    /// # Errors
-    /// The first error of `read`, which ends the wait.
+    /// The state is read at least once, and once more when the limit has passed. An error of `read`
+    /// ends the wait.
     pub(crate) fn poll<T, E>(
         self,
         interval: Duration,

@@ -1,4 +1,4 @@
-//! Times on the command line: a number of seconds, or numbers with units.
+//! Parses times on the command line. A time is a number of seconds, or numbers with units.
 
 use std::time::Duration;
 
@@ -11,28 +11,29 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     cman_config::parse_duration(text).ok_or_else(|| expected.to_owned())
 }
 
-/// Reads a time from one second to `HOURS_MAX`.
+/// Reads a time from one second to `HOURS_MAX` hours.
 pub(crate) fn up_to_hours<const HOURS_MAX: u64>(text: &str) -> Result<Duration, String> {
     let allowed = Duration::from_secs(1)..=Duration::from_secs(HOURS_MAX * 3600);
     let time = parse(text).ok().filter(|time| allowed.contains(time));
     time.ok_or_else(|| format!("expected a time from 1s to {HOURS_MAX}h, such as 30m"))
 }
 
-/// Reads a time for a setting of the configuration that has whole seconds.
+/// Reads a time as a number of seconds, for a setting that cannot store fractions.
 pub(crate) fn seconds(text: &str) -> Result<u32, String> {
-    count(parse(text)?, Duration::from_secs(1), "seconds")
+    whole_units(parse(text)?, Duration::from_secs(1), "seconds")
 }
 
 /// Reads a time in which a number without a unit means days.
 pub(crate) fn days(text: &str) -> Result<u32, String> {
-    let expected = |_| "expected whole days, such as 30, 30d or 4w".to_owned();
-    text.trim().parse().or_else(|_| count(parse(text)?, DAY, "days")).map_err(expected)
+    let days = text.trim().parse().or_else(|_| whole_units(parse(text)?, DAY, "days"));
+    days.map_err(|_| "expected whole days, such as 30, 30d or 4w".to_owned())
 }
 
-fn count(time: Duration, unit: Duration, name: &str) -> Result<u32, String> {
+/// Converts `time` to a number of `unit`s. Fails if that would need rounding.
+fn whole_units(time: Duration, unit: Duration, unit_name: &str) -> Result<u32, String> {
     let count = u32::try_from(time.as_secs() / unit.as_secs());
-    let count = count.map_err(|_| format!("expected at most {} {name}", u32::MAX))?;
-    if unit * count == time { Ok(count) } else { Err(format!("expected whole {name}")) }
+    let count = count.map_err(|_| format!("expected at most {} {unit_name}", u32::MAX))?;
+    if unit * count == time { Ok(count) } else { Err(format!("expected whole {unit_name}")) }
 }
 
 #[cfg(test)]
@@ -55,13 +56,14 @@ mod tests {
             assert_eq!(parse(text), Ok(Duration::from_millis(ms)), "{text}");
         }
         assert_eq!(parse(&u64::MAX.to_string()), Ok(Duration::from_secs(u64::MAX)));
+
         for text in ["", "-1", "-1s", "5m ago", "nan", "inf", "1e30", "1 month", "soon"] {
             assert!(parse(text).is_err(), "{text}");
         }
     }
 
     #[test]
-    fn whole_units_are_not_rounded() {
+    fn a_time_that_is_not_a_whole_number_of_units_is_refused() {
         assert_eq!([seconds("5"), seconds("2m"), days("30"), days("4w")], [5, 120, 30, 28].map(Ok));
         for refused in [seconds("1500ms"), seconds("99999999999"), days("36h")] {
             assert!(refused.is_err(), "{refused:?}");

@@ -1,9 +1,11 @@
-//! The values that a command line gives as `-`, to keep them out of the process list.
+//! Reads the values that a command line gives as `-` from standard input. Operators pass passwords
+//! and shell commands in this way, to keep them out of the process list.
 //!
-//! A secret is one line, and nothing is read beyond it. A program may keep the pipe open, and a
-//! password manager may print further lines. A command is different: it is used in full or refused,
-//! because one that is cut short would look as if it worked. The first line of a script,
-//! `#!/bin/sh`, succeeds every time.
+//! A secret is one line, and nothing beyond that line is read, because the program that writes it
+//! may keep the pipe open, and a password manager may print further lines.
+//!
+//! A shell command may have several lines, and is either used in full or refused. If it were cut
+//! short, it could seem to work: the first line of a script, `#!/bin/sh`, succeeds every time.
 
 use super::terminal;
 use cman_tool_support::Failure;
@@ -17,10 +19,11 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 
 const SCRIPT_ADVICE: &str = "Install the script on each node, and give its path as the command.";
 
-/// The source of all such values of one command line.
+/// Hands out the values that one command line gives as `-`, one after the other.
 pub(crate) struct Input {
     /// The pipe or the file. At a terminal there is none, and each value is asked for.
     source: Option<Take<Box<dyn BufRead>>>,
+    /// How many values the command line gives as `-`.
     count: usize,
     taken_count: usize,
 }
@@ -54,6 +57,7 @@ impl Input {
     /// Takes the next value, which is a shell command. It may have several lines if it is the only
     /// value.
     pub(crate) fn command(&mut self, name: &str) -> Result<String, Failure> {
+        // The last value takes all remaining input, so that surplus lines are noticed below.
         let is_last = self.taken_count + 1 == self.count;
         let extent = if is_last { Extent::Rest } else { Extent::Line };
         let command = self.take(name, extent, SCRIPT_ADVICE)?;
@@ -74,6 +78,7 @@ impl Input {
         Ok(command)
     }
 
+    /// Reads the next value, and checks that the configuration can store it.
     fn take(
         &mut self,
         name: &str,
@@ -123,6 +128,7 @@ fn read_text(source: &mut Take<impl BufRead>, extent: Extent) -> Result<String, 
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
+/// Returns whether XML, the format of the configuration, allows this character.
 const fn fits_into_xml(character: char) -> bool {
     matches!(character, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..)
 }
@@ -147,9 +153,9 @@ mod tests {
 
     #[test]
     fn several_values_are_one_line_each() {
-        let mut both = input("\u{feff} hush \r\ntrue\n\n", 2);
-        assert_eq!(both.secret("password").unwrap(), " hush ");
-        assert_eq!(both.command("check").unwrap(), "true");
+        let mut two_lines = input("\u{feff} hush \r\ntrue\n\n", 2);
+        assert_eq!(two_lines.secret("password").unwrap(), " hush ");
+        assert_eq!(two_lines.command("check").unwrap(), "true");
 
         let mut with_script = input("hush\n#!/bin/sh\nfalse\n", 2);
         with_script.secret("password").unwrap();
@@ -158,8 +164,8 @@ mod tests {
 
     #[test]
     fn a_secret_is_the_first_line_whatever_follows() {
-        let of_pass = input("hush\nurl: https://bmc.example\n", 1).secret("password");
-        assert_eq!(of_pass.unwrap(), "hush");
+        let from_password_manager = input("hush\nurl: https://bmc.example\n", 1).secret("password");
+        assert_eq!(from_password_manager.unwrap(), "hush");
 
         let endless = b"hush\n".chain(std::io::repeat(0));
         assert_eq!(Input::from_reader(endless, 1).secret("password").unwrap(), "hush");

@@ -1,10 +1,13 @@
-//! What the results in JSON have in common. Names and types of their fields are documented in
-//! cman-json(7) and stay; new fields may be added.
+//! What the results of all commands have in common under `--json`.
+//!
+//! The names and types of their fields are a stable interface, documented in cman-json(7). New
+//! fields may be added.
 
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-/// The field `schema`. Its number changes only if a field is removed or changes its type.
+/// The value of the field `schema`, which is the version of the format. It changes only if a field
+/// is removed or changes its type.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Schema;
 
@@ -14,8 +17,9 @@ impl Serialize for Schema {
     }
 }
 
-/// The JSON of a result.
+/// Converts the result of a command to JSON.
 pub(crate) fn value(result: impl Serialize) -> Value {
-    // Only paths, and maps whose keys are no text, can fail. Results contain neither.
+    // Serializing can fail only for paths, and for maps whose keys are not strings. Results contain
+    // neither.
     serde_json::to_value(result).unwrap_or_default()
 }

@@ -1,11 +1,12 @@
-//! Messages for people: on standard error, and in the log of the system if a program started this
-//! one as its fence agent, because such programs discard the output.
+//! Reports the progress of fencing on standard error, in syslog, or in both.
+//!
+//! Syslog is needed when another program runs this one as its fence agent, because such programs
+//! discard the output. Fencing must not wait for a slow reader, so neither kind of write blocks.
 
 use super::output;
 use std::{io, os::unix::net::UnixDatagram, path::Path};
 
-/// The socket of the system's log.
-const LOG_SOCKET: &str = "/dev/log";
+const SYSLOG_SOCKET: &str = "/dev/log";
 /// The facility `daemon` with the severity `notice`.
 const PRIORITY: u8 = (3 << 3) | 5;
 
@@ -14,13 +15,13 @@ const PRIORITY: u8 = (3 << 3) | 5;
 pub(crate) struct Messages {
     /// Whether they go to standard error.
     pub(crate) print: bool,
-    /// Whether they go to the log of the system.
+    /// Whether they go to syslog.
     pub(crate) log: bool,
 }
 
 impl Messages {
-    /// Writes a message of one or more lines. A message that cannot be written is lost: fencing
-    /// continues, and the exit status counts.
+    /// Writes a message of one or more lines. A message that cannot be written is dropped. Fencing
+    /// continues, and the exit status still tells its result.
     pub(crate) fn write(&self, text: &str) {
         if self.print {
             output::remark_in_background(text);
@@ -31,9 +32,9 @@ impl Messages {
     }
 }
 
-/// Writes to the log of the system, under the name of this program. A failure is ignored.
+/// Writes to syslog under the name `program`. A failure is ignored.
 pub(crate) fn log_as(program: &str, text: &str) {
-    let _lost = log(Path::new(LOG_SOCKET), program, text);
+    let _lost = log(Path::new(SYSLOG_SOCKET), program, text);
 }
 
 /// Writes each line as an entry of its own.
@@ -54,11 +55,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_gets_each_line() {
+    fn each_line_becomes_a_syslog_entry() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         let socket = UnixDatagram::bind(&path).unwrap();
+
         log(&path, "fence_node", "one\ntwo").unwrap();
+
         let mut bytes = [0; 100];
         let pid = std::process::id();
         for line in ["one", "two"] {

@@ -1,17 +1,17 @@
-//! What lies below all commands: how they read from the operator, and how they print.
+//! The user interface that all commands share: how they read from the operator, and how they print.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`context`] | the options of every command, and the connection to the daemon |
 //! | [`output`] | data on standard output, messages on standard error |
 //! | [`answer`], [`json`] | a result as text and as JSON |
-//! | [`messages`] | messages of work that a blocked reader must not delay |
+//! | [`messages`] | progress messages of fencing, which never block |
 //! | [`duration`], [`deadline`] | times on the command line, and time limits |
 //! | [`input`] | the values that a command line gives as `-` |
 //! | [`progress`], [`terminal`] | the spinner; questions, secrets and keys |
 //!
-//! Other programs share the error, [`cman_tool_support::Failure`], and the table,
-//! [`cman_overview::table`].
+//! The error type, [`cman_tool_support::Failure`], and the layout of tables,
+//! [`cman_overview::table`], are in other crates, because other programs use them too.
 
 mod answer;
 mod context;

@@ -1,5 +1,8 @@
-//! Standard output carries data only; a reader that closes it early is no error. Standard error
-//! carries messages, which may be lost.
+//! Writes to standard output and standard error.
+//!
+//! Standard output carries only data. If its reader closes it early, as `head` does, the command
+//! ends silently with the exit status 0. Standard error carries messages for people, and a failure
+//! to write one is ignored.
 
 use super::json;
 use cman_tool_support::Failure;
@@ -16,12 +19,12 @@ use std::{
     time::Duration,
 };
 
-/// The name of this program, unless it was started under a classic one.
+/// The name of this program, unless it was started as a classic tool, such as `cman_tool`.
 pub(crate) const CMAN: &str = "cman";
 
 static PROGRAM: OnceLock<&'static str> = OnceLock::new();
 
-/// Sets the name of this process. The first call counts.
+/// Sets the name that [`program`] returns. Only the first call has an effect.
 pub(crate) fn set_program(name: &'static str) {
     PROGRAM.get_or_init(|| name);
 }
@@ -33,7 +36,7 @@ pub(crate) fn program() -> &'static str {
 
 /// Prints data and flushes.
 pub(crate) fn text(text: &(impl AsRef<[u8]> + ?Sized)) -> Result<(), Failure> {
-    cman_tool_support::print(text).map_err(failed)
+    cman_tool_support::print(text).map_err(write_failure)
 }
 
 /// Prints a message for a person on standard error.
@@ -46,7 +49,8 @@ pub(crate) fn remark(line: &str) {
     message(&format!("{}: {line}", program()));
 }
 
-/// The same without waiting for the reader. `background_log::flush` waits.
+/// Like [`remark`], but only queues the message, so that a slow reader cannot block the caller.
+/// `background_log::flush` waits until the queue has been written.
 pub(super) fn remark_in_background(line: &str) {
     cman_tool_support::background_log::write(format!("{}: {}", program(), escape_control(line)));
 }
@@ -76,10 +80,8 @@ pub(crate) fn failure(failure: &Failure, json: bool) {
     }
 }
 
-/// Waits until `source` is readable, at most `at_most`.
-///
-/// # Errors
-/// A silent failure when the reader has closed standard output.
+/// Waits until `source` is readable, or the time `at_most` has passed. If the reader of standard
+/// output closes it meanwhile, returns a silent failure that ends the command.
 pub(crate) fn wait_for(source: BorrowedFd<'_>, at_most: Option<Duration>) -> Result<(), Failure> {
     let timeout = at_most.and_then(|span| Timespec::try_from(span).ok());
     let out = io::stdout();
@@ -88,10 +90,12 @@ pub(crate) fn wait_for(source: BorrowedFd<'_>, at_most: Option<Duration>) -> Res
         PollFd::from_borrowed_fd(source, PollFlags::IN),
         PollFd::from_borrowed_fd(out.as_fd(), PollFlags::empty()),
     ];
+
     match poll(&mut fds, timeout.as_ref()) {
         Ok(_) | Err(Errno::INTR) => {}
-        Err(error) => return Err(failed(error.into())),
+        Err(error) => return Err(write_failure(error.into())),
     }
+
     let [_, out] = fds;
     if out.revents().intersects(PollFlags::ERR | PollFlags::HUP) {
         return Err(Failure::silent(0));
@@ -99,7 +103,7 @@ pub(crate) fn wait_for(source: BorrowedFd<'_>, at_most: Option<Duration>) -> Res
     Ok(())
 }
 
-fn failed(error: io::Error) -> Failure {
+fn write_failure(error: io::Error) -> Failure {
     if error.kind() == ErrorKind::BrokenPipe {
         Failure::silent(0)
     } else {

@@ -1,4 +1,5 @@
-//! Questions, secrets and keys from the person at a terminal.
+//! Interacts with the person at a terminal: asks for confirmation, reads secrets without showing
+//! them, and ends a live display when a key is pressed.
 
 use cman_io::terminal::is_in_foreground;
 use cman_tool_support::Failure;
@@ -27,10 +28,8 @@ pub(crate) fn is_interactive() -> bool {
     stdin().is_terminal() && stderr().is_terminal()
 }
 
-/// Asks whether to do something dangerous.
-///
-/// # Errors
-/// The answer is not yes, or there is no terminal.
+/// Shows the warning `danger`, and asks whether to continue. Fails unless the answer is yes, and
+/// also if there is no terminal.
 pub(crate) fn confirm(danger: &str) -> Result<(), Failure> {
     if !is_interactive() {
         return Err(Failure::new(danger, "Nothing was done. Without a terminal, add --yes."));
@@ -44,21 +43,21 @@ pub(crate) fn confirm(danger: &str) -> Result<(), Failure> {
 /// questions although it has read a pipe.
 pub(crate) fn reattach() {
     if let Ok(terminal) = File::open("/dev/tty") {
-        // After a failure, `confirm` advises `--yes`.
+        // If this fails, `confirm` finds no terminal, and tells the operator to add `--yes`.
         let _failed = rustix::stdio::dup2_stdin(terminal);
     }
 }
 
-/// Asks for a line, which the terminal does not show.
-///
-/// # Errors
-/// The line cannot be read, or is so long that the terminal may have cut it.
+/// Asks for a line, which the terminal does not show. Fails if the line is so long that the
+/// terminal may have cut it.
 pub(super) fn read_hidden(name: &str) -> Result<String, Failure> {
     let hidden = Settings::change(|settings| {
         settings.local_modes.remove(LocalModes::ECHO);
         settings.local_modes.insert(LocalModes::ECHONL);
     });
-    let secret = ask(&hidden.as_ref().map(|_| format!("{name}: ")).unwrap_or_default())?;
+    let prompt = if hidden.is_some() { format!("{name}: ") } else { String::new() };
+    let secret = ask(&prompt)?;
+
     // The line break takes the last byte.
     if secret.len() as u64 + 1 >= LINE_BYTES_MAX {
         let sentence = format!("The value for {name} is too long for a terminal.");
@@ -74,6 +73,7 @@ pub(super) fn refuse_further_lines(name: &str) -> Result<(), Failure> {
     if poll(&mut [PollFd::new(&terminal, PollFlags::IN)], Some(&PASTE_TIME)) != Ok(1) {
         return Ok(());
     }
+
     let _closed = tcflush(&terminal, QueueSelector::IFlush);
     let sentence =
         format!("The value for {name} has several lines, but a terminal takes only one.");
@@ -81,7 +81,7 @@ pub(super) fn refuse_further_lines(name: &str) -> Result<(), Failure> {
 }
 
 fn ask(question: &str) -> Result<String, Failure> {
-    // A question that cannot be shown gets no answer.
+    // If the question cannot be shown, the answer is read all the same.
     let _lost = stderr().write_all(question.as_bytes());
     let mut line = String::new();
     let read = stdin().lock().take(LINE_BYTES_MAX).read_line(&mut line);
@@ -89,18 +89,23 @@ fn ask(question: &str) -> Result<String, Failure> {
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// Ends the program when `q` is pressed, if it runs in the foreground of a terminal.
+/// Starts a thread that ends the program when `q` is pressed. Does nothing unless the program runs
+/// in the foreground of a terminal. The caller must keep the result, because dropping it restores
+/// the settings of the terminal.
 pub(crate) fn quit_on_key() -> Option<Settings> {
     let is_background = is_in_foreground(stdin()) == Some(false);
     if is_background || !stdout().is_terminal() {
         return None;
     }
+
+    // Let each key arrive at once, without Enter and without an echo.
     let settings = Settings::change(|settings| {
         settings.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO);
         settings.special_codes[SpecialCodeIndex::VMIN] = 1;
         // Ctrl-C arrives as a key, so that the settings are restored before the signal.
         settings.special_codes[SpecialCodeIndex::VINTR] = 0;
     })?;
+
     let original = Settings(settings.0.clone());
     thread::spawn(move || {
         let mut keys = stdin().lock().bytes().map_while(io::Result::ok);
@@ -121,7 +126,8 @@ pub(crate) fn quit_on_key() -> Option<Settings> {
 pub(crate) struct Settings(Termios);
 
 impl Settings {
-    /// `None` if standard input is no terminal.
+    /// Changes the settings, and returns the original ones. Returns `None` if standard input is not
+    /// a terminal.
     fn change(change: impl FnOnce(&mut Termios)) -> Option<Self> {
         let original = tcgetattr(stdin()).ok()?;
         let mut changed = original.clone();

@@ -1,4 +1,7 @@
-//! `cman alert`.
+//! The subcommands of `cman alert`.
+//!
+//! The cluster reports problems by running a shell command that the operator has chosen, such as
+//! `mail`. These subcommands store that command in the configuration, test it, and remove it.
 
 use super::cli::Global;
 use crate::{
@@ -49,12 +52,17 @@ impl AlertVerb {
     }
 }
 
+/// Stores the alert command, and then lets every node send a test message with it.
 fn set(global: &Global, alert: &NewAlert<'_>) -> Result<Answer, Failure> {
     refuse_bad_alert(alert.command)?;
-    // Without a daemon, the command would be stored untested.
+    // The test needs the daemon. Fail now if there is none, rather than store the command untested.
     global.common.connect_admin()?;
+
     let edit = |file: &_| cman_edit::set_alert(file, alert);
     let changed = change::run(&global.cluster(), &Files::default(), edit)?;
+
+    // With `--json`, the change and the test share one object. As text, the change is printed
+    // before the test begins.
     if global.common.json {
         return Ok(trial::run(&global.common)?.with_fields(changed.json));
     }

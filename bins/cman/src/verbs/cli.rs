@@ -1,4 +1,8 @@
-//! The command line of `cman`.
+//! Defines the top level of the command line of `cman` for clap. The doc comments on the types are
+//! the help text. A *verb* is a subcommand; most verbs with many arguments have a module of their
+//! own.
+//!
+//! The tests check that the manual page, cman(8), agrees with these definitions.
 
 use super::{
     alert::AlertVerb, configuration::ConfigVerb, fence::FenceVerb, help, lock::LockVerb,
@@ -234,25 +238,30 @@ mod tests {
 
     const MANUAL: &str = include_str!("../../../../docs/manual/cman.8.md");
 
-    /// All commands without subcommands, with the words that lead to them.
-    fn leaves() -> Vec<(String, Command)> {
+    /// Returns all commands that have no subcommands, with their full names, such as `node add`.
+    fn leaf_commands() -> Vec<(String, Command)> {
         let mut leaves = Vec::new();
         for verb in Cli::command().get_subcommands() {
-            let named = |it: &Command| (format!("{verb} {it}"), it.clone());
-            leaves.extend(verb.get_subcommands().map(named));
-            leaves.extend((!verb.has_subcommands()).then(|| (verb.to_string(), verb.clone())));
+            for subcommand in verb.get_subcommands() {
+                leaves.push((format!("{verb} {subcommand}"), subcommand.clone()));
+            }
+            if !verb.has_subcommands() {
+                leaves.push((verb.to_string(), verb.clone()));
+            }
         }
         leaves
     }
 
-    /// The text between a title and the next one.
+    /// Returns the text of the manual between the heading `title` and the next heading.
     fn chapter(title: &str) -> &'static str {
         let (_, text) = MANUAL.split_once(&format!("\n{title}\n")).expect(title);
         text.split("\n##").next().unwrap()
     }
 
-    /// The first paragraph on an option, as one line. A reference to another command is followed.
+    /// Returns the first paragraph that a chapter has on the option `--{long}`, as one line. If the
+    /// paragraph only refers to another command, returns the description given there.
     fn description(title: &str, long: &str) -> Option<String> {
+        // An entry is a line with the options, and then a paragraph that begins with a colon.
         let mut entries = chapter(title).split("\n\n").filter_map(|entry| entry.split_once("\n: "));
         let (_, text) = entries.find(|(options, _)| options.contains(&format!("`--{long}`")))?;
         match text.strip_prefix("See `").and_then(|rest| rest.split_once('`')) {
@@ -261,7 +270,8 @@ mod tests {
         }
     }
 
-    /// The defaults that the help shows: those that clap fills in, or one that the code applies.
+    /// Returns the defaults that the help shows. A default is either known to clap, or written into
+    /// the help text as `[default: ...]` and applied by the command itself.
     fn defaults(argument: &Arg) -> Vec<String> {
         let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
         if let Some((_, rest)) = help.split_once("[default: ") {
@@ -281,7 +291,7 @@ mod tests {
         first_word == value || spelt_out.is_some_and(|time| stated.starts_with(&time))
     }
 
-    fn assert_options(command: &Command, title: &str) {
+    fn assert_options_are_documented(command: &Command, title: &str) {
         let chapter = chapter(title);
         let shown = command.get_arguments().filter(|option| !option.is_hide_set());
         for long in shown.filter_map(Arg::get_long) {
@@ -296,18 +306,21 @@ mod tests {
 
     #[test]
     fn the_manual_has_every_command_and_every_option() {
-        assert_options(&Cli::command(), "## OPTIONS OF EVERY COMMAND");
-        leaves().iter().for_each(|(name, it)| assert_options(it, &format!("### {name}")));
+        assert_options_are_documented(&Cli::command(), "## OPTIONS OF EVERY COMMAND");
+        for (name, command) in leaf_commands() {
+            assert_options_are_documented(&command, &format!("### {name}"));
+        }
     }
 
     #[test]
     fn the_manual_has_the_default_of_every_option() {
         let mut commands = vec![("## OPTIONS OF EVERY COMMAND".to_owned(), Cli::command())];
-        for (name, command) in leaves() {
+        for (name, command) in leaf_commands() {
             // The manual describes the options of `service set` under `service add`.
             let name = name.replace("service set", "service add");
             commands.push((format!("### {name}"), command));
         }
+
         let mut missing = Vec::new();
         for (title, command) in &commands {
             for argument in command.get_arguments().filter(|argument| !argument.is_hide_set()) {
@@ -332,6 +345,7 @@ mod tests {
             let Some(option) = setting.option else { continue };
             let name = option.name;
             let text = description("### service add", name).expect(name);
+
             let default = match (setting.default, setting.kind) {
                 (Some(Value::Time(time)), _) => Some(format!("{}s", time.as_secs())),
                 (Some(Value::Text(word)), _) => Some(word.to_owned()),
@@ -344,7 +358,9 @@ mod tests {
             if let Some(default) = default {
                 assert!(states_default(&text, &default), "--{name} is {default}: {text}");
             }
-            // The manual says once that all services need level 2.
+
+            // A setting can be used only from a certain feature level of the cluster. The manual
+            // says once that all services need level 2, and repeats only higher levels.
             let level = (setting.level > FeatureLevel::SERVICES).then(|| setting.level.to_string());
             let stated = text.split_once("Needs feature level ");
             let stated = stated.and_then(|(_, rest)| rest.split('.').next());
@@ -353,12 +369,14 @@ mod tests {
     }
 
     #[test]
-    fn the_examples_of_the_help_are_commands() {
-        let helps =
-            leaves().into_iter().filter_map(|(_, it)| Some(it.get_after_help()?.to_string()));
+    fn every_example_in_the_help_is_a_valid_command_line() {
+        let helps = leaf_commands()
+            .into_iter()
+            .filter_map(|(_, command)| Some(command.get_after_help()?.to_string()));
         for help in helps.chain([help::template()]) {
             for example in help.lines().filter(|line| line.starts_with("  cman ")) {
-                let words = shlex::split(example.split(['|', '>']).next().unwrap()).expect(example);
+                let before_pipe_or_redirection = example.split(['|', '>']).next().unwrap();
+                let words = shlex::split(before_pipe_or_redirection).expect(example);
                 Cli::try_parse_from(words).expect(example);
             }
         }

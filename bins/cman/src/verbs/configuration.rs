@@ -1,4 +1,5 @@
-//! `cman config`.
+//! The subcommands of `cman config`, which show, check and change the configuration that all nodes
+//! share. This file defines their arguments, and calls their implementations in [`crate::config`].
 
 use super::cli::Global;
 use crate::{
@@ -16,8 +17,8 @@ use cman_tool_support::Failure;
 use cman_types::FeatureLevel;
 use std::{path::PathBuf, time::Duration};
 
-const NO_DAEMON: &str = "The daemon is not running here, so this assumes that all nodes are up. \
-    Run this command on a member before you stop a node.";
+const NO_DAEMON_WARNING: &str = "The daemon is not running here, so this assumes that all \
+    nodes are up. Run this command on a member before you stop a node.";
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ConfigVerb {
@@ -93,30 +94,38 @@ pub(super) enum ConfigVerb {
 
 impl ConfigVerb {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
-        // A file is checked also if the daemon hangs.
+        // `global.cluster()` asks the daemon for the path of the configuration. A file that is
+        // named on the command line is checked before that, so that a hanging daemon cannot delay
+        // it.
         if let Self::Check { file: Some(file) } = &self {
             return global.print(check::run_with_advice(file)?);
         }
+
         let cluster = &global.cluster();
-        let try_out = |present: &[u8], next: &[u8]| {
+        let confirm = |danger: &str| global.confirm(danger);
+        // Refuses a new configuration that would break a running service.
+        let check_services = |current: &[u8], next: &[u8]| {
             let services = Services::new(&global.common, global.cluster(), Duration::ZERO);
-            services.try_configuration(present, next)
+            services.try_configuration(current, next)
         };
+
         let answer = match self {
             Self::Show => show::run(cluster)?,
             Self::Get { expressions } => query::run(cluster, None, &expressions)?,
-            Self::Edit => edit::edit(cluster, &Files::default(), |it| global.confirm(it), try_out)?,
+            Self::Edit => edit::edit(cluster, &Files::default(), confirm, check_services)?,
             Self::Apply { file, dry_run } => {
                 let new = files::editable(&file)?;
-                apply::run(cluster, &new, dry_run, |danger| global.confirm(danger), try_out)?
+                apply::run(cluster, &new, dry_run, confirm, check_services)?
             }
             Self::Diff(args) => compare::run(cluster, &args)?,
             Self::Check { .. } => check::run_with_advice(cluster.file())?,
             Self::Explain(args) => {
                 if args.file.is_none() && cluster.membership().is_none() {
-                    output::message(NO_DAEMON);
+                    output::message(NO_DAEMON_WARNING);
                 }
                 let mut answer = explain::run(cluster, &args, global.common.json, Dialect::Cman)?;
+                // If the tolerance was longer until recently, failover is still slower than the
+                // printed times, and the operator is told so.
                 if args.file.is_none() {
                     answer.messages.extend(waits::earlier_times(&global.common));
                 }
@@ -131,7 +140,7 @@ impl ConfigVerb {
                 answer
             }
             Self::Level { level: None } => level::show(cluster)?,
-            Self::Level { level: Some(it) } => level::raise(cluster, FeatureLevel(it))?,
+            Self::Level { level: Some(new) } => level::raise(cluster, FeatureLevel(new))?,
             Self::Import { file, output } => convert::import(cluster, &file, output.as_deref())?,
             Self::Export { file, output } => {
                 convert::export(cluster, file.as_deref(), output.as_deref())?

@@ -1,4 +1,10 @@
-//! `cman fence`.
+//! The subcommands of `cman fence`, which set up fencing, test it, and fence nodes by hand.
+//!
+//! An *agent* is a program such as `fence_ipmilan`. A *device* is an agent with its options, and a
+//! *method* of a node lists the devices that together fence that node.
+//!
+//! With watchdog fencing, a node that loses quorum fences itself. A program called the *guard*
+//! stops the protected programs there, or else lets the watchdog reset the machine.
 
 use super::{cli::Global, node::configured_name};
 use crate::{
@@ -94,6 +100,7 @@ pub(super) enum FenceVerb {
     Automatic,
 }
 
+/// The result of `cman fence pacemaker --json`.
 #[derive(Serialize)]
 struct PacemakerCommand<'a> {
     schema: Schema,
@@ -102,7 +109,7 @@ struct PacemakerCommand<'a> {
 
 impl FenceVerb {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
-        let base = request(global);
+        let base = base_request(global);
         match self {
             Self::List => global.print(listing::run(&base)?),
             Self::Add(args) => args.run(global, &base),
@@ -110,43 +117,34 @@ impl FenceVerb {
             Self::Remove { node, method } => remove(global, &node, method.as_deref()),
             Self::Test { nodes } => {
                 let tested = device_test::devices(&base, &nodes)?;
-                report(global, None, &tested, ["The fence devices of", "work"], "")
+                print_test(global, None, &tested, TestSubject::Devices, "")
             }
             Self::Now { node, dry_run, force, timeout, verbose } => {
-                let (action, node) = (Action::Fence, Some(node));
-                let it = &Request { action, node, dry_run, force, timeout, verbose, ..base };
-                carry_out(
+                let action = Action::Fence;
+                let node = Some(node);
+                fence_now(
                     global,
-                    it,
-                    "This immediately powers NODE off, reboots it, or cuts it off from its \
-                     storage.",
-                )?;
-                if !dry_run
-                    && let Some(wait) =
-                        waits::after_fencing(&global.common, &perform::node_name(it)?)
-                {
-                    global.common.tell(&wait);
-                }
-                Ok(())
+                    &Request { action, node, dry_run, force, timeout, verbose, ..base },
+                )
             }
             Self::Confirm { node, former: true, .. } => confirm_former(global, &node),
-            Self::Confirm { node, force, .. } => carry_out(
+            Self::Confirm { node, force, .. } => confirm_and_run(
                 global,
                 &Request { action: Action::Confirm, node: Some(node), force, ..base },
                 "Continue only if NODE is powered off. If it is still running, two nodes will \
                  write to shared storage and corrupt the data.",
             ),
-            Self::Unfence { node, force } => carry_out(
+            Self::Unfence { node, force } => confirm_and_run(
                 global,
                 &Request { action: Action::Unfence, node, force, ..base },
                 "This gives NODE access to shared storage, and it no longer counts as fenced.",
             ),
             Self::Automatic => {
                 let config = global.config.clone();
-                let ended =
+                let result =
                     fence_service::run(&Request { origin: Origin::Automatic, config, ..base });
                 background_log::flush();
-                ended
+                result
             }
             Self::Pacemaker => {
                 let text = pacemaker::command(&base)?;
@@ -157,21 +155,45 @@ impl FenceVerb {
     }
 }
 
-/// What all requests have in common. The configuration in force precedes the file.
-fn request(global: &Global) -> Request {
-    let config = global.config.clone().filter(|_| global.common.connect_admin().is_err());
-    let (run_dir, json) = (global.common.run_dir.clone(), global.common.json);
-    Request { config, run_dir, json, ..Request::default() }
+/// Returns a request with the fields that all subcommands share. The file that `--config` names is
+/// used only if the daemon cannot be reached, because the configuration in force takes precedence.
+fn base_request(global: &Global) -> Request {
+    let uses_file = global.config.is_some() && global.common.connect_admin().is_err();
+    Request {
+        config: if uses_file { global.config.clone() } else { None },
+        run_dir: global.common.run_dir.clone(),
+        json: global.common.json,
+        ..Request::default()
+    }
 }
 
-/// Asks, and carries out a request for one node, which is `NODE` in `danger`.
-fn carry_out(global: &Global, request: &Request, danger: &str) -> Result<(), Failure> {
+fn fence_now(global: &Global, request: &Request) -> Result<(), Failure> {
+    confirm_and_run(
+        global,
+        request,
+        "This immediately powers NODE off, reboots it, or cuts it off from its storage.",
+    )?;
+
+    // Under long timeouts, as during a maintenance, the fenced node still counts as a member for a
+    // while. Tell the operator that its services do not move at once.
+    if !request.dry_run
+        && let Some(note) = waits::after_fencing(&global.common, &perform::node_name(request)?)
+    {
+        global.common.tell(&note);
+    }
+    Ok(())
+}
+
+/// Asks for confirmation, and then carries out a request for one node. In the warning `danger`, the
+/// word `NODE` is replaced with the name of that node.
+fn confirm_and_run(global: &Global, request: &Request, danger: &str) -> Result<(), Failure> {
     if !request.dry_run {
         global.confirm(&danger.replace("NODE", &perform::node_name(request)?))?;
     }
     perform::run(request)
 }
 
+/// The result of [`confirm_former`] for `--json`.
 #[derive(Serialize)]
 struct Confirmed {
     schema: Schema,
@@ -179,7 +201,11 @@ struct Confirmed {
     recorded: bool,
 }
 
-/// The configuration has no name for such a machine (FR-16).
+/// Records the operator's statement that a former machine is powered off.
+///
+/// If a node is removed or replaced while its machine may still be writing to shared storage, its
+/// services wait until that machine is known to be off (FR-16). The configuration no longer has a
+/// name for the machine, so the operator gives the node id that it used to have.
 pub(super) fn confirm_former(global: &Global, id: &str) -> Result<(), Failure> {
     let unknown = || {
         Failure::new(
@@ -190,20 +216,29 @@ pub(super) fn confirm_former(global: &Global, id: &str) -> Result<(), Failure> {
             "If this confirmation is needed, `cman status` shows the command with the right id.",
         )
     };
-    let no_number = || {
+    let not_an_id = || {
         let sentence = format!("`--former` expects a node id, not {}.", id.escape_debug());
         Failure::new(sentence, "`cman status` shows the command with the right id.")
     };
-    let node = id.parse().ok().and_then(NodeId::new).ok_or_else(no_number)?;
+
+    let node = id.parse().ok().and_then(NodeId::new).ok_or_else(not_an_id)?;
     global.confirm(&format!(
         "Continue only if the machine that used to have node id {node} is powered off. If it is \
          still running, two nodes will write to shared storage and corrupt the data."
     ))?;
-    match global.common.connect_admin()?.record_fencing_of(node, FORMER_MACHINE, 0, "administrator")
-    {
+
+    // The request has a field for the time of the fencing, which is ignored for a former machine.
+    let time = 0;
+    match global.common.connect_admin()?.record_fencing_of(
+        node,
+        FORMER_MACHINE,
+        time,
+        "administrator",
+    ) {
         Err(error) if error.code() == Some(ErrorCode::NotFound) => return Err(unknown()),
         result => result?,
     }
+
     let text = format!("Recorded: you confirmed that the former node {node} is off.\n");
     global
         .print(Answer::new(text, Confirmed { schema: Schema, nodeid: node.get(), recorded: true }))
@@ -213,8 +248,11 @@ fn remove(global: &Global, node: &str, method: Option<&str>) -> Result<(), Failu
     let cluster = global.cluster();
     let node = configured_name(&cluster, node)?;
     let remove = |file: &_| cman_edit::remove_fence_methods(file, &node, method);
+    // Try the edit on a copy, so that a mistake is reported before the question.
     remove(&cluster.configuration()?.config)?;
-    let what = method.map_or("all fence methods".to_owned(), |it| format!("the fence method {it}"));
+
+    let what =
+        method.map_or("all fence methods".to_owned(), |name| format!("the fence method {name}"));
     global.confirm(&format!(
         "This removes {what} of {node}. If a node without a fence method fails, the failover \
          waits for an administrator."
@@ -245,10 +283,12 @@ fn name_of_secret(option: &str) -> Option<&str> {
     option.strip_suffix("=-").filter(|name| !name.contains('='))
 }
 
-/// The first node that is unfenced reserves the disks, which locks out all that have no key yet.
+/// Returns a warning if `node` is the first to get a method that fences through disk reservations.
+/// When that node is given access to the disks, it reserves them, which locks out every node that
+/// has no such method yet.
 fn lockout_warning(parsed: &Parsed, node: &str) -> Option<String> {
-    let has_key = |id| parsed.fencing.devices(id).any(FenceDevice::has_storage_agent);
-    let is_first = !parsed.config.nodes.iter().any(|other| has_key(other.id));
+    let has_storage_method = |id| parsed.fencing.devices(id).any(FenceDevice::has_storage_agent);
+    let is_first = !parsed.config.nodes.iter().any(|other| has_storage_method(other.id));
     is_first.then(|| {
         format!(
             "From now on only {node} can write to these disks, until you have added this fence \
@@ -258,47 +298,61 @@ fn lockout_warning(parsed: &Parsed, node: &str) -> Option<String> {
 }
 
 impl Add {
+    /// Adds the fence method to the configuration, and then tests its device.
     fn run(&self, global: &Global, request: &Request) -> Result<(), Failure> {
         let cluster = global.cluster();
         let node = configured_name(&cluster, &self.node)?;
         let (device, agent) = self.device(&cluster.configuration()?.config, &node)?;
         if agent.is_some_and(is_storage_agent) {
-            global.confirm_outage(|| lockout_warning(&present(&cluster).ok()?, &node))?;
+            global
+                .confirm_outage(|| lockout_warning(&parsed_configuration(&cluster).ok()?, &node))?;
         }
-        let asked = self.options.iter().filter_map(|option| name_of_secret(option));
-        let mut input = Input::expecting(asked.count());
-        let options = self.options.iter().map(|option| match name_of_secret(option) {
-            Some(name) => Ok(format!("{name}={}", input.secret(name)?)),
-            None => Ok(option.clone()),
-        });
-        let options = &options.collect::<Result<Vec<_>, Failure>>()?;
+
+        let options = &self.options_with_secrets()?;
         let method = self.method.as_deref();
         let new = NewMethod { node: &node, method, device: &device, agent, options };
         let add = |file: &_| cman_edit::add_fence_method(file, &new);
         let mut change = change::run(&cluster, &Files::default(), add)?;
-        let parsed = present(&cluster)?;
+
+        let parsed = parsed_configuration(&cluster)?;
         change.messages.extend(listing::earlier_method(&parsed, &node, &device));
         if parsed.fencing.automatic.is_none() {
             let off = "Automatic fencing is off: see `fence_daemon` in cluster.conf(5).";
             change.messages.push(off.to_owned());
         }
         let change = print_change(global, change)?;
+
         let tested = device_test::new_device(request, &node, &device)?;
         let advice = format!(
             "The method has been saved anyway. Repeat this command with corrected options, or see \
              `cman fence list` and `cman fence remove {node} METHOD`."
         );
-        report(global, change, &tested, ["The fence devices of", "work"], &advice)
+        print_test(global, change, &tested, TestSubject::Devices, &advice)
     }
 
-    /// The name of the device, and its agent unless the command line names a device that exists.
+    /// Returns the options of the agent, with each value that is given as `-` read from standard
+    /// input.
+    fn options_with_secrets(&self) -> Result<Vec<String>, Failure> {
+        let secrets = self.options.iter().filter_map(|option| name_of_secret(option));
+        let mut input = Input::expecting(secrets.count());
+        let options = self.options.iter().map(|option| match name_of_secret(option) {
+            Some(name) => Ok(format!("{name}={}", input.secret(name)?)),
+            None => Ok(option.clone()),
+        });
+        options.collect()
+    }
+
+    /// Interprets the argument `AGENT|DEVICE`. If it names an existing device, returns that name
+    /// and no agent. Otherwise returns the name for a new device, and its agent.
     fn device(&self, file: &EditableFile, node: &str) -> Result<(String, Option<&str>), Failure> {
         let word = self.agent_or_device.as_str();
         let document = file.document()?;
         let devices = find::listed(document.root_element(), "fencedevices", "fencedevice");
-        if self.name.is_none() && devices.iter().any(|it| it.attribute("name") == Some(word)) {
+        let is_device = devices.iter().any(|device| device.attribute("name") == Some(word));
+        if self.name.is_none() && is_device {
             return Ok((word.to_owned(), None));
         }
+
         if !agent::is_installed(word) {
             return Err(Failure::new(
                 format!("{word} is neither a fence device of the cluster nor an installed agent."),
@@ -335,8 +389,10 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
+    /// Turns watchdog fencing on and waits until all watchdogs are armed, or turns it off.
     fn run(&self, global: &Global, request: &Request) -> Result<(), Failure> {
-        let (cluster, files) = (global.cluster(), Files::default());
+        let cluster = global.cluster();
+        let files = Files::default();
         if self.off {
             global.confirm(
                 "This turns watchdog fencing off. The protected programs will keep running \
@@ -345,11 +401,15 @@ impl Watchdog {
             )?;
             return global.print(change::run(&cluster, &files, cman_edit::remove_guard)?);
         }
-        // The test needs the daemon.
+
+        // The test at the end needs the daemon, so fail before any change if there is none.
         global.common.connect_admin()?;
-        let config = present(&cluster)?.config;
+
+        // A node fences itself only when it loses quorum. With just two votes, a split leaves
+        // quorum to both nodes (`two_node`) or to neither.
+        let config = parsed_configuration(&cluster)?.config;
         let has_third_vote = config.quorum_device.is_some() || config.voting_witness().is_some();
-        if config.two_node || config.nodes.len() < 3 && !has_third_vote {
+        if config.two_node || (config.nodes.len() < 3 && !has_third_vote) {
             return Err(Failure::new(
                 "Watchdog fencing needs three nodes, or two nodes and a third vote.",
                 "Add a witness with `cman witness add URL`, or a small machine with `cman invite \
@@ -360,6 +420,7 @@ impl Watchdog {
             "From now on, a machine that loses quorum stops its services and protected programs. \
              If they do not stop in time, its watchdog resets it.",
         )?;
+
         let guard = NewGuard {
             programs: &self.programs,
             watchdog: self.device.as_deref(),
@@ -368,7 +429,7 @@ impl Watchdog {
         };
         let add = |file: &_| cman_edit::add_guard(file, &guard);
         let mut change = change::run(&cluster, &files, add)?;
-        let parsed = present(&cluster)?;
+        let parsed = parsed_configuration(&cluster)?;
         change.messages.extend(watchdog_timeout::failover_time(&parsed));
         change.messages.extend(watchdog_timeout::shortfall(&parsed.config));
         let change = print_change(global, change)?;
@@ -377,26 +438,34 @@ impl Watchdog {
         let advice = "The configuration has been saved, and each node arms its watchdog as soon \
                       as it has one: see cman-watchdog(7). To undo this, run `cman fence watchdog \
                       --off`.";
-        report(global, change, &tested, ["The watchdogs of", "are armed"], advice)
+        print_test(global, change, &tested, TestSubject::Watchdogs, advice)
     }
 }
 
-fn present(cluster: &Cluster) -> Result<Parsed, Failure> {
+fn parsed_configuration(cluster: &Cluster) -> Result<Parsed, Failure> {
     let file = cluster.configuration()?.config;
     Ok(cman_config::parse(file.name(), file.bytes())?)
 }
 
-/// Prints a change before its test begins. With `--json` it returns it, as a part of the result.
+/// Prints a change of the configuration before its test begins. With `--json`, only one object may
+/// be printed, so the change is returned instead, for [`print_test`] to include.
 fn print_change(global: &Global, change: Answer) -> Result<Option<Answer>, Failure> {
     if global.common.json { Ok(Some(change)) } else { global.print(change).map(|()| None) }
 }
 
-/// Prints the result of a test. `verdict` surrounds the names of the nodes if all have passed.
-fn report(
+#[derive(Clone, Copy)]
+enum TestSubject {
+    Devices,
+    Watchdogs,
+}
+
+/// Prints the result of a test, and fails with `advice` if the test has found problems. `change` is
+/// what [`print_change`] has returned.
+fn print_test(
     global: &Global,
     change: Option<Answer>,
     tested: &Tested,
-    [before, after]: [&str; 2],
+    subject: TestSubject,
     advice: &str,
 ) -> Result<(), Failure> {
     let works = tested.problems.is_empty();
@@ -407,9 +476,14 @@ fn report(
         };
         return global.print(answer.with_verdict(works));
     }
+
     output::text(&tested.text)?;
     if !works {
         return Err(Failure::new(tested.problems.join("\n"), advice));
     }
-    output::text(&format!("{before} {} {after}.\n", tested.working.join(", ")))
+    let nodes = tested.working.join(", ");
+    output::text(&match subject {
+        TestSubject::Devices => format!("The fence devices of {nodes} work.\n"),
+        TestSubject::Watchdogs => format!("The watchdogs of {nodes} are armed.\n"),
+    })
 }

@@ -1,8 +1,9 @@
-//! Commands that people try although they do not exist, and where to go instead.
+//! Gives hints for commands that people try although they do not exist.
 
 use clap::error::ErrorKind;
 use std::ffi::OsString;
 
+/// Two consecutive words of a command line, and the advice for someone who has typed them.
 const HINTS: [([&str; 2], &str); 3] = [
     (
         ["alert", "show"],
@@ -18,7 +19,7 @@ const HINTS: [([&str; 2], &str); 3] = [
     ),
 ];
 
-/// The advice for a command line that was refused with this kind of error.
+/// Returns the hint, if there is one, for a command line that clap has refused with `error`.
 pub(super) fn hint(args: &[OsString], error: ErrorKind) -> Option<&'static str> {
     if !matches!(error, ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument) {
         return None;

@@ -1,4 +1,5 @@
-//! The first page of the help, on which the commands are grouped by task.
+//! Builds the page that `cman --help` prints. clap would put all commands into one long list, so
+//! this module gives it a template in which they are grouped by task.
 
 use super::cli::Verb;
 use clap::{Command, Subcommand};
@@ -17,7 +18,7 @@ const ADVANCED: &[&str] =
 
 const COLUMNS_MAX: usize = 100;
 
-const END: &str = "\
+const FOOTER: &str = "\
 If the cluster cannot continue without a dead machine, `cman status` says so. Make sure that the
 machine is powered off, and then run `cman node confirm-off NODE`.
 
@@ -32,32 +33,38 @@ Examples:
 Exit status: 0 success; 1 refused, failed or wrong usage; 2 timed out.
 ";
 
-/// The template for clap, which has no groups of subcommands.
 pub(super) fn template() -> String {
     let verbs = Verb::augment_subcommands(Command::new("cman"));
     let mut text = "{about}\n\n{usage-heading} {usage}\n".to_owned();
+
     for (title, names) in GROUPS {
         text.extend(["\n", title, ":\n"]);
-        text.extend(names.iter().filter_map(|name| verbs.find_subcommand(name)).map(line));
+        text.extend(names.iter().filter_map(|name| verbs.find_subcommand(name)).map(entry));
     }
     text.push_str("\nAdvanced:\n");
-    text.extend(ADVANCED.iter().filter_map(|words| advanced_line(&verbs, words)));
-    format!("{text}\nOptions:\n{{options}}\n\n{END}")
+    text.extend(ADVANCED.iter().filter_map(|words| advanced_entry(&verbs, words)));
+    format!("{text}\nOptions:\n{{options}}\n\n{FOOTER}")
 }
 
-/// A command with its subcommands, which get a line of their own if they do not fit.
-fn line(verb: &Command) -> String {
-    let first = format!("  {:<13}{}", verb.get_name(), about(verb));
+/// Formats a command with its description and its subcommands. The subcommands get a line of their
+/// own if they do not fit. Advanced ones are left out, because they have their own group.
+fn entry(verb: &Command) -> String {
+    let summary = format!("  {:<13}{}", verb.get_name(), about(verb));
     let is_everyday = |name: &&str| !ADVANCED.contains(&format!("{verb} {name}").as_str());
-    let below: Vec<_> = verb.get_subcommands().map(Command::get_name).filter(is_everyday).collect();
-    match below.join(", ") {
-        below if below.is_empty() => format!("{first}\n"),
-        below if first.len() + below.len() + 2 <= COLUMNS_MAX => format!("{first}: {below}\n"),
-        below => format!("{first}:\n{:17}{below}\n", ""),
+    let names: Vec<_> = verb.get_subcommands().map(Command::get_name).filter(is_everyday).collect();
+    let subcommands = names.join(", ");
+
+    if subcommands.is_empty() {
+        format!("{summary}\n")
+    } else if summary.len() + ": ".len() + subcommands.len() <= COLUMNS_MAX {
+        format!("{summary}: {subcommands}\n")
+    } else {
+        format!("{summary}:\n{:17}{subcommands}\n", "")
     }
 }
 
-fn advanced_line(verbs: &Command, words: &str) -> Option<String> {
+/// Formats an item of [`ADVANCED`]. Returns `None` if there is no such command.
+fn advanced_entry(verbs: &Command, words: &str) -> Option<String> {
     let command = words.split(' ').try_fold(verbs, |parent, word| parent.find_subcommand(word))?;
     Some(format!("  {words:<17}{}\n", about(command)))
 }
@@ -75,7 +82,7 @@ mod tests {
         let verbs = Verb::augment_subcommands(Command::new("cman"));
         let mut all: Vec<&str> = verbs.get_subcommands().map(Command::get_name).collect();
         all.retain(|name| !ADVANCED.contains(name));
-        assert!(ADVANCED.iter().all(|words| advanced_line(&verbs, words).is_some()));
+        assert!(ADVANCED.iter().all(|words| advanced_entry(&verbs, words).is_some()));
         assert_eq!(GROUPS.iter().flat_map(|(_, names)| *names).copied().collect::<Vec<_>>(), all);
     }
 }

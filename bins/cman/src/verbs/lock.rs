@@ -1,4 +1,5 @@
-//! `cman lock`.
+//! The subcommands of `cman lock`. The cluster offers named locks, each of which one node holds at
+//! a time. This file defines the arguments, and calls the implementations in [`crate::locks`].
 
 use super::cli::Global;
 use crate::locks::{ctdb, list, parse_name};

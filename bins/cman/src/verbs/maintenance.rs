@@ -1,4 +1,5 @@
-//! `cman maintenance`.
+//! The subcommands of `cman maintenance`, with which an operator announces planned work, so that it
+//! causes no failover. They are implemented in [`crate::maintenance`].
 
 use super::cli::Global;
 use crate::maintenance::{begin::Begin, end::End};

@@ -1,13 +1,14 @@
-//! The command line of `cman`. It translates words into calls of the commands, and asks before
-//! dangerous ones.
+//! The command line of `cman`. This module parses the arguments, asks for confirmation before
+//! dangerous steps, and calls the code that implements each command. A *verb* is a subcommand, such
+//! as `status` in `cman status`.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`cli`], [`help`] | the top level, and its help |
 //! | [`guesses`] | hints for commands that do not exist |
 //! | [`setup`] | `init`, `join`, `invite`, `start`, `stop`, `backup`, `restore` and `reset` |
-//! | [`service`], [`node`], [`configuration`], [`fence`], [`lock`] | the commands below these words |
-//! | [`witness`], [`maintenance`], [`alert`] | the commands below these words |
+//! | [`service`], [`node`], [`configuration`], [`fence`], [`lock`] | their subcommands |
+//! | [`witness`], [`maintenance`], [`alert`] | their subcommands |
 
 mod alert;
 mod cli;
@@ -49,20 +50,24 @@ pub(crate) fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
     let (json, result) = match arguments::read::<Cli>(&args) {
         Ok(Cli { global, verb }) => {
-            (global.common.json, run(&global, verb).map_err(|it| setup::advise(&global, it)))
+            let result =
+                run(&global, verb).map_err(|failure| setup::improve_advice(&global, failure));
+            (global.common.json, result)
         }
         Err(error) => (arguments::requests_json(&args), usage(&error, &args)),
     };
-    result.map_or_else(
-        |failure| {
+
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
             output::failure(&failure, json);
             failure.status.into()
-        },
-        |()| ExitCode::SUCCESS,
-    )
+        }
+    }
 }
 
-/// Help and version go to standard output; everything else is wrong usage.
+/// Handles a command line that clap did not turn into a command. For `--help` and `--version`, the
+/// text goes to standard output. Everything else is wrong usage, and fails.
 fn usage(error: &clap::Error, args: &[OsString]) -> Result<(), Failure> {
     match arguments::usage(error) {
         Ok(help) => output::text(&help),
@@ -101,8 +106,10 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
             common,
             &Wait { goal: Goal::of_wait(quorum, fenced), timeout, expects_daemon: true },
         ),
-        Verb::Metrics { http: true } => metrics::run(common, Format::OpenMetrics, true),
-        Verb::Metrics { http: false } => metrics::run(common, Format::Prometheus, false),
+        Verb::Metrics { http } => {
+            let format = if http { Format::OpenMetrics } else { Format::Prometheus };
+            metrics::run(common, format, http)
+        }
         Verb::Notify(args) => notify::run(common, &args),
         Verb::Service(verb) => verb.run(global),
         Verb::Run(args) => args.run(common, || global.cluster()),
@@ -112,7 +119,7 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         Verb::Config(verb) => verb.run(global),
         Verb::Fence(verb) => verb.run(global),
         Verb::Witness(verb) => verb.run(global),
-        Verb::Quorum(QuorumVerb::Expect { votes }) => expect(global, votes),
+        Verb::Quorum(QuorumVerb::Expect { votes }) => set_expected_votes(global, votes),
         Verb::Quorum(QuorumVerb::Votes { node, votes }) => {
             voting::votes(common, Some(&node), votes)
         }
@@ -127,19 +134,27 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
     }
 }
 
-fn expect(global: &Global, votes: u32) -> Result<(), Failure> {
+/// Runs `cman quorum expect`. Lowering the expected votes can give this node quorum while absent
+/// nodes have it too, so the operator must confirm that those are off.
+fn set_expected_votes(global: &Global, votes: u32) -> Result<(), Failure> {
     let mut daemon = global.common.connect_admin()?;
-    let own = daemon.status()?.node;
-    let absent = wait::missing(&mut daemon, own);
-    // With all nodes present, quorum stays a majority of their votes (R-141).
+    let own_node = daemon.status()?.node;
+    let absent = wait::missing(&mut daemon, own_node);
+
+    // If all nodes are present, there is no danger: quorum still needs a majority of their votes,
+    // however few are expected (R-141).
     if !absent.is_empty() {
-        let has_witness = daemon.quorum_device()?.is_some_and(|it| it.name == DEVICE_NAME);
-        let of_witness = " Until the witness has recorded this, a node that boots may get quorum \
-                          by itself. `cman node confirm-off` is safer.";
-        let of_witness = if has_witness { of_witness } else { "" };
+        // The witness is a tie-breaker on shared storage, which acts as the quorum device.
+        let has_witness = daemon.quorum_device()?.is_some_and(|device| device.name == DEVICE_NAME);
+        let witness_warning = if has_witness {
+            " Until the witness has recorded this, a node that boots may get quorum by itself. \
+             `cman node confirm-off` is safer."
+        } else {
+            ""
+        };
         global.confirm(&format!(
             "Continue only if these nodes are powered off: {}. If one of them is still running, \
-             both sides may run services and corrupt shared data.{of_witness}",
+             both sides may run services and corrupt shared data.{witness_warning}",
             absent.join(", ")
         ))?;
     }
@@ -147,13 +162,14 @@ fn expect(global: &Global, votes: u32) -> Result<(), Failure> {
 }
 
 impl Global {
-    /// Asks before a dangerous step, unless the command line has the answer.
+    /// Asks before a dangerous step, unless `--yes` was given.
     fn confirm(&self, danger: &str) -> Result<(), Failure> {
         if self.yes { Ok(()) } else { terminal::confirm(danger) }
     }
 
-    /// Asks before a service is stopped, but only at a terminal: scripts for earlier releases run
-    /// these commands without `--yes`.
+    /// Asks before a step that interrupts a service. `outage` returns the warning, or `None` if
+    /// none is needed. Unlike [`Self::confirm`], this lets the step proceed if there is no
+    /// terminal, because scripts for earlier releases run these commands without `--yes`.
     fn confirm_outage(&self, outage: impl FnOnce() -> Option<String>) -> Result<(), Failure> {
         if self.yes || !terminal::is_interactive() {
             return Ok(());
@@ -166,10 +182,11 @@ impl Global {
         self.config.clone().unwrap_or_else(|| CONFIG_FILE.into())
     }
 
-    /// The cluster of this node. By default its file is the one that the daemon uses.
+    /// Returns the handle for reading and changing the cluster's configuration. Its file is the one
+    /// that `--config` names, or else the one that the daemon uses, or else the usual one.
     fn cluster(&self) -> Cluster {
-        let of_daemon = || Some(self.common.connect().ok()?.status().ok()?.daemon.config_file);
-        let file = self.config.clone().or_else(|| of_daemon().map(PathBuf::from));
+        let file_of_daemon = || Some(self.common.connect().ok()?.status().ok()?.daemon.config_file);
+        let file = self.config.clone().or_else(|| file_of_daemon().map(PathBuf::from));
         let file = file.unwrap_or_else(|| self.file());
         Cluster::new(self.common.run_dir.clone(), file, output::program())
     }

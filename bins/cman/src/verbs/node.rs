@@ -1,6 +1,8 @@
-//! `cman node`.
+//! The subcommands of `cman node`, which list, add, replace, drain and remove nodes. This file
+//! defines their arguments, asks for confirmation before dangerous steps, and calls the
+//! implementations.
 
-use super::{cli::Global, fence::confirm_former, service::Patience};
+use super::{cli::Global, fence::confirm_former, service::WaitOptions};
 use crate::{
     cluster::{
         commands::{kill, node_show, nodes},
@@ -75,7 +77,7 @@ pub(super) enum NodeVerb {
         /// Name or id of the node
         node: String,
         #[command(flatten)]
-        patience: Patience,
+        wait: WaitOptions,
     },
     /// Let a drained node run services and jobs again
     Resume {
@@ -105,15 +107,20 @@ impl NodeVerb {
         let common = &global.common;
         match self {
             Self::List => nodes::list(common),
-            Self::Show => node_show::run(common, true),
+            Self::Show => {
+                let is_long = true;
+                node_show::run(common, is_long)
+            }
             Self::Add { name, id, votes, votes_only, altname } => {
-                let (name, altname) = (name.as_str(), altname.as_deref());
-                let present = global.cluster().configuration()?.config;
-                let parsed = cman_config::parse(present.name(), present.bytes()).ok();
+                let name = name.as_str();
+                let altname = altname.as_deref();
+                let current = global.cluster().configuration()?.config;
+                let parsed = cman_config::parse(current.name(), current.bytes()).ok();
                 let address =
                     parsed.and_then(|parsed| node_addresses::of_new_node(&parsed.config, name));
                 let node = NewNode { name, address, id, votes, votes_only, altname, fence: None };
-                if cman_edit::has_node(&present, &node) {
+
+                if cman_edit::has_node(&current, &node) {
                     return global.print(change::unchanged());
                 }
                 let add = |file: &_| cman_edit::add_node(file, &node);
@@ -127,11 +134,11 @@ impl NodeVerb {
                 replace::run(common, &cluster, &old, &new, force, |danger| global.confirm(danger))
             }
             Self::Remove { node, force } => remove(global, &node, force),
-            Self::Drain { node, patience } => {
+            Self::Drain { node, wait } => {
                 let node = configured_name(&global.cluster(), &node)?;
-                // The question comes first, so that the answer does not use up the timeout.
+                // Ask first, so that the time that the operator takes does not use up the timeout.
                 global.confirm_outage(|| outages::of_drain(common, &node))?;
-                global.print(patience.services(global).drain(&node)?)
+                global.print(wait.services(global).drain(&node)?)
             }
             Self::Resume { node } => {
                 let node = configured_name(&global.cluster(), &node)?;
@@ -139,24 +146,34 @@ impl NodeVerb {
             }
             Self::ConfirmOff { former: Some(id), .. } => confirm_former(global, &id),
             Self::ConfirmOff { nodes, .. } => confirm_off(global, &nodes),
-            Self::Kill { nodes } => {
-                let known = common.connect_admin()?.nodes()?;
-                nodes.iter().try_for_each(|name| kill::find(&known, name).map(drop))?;
-                global.confirm(&format!(
-                    "This stops the daemon on {}. Programs there keep running without the cluster.",
-                    nodes.join(", ")
-                ))?;
-                kill::run(common, &nodes)
-            }
+            Self::Kill { nodes } => kill_nodes(global, &nodes),
         }
     }
+}
+
+fn kill_nodes(global: &Global, nodes: &[String]) -> Result<(), Failure> {
+    // A wrong name is reported before the question.
+    let known = global.common.connect_admin()?.nodes()?;
+    for name in nodes {
+        kill::find(&known, name)?;
+    }
+
+    global.confirm(&format!(
+        "This stops the daemon on {}. Programs there keep running without the cluster.",
+        nodes.join(", ")
+    ))?;
+    kill::run(&global.common, nodes)
 }
 
 fn remove(global: &Global, node: &str, force: bool) -> Result<(), Failure> {
     let cluster = global.cluster();
     let name = configured_name(&cluster, node)?;
     let removal = format!("This removes {name} from the cluster, which will no longer fence it.");
+
+    // If this is the only absent node, and the others have quorum only with the vote of the witness
+    // (the tie-breaker on shared storage), the operator must first declare that it is powered off.
     if confirm_off::is_needed_to_remove(&global.common, &name) {
+        // Try the edit on a copy, so that a mistake is reported before the declaration.
         cman_edit::remove_node(&cluster.configuration()?.config, &name)?;
         let declaration =
             Declaration::prepare(&global.common, slice::from_ref(&name), Purpose::Retire)?;
@@ -165,6 +182,7 @@ fn remove(global: &Global, node: &str, force: bool) -> Result<(), Failure> {
     } else {
         global.confirm(&format!("{removal} Make sure that it is not using any shared data."))?;
     }
+
     let mut answer = change::remove_node(&cluster, &Files::default(), &name, force)?;
     answer.messages.push(format!(
         "Run `cman reset` on {name} to delete the cluster's secrets from that machine."
@@ -172,21 +190,23 @@ fn remove(global: &Global, node: &str, force: bool) -> Result<(), Failure> {
     global.print(answer)
 }
 
+/// Records the operator's declaration that `nodes` are powered off, so that the cluster continues
+/// without them.
 fn confirm_off(global: &Global, nodes: &[String]) -> Result<(), Failure> {
     let cluster = global.cluster();
-    let named = nodes.iter().map(|node| configured_name(&cluster, node));
-    let named = named.collect::<Result<Vec<_>, _>>()?;
-    let declaration = Declaration::prepare(&global.common, &named, Purpose::Continue)?;
+    let names = nodes.iter().map(|node| configured_name(&cluster, node));
+    let names = names.collect::<Result<Vec<_>, _>>()?;
+    let declaration = Declaration::prepare(&global.common, &names, Purpose::Continue)?;
     if declaration.is_needed() {
         global.confirm(&declaration.danger())?;
     }
     global.print(declaration.carry_out()?)
 }
 
-/// The name that the configuration has for the node with this name or id.
+/// Looks up a node by its name or id, and returns the name that it has in the configuration.
 pub(super) fn configured_name(cluster: &Cluster, node: &str) -> Result<String, Failure> {
-    let present = cluster.configuration()?.config;
-    let config = cman_config::parse(present.name(), present.bytes())?.config;
+    let current = cluster.configuration()?.config;
+    let config = cman_config::parse(current.name(), current.bytes())?.config;
     let id = node_names::node(&config, node)?;
     Ok(config.node(id).map_or(node, |found| &found.name).to_owned())
 }

@@ -1,4 +1,8 @@
-//! `cman service`.
+//! The subcommands of `cman service`.
+//!
+//! A *service* runs on one node at a time, and fails over to another. It consists of IP addresses
+//! and *steps*: DRBD resources, mounts, systemd units and OCF agents. This file defines the
+//! arguments and asks for confirmation; [`Services`] does the work.
 
 use super::{
     cli::Global, node::configured_name, service_addresses, service_options::SettingOptions,
@@ -37,12 +41,12 @@ pub(super) enum ServiceVerb {
                             cman service set web --unset check")]
     Set(Box<Set>),
     /// Stop a service, and start it again on the same node
-    Restart(Named),
+    Restart(ServiceArgs),
     /// Stop a service, and start it on another node
     #[command(after_help = "Example:\n  cman service move web n2")]
     Move {
         #[command(flatten)]
-        service: Named,
+        service: ServiceArgs,
         /// Name or id of the node; by default the first standby
         node: Option<String>,
     },
@@ -54,16 +58,16 @@ pub(super) enum ServiceVerb {
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
-        patience: Patience,
+        wait: WaitOptions,
     },
     /// Move a service to each of its nodes and back, and show how long each move takes
-    Test(Named),
+    Test(ServiceArgs),
     /// Stop a service on all nodes, until `start`
-    Stop(Named),
+    Stop(ServiceArgs),
     /// Start a service that was stopped
     Start {
         #[command(flatten)]
-        service: Named,
+        service: ServiceArgs,
         /// Start a DRBD service with the copy on this node, and lose the writes that it lacks
         #[arg(long, value_name = "NODE")]
         accept_data_loss: Option<String>,
@@ -75,19 +79,19 @@ pub(super) enum ServiceVerb {
         name: String,
     },
     /// Stop a service, and remove it from the configuration
-    Remove(Named),
+    Remove(ServiceArgs),
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Named {
+pub(super) struct ServiceArgs {
     /// The name of the service
     name: String,
     #[command(flatten)]
-    patience: Patience,
+    wait: WaitOptions,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Patience {
+pub(super) struct WaitOptions {
     /// Stop waiting for the result after this time; 0 means no limit
     #[arg(long, value_name = "TIME", default_value = "120s", value_parser = duration::parse)]
     timeout: Duration,
@@ -99,9 +103,10 @@ pub(super) struct Add {
     #[command(flatten)]
     settings: SettingOptions,
     #[command(flatten)]
-    service: Named,
+    service: ServiceArgs,
 }
 
+/// Makes clap require at least one address or step, because a service must have something to run.
 fn work_options() -> ArgGroup {
     ArgGroup::new("work").arg("address").args(Step::KINDS).required(true).multiple(true)
 }
@@ -115,10 +120,11 @@ pub(super) struct Set {
     #[arg(value_parser = SettingOptions::name_parser())]
     unset: Vec<String>,
     #[command(flatten)]
-    service: Named,
+    service: ServiceArgs,
 }
 
-impl Patience {
+impl WaitOptions {
+    /// Returns the handle for commands on services. The timeout starts with this call.
     pub(super) fn services<'a>(&self, global: &'a Global) -> Services<'a> {
         Services::new(&global.common, global.cluster(), self.timeout)
     }
@@ -133,27 +139,27 @@ impl ServiceVerb {
             }
             Self::Add(add) => add.run(global),
             Self::Set(set) => set.run(global),
-            Self::Restart(Named { name, patience }) => {
-                global.confirm_outage(|| outages::after_overlap(&global.common, &name))?;
-                patience.services(global).restart(&name)
+            Self::Restart(ServiceArgs { name, wait }) => {
+                confirm_if_overlapped(global, &name)?;
+                wait.services(global).restart(&name)
             }
-            Self::Move { service: Named { name, patience }, node } => {
-                global.confirm_outage(|| outages::after_overlap(&global.common, &name))?;
-                patience.services(global).move_to(&name, node.as_deref())
+            Self::Move { service: ServiceArgs { name, wait }, node } => {
+                confirm_if_overlapped(global, &name)?;
+                wait.services(global).move_to(&name, node.as_deref())
             }
-            Self::Rebalance { dry_run, patience } => {
-                patience.services(global).rebalance(patience.timeout, dry_run)
+            Self::Rebalance { dry_run, wait } => {
+                wait.services(global).rebalance(wait.timeout, dry_run)
             }
-            Self::Test(Named { name, patience }) => {
-                global.confirm_outage(|| outages::after_overlap(&global.common, &name))?;
-                patience.services(global).test(&name, patience.timeout, |it| global.confirm(it))
+            Self::Test(ServiceArgs { name, wait }) => {
+                confirm_if_overlapped(global, &name)?;
+                wait.services(global).test(&name, wait.timeout, |danger| global.confirm(danger))
             }
-            Self::Stop(Named { name, patience }) => {
-                global.confirm_outage(|| outages::after_overlap(&global.common, &name))?;
-                patience.services(global).stop(&name)
+            Self::Stop(ServiceArgs { name, wait }) => {
+                confirm_if_overlapped(global, &name)?;
+                wait.services(global).stop(&name)
             }
-            Self::Start { service: Named { name, patience }, accept_data_loss } => {
-                let services = patience.services(global);
+            Self::Start { service: ServiceArgs { name, wait }, accept_data_loss } => {
+                let services = wait.services(global);
                 if let Some(node) = accept_data_loss {
                     let node = configured_name(&global.cluster(), &node)?;
                     services.accept_data_loss(&name, &node, |danger| global.confirm(danger))?;
@@ -164,10 +170,10 @@ impl ServiceVerb {
                 global.common.connect_admin()?.clear_overlap(&name)?;
                 Ok(Answer::text(format!("The alarm about an overlap of {name} has ended.\n")))
             }
-            Self::Remove(Named { name, patience }) => {
-                // The question comes first, so that the answer does not use up the timeout.
+            Self::Remove(ServiceArgs { name, wait }) => {
+                // Ask first, so that the time that the operator takes does not use up the timeout.
                 global.confirm_outage(|| outages::of_removal(&global.common, &name))?;
-                let services = patience.services(global);
+                let services = wait.services(global);
                 if must_stop_first(global, &name) {
                     services.stop(&name)?;
                 }
@@ -178,10 +184,20 @@ impl ServiceVerb {
     }
 }
 
-/// LK-13: a longer stop time stays in the configuration until the unit has stopped. The removal
-/// reports a configuration that cannot be read.
+/// Asks before a service is interrupted, if it has an alarm for an *overlap*, which means that it
+/// has run on two nodes at once. The operator may want to save what it has in memory first.
+fn confirm_if_overlapped(global: &Global, name: &str) -> Result<(), Failure> {
+    global.confirm_outage(|| outages::after_overlap(&global.common, name))
+}
+
+/// Returns whether a service must be stopped before it can be removed.
+///
+/// A service may be configured with more time to stop than the default, and the next node waits
+/// that long before it takes over. The cluster refuses to drop that setting while the service runs
+/// (LK-13). If the configuration cannot be read, this returns `false`, and the removal then reports
+/// the error.
 fn must_stop_first(global: &Global, name: &str) -> bool {
-    let file = global.cluster().configuration().ok().map(|present| present.config);
+    let file = global.cluster().configuration().ok().map(|current| current.config);
     let parsed = file.and_then(|file| cman_config::parse(file.name(), file.bytes()).ok());
     let mut services = parsed.into_iter().flat_map(|parsed| parsed.config.services);
     services.any(|service| service.name == name && service.stop_time > STOP_TIME)
@@ -189,7 +205,7 @@ fn must_stop_first(global: &Global, name: &str) -> bool {
 
 impl Add {
     fn run(self, global: &Global) -> Result<Answer, Failure> {
-        let Named { name, patience } = &self.service;
+        let ServiceArgs { name, wait } = &self.service;
         let (steps, commands) = self.settings.read()?;
         let service = NewService {
             name,
@@ -198,13 +214,13 @@ impl Add {
             nodes: &node_names(&self.settings, global),
             values: &self.settings.values(&commands),
         };
-        patience.services(global).add(&service)
+        wait.services(global).add(&service)
     }
 }
 
 impl Set {
     fn run(self, global: &Global) -> Result<Answer, Failure> {
-        let Named { name, patience } = &self.service;
+        let ServiceArgs { name, wait } = &self.service;
         let (steps, commands) = self.settings.read()?;
         let given = NewService {
             name,
@@ -213,19 +229,22 @@ impl Set {
             nodes: &node_names(&self.settings, global),
             values: &self.settings.values(&commands),
         };
-        let attribute = |option: &String| option.to_lowercase().replace('-', "_");
-        let mut unset: Vec<_> = self.unset.iter().map(attribute).collect();
-        // A value such as `--failback=off` is written by removing the attribute.
+
+        // `--unset` takes names of options, and the configuration has XML attributes.
+        let attribute_name = |option: &String| option.to_lowercase().replace('-', "_");
+        let mut unset: Vec<_> = self.unset.iter().map(attribute_name).collect();
+        // A value such as `--failback=off` is stored by removing the attribute.
         for &(setting, value) in given.values {
             if setting.attribute_text(value).is_none() {
                 unset.push(setting.name.to_owned());
             }
         }
-        let has_list = given.has("address") || given.has("unit");
-        if !has_list && given.attributes().next().is_none() && unset.is_empty() {
+
+        let has_addresses_or_steps = given.has("address") || given.has("unit");
+        if !has_addresses_or_steps && given.attributes().next().is_none() && unset.is_empty() {
             return Err(Failure::new("No setting was given.", "See `cman help service set`."));
         }
-        patience.services(global).set(&given, &unset.iter().map(String::as_str).collect::<Vec<_>>())
+        wait.services(global).set(&given, &unset.iter().map(String::as_str).collect::<Vec<_>>())
     }
 }
 
@@ -233,7 +252,8 @@ fn addresses(settings: &SettingOptions) -> Vec<String> {
     settings.list(&ADDRESS).iter().map(|typed| service_addresses::normalize(typed)).collect()
 }
 
-/// Replaces ids in `--nodes` by names. The check of the configuration explains other words.
+/// Returns the nodes of `--nodes`, with ids replaced by names. An unknown node is passed on as it
+/// is, so that the validation of the configuration reports it.
 fn node_names(settings: &SettingOptions, global: &Global) -> Vec<String> {
     let cluster = global.cluster();
     let configured = |node: String| configured_name(&cluster, &node).unwrap_or(node);

@@ -1,9 +1,13 @@
-//! The spellings of `--address` that people know from other programs.
+//! Normalizes the `--address` of a service.
+//!
+//! The configuration writes an address as `IP[/PREFIX][@INTERFACE]`. People also type the spellings
+//! that they know from other programs: with brackets, with a netmask, with `%eth0` or with `dev
+//! eth0`.
 
 use std::net::{IpAddr, Ipv4Addr};
 
 /// Rewrites an address as `IP[/PREFIX][@INTERFACE]`. Text that is not understood is returned as it
-/// is, so that the check of the configuration can explain the problem.
+/// is, so that the validation of the configuration can explain the problem.
 pub(super) fn normalize(typed: &str) -> String {
     rewrite(typed).unwrap_or_else(|| typed.to_owned())
 }
@@ -17,23 +21,27 @@ fn rewrite(typed: &str) -> Option<String> {
         }
         text = [inside, rest].concat();
     }
+
     let (address, interface) = match text.split_once(['%', '@']) {
         None => (text.clone(), None),
-        // RFC 4007 puts the zone before the prefix, and many people put it after.
+        // RFC 4007 puts the interface before the prefix, and many people put it after.
         Some((address, rest)) => match rest.split_once('/') {
             Some((interface, prefix)) => (format!("{address}/{prefix}"), Some(interface)),
             None => (address.to_owned(), Some(rest)),
         },
     };
-    let (ip, prefix) =
-        address.split_once('/').map_or((&*address, None), |(ip, rest)| (ip, Some(rest)));
+    let (ip, prefix) = match address.split_once('/') {
+        Some((ip, prefix)) => (ip, Some(prefix)),
+        None => (address.as_str(), None),
+    };
     let is_ipv4 = ip.parse::<IpAddr>().ok()?.is_ipv4();
 
     let mut result = ip.to_owned();
     if let Some(prefix) = prefix {
-        let length = mask_length(prefix).filter(|_| is_ipv4);
-        result +=
-            &format!("/{}", length.map_or_else(|| prefix.to_owned(), |bits| bits.to_string()));
+        result += &match mask_length(prefix) {
+            Some(length) if is_ipv4 => format!("/{length}"),
+            _ => format!("/{prefix}"),
+        };
     }
     if let Some(interface) = interface {
         result += &format!("@{interface}");
@@ -52,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn usual_spellings_become_ours_and_others_stay() {
+    fn usual_spellings_are_normalized() {
         for (typed, meant) in [
             ("fe80::50%eth0", "fe80::50@eth0"),
             ("fe80::50%eth0/64", "fe80::50/64@eth0"),
@@ -65,6 +73,10 @@ mod tests {
         ] {
             assert_eq!(normalize(typed), meant);
         }
+    }
+
+    #[test]
+    fn normalized_and_invalid_addresses_are_left_unchanged() {
         for kept in ["10.77.0.50/24@eth1", "[fd77::50]:80", "10.77.0.50/255.0.255.0", "db%eth0"] {
             assert_eq!(normalize(kept), kept);
         }

@@ -1,4 +1,9 @@
-//! The options of `cman service add` and `set`, built from the table of settings.
+//! The options of `cman service add` and `cman service set`.
+//!
+//! The table in [`service_settings`] describes each setting of a service, including its option. So
+//! the options are built from that table at run time, rather than derived from a struct. Only the
+//! options for *steps* (the mounts, units and so on that a service starts) are defined elsewhere,
+//! in [`StepOptions`].
 
 use super::service_steps::StepOptions;
 use crate::{
@@ -46,34 +51,40 @@ impl SettingOptions {
         PossibleValuesParser::new(names)
     }
 
-    /// The steps and the commands, with each value that is given as `-` read from standard input.
-    /// They are read together, because their number decides how the input is divided.
+    /// Reads all values that are given as `-` from standard input. Returns the steps, with the
+    /// secrets of their agents filled in, and the shell commands that were read, such as that of
+    /// the health check.
+    ///
+    /// One function reads both, because the total number of values decides how the input is divided
+    /// among them.
     pub(super) fn read(&self) -> Result<(Vec<Step>, Commands), Failure> {
         let mut steps = self.steps.parse()?;
-        let is_asked = |setting: &&&Setting| {
+
+        let is_from_input = |setting: &&&Setting| {
             setting.kind == Kind::Command && self.value(setting) == Some(Value::Text(FROM_INPUT))
         };
-        let asked: Vec<_> = service_settings::ALL.iter().filter(is_asked).collect();
+        let command_settings: Vec<_> = service_settings::ALL.iter().filter(is_from_input).collect();
         let secrets = steps.iter().filter_map(Step::agent).flat_map(agent_option::names_from_input);
-        let mut input = Input::expecting(secrets.count() + asked.len());
+        let mut input = Input::expecting(secrets.count() + command_settings.len());
+
         for step in &mut steps {
             if let Step::Agent(agent) = step {
                 agent_option::read_secrets(agent, &mut input)?;
             }
         }
         let mut commands = Commands::new();
-        for setting in asked {
+        for setting in command_settings {
             commands.insert(setting.name, input.command(setting.name)?);
         }
         Ok((steps, commands))
     }
 
-    /// The addresses, or the nodes.
+    /// Returns the values of a setting that is a list, such as the addresses or the nodes.
     pub(super) fn list(&self, setting: &Setting) -> Vec<String> {
         self.matches.get_many::<String>(setting.name).into_iter().flatten().cloned().collect()
     }
 
-    /// The given settings that are not lists.
+    /// Returns the given settings that are not lists. `commands` replace the values given as `-`.
     pub(super) fn values<'a>(
         &'a self,
         commands: &'a Commands,
@@ -86,7 +97,8 @@ impl SettingOptions {
         with_option.filter_map(|&setting| Some((setting, value(setting)?))).collect()
     }
 
-    /// The types here have to be those that the parsers in [`argument`] produce.
+    /// Returns the value of a setting, if it was given and is not a list. The types here have to be
+    /// those that the parsers in [`argument`] produce.
     fn value(&self, setting: &Setting) -> Option<Value<'_>> {
         let matches = &self.matches;
         let id = setting.name;
@@ -116,6 +128,7 @@ fn heading(option: &str) -> &'static str {
     }
 }
 
+/// Builds the option for a setting. Returns `None` if the setting has no option of its own.
 fn argument(setting: &Setting) -> Option<Arg> {
     let option = setting.option?;
     let plain = Arg::new(setting.name)

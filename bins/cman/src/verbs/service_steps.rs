@@ -1,4 +1,9 @@
-//! The options for steps. Their order counts across their names, which clap's derive ignores.
+//! The options `--drbd`, `--mount`, `--unit` and `--agent`, each of which adds a *step* to a
+//! service.
+//!
+//! Steps start in the order in which the command line gives them, even if they are of different
+//! kinds. clap's derive would collect each option in a list of its own and lose that order, so its
+//! traits are implemented by hand.
 
 use crate::service::step_options;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
@@ -6,12 +11,13 @@ use cman_config::Step;
 use cman_tool_support::Failure;
 use std::collections::BTreeMap;
 
-/// The name and the value of each option, by its place in the command line.
+/// The name and the value of each option, by its position in the command line.
 #[derive(Debug, Default)]
 pub(super) struct StepOptions(BTreeMap<usize, (&'static str, String)>);
 
 impl StepOptions {
-    /// clap would repeat a wrong value in its message, with the secrets in it.
+    /// Parses the values into steps. This is not left to clap, because its error message would
+    /// quote a wrong value, including any secrets in it.
     pub(super) fn parse(&self) -> Result<Vec<Step>, Failure> {
         let steps = self.0.values().map(|(kind, text)| step_options::parse(kind, text));
         steps.collect()
@@ -20,8 +26,8 @@ impl StepOptions {
 
 impl Args for StepOptions {
     fn augment_args(command: Command) -> Command {
-        let option = |name: &'static str, value: &'static str, help: &'static str| {
-            let option = Arg::new(name).long(name).value_name(value).action(ArgAction::Append);
+        let option = |name: &'static str, value_name: &'static str, help: &'static str| {
+            let option = Arg::new(name).long(name).value_name(value_name).action(ArgAction::Append);
             option.help(help).help_heading("Steps")
         };
         command.args([
@@ -64,8 +70,8 @@ impl FromArgMatches for StepOptions {
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         for kind in Step::KINDS {
             let values = matches.get_many::<String>(kind).into_iter().flatten();
-            let places = matches.indices_of(kind).into_iter().flatten();
-            self.0.extend(places.zip(values.map(|value| (kind, value.clone()))));
+            let positions = matches.indices_of(kind).into_iter().flatten();
+            self.0.extend(positions.zip(values.map(|value| (kind, value.clone()))));
         }
         Ok(())
     }

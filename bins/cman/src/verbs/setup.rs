@@ -1,4 +1,8 @@
-//! `cman init`, `join`, `invite`, `start`, `stop`, `backup`, `restore` and `reset`.
+//! The commands that set up and take down a node: `cman init`, `join`, `invite`, `start`, `stop`,
+//! `backup`, `restore` and `reset`.
+//!
+//! Each has a struct with its arguments. Its `run` method asks for confirmation where that is
+//! needed, and calls the implementation in [`crate::cluster::commands`].
 
 use super::cli::Global;
 use crate::{
@@ -29,9 +33,10 @@ struct Files {
 }
 
 impl Files {
-    /// A start that waits for nothing.
-    fn start(self, global: &Global) -> options::Start {
-        let (Self { state_dir, keyfile }, config) = (self, global.config.clone());
+    /// Returns the options for starting the daemon with these files, without waiting for it.
+    fn start_options(self, global: &Global) -> options::Start {
+        let Self { state_dir, keyfile } = self;
+        let config = global.config.clone();
         options::Start { files: DaemonFiles { config, state_dir, keyfile }, ..Default::default() }
     }
 }
@@ -78,24 +83,26 @@ impl Init {
             invitations,
             files,
         } = self;
+
         let feature_level = FeatureLevel(feature_level);
-        let has_setting = feature_level >= FeatureLevel::TOLERANCE;
-        if tolerate.is_some() && !has_setting {
+        let supports_tolerance = feature_level >= FeatureLevel::TOLERANCE;
+        if tolerate.is_some() && !supports_tolerance {
             return Err(Failure::new(
                 format!("--tolerate needs feature level 5, not {feature_level}."),
                 "Leave it out, and run `cman config tolerate` when all nodes have been upgraded.",
             ));
         }
+
         let cluster = Create {
             name: cluster,
             nodes,
             two_node,
             votes_only,
             feature_level,
-            tolerance: has_setting.then_some(tolerate.unwrap_or(tolerance::OF_NEW_CLUSTERS)),
+            tolerance: supports_tolerance.then_some(tolerate.unwrap_or(tolerance::OF_NEW_CLUSTERS)),
             file: global.file(),
         };
-        let start = options::Start { name, ..files.start(global) };
+        let start = options::Start { name, ..files.start_options(global) };
         init::run(&global.common, &cluster, &start, invitations)
     }
 }
@@ -103,7 +110,7 @@ impl Init {
 #[derive(Args, Debug)]
 pub(super) struct Join {
     /// What `cman init` or `cman invite` printed on a member; `-` reads it from standard input
-    // The shell splits a line that was wrapped.
+    // If the invitation was wrapped when it was copied, the shell passes it as several words.
     #[arg(required = true)]
     line: Vec<String>,
     /// Only store the configuration and the key
@@ -122,8 +129,11 @@ pub(super) struct Join {
 impl Join {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { line, no_start, force, timeout, files } = self;
-        let (goal, timeout) = (Some(Goal::Together), Some(timeout));
-        let start = options::Start { goal, timeout, ..files.start(global) };
+        let start = options::Start {
+            goal: Some(Goal::Together),
+            timeout: Some(timeout),
+            ..files.start_options(global)
+        };
         join::run(&global.common, &options::Join { line: line.concat(), no_start, force, start })
     }
 }
@@ -180,16 +190,18 @@ pub(super) struct Start {
 impl Start {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { wait, quorum, timeout, name, force_clean, files } = self;
-        // The unit would do nothing, and report success.
-        refuse_new_machine(global)?;
+        // Without a configuration, systemd would skip the daemon's unit, and report success.
+        require_configuration(global)?;
         if force_clean {
             global.confirm(
                 "Continue only if no program on this node still has locks or other state from the \
                  previous daemon. Such a program could corrupt shared data.",
             )?;
         }
+
         let goal = Goal::of(wait, quorum);
-        let start = options::Start { name, force_clean, goal, timeout, ..files.start(global) };
+        let start =
+            options::Start { name, force_clean, goal, timeout, ..files.start_options(global) };
         start::run(&global.common, &start)
     }
 }
@@ -215,16 +227,24 @@ impl Stop {
                  others do not fence a node that has left.",
             )?;
         }
-        // A daemon that does not answer is reported below, within the timeout of the command.
+
+        // Ask the daemon what would happen if this node left. If it does not answer, continue:
+        // `stop::run` reports that, within the timeout of the command.
         let daemon = global.common.connect_if_responsive();
-        let consequences = daemon.and_then(|it| Consequences::read(it).ok()).unwrap_or_default();
+        let consequences =
+            daemon.and_then(|daemon| Consequences::read(daemon).ok()).unwrap_or_default();
+        // The other nodes would lose quorum now, but might keep it if this node left later.
         if let Some(danger) = &consequences.too_early {
             global.confirm(danger)?;
         }
-        // Scripts stop whole clusters with this command, so it must not ask about services.
+        // Scripts stop whole clusters with this command, so the effects on services are only
+        // printed, without a question.
         if !global.common.json {
-            consequences.services.iter().for_each(|sentence| output::message(sentence));
+            for sentence in &consequences.services {
+                output::message(sentence);
+            }
         }
+
         let Self { remove, force, timeout } = self;
         stop::run(&global.common, &options::Stop { remove, force, wait: true, timeout })
     }
@@ -258,8 +278,9 @@ pub(super) struct Restore {
 
 impl Restore {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
-        let start = options::Start { name: self.name, ..self.files.start(global) };
-        global.print(restore::run(&global.common, &self.file, &start, |it| global.confirm(it))?)
+        let start = options::Start { name: self.name, ..self.files.start_options(global) };
+        let confirm = |danger: &str| global.confirm(danger);
+        global.print(restore::run(&global.common, &self.file, &start, confirm)?)
     }
 }
 
@@ -271,12 +292,13 @@ pub(super) struct Reset {
 
 impl Reset {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
-        global
-            .print(reset::run(&global.common, &self.files.start(global), |it| global.confirm(it))?)
+        let start = self.files.start_options(global);
+        global.print(reset::run(&global.common, &start, |danger| global.confirm(danger))?)
     }
 }
 
-fn refuse_new_machine(global: &Global) -> Result<(), Failure> {
+/// Fails if this machine has no configuration file, and thus belongs to no cluster.
+fn require_configuration(global: &Global) -> Result<(), Failure> {
     if global.file().try_exists().unwrap_or(true) {
         return Ok(());
     }
@@ -286,17 +308,23 @@ fn refuse_new_machine(global: &Global) -> Result<(), Failure> {
     ))
 }
 
-/// Replaces the advice to start the daemon where a start would fail.
-pub(super) fn advise(global: &Global, failure: Failure) -> Failure {
-    match refuse_new_machine(global) {
-        _ if !failure.lacks_daemon => failure,
-        Err(new_machine) => failure.with_advice(new_machine.to_string()),
-        Ok(()) if global.common.run_dir.join(REMOVED_FILE).exists() => failure.with_advice(
+/// A command that finds no daemon advises the operator to start it. This replaces that advice where
+/// a start would not help: the machine belongs to no cluster, the node was removed, or systemd is
+/// already trying to start the daemon or has given up.
+pub(super) fn improve_advice(global: &Global, failure: Failure) -> Failure {
+    if !failure.lacks_daemon {
+        return failure;
+    }
+
+    if let Err(unconfigured) = require_configuration(global) {
+        failure.with_advice(unconfigured.to_string())
+    } else if global.common.run_dir.join(REMOVED_FILE).exists() {
+        failure.with_advice(
             "This node was removed from its cluster. `cman reset` deletes what is left of it here.",
-        ),
-        Ok(()) => match unit::pending_start(&global.common) {
-            Some(start) => failure.with_advice(start.explanation()),
-            None => failure,
-        },
+        )
+    } else if let Some(start) = unit::pending_start(&global.common) {
+        failure.with_advice(start.explanation())
+    } else {
+        failure
     }
 }

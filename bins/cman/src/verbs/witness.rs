@@ -1,4 +1,9 @@
-//! `cman witness`.
+//! The subcommands of `cman witness`.
+//!
+//! A *witness* is a tie-breaker that needs no server. It is a log on shared storage, whose last
+//! record names the nodes that have its vote. With it, one of two nodes can keep quorum when the
+//! other fails. This file defines the arguments and asks for confirmation; [`crate::witness`] does
+//! the work.
 
 use super::cli::Global;
 use crate::{
@@ -59,6 +64,7 @@ fn remove(global: &Global) -> Result<(), Failure> {
     let file = cluster.configuration()?.config;
     let config = cman_config::parse(file.name(), file.bytes())?.config;
     let Some(witness) = &config.witness else { return global.print(change::unchanged()) };
+
     global.confirm(effect_of_removal(&config))?;
     global.print(remove::run(&global.common, &cluster, &file, witness)?)
 }
@@ -77,6 +83,7 @@ fn effect_of_removal(config: &Config) -> &'static str {
     }
 }
 
+/// The result of `cman witness take --json`.
 #[derive(Serialize)]
 struct Taken {
     schema: Schema,
@@ -84,6 +91,8 @@ struct Taken {
     declared_off: Vec<String>,
 }
 
+/// Gives the vote of the witness to this node if it lacks quorum. The absent nodes may have that
+/// vote, so the operator must confirm that they are off.
 fn take(global: &Global) -> Result<(), Failure> {
     let mut members = Members::connect(&global.common)?;
     let witness = members.voting_witness()?;
@@ -95,6 +104,7 @@ fn take(global: &Global) -> Result<(), Failure> {
             ..change::unchanged()
         });
     }
+
     let absent = wait::missing(&mut daemon, status.node);
     global.confirm(&format!(
         "Continue only if these nodes are powered off: {}. Their latest changes may be missing \
@@ -102,6 +112,7 @@ fn take(global: &Global) -> Result<(), Failure> {
          the witness, it may keep its quorum, and both sides will run services.",
         absent.join(", ")
     ))?;
+
     take::run(&global.common, &witness)?;
     take::confirm_off(&global.common, &members.configuration()?, &absent)?;
     let json = Taken { schema: Schema, changed: true, declared_off: absent };
