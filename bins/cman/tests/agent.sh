@@ -1,7 +1,16 @@
 #!/bin/sh
-# A fence agent for tests, started through links with other names. It appends its name, how many
-# arguments it got and its options to the file `log`. `fail=ACTION` makes that action fail, `say`
-# is printed, `hang` makes it sleep, and `answer` is the exit status for `status`.
+# A fake fence agent. Tests start it through links, and the name of the link selects its metadata:
+# `mute` has none, the default action of `fabric` is `off`, and that of any other name is `reboot`.
+#
+# Like a real agent, it reads its options from standard input. It logs each call as one line: its
+# name, the number of its arguments, the action (`usual` if none was given), and the other options.
+# These options control it, and are not logged:
+#
+#   log=FILE       append the line to this file
+#   fail=ACTION    exit with 1 for this action
+#   say=TEXT       print this on standard error
+#   hang=SECONDS   sleep for this long, while holding a lock on FILE.lock
+#   answer=STATUS  the exit status for the action `status`: 0 means on, and 2 means off
 name=${0##*/}
 if [ "$*" = "-o metadata" ]; then
     case $name in
@@ -15,6 +24,7 @@ if [ "$*" = "-o metadata" ]; then
         </resource-agent>"
     exit
 fi
+
 action=usual
 while read -r line; do
     value=${line#*=}
@@ -28,6 +38,8 @@ while read -r line; do
     *) options="$options $line" ;;
     esac
 done
+
+# Real agents drop their time limits if PCMK_service is set, so the log shows that variable.
 echo "$name $# $action$options${PCMK_service:+ without limits}" >>"$log"
 [ -z "$say" ] || echo "$say" >&2
 [ -z "$hang" ] || flock "$log.lock" sleep "$hang"

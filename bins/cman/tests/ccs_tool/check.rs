@@ -1,4 +1,6 @@
-//! The output and exit status of `ccs_tool check` and `ccs_config_validate`.
+//! Tests the output and the exit status of `ccs_tool check`, which validates a configuration file.
+//! The same program imitates `ccs_config_validate` of the Red Hat Cluster Suite if it is started
+//! under that name.
 
 use std::{
     fs,
@@ -30,25 +32,26 @@ fn tool(dir: &Path, args: &[&str]) -> Command {
     command
 }
 
-/// The program under its other name.
+/// Like [`tool`], but starts the program under the name `ccs_config_validate`.
 fn validate(dir: &Path, args: &[&str]) -> Command {
     let mut command = tool(dir, args);
     command.arg0("/usr/sbin/ccs_config_validate");
     command
 }
 
-/// Exit status, standard output and standard error.
+/// Runs a command, and returns its exit status, standard output and standard error.
 fn run(mut command: Command) -> (i32, String, String) {
     let Output { status, stdout, stderr } = command.output().unwrap();
     (status.code().unwrap(), String::from_utf8(stdout).unwrap(), String::from_utf8(stderr).unwrap())
 }
 
 #[test]
-fn a_file_that_can_be_used_is_summed_up() {
+fn a_valid_file_is_summarized() {
     let dir = files();
     let (status, out, err) = run(tool(dir.path(), &["check", "good.conf"]));
     let expected = "good.conf: can be used: cluster lab, version 4, 3 nodes, 3 votes expected\n";
     assert_eq!((status, out.as_str(), err.as_str()), (0, expected, ""));
+
     let (status, out, _) = run(tool(dir.path(), &["check", "warned.conf"]));
     assert_eq!(status, 0);
     assert!(out.contains("warning[CM0307]") && out.ends_with("(1 warning)\n"), "{out}");
@@ -64,23 +67,29 @@ fn all_problems_of_a_file_are_printed() {
 }
 
 #[test]
-fn json_has_the_same_and_the_place_of_each_problem() {
+fn json_has_the_summary_and_the_position_of_each_problem() {
     let dir = files();
     let json = |file| {
         let (status, out, _) = run(tool(dir.path(), &["check", "--json", file]));
         (status, serde_json::from_str::<serde_json::Value>(&out).unwrap())
     };
+
     let (status, good) = json("good.conf");
     let expected = serde_json::json!({
         "schema": 1, "file": "good.conf", "valid": true, "cluster": "lab", "config_version": 4,
         "nodes": 3, "expected_votes": 3, "diagnostics": [], "omitted": 0
     });
     assert_eq!((status, good), (0, expected));
+
     let (status, bad) = json("bad.conf");
-    assert_eq!((status, &bad["valid"], &bad["cluster"]), (1, &false.into(), &().into()));
+    assert_eq!(
+        (status, &bad["valid"], &bad["cluster"]),
+        (1, &false.into(), &serde_json::Value::Null)
+    );
     let problem = &bad["diagnostics"][0];
     assert_eq!((&problem["code"], &problem["line"]), (&"CM0301".into(), &1.into()));
     assert_eq!((&problem["severity"], &problem["text"]), (&"error".into(), &"1".into()));
+
     let (status, missing) = json("missing.conf");
     assert_eq!(status, 1);
     assert!(missing["error"].as_str().unwrap().contains("missing.conf"), "{missing}");
@@ -92,6 +101,7 @@ fn the_file_comes_from_the_command_line_the_environment_or_standard_input() {
     let mut command = tool(dir.path(), &["check"]);
     command.env("CMAN_CONFIG", "good.conf");
     assert_eq!(run(command).0, 0);
+
     let mut command = tool(dir.path(), &["check", "-"]);
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.spawn().unwrap();
@@ -124,6 +134,7 @@ fn it_is_ccs_config_validate_under_that_name() {
     let mut command = Command::new(&link);
     command.arg("good.conf").current_dir(dir.path());
     assert_eq!(run(command), (0, "Configuration validates\n".into(), String::new()));
+
     for args in [&["-f", "bad.conf"][..], &["-l", "bad.conf"], &["-q", "-f", "bad.conf"]] {
         let (status, out, _) = run(validate(dir.path(), args));
         assert_eq!(status, 1);
@@ -132,30 +143,35 @@ fn it_is_ccs_config_validate_under_that_name() {
 }
 
 #[test]
-fn options_of_the_cluster_suite_mean_the_same() {
+fn the_options_of_the_original_ccs_config_validate_are_accepted() {
     let dir = files();
     let run = |args: &[&str]| {
         let mut command = validate(dir.path(), args);
         command.env("CMAN_CONFIG", "good.conf");
         run(command)
     };
+
     assert_eq!(run(&["-q"]), (0, String::new(), String::new()));
+
+    // `-R` names the running version, than which the file (version 4) must be newer. 0 turns that
+    // check off.
     assert_eq!(run(&["-q", "-R", "3"]).0, 0);
     assert_eq!(run(&["-R", "4"]).0, 254);
     assert_eq!(run(&["-R", "0"]).0, 0);
+
     assert_eq!(run(&["-v", "-u", "-r", "-n", "-o", "-t", "x", "-C", "xmlconfig"]).0, 0);
     assert!(run(&["-V"]).1.starts_with("ccs_config_validate version "));
     assert!(run(&["-h"]).1.contains("Usage"));
     assert_eq!(run(&["-x"]).0, 255);
 }
 
-/// The example of cman(8) is what the program prints.
 #[test]
-fn the_example_of_the_manual_is_real() {
+fn the_example_in_the_manual_matches_the_output() {
     let dir = tempfile::tempdir().unwrap();
     let text = GOOD.replace("<clusternodes>", "\n  <cman expected_votes=\"1\"/>\n<clusternodes>");
     fs::write(dir.path().join("cluster.conf"), text).unwrap();
     let (_, out, _) = run(tool(dir.path(), &["check", "cluster.conf"]));
+
     let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/manual/cman.8.md");
     assert!(fs::read_to_string(manual).unwrap().contains(&out), "{out}");
 }

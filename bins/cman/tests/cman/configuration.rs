@@ -1,4 +1,7 @@
-//! `cman config`, and the commands of `cman node` that change the configuration.
+//! Tests `cman config`, and the commands of `cman node` that change the configuration.
+//!
+//! A `Machine` is a temporary directory in which `cman` runs. No daemon runs here, so the commands
+//! work on its file `cluster.conf`. The file `wanted` is what the operator wants to apply.
 
 use crate::{
     support::{Machine, file},
@@ -6,21 +9,24 @@ use crate::{
 };
 
 #[test]
-fn a_file_can_be_applied_again_and_again() {
+fn applying_a_file_again_changes_nothing() {
     let machine = Machine::new();
     machine.write("wanted", &three_nodes());
     let apply =
         |options: &str| machine.cman(&format!("config apply wanted --json {options}")).json();
+
     assert_eq!(
         (&apply("--dry-run")["changed"], file(&machine, "cluster.conf").exists()),
         (&true.into(), false)
     );
     assert_eq!(apply("")["changed"], true);
-    // The cluster has raised the version, and the layout is another one.
+
+    // A higher version, a comment and another layout do not count as differences.
     let present = three_nodes().replace("=\"1\">", "=\"7\"><!-- a note -->").replace('\n', "");
     machine.write("cluster.conf", &present);
     assert_eq!((&apply("")["changed"], machine.config()), (&false.into(), present.clone()));
 
+    // A new setting does, but only once.
     machine
         .write("wanted", &three_nodes().replace("</cluster>", "<totem token=\"3000\"/></cluster>"));
     let planned = machine.cman("config apply wanted --dry-run").done();
@@ -28,6 +34,7 @@ fn a_file_can_be_applied_again_and_again() {
         (planned.as_str(), machine.config()),
         ("+ /cluster/totem/@token \"3000\"\n", present)
     );
+
     let applied = apply("");
     assert_eq!((&applied["changed"], &applied["config_version"]), (&true.into(), &8.into()));
     assert_eq!(applied["differences"][0]["new"], "3000");
@@ -38,9 +45,11 @@ fn a_file_can_be_applied_again_and_again() {
 fn a_file_that_removes_nodes_needs_a_yes_and_their_ids_stay_used() {
     let machine = Machine::new().configured();
     machine.write("wanted", &three_nodes().replace("<clusternode name=\"n3\" nodeid=\"3\"/>", ""));
+
     let printed = machine.cman("config apply wanted").failed(1);
     assert!(printed.contains("removes n3") && printed.contains("--yes"), "{printed}");
     assert_eq!(machine.config(), three_nodes());
+
     assert_eq!(machine.cman("config apply wanted --yes").code, Some(0));
     assert_eq!(machine.cman("config apply wanted").err, "Nothing was changed.\n");
     assert_eq!(machine.cman("node add n4 --json").json()["nodes"][0]["id"], 4);
@@ -63,6 +72,7 @@ fn a_node_is_added_and_removed() {
     assert_eq!(machine.cman("node add n4 --id 9 --votes-only").code, Some(0));
     assert_eq!(machine.cman("config get //*[@votes_only]/@nodeid").done(), "9\n");
     assert!(machine.cman("config explain").out.contains("Votes only: n4\n"));
+
     assert!(machine.cman("node remove n7").failed(1).contains("there is no node n7"));
     assert!(machine.cman("node remove 9").failed(1).contains("removes n4"));
     assert_eq!(machine.cman("node remove 9 --yes --json").json()["changed"], true);
@@ -73,8 +83,10 @@ fn a_node_is_added_and_removed() {
 
 #[test]
 fn a_cluster_moves_to_corosync_and_back() {
-    let (old, new) = (Machine::new().configured(), Machine::new());
+    let old = Machine::new().configured();
+    let new = Machine::new();
     new.write("corosync.conf", &old.cman("config export").out);
+
     let imported = new.cman("config import corosync.conf");
     assert!(imported.code == Some(0) && imported.err.contains("5404"), "{imported:?}");
     assert_eq!(new.cman("config get //clusternode/@name").done(), "n1\nn2\nn3\n");
@@ -88,6 +100,7 @@ fn an_import_that_cannot_be_used_fails() {
     let printed = machine.cman("config import half.conf").failed(1);
     assert!(printed.contains("`cman node add`") && printed.contains("Nothing was written"));
     assert!(!file(&machine, "cluster.conf").exists());
+
     machine.cman("config import half.conf --output draft").failed(1);
     assert!(file(&machine, "draft").exists());
 }
@@ -109,6 +122,7 @@ fn a_file_that_removes_fencing_needs_a_yes() {
     let fenced = three_nodes().replace("nodeid=\"3\"/>", method);
     machine.write("cluster.conf", &fenced.replace("</cluster>", &format!("{device}</cluster>")));
     machine.write("wanted", &three_nodes());
+
     let printed = machine.cman("config apply wanted").failed(1);
     assert!(
         printed.contains("removes all fencing of n3") && printed.contains("--yes"),
@@ -117,13 +131,15 @@ fn a_file_that_removes_fencing_needs_a_yes() {
 }
 
 #[test]
-fn a_stopped_member_says_what_it_cannot_know() {
+fn a_stopped_member_warns_that_its_knowledge_may_be_out_of_date() {
     let machine = Machine::new();
+    // The mark is a comment which shows that a running cluster has written the file.
     let marked = cman_config::mark::marked(three_nodes().as_bytes());
     machine.write("cluster.conf", str::from_utf8(&marked).unwrap());
     assert!(
         machine.cman("config explain --without n2").err.contains("assumes that all nodes are up")
     );
+
     machine
         .write("wanted", &three_nodes().replace("</cluster>", "<totem token=\"900\"/></cluster>"));
     assert!(machine.cman("config apply wanted").err.contains("since this node stopped"));
@@ -135,26 +151,32 @@ fn init_does_not_continue_an_earlier_cluster_of_that_name() {
     std::fs::create_dir(file(&machine, "state")).unwrap();
     machine.write("state/cluster.conf", &three_nodes());
     let name = cman_config::parse("", three_nodes().as_bytes()).unwrap().config.cluster_name;
-    // No machine is among these nodes, so a missing refusal would start nothing either.
+
+    // This machine is not among the nodes, so no daemon would start even without the refusal.
     let printed = machine.cman(&format!("init {name} n1 --name other --keyfile key")).failed(1);
     assert!(printed.contains("still has state from the cluster"), "{printed}");
 }
 
+/// Alerts exist from feature level 4. A file without that level may have been written before there
+/// were any, so its silence about them is not a request to remove them.
 #[test]
 fn an_older_file_does_not_silently_turn_alerts_off() {
     let machine = Machine::new();
     let alert = " feature_level='4'><alert command='true'/>";
     machine.write("cluster.conf", &three_nodes().replacen('>', alert, 1));
     machine.write("wanted", &three_nodes());
+
     let applied = machine.cman("config apply wanted --yes");
     assert!(applied.err.contains("stay as they are: `alert`"), "{applied:?}");
     assert!(machine.config().contains("<alert"));
 
-    // The author of this file could have written an alert command.
+    // This file has a feature level with alerts, so it leaves the alert command out on purpose.
     machine.write("wanted", &three_nodes().replacen('>', " feature_level='4'>", 1));
     assert!(machine.cman("config apply wanted").failed(1).contains("removes the alert command"));
 }
 
+/// Each of these shell commands has a mistake. `T0KEN` stands for a secret, which the error must
+/// not repeat.
 #[test]
 fn only_new_mistakes_in_commands_are_refused() {
     let with =
@@ -170,6 +192,8 @@ fn only_new_mistakes_in_commands_are_refused() {
             let printed = machine.cman(line).failed(1);
             assert!(printed.contains("Nothing was changed") && !printed.contains("T0KEN"));
         }
+
+        // A mistake that the configuration already has does not block another change.
         machine.write("cluster.conf", &with(mistake));
         machine.write("wanted", &with(&format!("{mistake}<totem token='3000'/>")));
         assert_eq!(machine.cman("config apply wanted").code, Some(0));
@@ -179,6 +203,7 @@ fn only_new_mistakes_in_commands_are_refused() {
 #[test]
 fn only_a_file_from_which_the_daemon_can_start_passes_the_check() {
     let machine = Machine::new();
+    // The file has no version and no node ids. `apply` fills those in, but the daemon would not.
     let short = "<cluster name='a'><clusternodes><clusternode name='n1'/></clusternodes></cluster>";
     machine.write("wanted", short);
     let checked = machine.cman("config check wanted");
@@ -186,7 +211,8 @@ fn only_a_file_from_which_the_daemon_can_start_passes_the_check() {
     assert_eq!(machine.cman("config apply wanted --dry-run").code, Some(0));
 }
 
-/// CF-17
+/// If the configuration has no address for a node, its name must be resolved at boot, when the name
+/// server may be down (CF-17).
 #[test]
 fn the_check_names_the_nodes_whose_boot_depends_on_a_name_server() {
     let machine = Machine::new();

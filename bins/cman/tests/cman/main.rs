@@ -27,7 +27,8 @@ mod usage;
 
 #[cfg(test)]
 impl support::Machine {
-    /// A command line of `cman` for this machine, split at blanks.
+    /// Prepares `cman` with the arguments in `line`, which is split at spaces. Its configuration
+    /// and its state are in the directory of this machine, which also comes first in the `PATH`.
     fn cman_command(&self, line: &str) -> std::process::Command {
         let mut command = self.command_of(env!("CARGO_BIN_EXE_cman").as_ref(), line);
         command.env("CMAN_CONFIG", support::file(self, "cluster.conf"));
@@ -40,7 +41,7 @@ impl support::Machine {
         support::Ran::new(self.cman_command(line).output().unwrap(), self.dir.path())
     }
 
-    /// With a configuration of three nodes.
+    /// Gives the machine the configuration of [`three_nodes`].
     fn configured(self) -> Self {
         self.write("cluster.conf", &three_nodes());
         self
@@ -55,6 +56,7 @@ impl support::Machine {
     }
 }
 
+/// Returns the configuration of a cluster `alpha` with the nodes n1, n2 and n3.
 #[cfg(test)]
 fn three_nodes() -> String {
     let nodes = (1..=3).map(|id| format!("    <clusternode name=\"n{id}\" nodeid=\"{id}\"/>\n"));

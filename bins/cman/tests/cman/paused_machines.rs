@@ -1,4 +1,10 @@
-//! The warning that a watchdog cannot fence a paused virtual machine, and the watchdog's timeout.
+//! Tests the warning that a watchdog cannot fence a paused virtual machine, and the messages about
+//! the watchdog's timeout.
+//!
+//! With watchdog fencing, the others assume that a silent machine has reset itself after a timeout.
+//! But the watchdog of a paused virtual machine is paused too, so the machine can resume later and
+//! write to a disk that another node has taken over. `cman` warns if a configuration has that risk.
+//! The *guard* in the configuration is the program that feeds the watchdog.
 //!
 //! The machine that runs the tests may or may not be virtual, so each test puts a stand-in for
 //! `systemd-detect-virt` into the `PATH`.
@@ -38,7 +44,7 @@ fn virtual_machine(methods: &str) -> Machine {
     machine("/bin/true", methods)
 }
 
-fn server(methods: &str) -> Machine {
+fn physical_machine(methods: &str) -> Machine {
     machine("/bin/false", methods)
 }
 
@@ -103,7 +109,7 @@ fn a_file_that_puts_the_watchdog_first_causes_the_warning() {
 }
 
 #[test]
-fn explain_tells_the_only_method_from_a_fallback() {
+fn explain_warns_only_if_the_watchdog_alone_is_the_first_method() {
     let both_devices = "<method><device name='virsh'/><device name='guard'/></method>";
     for (methods, warns, names_fallback) in [
         (WATCHDOG, true, false),
@@ -127,22 +133,23 @@ fn explain_says_that_data_on_drbd_is_safe() {
 }
 
 #[test]
-fn a_server_gets_no_warning_and_the_same_json() {
-    let machines = [server(WATCHDOG), virtual_machine(WATCHDOG)];
+fn a_physical_machine_gets_no_warning_and_the_same_json() {
+    let machines = [physical_machine(WATCHDOG), virtual_machine(WATCHDOG)];
     let added = machines.each_ref().map(|machine| messages(machine, "service add db --unit db"));
     assert_eq!(added.map(|printed| printed.contains(WARNING)), [false, true]);
 
-    let [of_server, of_virtual_machine] = machines
+    let [of_physical_machine, of_virtual_machine] = machines
         .each_ref()
         .map(|machine| machine.cman("config explain cluster.conf --json").done());
-    assert_eq!(of_server, of_virtual_machine);
+    assert_eq!(of_physical_machine, of_virtual_machine);
     assert!(!machines[0].cman("config explain cluster.conf").done().contains("virtual"));
 }
 
-///
+/// The *tolerance* is the longest interruption that must have no effect. The watchdog's
+/// timeout grows with it, up to a limit, which makes failover slower.
 #[test]
 fn a_new_tolerance_prints_its_watchdog_timeout_and_the_cost() {
-    let machine = server(WATCHDOG);
+    let machine = physical_machine(WATCHDOG);
     let printed = messages(&machine, "config tolerate 10s");
     for words in ["is now 11 s", "6 s slower", "waits for the watchdog takes about 25 s"] {
         assert!(printed.contains(words), "{words}: {printed}");
@@ -153,10 +160,11 @@ fn a_new_tolerance_prints_its_watchdog_timeout_and_the_cost() {
     assert!(printed.contains("30 s does not cover a pause of 60 s, but it cannot be"), "{printed}");
 }
 
-///
+/// A timeout that the operator has set does not follow the tolerance, so `cman` says how to raise
+/// it.
 #[test]
 fn a_chosen_watchdog_timeout_that_is_too_short_is_named() {
-    let machine = server(WATCHDOG);
+    let machine = physical_machine(WATCHDOG);
     machine.write("cluster.conf", &machine.config().replace("<guard/>", "<guard timeout='8'/>"));
     let printed = messages(&machine, "config tolerate 10s");
     assert!(printed.contains("run `cman fence watchdog --watchdog-timeout 11s`"), "{printed}");

@@ -1,7 +1,11 @@
-//! Services in the configuration, without a daemon.
+//! Tests how `cman service` and related commands change the services in the configuration.
+//!
+//! A `Machine` is a temporary directory in which `cman` runs. No daemon runs, so the commands work
+//! on its file `cluster.conf`. The word `hush` stands for a secret.
 
 use crate::support::Machine;
 
+/// Returns a machine whose configuration has three nodes and the service `web`.
 fn machine() -> Machine {
     let machine = Machine::new().configured();
     let added = machine.cman("service add web --address 10.0.0.9");
@@ -10,10 +14,11 @@ fn machine() -> Machine {
 }
 
 #[test]
-fn a_wrong_option_is_named_without_xml() {
+fn an_error_names_the_wrong_option_and_shows_no_xml() {
     let machine = machine();
     assert_eq!(machine.cman("service add ip --address 10.0.0.7").code, Some(0));
     let before = machine.config();
+
     for (line, words) in [
         ("service set web", "No setting was given"),
         ("service set web --address 10.0.0.7", "belongs to the service ip"),
@@ -40,27 +45,33 @@ fn a_wrong_option_is_named_without_xml() {
     }
 }
 
+/// A node is drained and a service is stopped. A file that does not mention these states must not
+/// undo them.
 #[test]
 fn a_file_ends_a_maintenance_only_if_it_says_so() {
     let machine = machine();
     let plain = machine.config();
-    let with = |node: &str, service: &str| {
+    let with_attributes = |node: &str, service: &str| {
         plain
             .replace("\"n2\"", &format!("\"n2\" {node}"))
             .replace("address=", &format!("{service} address="))
     };
-    machine.write("cluster.conf", &with("drained='1'", "enabled='0'"));
+    machine.write("cluster.conf", &with_attributes("drained='1'", "enabled='0'"));
     let apply = |text: &str| {
         machine.write("wanted", text);
         machine.cman("config apply wanted")
     };
+
     let same = apply(&plain).err;
     assert!(same.contains("Nothing was changed") && same.contains("n2 stays drained"), "{same}");
-    let other = apply(&with("", "check='mysql -phush'")).out;
+
+    let other = apply(&with_attributes("", "check='mysql -phush'")).out;
     assert_eq!(other, "+ /cluster/services/service[@name=\"web\"]/@check \"***\"\n");
     assert!(machine.config().contains("enabled=\"0\""));
-    assert!(apply(&with("drained='0'", "")).out.contains("@drained \"1\" -> \"0\""));
-    assert!(apply(&with("", "enabled='1'")).out.contains("@enabled \"0\" -> \"1\""));
+
+    // A file that sets the attributes explicitly does undo them.
+    assert!(apply(&with_attributes("drained='0'", "")).out.contains("@drained \"1\" -> \"0\""));
+    assert!(apply(&with_attributes("", "enabled='1'")).out.contains("@enabled \"0\" -> \"1\""));
 }
 
 #[test]
@@ -73,6 +84,7 @@ fn a_script_removes_a_service_with_an_edit_and_needs_no_yes() {
     assert!(!machine.config().contains("10.0.0.9"));
 }
 
+/// The edit inserts an empty `<services/>` before the real one, which is then ignored.
 #[test]
 fn an_edit_that_hides_a_service_needs_a_yes() {
     let machine = machine();
@@ -82,35 +94,46 @@ fn an_edit_that_hides_a_service_needs_a_yes() {
         command.env("VISUAL", "sed -i 's|<services>|<services/>&|'");
         command.env("TMPDIR", machine.dir.path()).output().unwrap()
     };
+
     let refused = String::from_utf8(edit("config edit").stderr).unwrap();
     assert!(refused.contains("stops these services: web") && refused.contains("Your text is in"));
     assert_eq!(machine.config(), before);
+
     assert!(edit("config edit --yes").status.success());
 }
 
 #[test]
-fn choices_and_nodes_have_any_case() {
+fn the_values_of_options_ignore_case() {
     let machine = machine();
     let ran = machine.cman("service set web --unit cman-test --fencing OFF --unset ADDRESS");
     assert!(ran.code == Some(0) && !machine.config().contains("address"), "{}", ran.err);
+}
+
+#[test]
+fn the_names_of_nodes_ignore_case() {
     let mut machine = Machine::new();
     machine.start_daemon(crate::replies::daemon(crate::replies::healthy()));
     assert_eq!(machine.cman("why N2").done(), machine.cman("why n2").done());
 }
 
+/// Output shows a secret as `***`. Someone who applies a copy of that output must not overwrite the
+/// secret with the mask.
 #[test]
-fn the_mask_of_a_secret_is_no_new_value() {
+fn the_mask_of_a_secret_is_refused_as_a_new_value() {
     let machine = machine();
     assert_eq!(machine.cman("service set web --check hush").code, Some(0));
     let before = machine.config();
     let masked = before.replace("hush", "***");
     machine.write("copy", &masked);
+
     for line in
         ["config apply copy --yes", "config apply copy --dry-run", "service set web --check ***"]
     {
         assert!(machine.cman(line).failed(1).contains("`check` of `<service>`"), "{line}");
         assert_eq!(machine.config(), before);
     }
+
+    // A mask that the configuration already has does not block another change.
     machine.write("cluster.conf", &masked);
     assert_eq!(machine.cman("service set web --nodes n1").code, Some(0));
 }
@@ -125,8 +148,11 @@ fn an_edit_loses_no_setting_by_a_typo_or_by_another_change() {
         let ran = command.env("VISUAL", editor).env("TMPDIR", machine.dir.path()).output().unwrap();
         String::from_utf8(ran.stderr).unwrap()
     };
+
     assert!(edit("sed -i s/check=/chek=/").contains("chek"));
     assert_eq!(machine.config(), before);
+
+    // The editor replaces `cluster.conf`, as if someone else had changed it during the edit.
     let late = edit("cp \"$1\" cluster.conf; sed -i s/true/false/");
     assert!(late.contains("It lacks a change") && !late.contains("config apply"), "{late}");
 }
@@ -144,19 +170,26 @@ fn adding_the_same_thing_again_changes_nothing() {
         let ran = machine.cman(line);
         assert_eq!(ran.code, Some(0), "{line}: {}", ran.err);
     }
+
     let stopped = machine.config().replace("name=\"app\"", "name=\"app\" enabled=\"0\"");
     machine.write("cluster.conf", &stopped);
+
+    // Neither a stopped service, nor another spelling or an explicit default, is a difference.
     let respelled = "service add app --unit cman-test.service --fencing off --check true \
                      --check-interval 2s";
     for line in script.into_iter().chain([respelled]) {
         assert_eq!(machine.cman(&format!("{line} --json")).json()["changed"], false, "{line}");
     }
+
+    // With other settings, the same name is refused.
     for line in ["node add n4", "service add app --unit cman-test --fencing off"] {
         assert!(machine.cman(line).failed(1).contains("already exists"), "{line}");
     }
     assert_eq!(machine.config(), stopped);
 }
 
+/// With `two_node`, both nodes keep quorum in a split. Fencing through the disk leaves the loser
+/// running, so it would keep the address.
 #[test]
 fn an_address_with_two_node_and_storage_fencing_gets_a_warning() {
     for (agent, is_warned) in [("fence_scsi", true), ("fence_ipmilan", false)] {
@@ -170,6 +203,7 @@ fn an_address_with_two_node_and_storage_fencing_gets_a_warning() {
         let machine = Machine::new();
         machine.write("wanted", &wanted);
         assert_eq!(machine.cman("config apply wanted").code, Some(0));
+
         let added = machine.cman("service add web --address 10.0.0.9");
         assert_eq!(added.code, Some(0), "{}", added.err);
         assert_eq!(added.err.contains("both may have the address of web"), is_warned);
@@ -197,11 +231,13 @@ fn a_script_from_standard_input_is_stored_whole_or_refused() {
         let mut command = machine.cman_command(&format!("service set web {options}"));
         command.stdin(input).output().unwrap().status.success()
     };
+
     let script = "#!/bin/sh\n# a comment\nif true; then\n\tfalse\nfi";
     assert!(set("--check -", script));
     let stored = machine.config();
     let service = cman_config::parse("", stored.as_bytes()).unwrap().config.services.remove(0);
     assert_eq!(service.check.unwrap().command.unwrap(), script);
+
     assert!(!set("--check - --ready -", script) && !set("--check -", "#!/bin/sh\n"));
     assert_eq!(machine.config(), stored);
 }

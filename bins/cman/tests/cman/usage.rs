@@ -1,4 +1,7 @@
-//! The names of the program, its help, and its errors without a daemon.
+//! Tests the names under which `cman` can be started, its help, and its errors without a daemon.
+//!
+//! `cman` also imitates the *classic* tools of the original cman, such as `cman_tool`. A `Machine`
+//! is a temporary directory in which the program runs.
 
 use crate::support::{Machine, assert_text, file};
 use std::{os::unix::fs::symlink, process::Command};
@@ -11,9 +14,12 @@ fn the_name_of_the_process_selects_the_command_line() {
         let output = Command::new(file(&machine, name)).arg("-V").output().unwrap();
         String::from_utf8(output.stdout).unwrap().split(' ').next().unwrap().to_owned()
     };
+
     for name in ["cman", "cman_tool", "ccs_tool", "ccs_config_validate", "fence_node"] {
         assert_eq!(version(name, env!("CARGO_BIN_EXE_cman")), name);
     }
+
+    // Under an unknown name, the program that the link points to decides.
     assert_eq!(version("copy", env!("CARGO_BIN_EXE_fence_node")), "fence_node");
 }
 
@@ -23,15 +29,18 @@ fn the_help_is_grouped_and_has_examples() {
     let help = machine.cman("--help").done();
     assert_text("cman-help.txt", &help);
     assert_eq!(machine.cman("help").done(), help);
+
+    // Without arguments, the help is printed as an error.
     let mut bare = machine.command_of(env!("CARGO_BIN_EXE_cman").as_ref(), "");
     let bare = bare.env_clear().output().unwrap();
     assert_eq!((bare.status.code(), String::from_utf8(bare.stderr).unwrap()), (Some(1), help));
+
     assert!(machine.cman("help fence add").done().contains("  cman fence add n2 pdu port=2"));
     assert!(machine.cman("completions bash").done().contains("watchdog"));
 }
 
 #[test]
-fn wrong_usage_ends_with_1() {
+fn wrong_usage_exits_with_1() {
     let machine = Machine::new();
     for line in ["nodes", "join", "init a", "node remove", "quorum expect few", "debug all most"] {
         assert!(machine.cman(line).failed(1).starts_with("cman: "), "{line}");
@@ -72,6 +81,7 @@ fn an_init_that_cannot_work_leaves_no_files() {
         assert!(printed.contains(words), "{line}: {printed}");
         assert_eq!(machine.dir.path().read_dir().unwrap().count(), 0, "{line}");
     }
+
     let printed = machine.configured().cman("init beta n1").failed(1);
     assert!(printed.contains("already has a configuration"), "{printed}");
 }

@@ -1,8 +1,12 @@
-//! Verbs that change something, and waiting.
+//! Tests the commands of `cman_tool` that change something, and `cman_tool wait`.
+//!
+//! Most tests run the tool against a fake daemon, which passes each request to a closure.
+//! `daemon(status)` is such a closure with sample answers, in which n1 and n4 are members, and n2,
+//! n3 and n5 are not. The exit status 1 means a failure, and 2 a timeout.
 
 use crate::{
     replies::{alone, daemon, healthy, id, joining, nodes},
-    support::{Machine, Process, Ran, RequestLog, file, refusal, reply, stderr_on_terminal},
+    support::{Machine, Process, Ran, file, refusal, reply, stderr_on_terminal},
 };
 use cman_client::ipc::{
     ClassicRequest, ErrorCode, Event, EventMessage, Message, NodeStatus, NodesReply, Reply,
@@ -18,48 +22,39 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// The request that `leave` sends without `force` and `remove`.
+const PLAIN_SHUTDOWN: Request =
+    Request::Classic(ClassicRequest::Shutdown { anyway: false, remove: false });
+
 #[test]
 fn nodes_are_killed_by_name_or_id() {
-    let requests = RequestLog::default();
-    let request_log = requests.clone();
-    let answer = daemon(healthy());
-    let machine = Machine::with_daemon(move |request| {
-        request_log.note(&request);
-        answer(request)
-    });
+    let (machine, requests) = Machine::with_logging_daemon(daemon(healthy()));
+
     assert_eq!(machine.run("kill -n n2 -n 3").done(), "");
     let kills = [Request::Kill { node: id(2) }, Request::Kill { node: id(3) }];
     assert_eq!(requests.all(), [&[Request::Nodes, Request::Status][..], &kills].concat());
+
     let ran = machine.run("kill -n n1 -n n4");
     assert!(ran.err.contains("loses quorum: it has 1 of the 2 votes"), "{}", ran.err);
 }
 
 #[test]
 fn no_node_is_killed_if_one_is_unknown() {
-    let requests = RequestLog::default();
-    let request_log = requests.clone();
-    let answer = daemon(healthy());
-    let machine = Machine::with_daemon(move |request| {
-        request_log.note(&request);
-        answer(request)
-    });
+    let (machine, requests) = Machine::with_logging_daemon(daemon(healthy()));
+
     let printed = machine.run("kill -n n2 -n n7").failed(1);
     assert!(printed.contains("There is no node n7"), "{printed}");
     assert_eq!(requests.all(), [Request::Nodes]);
 }
 
 #[test]
-fn votes_are_those_of_this_node_or_of_another() {
-    let requests = RequestLog::default();
-    let request_log = requests.clone();
+fn votes_and_expected_votes_are_sent_to_the_daemon() {
     let answer = daemon(healthy());
-    let machine = Machine::with_daemon(move |request| {
-        request_log.note(&request);
-        match request {
-            Request::Classic(_) => reply(Reply::Done),
-            request => answer(request),
-        }
+    let (machine, requests) = Machine::with_logging_daemon(move |request| match request {
+        Request::Classic(_) => reply(Reply::Done),
+        request => answer(request),
     });
+
     assert_eq!(machine.run("votes -v 2").done(), "");
     let two = machine.run("votes -v 2 -n n1 -n n2").failed(1);
     assert!(two.contains("one node at a time"), "{two}");
@@ -67,6 +62,7 @@ fn votes_are_those_of_this_node_or_of_another() {
     assert_eq!(machine.run("-e 4 expected").done(), "");
     let reply_json = machine.run("expected --expected 5 --json").json();
     assert_eq!(reply_json["text"], "The cluster expects 5 votes.");
+
     let votes = |node, votes| Request::Classic(ClassicRequest::SetVotes { node, votes });
     let expected_votes = |votes| Request::Classic(ClassicRequest::SetExpectedVotes { votes });
     let expected = [
@@ -94,6 +90,7 @@ fn expected_votes_that_bring_no_quorum_say_why() {
         Request::Classic(_) => reply(Reply::Done),
         request => answer(request),
     });
+
     let ran = machine.run("expected -e 1");
     assert_eq!((ran.code, ran.out.as_str()), (Some(0), ""));
     let expected = "cman_tool: This node still has no quorum: waiting for all nodes to be \
@@ -112,13 +109,14 @@ fn a_refusal_is_passed_on_with_its_advice() {
         machine.run("kill -n n2").failed(1),
         "cman_tool: n2 is no member.\nSee the nodes.\n"
     );
+
     let ran = machine.run("kill -n n2 --json");
     assert_eq!(ran.code, Some(1));
     assert_eq!(ran.out, "{\"error\":\"n2 is no member.\",\"advice\":\"See the nodes.\"}\n");
 }
 
 #[test]
-fn leaving_passes_on_how() {
+fn leave_sends_its_options_to_the_daemon() {
     for (line, remove, force) in [
         ("leave", false, false),
         ("leave remove", true, false),
@@ -126,29 +124,18 @@ fn leaving_passes_on_how() {
         ("leave remove force", true, true),
         ("-t 5 leave remove", true, false),
     ] {
-        let requests = RequestLog::default();
-        let request_log = requests.clone();
-        let machine = Machine::with_daemon(move |request| {
-            request_log.note(&request);
-            reply(Reply::Done)
-        });
-        assert_eq!(machine.run(line).done(), "", "{line}");
-        assert_eq!(requests.all(), [shutdown(force, remove)], "{line}");
-    }
-}
+        let (machine, requests) = Machine::with_logging_daemon(|_| reply(Reply::Done));
 
-/// The request that `leave` sends.
-fn shutdown(anyway: bool, remove: bool) -> Request {
-    Request::Classic(ClassicRequest::Shutdown { anyway, remove })
+        assert_eq!(machine.run(line).done(), "", "{line}");
+        let shutdown = Request::Classic(ClassicRequest::Shutdown { anyway: force, remove });
+        assert_eq!(requests.all(), [shutdown], "{line}");
+    }
 }
 
 #[test]
 fn objection_is_printed_and_the_request_not_repeated() {
     for line in ["leave", "leave -w", "leave -w -t 5"] {
-        let requests = RequestLog::default();
-        let request_log = requests.clone();
-        let machine = Machine::with_daemon(move |request| {
-            request_log.note(&request);
+        let (machine, requests) = Machine::with_logging_daemon(|_| {
             refusal(ErrorCode::Busy, "this node stays in the cluster: clvmd objects", "End it.")
         });
         let printed = machine.run(line).failed(1);
@@ -156,7 +143,7 @@ fn objection_is_printed_and_the_request_not_repeated() {
             printed, "cman_tool: this node stays in the cluster: clvmd objects\nEnd it.\n",
             "{line}"
         );
-        assert_eq!(requests.all(), [shutdown(false, false)], "{line}");
+        assert_eq!(requests.all(), [PLAIN_SHUTDOWN], "{line}");
     }
 }
 
@@ -168,30 +155,28 @@ fn leave_fails_at_once_during_another_shutdown() {
 
 #[test]
 fn leave_with_w_repeats_the_request_until_its_time_limit() {
-    let requests = RequestLog::default();
-    let request_log = requests.clone();
-    let machine = Machine::with_daemon(move |request| {
-        request_log.note(&request);
-        refusal(ErrorCode::Already, "It is asked.", "Wait.")
-    });
+    let (machine, requests) =
+        Machine::with_logging_daemon(|_| refusal(ErrorCode::Already, "It is asked.", "Wait."));
     let printed = machine.run("leave -w -t 1").failed(2);
     assert_eq!(printed, "cman_tool: It is asked.\nWait.\n");
-    assert!(requests.count(&shutdown(false, false)) > 2);
+    assert!(requests.count(&PLAIN_SHUTDOWN) > 2);
 }
 
 #[test]
-fn programs_have_their_time_and_the_user_has_his() {
+fn leave_waits_for_a_slow_daemon_unless_it_has_a_time_limit() {
     let machine = Machine::with_daemon(|_| {
         thread::sleep(Duration::from_secs(3));
         reply(Reply::Done)
     });
     let printed = machine.run("leave -t 1").failed(2);
     assert!(printed.contains("Timed out waiting for this node to leave"), "{printed}");
+
     let ran = machine.run("leave --json").done();
     assert_eq!(ran, "{\"done\":true,\"text\":\"The daemon has left the cluster.\"}\n");
 }
 
-/// LK-17
+/// If its departure would end the quorum, a daemon first lets the other nodes stop their work
+/// (LK-17). It shows this by writing its process id into the file `waiting`.
 #[test]
 fn a_node_that_waits_for_the_others_is_not_reported_as_stuck() {
     let machine = Machine::with_daemon(|_| {
@@ -207,21 +192,20 @@ fn a_node_that_waits_for_the_others_is_not_reported_as_stuck() {
 }
 
 #[test]
-fn a_version_to_read_is_passed_on() {
+fn reload_sends_the_requested_version_to_the_daemon() {
     for (line, version) in
         [("version -r 7", 7), ("version -r", 0), ("version --reload 7", 7), ("version -r 0", 0)]
     {
-        let requests = RequestLog::default();
-        let request_log = requests.clone();
-        let answer = daemon(healthy());
-        let machine = Machine::with_daemon(move |request| {
-            request_log.note(&request);
-            answer(request)
-        });
+        let (machine, requests) = Machine::with_logging_daemon(daemon(healthy()));
+
         assert_eq!(machine.run(line).done(), "", "{line}");
         let wanted = Request::Classic(ClassicRequest::SetConfigVersion { version });
         assert_eq!(requests.all()[0], wanted, "{line}");
     }
+}
+
+#[test]
+fn a_refused_or_invalid_reload_is_reported() {
     let machine =
         Machine::with_daemon(|_| refusal(ErrorCode::Invalid, "cluster.conf:3:2: no.", "Mend it."));
     assert_eq!(
@@ -241,30 +225,27 @@ fn a_reload_names_changes_that_need_a_restart() {
             return answer(request);
         }
         let event = |config_version, text: &str| {
-            let (other, text) = (None, text.to_owned());
-            let event = Event::Config(ConfigEvent { config_version, other, text });
+            let event =
+                Event::Config(ConfigEvent { config_version, other: None, text: text.to_owned() });
             Message::Event(EventMessage { at: 1, monotonic_ns: 1, event })
         };
         vec![event(4, "older"), event(5, text), Message::Reply(Reply::Done)]
     });
+
     let ran = machine.run("version -r");
     assert_eq!((ran.code, ran.out.as_str()), (Some(0), ""));
     assert_eq!(ran.err, format!("cman_tool: warning: {text}\n"));
 }
 
 #[test]
-fn parts_to_debug_are_passed_on() {
-    let requests = RequestLog::default();
-    let request_log = requests.clone();
-    let machine = Machine::with_daemon(move |request| {
-        request_log.note(&request);
-        reply(Reply::Done)
-    });
+fn debug_sends_its_mask_to_the_daemon() {
+    let (machine, requests) = Machine::with_logging_daemon(|_| reply(Reply::Done));
     assert_eq!(machine.run("debug -d 12").done(), "");
     assert_eq!(requests.all(), [Request::Classic(ClassicRequest::SetDebug { mask: 12 })]);
+
     let ran = machine.run("debug -d 0 --json").json();
     assert_eq!(ran["text"], "The daemon is back to the logging that it was started with.");
-    assert_eq!(machine.run("debug").done(), "", "as in 2009: the end of it");
+    assert_eq!(machine.run("debug").done(), "", "without a mask it ends debugging, as in 2009");
     assert!(machine.run("debug -d all").failed(1).contains("all"));
 }
 
@@ -293,7 +274,9 @@ fn all_missing_nodes_are_shown_on_a_narrow_terminal() {
         other => daemon(status.clone())(other),
     });
     let shown = stderr_on_terminal(&machine, "wait -q -t 1", 80);
-    // The error at the end is complete anyway. The terminal breaks the lines before.
+
+    // The final error names all nodes anyway, so look only at the progress display before it. That
+    // is wrapped, so ignore whitespace. The first node is this one.
     let (shown, _error) = shown.split_once("cman_tool: ").unwrap();
     let shown: String = shown.chars().filter(|c| !c.is_whitespace()).collect();
     for name in names().skip(1) {
@@ -314,6 +297,7 @@ fn wait_succeeds_at_once_if_the_goal_is_reached() {
 fn wait_that_times_out_ends_with_2_and_names_missing_nodes() {
     let machine = Machine::with_daemon(daemon(alone()));
     assert_eq!(machine.run("wait -t 1").done(), "");
+
     let began = Instant::now();
     let printed = machine.run("wait -q -t 1").failed(2);
     assert!(began.elapsed() >= Duration::from_secs(1));
@@ -324,7 +308,8 @@ fn wait_that_times_out_ends_with_2_and_names_missing_nodes() {
         ),
         "{printed}"
     );
-    // The view of node 2, which is not a member itself.
+
+    // Node 2 is still joining, and does not list itself as missing.
     let two = StatusReply { node: id(2), ..joining() };
     let ran = Machine::with_daemon(daemon(two)).run("wait -t 1 --json");
     assert_eq!(ran.code, Some(2));
@@ -334,7 +319,7 @@ fn wait_that_times_out_ends_with_2_and_names_missing_nodes() {
     );
 }
 
-/// Two-node mode with `wait_for_all`: quorum needs both nodes once.
+/// With `wait_for_all`, enough votes give no quorum until all nodes have been seen once.
 #[test]
 fn wait_explains_why_sufficient_votes_do_not_count() {
     let mut status = alone();
@@ -344,6 +329,8 @@ fn wait_explains_why_sufficient_votes_do_not_count() {
     let expected = "cman_tool: Timed out. Waiting for quorum: waiting for all nodes to be seen \
                     once (wait_for_all); not there: n2, n3, n5.\n";
     assert!(printed.starts_with(expected), "{printed}");
+
+    // Without a reason from the daemon, the votes are shown.
     status.quorum.why.clear();
     let printed = Machine::with_daemon(daemon(status)).run("wait -q -t 1").failed(2);
     assert!(
@@ -352,19 +339,22 @@ fn wait_explains_why_sufficient_votes_do_not_count() {
     );
 }
 
-/// Another `leave` was first, and the daemon is about to end.
+/// Another `leave` came first, so the daemon no longer listens, but has not exited yet.
 #[test]
-fn leaving_while_the_daemon_ends_is_done_when_it_has_ended() {
+fn a_second_leave_succeeds_when_the_daemon_has_exited() {
     let machine = Machine::new();
     let mut process = Process::start(&machine);
     drop(std::os::unix::net::UnixListener::bind(file(&machine, "admin.sock")).unwrap());
     let tool = machine.command("leave --json").stdout(Stdio::piped()).spawn().unwrap();
-    // Nothing answers on the socket, so the tool sleeps only when it waits for the end.
+
+    // Wait until the tool is no longer running (R) or reading the disk (D). The socket refuses it
+    // at once, so it can only be sleeping because it waits for the daemon to exit.
     let stat = format!("/proc/{}/stat", tool.id());
     let is_starting = |stat: String| stat.contains(") R ") || stat.contains(") D ");
     while fs::read_to_string(&stat).is_ok_and(is_starting) {
         thread::sleep(Duration::from_millis(10));
     }
+
     process.end();
     let ran = Ran::new(tool.wait_with_output().unwrap(), machine.dir.path());
     let printed = "{\"done\":true,\"text\":\"The daemon was already leaving the cluster, and has \
@@ -373,9 +363,10 @@ fn leaving_while_the_daemon_ends_is_done_when_it_has_ended() {
 }
 
 #[test]
-fn waiting_ends_when_it_comes_true() {
+fn wait_succeeds_when_the_goal_is_reached_later() {
     let requests = AtomicUsize::new(0);
-    let (before, after) = (daemon(joining()), daemon(healthy()));
+    let before = daemon(joining());
+    let after = daemon(healthy());
     let machine = Machine::with_daemon(move |request| {
         if request == Request::Status {
             requests.fetch_add(1, Ordering::Relaxed);
@@ -403,6 +394,7 @@ fn a_daemon_that_dies_while_it_is_waited_for_is_a_failure() {
     let requests = AtomicUsize::new(0);
     let answer = daemon(joining());
     let machine = Machine::with_daemon(move |request| {
+        // An empty answer makes the fake daemon close the connection.
         if requests.fetch_add(1, Ordering::Relaxed) < 3 { answer(request) } else { Vec::new() }
     });
     let printed = machine.run("wait -t 20").failed(1);
@@ -410,7 +402,7 @@ fn a_daemon_that_dies_while_it_is_waited_for_is_a_failure() {
 }
 
 #[test]
-fn a_stuck_daemon_does_not_stretch_the_waiting() {
+fn wait_keeps_its_time_limit_if_the_daemon_does_not_answer() {
     let machine = Machine::with_daemon(|_| {
         thread::sleep(Duration::from_secs(30));
         Vec::<Message>::new()
@@ -422,7 +414,7 @@ fn a_stuck_daemon_does_not_stretch_the_waiting() {
 }
 
 #[test]
-fn a_sleeping_daemon_does_not_stretch_the_waiting_either() {
+fn wait_keeps_its_time_limit_if_the_daemon_accepts_no_connection() {
     let machine = Machine::new();
     let socket = file(&machine, "cman.sock");
     let _nobody_accepts = std::os::unix::net::UnixListener::bind(socket).unwrap();
@@ -433,7 +425,7 @@ fn a_sleeping_daemon_does_not_stretch_the_waiting_either() {
 }
 
 #[test]
-fn a_key_is_made_once() {
+fn keygen_creates_a_private_key_file_and_never_overwrites_it() {
     let machine = Machine::new();
     let ran = machine.run("keygen --keyfile k");
     assert_eq!((ran.code, ran.out.as_str()), (Some(0), ""));
@@ -441,10 +433,14 @@ fn a_key_is_made_once() {
         ran.err,
         "Wrote a new cluster key to k. `cman_tool invite NODE` copies it to other nodes.\n"
     );
+
     let path = file(&machine, "k");
     let key = fs::read_to_string(&path).unwrap();
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-    assert_eq!((key.len(), key.starts_with("cman-key-1 ")), (11 + 64 + 1, true));
+    let prefix = "cman-key-1 ";
+    let hex_digits = 64;
+    assert!(key.starts_with(prefix));
+    assert_eq!(key.len(), prefix.len() + hex_digits + "\n".len());
 
     let printed = machine.run("keygen -k k").failed(1);
     assert!(

@@ -1,4 +1,10 @@
-//! Invitations from one machine to another one, over the loopback interface.
+//! Tests how a member of a cluster invites a new machine.
+//!
+//! `cman_tool invite` adds the node to the configuration, prints an invitation as one line, and
+//! leaves a server running in the background. `cman_tool accept` takes that line on the new
+//! machine, and fetches the configuration and the cluster key from the server. Here both machines
+//! are temporary directories, the member has a fake daemon, and the server listens on the loopback
+//! interface.
 
 use crate::{
     replies::{daemon, healthy, nodes},
@@ -20,10 +26,13 @@ use std::{
     time::Duration,
 };
 
-/// An address of this machine, as the name of a node that it can be.
+/// Returns an address of the host, for use as the name of the new node. `accept` refuses an
+/// invitation for a node whose address the machine does not have.
 fn own_name() -> String {
     let mut interfaces = interfaces().unwrap().into_iter();
-    let own = interfaces.find(|it| it.up && it.address.is_ipv4() && !it.address.is_loopback());
+    let own = interfaces.find(|interface| {
+        interface.up && interface.address.is_ipv4() && !interface.address.is_loopback()
+    });
     own.expect("an interface with an address").address.to_string()
 }
 
@@ -36,7 +45,7 @@ fn config(version: u64) -> String {
     )
 }
 
-/// A member with a configuration and a key. Of the others, none runs.
+/// The node n1 with a key, version 4 of the configuration, and a fake daemon. n2 and n3 are absent.
 struct Member {
     machine: Machine,
     requests: RequestLog,
@@ -51,14 +60,16 @@ impl Member {
         let mut status = healthy();
         status.daemon.config_file = path.to_str().unwrap().to_owned();
         status.links[0].address = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        // Tests run at the same time. This port is free now.
+        // Tests run in parallel, so each lets the kernel choose a free port.
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         status.links[0].port = free.local_addr().unwrap().port();
         drop(free);
+
         let requests = RequestLog::default();
-        let (log, in_force) = (requests.clone(), Mutex::new(config(4)));
+        let log = requests.clone();
+        let in_force = Mutex::new(config(4));
         machine.start_daemon(move |request| {
-            log.note(&request);
+            log.record(&request);
             answer(&status, &in_force, request)
         });
         Self { machine, requests }
@@ -69,10 +80,11 @@ impl Member {
     }
 
     fn invite(&self, name: &str) -> String {
-        // No process stays for long after the test.
+        // The server exits when the invitation expires, so it does not outlive the test for long.
         self.invite_for(name, 20)
     }
 
+    /// Invites a node, and returns the line of the invitation, which is valid for `seconds`.
     fn invite_for(&self, name: &str, seconds: u32) -> String {
         let ran = self.machine.run(&format!("invite -k key --valid-for {seconds}s {name}"));
         assert_eq!(ran.code, Some(0), "{}", ran.err);
@@ -100,13 +112,14 @@ fn answer(status: &StatusReply, in_force: &Mutex<String>, request: Request) -> V
     }
 }
 
-/// A line without a typing error that has another secret.
+/// Returns a well-formed invitation that differs from `line` only in its secret.
 fn with_other_secret(line: &str) -> String {
     let mut invitation = Invitation::parse(line).unwrap();
     invitation.secret.0[0] ^= 1;
     invitation.to_line()
 }
 
+/// Returns the arguments that accept an invitation, store the files in `new/`, and start no daemon.
 fn accept(machine: &Machine, line: &str) -> String {
     format!("accept {line} --no-join --config {0}/new/cluster.conf -k {0}/new/key", path(machine))
 }
@@ -117,23 +130,26 @@ fn path(machine: &Machine) -> &str {
 
 #[test]
 fn a_new_node_is_added_and_receives_the_files_once() {
-    let (member, new) = (Member::new(), Machine::new());
+    let member = Member::new();
+    let new = Machine::new();
     let name = own_name();
     let line = member.invite(&name);
     let request = Request::Classic(ClassicRequest::SetConfigVersion { version: 5 });
     assert_eq!(member.requests.count(&request), 1);
+
     let accepted = new.run(&accept(&new, &line)).done();
     assert_eq!(accepted, "");
-    for (name, stored, mode) in
-        [("cluster.conf", "new/cluster.conf", 0o600), ("key", "new/key", 0o600)]
-    {
-        let stored = file(&new, stored);
-        // the member has quorum, so the configuration gets the mark of a cluster.
+    for name in ["cluster.conf", "key"] {
+        let stored = file(&new, "new").join(name);
+        // The member has quorum, so it adds a comment to the configuration, the *mark*. It tells
+        // the new node to join the cluster rather than found a second one.
         let sent = marked(&fs::read(file(&member.machine, name)).unwrap());
         assert_eq!(sent, fs::read(&stored).unwrap());
-        assert_eq!(stored.metadata().unwrap().permissions().mode() & 0o777, mode);
+        assert_eq!(stored.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
     assert!(fs::read_to_string(file(&new, "new/cluster.conf")).unwrap().contains("nodeid=\"4\""));
+
+    // The invitation works only once.
     let printed = new.run(&accept(&new, &line)).failed(1);
     assert!(
         printed.contains("already been used") && printed.contains(&format!("invite {name}")),
@@ -148,13 +164,15 @@ fn a_node_that_exists_is_invited_again_unless_it_runs() {
     assert_eq!((&ran["node_id"], &ran["node_name"]), (&3.into(), &"n3".into()));
     assert!(ran["expires_at"].as_str().unwrap().ends_with('Z'));
     assert_eq!(member.config(), config(4));
+
     let printed = member.machine.run("invite n1 -k key").failed(1);
     assert!(printed.contains("n1 is already a member."), "{printed}");
 }
 
 #[test]
 fn the_line_can_come_through_a_pipe() {
-    let (member, new) = (Member::new(), Machine::new());
+    let member = Member::new();
+    let new = Machine::new();
     let line = member.invite(&own_name());
     let mut command = new.command(&accept(&new, "-"));
     let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
@@ -165,44 +183,55 @@ fn the_line_can_come_through_a_pipe() {
 /// The new machine receives what the cluster runs with, not what an operator wrote or restored.
 #[test]
 fn the_configuration_in_force_is_sent() {
-    let (member, new) = (Member::new(), Machine::new());
+    let member = Member::new();
+    let new = Machine::new();
     let local = config(7).replace("n3", "n9");
     fs::write(file(&member.machine, "cluster.conf"), &local).unwrap();
     let line = member.invite(&own_name());
     assert_eq!(fs::read_to_string(file(&member.machine, "cluster.conf.old")).unwrap(), local);
+
     new.run(&accept(&new, &line)).done();
     let received = fs::read_to_string(file(&new, "new/cluster.conf")).unwrap();
     assert!(received.contains("config_version=\"5\"") && received.contains("n3"), "{received}");
 }
 
 #[test]
-fn other_lines_are_refused() {
-    let (member, new) = (Member::new(), Machine::new());
+fn wrong_and_expired_invitations_are_refused() {
+    let member = Member::new();
+    let new = Machine::new();
     let name = own_name();
-    let line = member.invite_for(&name, 1);
+    let short_lived = member.invite_for(&name, 1);
     let lasting = member.invite(&name);
-    let other = member.invite("192.0.2.99");
+    let for_other_machine = member.invite("198.51.100.99");
     let refused = |line: &str, words: &str| {
         let printed = new.run(&accept(&new, line)).failed(1);
         assert!(printed.contains(words), "{printed}");
     };
+
     refused("hello", "This is not an invitation.");
-    refused(&line[..line.len() - 3], "is incomplete or has a typing error");
-    refused(&line.replace("cman-invite-1", "cman-invite-9"), "another release");
+    refused(&short_lived[..short_lived.len() - 3], "is incomplete or has a typing error");
+    refused(&short_lived.replace("cman-invite-1", "cman-invite-9"), "another release");
     refused(&with_other_secret(&lasting), "does not accept this invitation");
-    refused(&other, "is for 192.0.2.99 with the address 192.0.2.99, which this machine");
+    refused(
+        &for_other_machine,
+        "is for 198.51.100.99 with the address 198.51.100.99, which this machine",
+    );
+
     thread::sleep(Duration::from_millis(1500));
-    refused(&line, &format!("The invitation of {name} expired at "));
+    refused(&short_lived, &format!("The invitation of {name} expired at "));
+
     assert!(!file(&new, "new/key").exists());
     new.run(&accept(&new, &lasting)).done();
 }
 
 #[test]
 fn a_configuration_of_another_cluster_is_only_replaced_by_force() {
-    let (member, new) = (Member::new(), Machine::new());
+    let member = Member::new();
+    let new = Machine::new();
     fs::create_dir(file(&new, "new")).unwrap();
     let path = file(&new, "new/cluster.conf");
     let line = member.invite(&own_name());
+
     for (present, words) in [
         (config(9).replace("alpha", "beta"), "belongs to cluster beta, but the invitation is for"),
         ("<cluster".to_owned(), "exists and cannot be used"),
@@ -212,20 +241,21 @@ fn a_configuration_of_another_cluster_is_only_replaced_by_force() {
         assert!(printed.contains(words) && printed.contains("--force"), "{printed}");
         assert_eq!(fs::read_to_string(&path).unwrap(), present);
     }
-    // The line was not used up.
+
+    // The refusals have not used up the invitation.
     new.run(&format!("{} --force", accept(&new, &line))).done();
     assert_eq!(fs::read(&path).unwrap(), marked(member.config().as_bytes()));
     assert_eq!(fs::read_to_string(file(&new, "new/cluster.conf.old")).unwrap(), "<cluster");
 }
 
-/// Nothing is added if the machine could not join.
+/// If the invitation cannot be made, the node must not be added to the configuration either.
 #[test]
 fn what_prevents_an_invitation_is_reported() {
     let member = Member::new();
     for (options, words) in [
         ("n4 -k nowhere", "/nowhere: No such file"),
         ("n4 -k cluster.conf", "this is not a cman key file"),
-        ("n4 -k key --address 192.0.2.99", "Cannot wait for the new node on 192.0.2.99"),
+        ("n4 -k key --address 198.51.100.99", "Cannot wait for the new node on 198.51.100.99"),
         ("n4 --valid-for 0s", "expected a time from 1s to 168h"),
         ("bad/name -k key", "name"),
     ] {
@@ -233,6 +263,8 @@ fn what_prevents_an_invitation_is_reported() {
         assert!(printed.contains(words), "{options}: {printed}");
         assert_eq!(member.config(), config(4), "{options}");
     }
+
+    // A name that does not resolve causes a warning.
     let printed = member.machine.run("invite no-such-node.invalid -k key --valid-for 1s").err;
     assert!(printed.contains("warning: the name no-such-node.invalid does not resolve"));
 }

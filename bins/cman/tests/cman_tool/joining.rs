@@ -1,4 +1,7 @@
-//! Starts the daemon: the tool with a script in place of the daemon.
+//! Tests how `cman_tool join` starts the daemon `cmand`, and what it reports if that fails.
+//!
+//! The tool looks for `cmand` next to itself, and then in the `PATH`. So each test copies the tool
+//! into a temporary directory, and puts a shell script there in place of the daemon.
 
 use crate::{
     replies::{daemon, healthy},
@@ -12,7 +15,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Installs the tool and a script as the daemon in the machine's directory.
+/// Puts the tool into the machine's directory, and `script` next to it as `cmand`. Returns the path
+/// of the tool.
 fn install(machine: &Machine, script: &str) -> PathBuf {
     let tool = file(machine, "cman_tool");
     fs::hard_link(env!("CARGO_BIN_EXE_cman_tool"), &tool)
@@ -30,26 +34,28 @@ fn join(machine: &Machine, script: &str, line: &str) -> Ran {
     Ran::new(output, machine.dir.path())
 }
 
-/// Creates a mark and returns when the sockets exist, like a daemon that detaches.
-const GOOD: &str = r#"echo "$@" > arguments
+/// A script for a successful start. It writes its arguments to a file, and exits when the daemon's
+/// socket exists, as the real program does when it has detached.
+const SUCCESSFUL_START: &str = r#"echo "$@" > arguments
 while ! [ -S cman.sock ]; do sleep 0.02; done"#;
 
-/// Starts the fake daemon after the script has created its mark. Returns the script's arguments.
+/// Starts the fake daemon once [`SUCCESSFUL_START`] has written its arguments, and returns them.
 fn start_after_script(machine: &mut Machine) -> String {
-    let mark = file(machine, "arguments");
+    let arguments_file = file(machine, "arguments");
     let give_up = Instant::now() + Duration::from_secs(20);
-    while fs::read_to_string(&mark).unwrap_or_default().is_empty() {
+    while fs::read_to_string(&arguments_file).unwrap_or_default().is_empty() {
         assert!(Instant::now() < give_up, "nobody started the daemon");
         thread::sleep(Duration::from_millis(5));
     }
     machine.start_daemon(daemon(healthy()));
-    let arguments = fs::read_to_string(mark).unwrap();
+    let arguments = fs::read_to_string(arguments_file).unwrap();
     arguments.replace(machine.dir.path().to_str().unwrap(), "RUN_DIR")
 }
 
+/// Runs the tool through a successful start. Returns its result, and the arguments of the daemon.
 fn join_and_start(line: &str) -> (Ran, String) {
     let mut machine = Machine::new();
-    let tool = install(&machine, GOOD);
+    let tool = install(&machine, SUCCESSFUL_START);
     let mut command = machine.command_of(&tool, line);
     command.env("PATH", "/usr/bin:/bin");
     let joining = thread::spawn(move || command.output().unwrap());
@@ -96,6 +102,7 @@ fn messages_of_a_failed_start_are_printed() {
          cman_tool: The cluster daemon did not start.\n\
          Its messages are shown above.\n"
     );
+
     let ran = join(&Machine::new(), script, "join --json");
     assert_eq!((ran.code, ran.err.as_str()), (Some(1), ""));
     assert_eq!(ran.json()["error"], "The cluster daemon did not start.");
@@ -103,7 +110,7 @@ fn messages_of_a_failed_start_are_printed() {
 }
 
 #[test]
-fn every_end_of_a_daemon_has_its_words() {
+fn each_way_in_which_the_daemon_can_exit_has_its_own_message() {
     for (script, sentence) in [
         ("exit 1", "The cluster daemon did not start."),
         (
@@ -142,10 +149,11 @@ fn a_daemon_that_takes_too_long_is_a_timeout() {
     assert!(printed.starts_with("cman_tool: The cluster daemon is still starting.\n"), "{printed}");
 }
 
-/// A daemon that records its stdin until the end.
+/// A script that never becomes ready. It creates the file `began`, copies its standard input to
+/// `received`, and creates `over` when that input ends.
 const LISTENER: &str = "echo $$ > began; cat > received; echo over > over";
 
-/// Waits until this file of the machine has content.
+/// Waits until this file of the machine has a complete line, and returns its content.
 fn wait_for(machine: &Machine, name: &str) -> String {
     let give_up = Instant::now() + Duration::from_secs(20);
     loop {
@@ -158,6 +166,9 @@ fn wait_for(machine: &Machine, name: &str) -> String {
     }
 }
 
+/// The tool starts the daemon with `--tied`, which cancels the start if standard input ends without
+/// data. So a tool that only stops waiting must write something there, and one that is killed must
+/// not.
 #[test]
 fn daemon_survives_a_timeout_of_the_tool_but_not_its_death() {
     let machine = Machine::new();
@@ -181,6 +192,7 @@ fn missing_program_is_reported_with_advice() {
     let machine = Machine::new();
     let tool = install(&machine, "");
     fs::remove_file(file(&machine, "cmand")).unwrap();
+
     let output = machine.command_of(&tool, "join").env("PATH", "/nowhere").output().unwrap();
     let printed = Ran::new(output, machine.dir.path()).failed(1);
     assert!(
@@ -196,6 +208,7 @@ fn the_daemon_is_also_found_in_the_path() {
     let elsewhere = file(&machine, "bin");
     fs::create_dir(&elsewhere).unwrap();
     fs::rename(file(&machine, "cmand"), elsewhere.join("cmand")).unwrap();
+
     let output = machine.command_of(&tool, "join").env("PATH", &elsewhere).output().unwrap();
     let printed = Ran::new(output, machine.dir.path()).failed(1);
     assert!(printed.contains("refused or removed this node"), "{printed}");

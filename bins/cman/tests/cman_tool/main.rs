@@ -1,4 +1,5 @@
-//! Runs the tool with a fake daemon and checks its output byte by byte.
+//! Runs `cman_tool` with a fake daemon. Scripts for the original `cman_tool` parse its output, so
+//! the tests compare it byte by byte.
 //!
 //! The expected texts are in `tests/texts`. `REWRITE=1 cargo test -p cman` writes them again;
 //! check the difference.

@@ -1,4 +1,8 @@
-//! Verbs that show information.
+//! Tests the commands of `cman_tool` that show information.
+//!
+//! The tool runs against a fake daemon; `daemon(status)` answers with the samples in `replies.rs`.
+//! Scripts parse the output of the original `cman_tool` of 2009, so the *classic* formats must stay
+//! exactly as they were. `assert_text` compares an output with a file in `tests/texts`.
 
 use crate::{
     replies::{AT, alone, daemon, events, healthy, id, joining, no_device, nodes, troubled},
@@ -24,7 +28,8 @@ fn status_text(status: StatusReply) -> String {
     Machine::with_daemon(daemon(status)).run("status").done()
 }
 
-/// Every promised field must exist; more fields are allowed.
+/// Checks that `got` has every field of `promised`, with the same value. Further fields are
+/// allowed, because the JSON output may grow. `place` names the value in a failure.
 #[track_caller]
 fn assert_contains(got: &Value, promised: &Value, place: &str) {
     match (got, promised) {
@@ -45,7 +50,7 @@ fn assert_contains(got: &Value, promised: &Value, place: &str) {
 }
 
 #[test]
-fn the_classic_status_of_a_member() {
+fn status_of_a_member_has_the_classic_format() {
     assert_text("status.txt", &status_text(healthy()));
 }
 
@@ -53,14 +58,16 @@ fn the_classic_status_of_a_member() {
 fn a_link_without_an_address_shows_none() {
     let mut status = healthy();
     let mut link = status.links[0].clone();
-    (link.id, link.up, link.address) = (1, false, [0, 0, 0, 0].into());
+    link.id = 1;
+    link.up = false;
+    link.address = [0, 0, 0, 0].into();
     status.links.push(link);
     let text = Machine::with_daemon(daemon(status)).run("status -l").done();
     assert!(text.contains("\nLink 1: no address, ") && !text.contains("0.0.0.0"), "{text}");
 }
 
 #[test]
-fn the_classic_status_ends_lines_with_blanks_where_it_always_did() {
+fn status_keeps_the_trailing_spaces_of_the_original() {
     let text = status_text(healthy());
     for line in [
         "Quorum: 2  ",
@@ -69,8 +76,12 @@ fn the_classic_status_ends_lines_with_blanks_where_it_always_did() {
         "Multicast addresses: 239.192.12.97 ",
         "Node addresses: 10.0.0.1 ",
     ] {
-        assert!(text.lines().any(|l| l == line), "{line:?} is not in {text:?}");
+        assert!(text.lines().any(|printed| printed == line), "{line:?} is not in {text:?}");
     }
+}
+
+#[test]
+fn status_without_quorum_says_that_activity_is_blocked() {
     let ran = Machine::with_daemon(daemon(alone())).run("status");
     assert!(ran.out.lines().any(|line| line == "Quorum: 2 Activity blocked"));
     assert!(ran.err.contains("no quorum: 1 of 3"), "{}", ran.err);
@@ -78,7 +89,7 @@ fn the_classic_status_ends_lines_with_blanks_where_it_always_did() {
 }
 
 #[test]
-fn the_classic_status_without_a_view() {
+fn status_of_a_joining_node_has_the_classic_format() {
     assert_text("status-joining.txt", &status_text(joining()));
 }
 
@@ -94,7 +105,7 @@ fn classic_status_shows_the_membership_state() {
     ] {
         let line = format!("Membership state: {text}");
         let status = status_text(StatusReply { state, ..healthy() });
-        assert!(status.lines().any(|l| l == line), "{line:?} is not in {status:?}");
+        assert!(status.lines().any(|printed| printed == line), "{line:?} is not in {status:?}");
     }
 }
 
@@ -107,7 +118,7 @@ fn trouble_goes_to_stderr_and_leaves_the_classic_status_as_it_is() {
 }
 
 #[test]
-fn the_long_status_adds_the_rest() {
+fn the_long_status_extends_the_classic_one() {
     let long = |status| Machine::with_daemon(daemon(status)).run("status --long").done();
     assert_text("status-long.txt", &long(healthy()));
     assert_text("status-long-troubled.txt", &long(troubled()));
@@ -144,20 +155,20 @@ fn absent_values_are_null_in_json() {
 }
 
 #[test]
-fn everything_has_a_place_in_json() {
+fn the_status_as_json_includes_all_problems() {
     let ran = Machine::with_daemon(daemon(troubled())).run("status --json");
     assert_text("status-troubled.json", &ran.done());
 }
 
 #[test]
-fn the_classic_nodes() {
+fn nodes_has_the_classic_format() {
     let machine = Machine::with_daemon(daemon(healthy()));
     assert_text("nodes.txt", &machine.run("nodes").done());
     assert_text("nodes-a-f.txt", &machine.run("nodes -a -f").done());
     assert_eq!(machine.run("nodes -af").done(), machine.run("nodes -f -a").done());
 }
 
-/// Standard output on a terminal.
+/// Runs the tool with standard output on a terminal, and returns what it wrote there.
 fn on_terminal(machine: &Machine, line: &str) -> String {
     let (mut master, slave) = terminal(80);
     let status = machine.command(line).stdout(slave).status().unwrap();
@@ -170,7 +181,7 @@ fn on_terminal(machine: &Machine, line: &str) -> String {
 }
 
 #[test]
-fn people_find_each_column_below_its_title_and_programs_where_it_always_was() {
+fn a_wide_column_is_aligned_with_its_title_only_on_a_terminal() {
     let machine = Machine::with_daemon(|request| {
         if request != Request::Nodes {
             return no_device();
@@ -180,6 +191,7 @@ fn people_find_each_column_below_its_title_and_programs_where_it_always_was() {
         reply.nodes.truncate(2);
         vec![Message::Reply(Reply::Nodes(reply))]
     });
+
     assert_eq!(
         machine.run("nodes").done(),
         "Node  Sts   Inc   Joined               Name\n   \
@@ -192,17 +204,21 @@ fn people_find_each_column_below_its_title_and_programs_where_it_always_was() {
             1   M  1795359845   2026-11-22 15:04:05  n1\n   \
             2   X           0                        n2\n"
     );
+
+    // With values of the usual width, both formats are the same.
     let machine = Machine::with_daemon(daemon(healthy()));
     assert_eq!(on_terminal(&machine, "nodes -a -f"), machine.run("nodes -a -f").done());
 }
 
-/// As in the original: the first line is history, the second shows the current state.
+/// As in the original, one line shows the last fencing, and the next says that it does not cover
+/// the latest failure.
 #[test]
-fn a_node_that_went_down_again_was_fenced_before() {
+fn an_earlier_fencing_is_shown_although_the_node_has_failed_again() {
     let answer = daemon(healthy());
     let machine = Machine::with_daemon(move |request| match request {
         Request::Classic(ClassicRequest::FenceGet { node }) if node == id(3) => {
-            let (at, agent) = (AT / 1_000_000_000, b"fence_apc".to_vec());
+            let at = Duration::from_nanos(AT).as_secs();
+            let agent = b"fence_apc".to_vec();
             vec![Message::Reply(Reply::Fence(FenceStatus { at, fenced: false, agent }))]
         }
         request => answer(request),
@@ -218,7 +234,7 @@ fn a_node_that_went_down_again_was_fenced_before() {
 
 #[test]
 fn the_quorum_device_is_node_0() {
-    let with = |alive| {
+    let with_device_alive = |alive| {
         let answer = daemon(healthy());
         Machine::with_daemon(move |request| match request {
             Request::Classic(ClassicRequest::DeviceGet) => {
@@ -228,23 +244,26 @@ fn the_quorum_device_is_node_0() {
             request => answer(request),
         })
     };
-    let (alive, dead) = (with(true), with(false));
+    let alive = with_device_alive(true);
+    let dead = with_device_alive(false);
+
     let shown = alive.run("nodes -a -f").done();
     let second = shown.lines().nth(1).unwrap();
     assert_eq!(second, "   0   M      0                        /dev/sdb1");
     assert!(dead.run("nodes").done().contains("\n   0   X      0  "));
     assert!(alive.run("nodes -F id,name,type,addr").done().starts_with("0 /dev/sdb1 M  \n1 n1 "));
     assert!(!alive.run("nodes -n n1").done().contains("sdb1"));
+
     let json = dead.run("nodes --json").json();
     let device = json!({ "name": "/dev/sdb1", "alive": false, "votes": 3 });
     assert_eq!(json["quorum_device"], device);
-    assert_eq!(json["nodes"].as_array().map(Vec::len), Some(5), "which are nodes only");
+    assert_eq!(json["nodes"].as_array().map(Vec::len), Some(5), "the device is not among them");
 }
 
 /// Init scripts wait for this line, and then rely on the device.
 #[test]
 fn status_shows_votes_of_the_quorum_device_only_while_it_is_alive() {
-    let with = |alive| {
+    let with_device_alive = |alive| {
         let answer = daemon(StatusReply { quorum_device_votes: Some(3), ..healthy() });
         let machine = Machine::with_daemon(move |request| match request {
             Request::Classic(ClassicRequest::DeviceGet) => {
@@ -255,21 +274,22 @@ fn status_shows_votes_of_the_quorum_device_only_while_it_is_alive() {
         });
         machine.run("status").done()
     };
-    assert!(with(true).contains("\nQuorum device votes: 3\n"));
-    assert!(!with(false).contains("device"));
+    assert!(with_device_alive(true).contains("\nQuorum device votes: 3\n"));
+    assert!(!with_device_alive(false).contains("device"));
 }
 
 #[test]
-fn status_ends_with_who_fences_unless_the_cluster_does() {
+fn status_ends_with_a_note_if_nodes_are_fenced_only_on_request() {
     let mut status = healthy();
     assert!(!Machine::with_daemon(daemon(status.clone())).run("status").done().contains("Fencing"));
+
     status.daemon.notes = vec![FENCES_ON_REQUEST.to_owned()];
     let text = Machine::with_daemon(daemon(status)).run("status").done();
     assert!(text.lines().last().unwrap_or_default().starts_with("Fencing: lost nodes"), "{text}");
 }
 
 #[test]
-fn one_node_by_its_name_or_its_id() {
+fn nodes_are_selected_by_name_or_id() {
     let machine = Machine::with_daemon(daemon(healthy()));
     let by_name = machine.run("nodes -n n3").done();
     assert_eq!(
@@ -278,6 +298,7 @@ fn one_node_by_its_name_or_its_id() {
     );
     assert_eq!(by_name, machine.run("nodes -n 3").done());
     assert_eq!(machine.run("nodes -n n3 -n n1 -F name").done(), "n1 \nn3 \n");
+
     assert_eq!(
         machine.run("nodes -n n9").failed(1),
         "cman_tool: There is no node n9 in the configuration of this cluster.\n\
@@ -286,11 +307,12 @@ fn one_node_by_its_name_or_its_id() {
 }
 
 #[test]
-fn chosen_fields_of_the_nodes() {
+fn nodes_prints_the_chosen_fields() {
     let machine = Machine::with_daemon(daemon(healthy()));
     assert_eq!(
         machine.run("nodes -F id,name,type,addr").done(),
-        "1 n1 M 10.0.0.1,fd00::1 \n2 n2 X  \n3 n3 X 10.0.0.3 \n4 n4 M 10.0.0.4 \n5 n5 X 10.0.0.5 \n"
+        "1 n1 M 10.0.0.1,2001:db8::1 \n2 n2 X  \n3 n3 X 10.0.0.3 \n4 n4 M 10.0.0.4 \n\
+         5 n5 X 10.0.0.5 \n"
     );
     assert_eq!(
         machine.run("nodes -F id,type,votes,name,exp,state").done(),
@@ -301,13 +323,13 @@ fn chosen_fields_of_the_nodes() {
 }
 
 #[test]
-fn the_nodes_as_json() {
+fn nodes_as_json_has_the_promised_fields() {
     let ran = Machine::with_daemon(daemon(healthy())).run("nodes --json");
     let nodes = ran.json();
     let promised = json!({
         "id": 1, "name": "n1", "state": "member", "votes": 1,
         "incarnation": 1_763_821_000_123_u64, "joined_at": "2026-11-22T15:04:05.123Z",
-        "addresses": ["10.0.0.1", "fd00::1"],
+        "addresses": ["10.0.0.1", "2001:db8::1"],
     });
     assert_contains(&nodes["nodes"][0], &promised, "nodes[0]");
     let promised = json!({ "state": "never_seen", "incarnation": null, "joined_at": null });
@@ -316,7 +338,7 @@ fn the_nodes_as_json() {
 }
 
 #[test]
-fn versions() {
+fn version_prints_the_classic_version_and_that_of_the_configuration() {
     let machine = Machine::with_daemon(daemon(healthy()));
     assert_eq!(machine.run("version").done(), "6.2.0 config 4\n");
     let promised = json!({ "version": "6.2.0", "config_version": 4, "protocol_version": "1",
@@ -324,13 +346,12 @@ fn versions() {
     assert_contains(&machine.run("version --json").json(), &promised, "version");
 }
 
-/// A daemon that sends its events and ends.
-fn ending(count: usize) -> Machine {
+/// Returns a machine whose daemon sends `count` events, and then a message that is not an event.
+fn with_broken_event_stream(count: usize) -> Machine {
     Machine::with_daemon(move |request| match request {
         Request::Subscribe => {
             let mut answer = reply(Reply::Done);
             answer.extend(events().into_iter().take(count));
-            // A greeting is invalid here, but it ends the stream.
             answer.push(Message::Reply(Reply::Done));
             answer
         }
@@ -339,13 +360,14 @@ fn ending(count: usize) -> Machine {
 }
 
 #[test]
-fn the_places_kept_for_administrators_serve_for_reading() {
+fn reading_uses_the_admin_socket_if_the_public_one_is_full() {
     let machine = Machine::with_daemon(daemon(healthy()));
     let lines = ["status", "nodes", "version", "services", "wait"];
     let before = lines.map(|line| machine.run(line).done());
-    machine.fill();
+    machine.fill_public_socket();
     assert_eq!(lines.map(|line| machine.run(line).done()), before);
-    // Without access to the admin socket the error names the public one.
+
+    // Without the admin socket, the error of the public one is reported.
     fs::remove_file(machine.dir.path().join("admin.sock")).unwrap();
     let printed = machine.run("status").failed(1);
     assert_eq!(printed, "cman_tool: too many clients\nend some of them\n");
@@ -362,7 +384,7 @@ fn services_are_groups_with_their_members() {
     assert_contains(&machine.run("services --json").json(), &promised, "services");
 }
 
-/// The first lines of an endless output. Then the tool is killed.
+/// Runs a command that would never end, reads one line for each sample event, and kills it.
 fn first_lines(line: &str) -> String {
     let machine = Machine::with_daemon(daemon(healthy()));
     let mut tool = machine.command(line).stdout(Stdio::piped()).spawn().unwrap();
@@ -383,7 +405,8 @@ fn events_are_printed_at_once() {
 #[test]
 fn events_as_json_have_all_that_was_promised() {
     let text = first_lines("events --json");
-    let events: Vec<Value> = text.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
+    let events: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+
     let view = json!({
         "at": "2026-11-22T15:04:05.123456Z", "monotonic_ns": 42, "event": "view",
         "epoch": 18, "coordinator": 1, "members": [1, 2], "joined": [2], "left": [3],
@@ -393,6 +416,7 @@ fn events_as_json_have_all_that_was_promised() {
     });
     assert_contains(&events[0], &view, "view");
     assert_contains(&events[1], &json!({ "event": "quorum", "quorate": true }), "quorum");
+
     let names: Vec<&str> = events.iter().map(|event| event["event"].as_str().unwrap()).collect();
     let expected = [
         "view",
@@ -408,6 +432,7 @@ fn events_as_json_have_all_that_was_promised() {
         "shutdown",
     ];
     assert_eq!(names, expected);
+
     assert_contains(&events[2], &json!({ "link": 0, "node": null, "up": false }), "link");
     assert_contains(&events[3], &json!({ "link": 0, "node": 2, "up": false }), "path");
     let node = json!({ "node": 3, "state": "dead", "change": "left", "reason": "silent" });
@@ -425,6 +450,8 @@ fn watch_prints_once_for_simultaneous_events() {
     let mut text = vec![0; shown.len()];
     tool.stdout.as_mut().unwrap().read_exact(&mut text).unwrap();
     assert_eq!(String::from_utf8(text).unwrap(), shown);
+
+    // The events that the daemon sends at the start cause no further output.
     thread::sleep(Duration::from_millis(200));
     tool.kill().unwrap();
     let rest = tool.wait_with_output().unwrap().stdout;
@@ -432,15 +459,15 @@ fn watch_prints_once_for_simultaneous_events() {
 }
 
 #[test]
-fn a_daemon_that_talks_nonsense_ends_the_events() {
-    let ran = ending(1).run("events --json");
+fn an_unexpected_message_ends_the_events_with_an_error() {
+    let ran = with_broken_event_stream(1).run("events --json");
     assert_eq!(ran.code, Some(1));
     assert_eq!(ran.out.lines().count(), 2, "{}", ran.out);
     assert!(ran.out.lines().next_back().unwrap().starts_with(r#"{"error":"#), "{}", ran.out);
 }
 
 #[test]
-fn a_reader_that_has_seen_enough_is_no_error() {
+fn a_closed_output_is_not_an_error() {
     let machine = Machine::with_daemon(daemon(healthy()));
     let mut tool =
         machine.command("events").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -449,23 +476,27 @@ fn a_reader_that_has_seen_enough_is_no_error() {
     assert_eq!((output.status.code(), output.stderr), (Some(0), Vec::new()));
 }
 
-/// Runs the tool, closes its output after the first line, and returns its exit code.
+/// Runs the tool, closes its output after the first line, and checks that it exits without an
+/// error.
 #[track_caller]
-fn end_of_reader(line: &str) {
+fn assert_exits_when_output_is_closed(line: &str) {
     let machine = Machine::with_daemon(daemon(healthy()));
     let mut tool =
         machine.command(line).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut shown = BufReader::new(tool.stdout.take().unwrap());
     assert!(shown.read_line(&mut String::new()).unwrap() > 0);
+
     // All initial events have arrived: only the closed pipe can end the tool now.
     thread::sleep(Duration::from_millis(300));
     drop(shown);
+
     for _ in 0..100 {
         if tool.try_wait().unwrap().is_some() {
             break;
         }
         thread::sleep(Duration::from_millis(50));
     }
+
     let stuck = tool.try_wait().unwrap().is_none();
     tool.kill().unwrap();
     let output = tool.wait_with_output().unwrap();
@@ -474,14 +505,16 @@ fn end_of_reader(line: &str) {
 }
 
 #[test]
-fn a_reader_that_has_seen_enough_is_not_kept_until_the_next_event() {
+fn a_closed_output_ends_the_tool_before_the_next_event() {
     for line in ["events", "events --json", "nodes --watch", "status --watch --json"] {
-        end_of_reader(line);
+        assert_exits_when_output_is_closed(line);
     }
 }
 
 /// A daemon whose configured nodes are all members.
-fn whole(status: StatusReply) -> impl Fn(Request) -> Vec<Message> + Send + Sync {
+fn daemon_without_absent_nodes(
+    status: StatusReply,
+) -> impl Fn(Request) -> Vec<Message> + Send + Sync {
     let other = daemon(status);
     move |request| match request {
         Request::Nodes => {
@@ -497,17 +530,21 @@ fn whole(status: StatusReply) -> impl Fn(Request) -> Vec<Message> + Send + Sync 
 #[test]
 fn check_tells_good_warning_and_no_quorum_apart() {
     let check = |status: StatusReply| {
-        let ran = Machine::with_daemon(whole(status)).run("check");
+        let ran = Machine::with_daemon(daemon_without_absent_nodes(status)).run("check");
         (ran.code.unwrap(), ran.out)
     };
+
     let (code, line) = check(healthy());
     assert_eq!((code, line.starts_with("OK: alpha: quorum, 2 of 2 nodes")), (0, true), "{line}");
+
     let mut alarm = healthy();
     alarm.alarms.push("link 1 is down".into());
     let (code, line) = check(alarm);
     assert_eq!((code, line.contains("; link 1 is down")), (1, true), "{line}");
+
     let (code, line) = check(joining());
     assert_eq!((code, line.starts_with("CRITICAL: alpha: no quorum: ")), (2, true), "{line}");
+
     let ran = Machine::new().run("check");
     assert_eq!((ran.code, ran.out.starts_with("UNKNOWN: ")), (Some(3), true), "{}", ran.out);
 }
@@ -519,7 +556,9 @@ fn the_overview_has_nodes_problems_and_events() {
         assert!(text.contains(part), "{part}: {text}");
     }
     assert!(!text.contains('\x1b'), "colours are for terminals: {text}");
-    let json = Machine::with_daemon(whole(healthy())).run("overview --json").json();
+
+    let json =
+        Machine::with_daemon(daemon_without_absent_nodes(healthy())).run("overview --json").json();
     assert_eq!((&json["health"], &json["may_fail"]), (&json!("ok"), &json!(1)));
 }
 
@@ -551,17 +590,20 @@ fn the_history_tells_who_recorded_an_event_and_whose_records_are_missing() {
         past.err,
         "The records of n2 (no member), n3 (no member), n5 (no answer) are missing.\n"
     );
+
     let json = machine.run("history --json --node n3").out;
-    let events: Vec<Value> = json.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
+    let events: Vec<Value> = json.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let names: Vec<&str> = events.iter().map(|event| event["event"].as_str().unwrap()).collect();
     assert_eq!(names, ["view", "node", "fencing"]);
     assert_contains(&events[0], &json!({ "epoch": 18, "recorded_by": [1, 4] }), "view");
+
     assert_text("why.txt", &machine.run("why n3").done());
 }
 
-/// The programs of a directory run in order, with the variables of 2009, and a slow one is ended.
+/// The hooks run in the order of their names, with the environment variables of the original. A
+/// slow one is killed. Backup copies and files that are not executable are skipped.
 #[test]
-fn programs_run_at_events() {
+fn notify_runs_the_hooks_of_a_directory_at_each_event() {
     let machine = Machine::with_daemon(daemon(healthy()));
     let directory = machine.dir.path().join("notify.d");
     fs::create_dir(&directory).unwrap();
@@ -577,6 +619,8 @@ fn programs_run_at_events() {
     write("30-old~", 0o755, "echo copy");
     write("40-slow", 0o755, "sleep 60");
     write("50-data", 0o644, "echo data");
+
+    // Run until the slow hook has been killed twice, which means that two events were handled.
     let errors = machine.dir.path().join("errors");
     let mut notify = machine
         .command(&format!("notify -t 1 {}", directory.display()))
@@ -591,6 +635,7 @@ fn programs_run_at_events() {
     }
     notify.kill().unwrap();
     notify.wait().unwrap();
+
     let written = fs::read_to_string(&log).unwrap();
     assert!(written.starts_with("CMAN_REASON_STATECHANGE 1\n\"event\":\"view\"\n"), "{written}");
     assert!(written.contains("CMAN_REASON_STATECHANGE 1\n\"event\":\"quorum\"\n"), "{written}");

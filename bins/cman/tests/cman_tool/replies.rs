@@ -1,4 +1,7 @@
-//! Sample replies of the daemon.
+//! Sample replies, from which the tests build a fake daemon with [`daemon`].
+//!
+//! The samples are meant to exercise the output, and need not agree with each other. For example,
+//! the status describes a cluster of three nodes, but the list of nodes has five.
 
 use crate::support::refusal;
 use cman_client::{
@@ -19,7 +22,7 @@ use cman_client::{
 use cman_types::{Epoch, GroupName, Incarnation, NodeId, Process};
 use std::net::{IpAddr, Ipv4Addr};
 
-/// 2026-11-22T15:04:05.123Z
+/// The time 2026-11-22T15:04:05.123Z, in nanoseconds since 1970.
 pub(crate) const AT: u64 = 1_795_359_845_123_000_000;
 
 pub(crate) fn id(id: u32) -> NodeId {
@@ -30,11 +33,11 @@ fn ids<const N: usize>(nodes: [u32; N]) -> Vec<NodeId> {
     nodes.map(id).into()
 }
 
-pub(crate) fn address(last: u8) -> IpAddr {
-    IpAddr::V4(Ipv4Addr::new(10, 0, 0, last))
+pub(crate) fn address(node_id: u8) -> IpAddr {
+    IpAddr::V4(Ipv4Addr::new(10, 0, 0, node_id))
 }
 
-/// A member of a healthy cluster of three nodes.
+/// The status of node 1 as a member of a healthy cluster of three nodes.
 pub(crate) fn healthy() -> StatusReply {
     fake_daemon::member_status(id(1))
 }
@@ -48,7 +51,7 @@ pub(crate) fn joining() -> StatusReply {
     status
 }
 
-/// The same node alone.
+/// The same node as the only member, without quorum.
 pub(crate) fn alone() -> StatusReply {
     let mut status = healthy();
     status.view = status.view.map(|view| ViewStatus { members: ids([1]), ..view });
@@ -67,7 +70,7 @@ fn inquorate() -> QuorumStatus {
     }
 }
 
-/// A node with a value in every field.
+/// The same node with many problems at once, so that the optional parts of the output appear.
 pub(crate) fn troubled() -> StatusReply {
     use cman_client::ipc::status::Flag;
     let mut status = alone();
@@ -91,30 +94,30 @@ pub(crate) fn troubled() -> StatusReply {
     status
 }
 
-fn node(last: u8, state: NodeState) -> NodeStatus {
+fn node(node_id: u8, state: NodeState) -> NodeStatus {
     let is_member = state == NodeState::Member;
     NodeStatus {
-        id: id(last.into()),
-        name: format!("n{last}"),
+        id: id(node_id.into()),
+        name: format!("n{node_id}"),
         state,
         votes: 1,
         incarnation: (state != NodeState::NeverSeen).then_some(Incarnation(1_763_821_000_123)),
         joined_epoch: if state == NodeState::NeverSeen { 0 } else { 17 },
         joined_at: is_member.then_some(AT),
         left_reason: (state == NodeState::Dead).then(|| "silent".into()),
-        addresses: vec![address(last)],
+        addresses: vec![address(node_id)],
         delay_ms: 0,
         path: is_member.then_some(PathKind::Direct),
         last_fenced: None,
     }
 }
 
-/// A node in each state.
+/// The nodes n1 and n4 are members, n2 was never seen, n3 is dead, and n5 is leaving.
 pub(crate) fn nodes() -> NodesReply {
     let mut two = node(2, NodeState::NeverSeen);
     two.addresses.clear();
     let mut one = node(1, NodeState::Member);
-    one.addresses.push("fd00::1".parse().unwrap());
+    one.addresses.push("2001:db8::1".parse().unwrap());
     let mut four = node(4, NodeState::Member);
     four.path = Some(PathKind::Relay);
     four.last_fenced = Some(Fenced { at: AT, by: "fence_apc".into() });
@@ -160,8 +163,10 @@ pub(crate) fn events() -> Vec<Message> {
         reason: "silent".into(),
         text: "no heartbeat for 2000 ms, detected by node 1".into(),
     };
+
     let config = |other| ConfigEvent { config_version: 5, other, text: "n4 was added.".into() };
     let other = OtherConfig { node: id(4), config_version: 4 };
+
     [
         Event::View(view),
         Event::Quorum(quorum),
@@ -183,14 +188,14 @@ pub(crate) fn events() -> Vec<Message> {
     .into()
 }
 
-/// A list of groups in two chunks.
+/// A list of process groups, which the daemon sends in two chunks.
 fn groups() -> Vec<Message> {
-    let piece = |name: &[u8], members: &[(u32, u32)], last| {
+    let chunk = |name: &[u8], members: &[(u32, u32)], last| {
         let members = members.iter().map(|&(node, pid)| Process { node: id(node), pid }).collect();
         let groups = vec![ListedGroup { group: GroupName::new(name).unwrap(), members }];
         Message::Reply(Reply::GroupList(GroupListChunk { groups, last }))
     };
-    vec![piece(b"chat\0", &[(1, 4711), (9, 7)], false), piece(b"locks\xff", &[(2, 812)], true)]
+    vec![chunk(b"chat\0", &[(1, 4711), (9, 7)], false), chunk(b"locks\xff", &[(2, 812)], true)]
 }
 
 /// The reply of a node without a quorum device.
@@ -231,6 +236,7 @@ pub(crate) fn daemon(status: StatusReply) -> impl Fn(Request) -> Vec<Message> + 
                 answer.push(Message::Reply(Reply::Done));
                 return answer;
             }
+            // Each member is followed by its events. n4 has one of them, and n5 does not answer.
             Request::MemberEvents => {
                 let member = |node, answered| {
                     let node = id(node);

@@ -1,4 +1,5 @@
-//! The support archive.
+//! Tests `cman_tool report`, which collects the data for a support request in one archive. The
+//! archive must contain no secrets, and is written even if the daemon does not answer.
 
 use crate::{
     replies::{daemon, events, healthy},
@@ -15,7 +16,7 @@ use std::{
     process::Command,
 };
 
-/// The files of an archive by name, and the directory that contains them.
+/// Returns the name of the directory in an archive, and the contents of its files by name.
 fn unpack(path: &Path) -> (String, BTreeMap<String, String>) {
     let mut archive = tar::Archive::new(GzDecoder::new(File::open(path).unwrap()));
     let mut files = BTreeMap::new();
@@ -32,7 +33,7 @@ fn unpack(path: &Path) -> (String, BTreeMap<String, String>) {
     (directory, files)
 }
 
-/// A daemon whose configuration is in the machine's directory.
+/// Returns a machine with a fake daemon whose configuration file contains `text`.
 fn machine_with_configuration(text: &str) -> Machine {
     let mut machine = Machine::new();
     let config = file(&machine, "cluster.conf");
@@ -56,6 +57,7 @@ fn a_report_has_everything_and_no_secret() {
     assert_eq!((ran.code, ran.out.as_str()), (Some(0), "r.tar.gz\n"), "{}", ran.err);
     let path = file(&machine, "r.tar.gz");
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+
     let (directory, files) = unpack(&path);
     assert!(directory.starts_with("cman-report-n1-20"), "{directory}");
     let names: Vec<&str> = files.keys().map(String::as_str).collect();
@@ -76,9 +78,11 @@ fn a_report_has_everything_and_no_secret() {
             "version.json",
         ]
     );
+
     assert_eq!(files["cluster.conf"], CONFIGURATION.replace("hush", "***"));
     assert_eq!(files["log.txt"], "a line of the log\n");
     assert_eq!(files["recorder.bin"], "\u{1}\u{2}\u{3}");
+
     // Past events and the current state are separate files.
     let count = events().len();
     assert_eq!(files["events.txt"].lines().count(), 2 * count);
@@ -89,6 +93,7 @@ fn a_report_has_everything_and_no_secret() {
         .map(|line| serde_json::from_str(line).unwrap())
         .unwrap();
     assert_eq!(last["event"], "shutdown");
+
     assert!(files["status.txt"].starts_with("Version: 6.2.0\n"));
     assert!(files["status.json"].contains("\"cluster\": \"alpha\""));
     assert!(files["system.txt"].contains("Linux version"));
@@ -96,7 +101,7 @@ fn a_report_has_everything_and_no_secret() {
 }
 
 #[test]
-fn a_key_given_as_configuration_stays_at_home() {
+fn a_key_in_place_of_the_configuration_is_masked() {
     let machine = machine_with_configuration("cman-key-1 00ff00ff\n");
     machine.run("report --output r.tar.gz").done();
     let (_, files) = unpack(&file(&machine, "r.tar.gz"));
@@ -107,10 +112,12 @@ fn a_key_given_as_configuration_stays_at_home() {
 fn report_without_a_daemon_contains_the_reason() {
     let machine = Machine::new();
     fs::write(file(&machine, "mine.conf"), CONFIGURATION).unwrap();
+
     let ran = machine.run("report --config mine.conf --json");
     assert_eq!((ran.code, ran.err.as_str()), (Some(1), ""));
     let problem = "daemon: The cluster daemon is not running: there is no RUN_DIR/cman.sock.";
     assert_eq!(ran.json()["problems"], serde_json::json!([problem]));
+
     let (directory, files) = unpack(&file(&machine, ran.json()["file"].as_str().unwrap()));
     assert_eq!(ran.json()["file"], format!("{directory}.tar.gz"));
     assert!(directory.starts_with("cman-report-unknown-20"), "{directory}");
@@ -119,9 +126,9 @@ fn report_without_a_daemon_contains_the_reason() {
 }
 
 #[test]
-fn a_full_daemon_is_reported_through_the_places_for_administrators() {
+fn a_report_uses_the_admin_socket_if_the_public_one_is_full() {
     let machine = machine_with_configuration(CONFIGURATION);
-    machine.fill();
+    machine.fill_public_socket();
     machine.run("report --output r.tar.gz").done();
     let (_, files) = unpack(&file(&machine, "r.tar.gz"));
     assert!(files.contains_key("status.json") && files.contains_key("log.txt"), "{files:?}");
@@ -129,7 +136,7 @@ fn a_full_daemon_is_reported_through_the_places_for_administrators() {
 }
 
 #[test]
-fn a_report_without_a_status_has_failed() {
+fn a_report_without_a_status_fails_but_is_written() {
     let answer = daemon(healthy());
     let machine = Machine::with_daemon(move |request| match request {
         Request::Status => refusal(ErrorCode::Failed, "The engine is stuck.", ""),

@@ -1,4 +1,5 @@
-//! Runs the tool with a run directory and a fake daemon.
+//! Runs `cman_tool` in a temporary directory, with or without a fake daemon. The tests of `cman`
+//! use this file too.
 
 use cman_client::{
     fake_daemon::FakeDaemon,
@@ -20,25 +21,39 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// A machine with a run directory and an optional daemon.
+/// Stands for one machine. Its directory is both the working directory of the tool and the *run
+/// directory*, in which the tool looks for the sockets of the daemon.
 pub(crate) struct Machine {
     pub(crate) dir: TempDir,
     daemon: Option<FakeDaemon>,
 }
 
 impl Machine {
-    /// Without a daemon.
+    /// Creates a machine without a daemon.
     pub(crate) fn new() -> Self {
         Self { dir: tempfile::tempdir().unwrap(), daemon: None }
     }
 
-    /// With a daemon that answers by `answer`.
+    /// Creates a machine with a fake daemon, which passes each request to `answer`.
     pub(crate) fn with_daemon(
         answer: impl Fn(Request) -> Vec<Message> + Send + Sync + 'static,
     ) -> Self {
         let mut machine = Self::new();
         machine.start_daemon(answer);
         machine
+    }
+
+    /// Like [`Self::with_daemon`], but also returns a log of all requests.
+    pub(crate) fn with_logging_daemon(
+        answer: impl Fn(Request) -> Vec<Message> + Send + Sync + 'static,
+    ) -> (Self, RequestLog) {
+        let requests = RequestLog::default();
+        let log = requests.clone();
+        let machine = Self::with_daemon(move |request| {
+            log.record(&request);
+            answer(request)
+        });
+        (machine, requests)
     }
 
     pub(crate) fn start_daemon(
@@ -48,8 +63,9 @@ impl Machine {
         self.daemon = Some(FakeDaemon::start(self.dir.path(), answer).unwrap());
     }
 
-    /// Uses up all places for readers: further clients are refused.
-    pub(crate) fn fill(&self) {
+    /// Makes the public socket refuse every client, as if the daemon had reached its limit of
+    /// connections. The admin socket keeps working.
+    pub(crate) fn fill_public_socket(&self) {
         let socket = file(self, "cman.sock");
         fs::remove_file(&socket).unwrap();
         let listener = UnixListener::bind(&socket).unwrap();
@@ -66,12 +82,12 @@ impl Machine {
         });
     }
 
-    /// A command line for this machine, split at blanks.
+    /// Prepares `cman_tool` with the arguments in `line`, which is split at spaces.
     pub(crate) fn command(&self, line: &str) -> Command {
         self.command_of(Path::new(env!("CARGO_BIN_EXE_cman_tool")), line)
     }
 
-    /// The same for a copy of the tool.
+    /// Like [`Self::command`], but for the program at `tool`.
     pub(crate) fn command_of(&self, tool: &Path, line: &str) -> Command {
         let mut command = Command::new(tool);
         command
@@ -89,13 +105,15 @@ impl Machine {
     }
 }
 
-/// A running process with the name of the daemon, whose number is in the lock file.
+/// A process that looks like a running daemon, but has no sockets. It is `sleep` under the name
+/// `cmand`, and its process id is in the daemon's lock file.
 pub(crate) struct Process(Child);
 
 impl Process {
     pub(crate) fn start(machine: &Machine) -> Self {
         let program = file(machine, "cmand");
-        // Another test may have the copy open for writing, and then it cannot be executed.
+        // A copy instead of a link could fail to start with ETXTBSY, if another test forks while
+        // the copy is being written.
         symlink("/bin/sleep", &program).unwrap();
         let process = Self(Command::new(&program).arg0("sleep").arg("600").spawn().unwrap());
         fs::write(file(machine, "cmand.lock"), format!("{}\n", process.pid())).unwrap();
@@ -152,16 +170,17 @@ impl Ran {
     }
 }
 
-/// Compares a text with the stored one.
+/// Compares `text` with the file `name` in `tests/texts`. If `REWRITE` is set, writes that file
+/// first.
 #[track_caller]
 pub(crate) fn assert_text(name: &str, text: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/texts").join(name);
     if std::env::var_os("REWRITE").is_some() {
         fs::write(&path, text).unwrap();
     }
-    let kept = fs::read_to_string(&path)
+    let expected = fs::read_to_string(&path)
         .unwrap_or_else(|error| panic!("{}: {error}; REWRITE=1 makes it", path.display()));
-    assert_eq!(text, kept, "differs from {}; REWRITE=1 writes it anew", path.display());
+    assert_eq!(text, expected, "differs from {}; REWRITE=1 writes it anew", path.display());
 }
 
 pub(crate) fn reply(reply: Reply) -> Vec<Message> {
@@ -177,7 +196,7 @@ pub(crate) fn refusal(code: ErrorCode, text: &str, advice: &str) -> Vec<Message>
 pub(crate) struct RequestLog(Arc<Mutex<Vec<Request>>>);
 
 impl RequestLog {
-    pub(crate) fn note(&self, request: &Request) {
+    pub(crate) fn record(&self, request: &Request) {
         self.0.lock().unwrap().push(request.clone());
     }
 
@@ -186,7 +205,7 @@ impl RequestLog {
     }
 
     pub(crate) fn count(&self, request: &Request) -> usize {
-        self.all().iter().filter(|requests| *requests == request).count()
+        self.all().iter().filter(|logged| *logged == request).count()
     }
 }
 
@@ -195,7 +214,7 @@ pub(crate) fn file(machine: &Machine, name: &str) -> PathBuf {
     machine.dir.path().join(name)
 }
 
-/// Both ends of a terminal.
+/// Opens a pseudo-terminal, and returns its master and its slave.
 pub(crate) fn terminal(columns: u16) -> (File, File) {
     let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
     grantpt(&master).unwrap();
@@ -207,7 +226,8 @@ pub(crate) fn terminal(columns: u16) -> (File, File) {
     (master.into(), slave)
 }
 
-/// Standard error on a terminal, without its control sequences.
+/// Runs the tool with standard error on a terminal. Returns what it wrote there, without control
+/// sequences.
 pub(crate) fn stderr_on_terminal(machine: &Machine, line: &str, columns: u16) -> String {
     let (mut master, slave) = terminal(columns);
     let mut child = machine.command(line).env("TERM", "xterm").stderr(slave).spawn().unwrap();
@@ -218,11 +238,13 @@ pub(crate) fn stderr_on_terminal(machine: &Machine, line: &str, columns: u16) ->
         shown.extend_from_slice(&bytes[..len]);
     }
     child.wait().unwrap();
+
+    // A control sequence begins with ESC, and ends with the first letter after it.
     let text = String::from_utf8_lossy(&shown).into_owned();
     let mut parts = text.split('\u{1b}');
     let first = parts.next().unwrap_or_default().to_owned();
-    let after = |part: &str| {
+    let after_sequence = |part: &str| {
         part.split_once(|c: char| c.is_ascii_alphabetic()).map(|(_, rest)| rest.to_owned())
     };
-    first + &parts.filter_map(after).collect::<String>()
+    first + &parts.filter_map(after_sequence).collect::<String>()
 }

@@ -1,11 +1,14 @@
-//! Wrong usage, and errors without a daemon.
+//! Tests the help of `cman_tool`, its errors for wrong usage, and its errors without a daemon.
+//!
+//! The tool imitates the `cman_tool` of 2009, and calls its subcommands *verbs*. A `Machine` is a
+//! temporary directory, which the tool uses as the run directory with the daemon's sockets.
 
 use crate::support::{Machine, Process, assert_text, file};
 use serde_json::json;
 use std::{os::unix::net::UnixListener, path::Path};
 
 #[test]
-fn wrong_usage_ends_with_1() {
+fn wrong_usage_exits_with_1() {
     let machine = Machine::new();
     for line in [
         "",
@@ -27,7 +30,7 @@ fn wrong_usage_ends_with_1() {
 }
 
 #[test]
-fn a_full_place_for_talk_is_no_reason_to_die() {
+fn a_failure_to_write_to_stderr_does_not_change_the_exit_status() {
     let machine = Machine::new();
     let full = || std::fs::File::options().write(true).open("/dev/full").unwrap();
     let status = machine.command("status").stderr(full()).status().unwrap();
@@ -44,7 +47,7 @@ fn control_characters_in_arguments_are_escaped() {
 }
 
 #[test]
-fn wrong_usage_as_json() {
+fn wrong_usage_is_reported_as_json() {
     let ran = Machine::new().run("nodes -F color --json");
     assert_eq!((ran.code, ran.err.as_str()), (Some(1), ""));
     let error = ran.json()["error"].as_str().unwrap().to_owned();
@@ -52,11 +55,12 @@ fn wrong_usage_as_json() {
 }
 
 #[test]
-fn help_and_version_are_no_errors() {
+fn help_and_version_succeed() {
     let machine = Machine::new();
     assert_text("help.txt", &machine.run("--help").done());
     assert_eq!(machine.run("-V").done(), concat!("cman_tool ", env!("CARGO_PKG_VERSION"), "\n"));
     assert_eq!(machine.run("help").done(), machine.run("--help").done());
+
     let verbs = "join leave kill expected votes wait status nodes events report keygen";
     for verb in verbs.split(' ') {
         let usage = format!("Usage: cman_tool {verb}");
@@ -70,11 +74,14 @@ fn the_command_line_of_2009_is_understood() {
     let machine = Machine::new();
     assert_eq!(machine.run("-?").done(), machine.run("--help").done());
     assert_eq!(machine.run("join -?").done(), machine.run("join -h").done());
+
+    // Options may come before the verb, and may be repeated.
     let without_daemon = machine.run("version -r 1").failed(1);
     assert_eq!(machine.run("-r 1 version").failed(1), without_daemon);
     assert_eq!(machine.run("-r 7 -r 1 version").failed(1), without_daemon);
     let waiting = machine.run("wait -t 1").failed(1);
     assert_eq!(machine.run("wait -w -w -t 5 -t 1").failed(1), waiting);
+
     assert_eq!(
         machine.run("join -n a -n b").failed(1),
         "cman_tool: A node has one name, and uses one network.\n\
@@ -83,19 +90,20 @@ fn the_command_line_of_2009_is_understood() {
 }
 
 #[test]
-fn empty_variables_say_nothing() {
+fn an_empty_environment_variable_is_accepted() {
     let machine = Machine::new();
     let output = machine.command("keygen -k key").env("CMAN_RUN_DIR", "").output().unwrap();
     assert!(output.status.success(), "{output:?}");
 }
 
 #[test]
-fn options_do_not_get_in_the_way_of_help() {
+fn help_ignores_other_options() {
     let machine = Machine::new();
     let help = machine.run("help").done();
     for line in ["--run-dir X help", "--json help", "help --json", "--run-dir=X help"] {
         assert_eq!(machine.run(line).done(), help, "{line}");
     }
+
     let join = machine.run("help join").done();
     for line in ["--run-dir X help join", "help --run-dir X join", "--json help join -w"] {
         assert_eq!(machine.run(line).done(), join, "{line}");
@@ -103,7 +111,7 @@ fn options_do_not_get_in_the_way_of_help() {
 }
 
 #[test]
-fn options_without_a_verb_are_answered_with_where_verbs_are() {
+fn a_missing_verb_points_to_the_help() {
     let machine = Machine::new();
     let printed = "cman_tool: There is no verb.\n`cman_tool help` shows all verbs.\n";
     assert_eq!(machine.run("--run-dir X").failed(1), printed);
@@ -113,19 +121,21 @@ fn options_without_a_verb_are_answered_with_where_verbs_are() {
 }
 
 #[test]
-fn a_verb_that_does_not_exist_is_answered_with_one_that_does() {
+fn an_unknown_verb_gets_a_suggestion_if_one_is_similar() {
     let machine = Machine::new();
     assert_eq!(
         machine.run("stats -l").failed(1),
         "cman_tool: There is no verb `stats`.\n\
          Did you mean `status`? `cman_tool help` shows all verbs.\n"
     );
+
     for line in ["frobnicate", "help frobnicate"] {
         assert_eq!(
             machine.run(line).failed(1),
             "cman_tool: There is no verb `frobnicate`.\n`cman_tool help` shows all verbs.\n"
         );
     }
+
     let reply_json = machine.run("jion --json").json();
     assert_eq!(reply_json["error"], "There is no verb `jion`.");
     assert!(
@@ -150,6 +160,7 @@ fn every_verb_explains_how_to_start_a_daemon() {
             ),
             "{line}"
         );
+
         let ran = machine.run(&format!("{line} --json"));
         assert_eq!((ran.code, ran.err.as_str()), (Some(1), ""), "{line}");
         let error = &ran.json()["error"];
@@ -159,7 +170,7 @@ fn every_verb_explains_how_to_start_a_daemon() {
     }
 }
 
-/// `pcs` compares the whole output with this text.
+/// `pcs`, the management tool of Pacemaker, compares the whole output with this text.
 #[test]
 fn without_a_daemon_in_the_default_directory_programs_get_the_original_text() {
     if Path::new("/run/cman/cman.sock").exists() {
@@ -186,12 +197,16 @@ fn running_daemon_is_not_reported_as_ended() {
              again.\n"
         )
     };
+
     assert_eq!(machine.run("status").failed(1), expected("cman"));
     assert_eq!(machine.run("join").failed(1), expected("cman"));
     assert_eq!(machine.run("leave").failed(1), expected("admin"));
+
     // The daemon does not listen any more, but its socket still exists.
     drop(UnixListener::bind(file(&machine, "cman.sock")).unwrap());
     assert_eq!(machine.run("status").failed(1), expected("cman"));
+
+    // Only when the process is gone is the daemon reported as not running.
     drop(process);
     let printed = machine.run("status").failed(1);
     assert!(

@@ -1,4 +1,4 @@
-//! The program with test agents.
+//! Runs `fence_node`, the tool that fences one node, with fake fence agents and a fake daemon.
 
 #[cfg(test)]
 mod fencing;

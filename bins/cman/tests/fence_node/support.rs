@@ -1,4 +1,5 @@
-//! Runs the program with a configuration and with agents that log their options.
+//! Runs `fence_node` in a temporary directory, with a configuration and with fake fence agents. All
+//! agents are links to `tests/agent.sh`, which logs how it was called.
 
 use cman_client::{
     fake_daemon::FakeDaemon,
@@ -13,7 +14,8 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// The names of the test agent. `fabric` usually switches off only, and `mute` does not declare it.
+/// The names of the fake agent. By default `power` reboots a node, and `fabric` only switches it
+/// off. `mute` has no metadata, so its actions are unknown.
 const AGENTS: [&str; 3] = ["power", "fabric", "mute"];
 
 /// A machine with agents, a configuration and an optional daemon.
@@ -22,7 +24,7 @@ pub(crate) struct Machine {
     daemon: Option<FakeDaemon>,
 }
 
-/// How the program ended.
+/// The exit status and the output of one run of the program.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Ran {
     pub(crate) code: Option<i32>,
@@ -31,25 +33,32 @@ pub(crate) struct Ran {
 }
 
 impl Machine {
-    /// With the nodes n1 (id 1), n2 (id 2) and 2 (id 3). Node n2 has this content, and `devices`
-    /// are `NAME AGENT ATTRIBUTES`, one on each line.
+    /// Creates a configuration with the nodes `n1` (id 1), `n2` (id 2) and `2` (id 3). The name of
+    /// the last one lets tests tell names from ids.
+    ///
+    /// `node` is the XML content of n2. `devices` has a line `NAME AGENT ATTRIBUTES` for each fence
+    /// device. Every device gets the password `hush`.
     pub(crate) fn new(node: &str, devices: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/agent.sh");
         for agent in AGENTS {
             symlink(&script, dir.path().join(agent)).unwrap();
         }
+
         let path = dir.path().display();
         let device = |line: &str| {
             let mut words = line.trim().splitn(3, ' ');
             let mut next = || words.next().unwrap_or_default();
-            let (name, agent, attributes) = (next(), next(), next());
+            let name = next();
+            let agent = next();
+            let attributes = next();
             format!(
                 "<fencedevice name=\"{name}\" agent=\"{path}/{agent}\" log=\"{path}/log\" \
                  passwd=\"hush\" {attributes}/>\n"
             )
         };
         let devices: String = devices.lines().map(device).collect();
+
         let text = format!(
             "<cluster name=\"a\" config_version=\"1\"><clusternodes>\n\
              <clusternode name=\"n1\" nodeid=\"1\"/>\n\
@@ -61,7 +70,7 @@ impl Machine {
         Self { dir, daemon: None }
     }
 
-    /// With a daemon that answers by `answer`.
+    /// Starts a fake daemon, which passes each request to `answer`.
     pub(crate) fn start_daemon(
         &mut self,
         answer: impl Fn(Request) -> Vec<Message> + Send + Sync + 'static,
@@ -74,7 +83,7 @@ impl Machine {
         self.daemon = Some(FakeDaemon::start(self.dir.path(), answer).unwrap());
     }
 
-    /// A command line for this machine, split at blanks.
+    /// Prepares `fence_node` with the arguments in `line`, which is split at spaces.
     pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_fence_node"));
         command
@@ -91,14 +100,15 @@ impl Machine {
         self.ran(self.command(line).output().unwrap())
     }
 
-    /// Runs the program as a fence agent with these options.
+    /// Runs the program as a fence agent, which gets its options on standard input.
     pub(crate) fn run_as_agent(&self, options: &str) -> Ran {
         let mut child = self.command("").stdin(Stdio::piped()).spawn().unwrap();
         child.stdin.take().unwrap().write_all(options.as_bytes()).unwrap();
         self.ran(child.wait_with_output().unwrap())
     }
 
-    /// The result, with `DIR` for the directory of this machine. No output ever has the password.
+    /// Converts the output of a run, and replaces the directory of this machine with `DIR`. Checks
+    /// that the output does not contain the password.
     pub(crate) fn ran(&self, output: Output) -> Ran {
         let dir = self.dir.path().to_str().unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap().replace(dir, "DIR");
@@ -108,13 +118,14 @@ impl Machine {
         ran
     }
 
-    /// The calls of the agents: name, number of arguments, action, options.
+    /// Returns a line for each call of an agent: its name, the number of its arguments, the action
+    /// (`usual` if none was given), and its options.
     pub(crate) fn agent_calls(&self) -> Vec<String> {
         let log = fs::read_to_string(self.dir.path().join("log")).unwrap_or_default();
         log.lines().map(str::to_owned).collect()
     }
 
-    /// The same without the options.
+    /// Returns only the name and the action for each call of an agent.
     pub(crate) fn actions(&self) -> Vec<String> {
         let short = |line: &String| {
             let words: Vec<&str> = line.split(' ').collect();

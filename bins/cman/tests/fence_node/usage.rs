@@ -1,4 +1,7 @@
-//! Wrong usage, and configurations that cannot be used.
+//! Tests the errors of `fence_node` for wrong usage, and for configurations that cannot be used.
+//!
+//! `Machine::new` takes the fence methods of the node n2, and a line `NAME AGENT ATTRIBUTES` for
+//! each device. The configuration also has the nodes `n1` and `2`.
 
 use crate::support::Machine;
 use std::fs;
@@ -18,6 +21,7 @@ fn errors_say_what_to_do() {
         let error = machine.run(line).failed();
         assert!(error.starts_with("fence_node: ") && error.contains(wanted), "{line}: {error}");
     }
+
     let ran = machine.run("--json n9");
     assert_eq!((ran.code, ran.err.as_str()), (Some(1), ""));
     assert_eq!(ran.json()["error"], "It is not clear which node n9 is.");
@@ -28,6 +32,7 @@ fn a_configuration_with_errors_is_explained_without_its_secrets() {
     let machine = Machine::new("", "a power port=\"&\"");
     let error = machine.run("n2").failed();
     assert!(error.contains("error[CM0004]") && error.contains("passwd=\"****\""), "{error}");
+
     fs::write(machine.dir.path().join("cluster.conf"), "").unwrap();
     assert!(machine.run("n2").failed().contains("CM0001"));
 }
@@ -38,7 +43,8 @@ fn a_missing_agent_is_named() {
     let error = Machine::new(node, "a fence_nobody").run("n2").failed();
     assert!(error.contains("DIR/fence_nobody (device a) failed"), "{error}");
     assert!(error.contains("there is no such program.\n"), "{error}");
+    assert!(error.contains("on Debian: fence-agents"), "{error}");
+
     let ran = Machine::new(node, "a fence_nobody").run("--dry-run n2");
     assert!(ran.err.contains("There is no agent DIR/fence_nobody: install"), "{}", ran.err);
-    assert!(error.contains("on Debian: fence-agents"), "{error}");
 }
