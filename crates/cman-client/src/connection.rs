@@ -31,8 +31,8 @@ use std::{
 /// The default limit for the daemon's reply. A daemon that takes longer counts as stuck.
 pub const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The timeout for switching the cluster to a new configuration. The daemon itself replies after 20
-/// s at the latest.
+/// The timeout for switching the cluster to a new configuration. The daemon itself always replies
+/// within 20 s.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The former name of [`REPLY_TIMEOUT`].
@@ -284,9 +284,9 @@ impl Connection {
         self.execute(Request::Kill { node })
     }
 
-    /// Makes the node drop members that no longer respond from its view now. If it would lose
-    /// quorum without them, it otherwise waits up to 30 s for them. Returns after the next view, if
-    /// the node was waiting. Admin socket only.
+    /// A node that would lose quorum without its unresponsive members keeps them in its view for up
+    /// to 30 s. This ends that wait, and returns after the next view. It has no effect if the node
+    /// is not waiting. Admin socket only.
     pub fn remove_silent_members(&mut self) -> Result<(), Error> {
         match self.execute_within(Request::RemoveSilent, None) {
             // An older daemon never waits for such members, so there is nothing to do.

@@ -24,9 +24,9 @@ pub struct Diagnosis {
     pub fenced: Vec<NodeId>,
     /// The maintenance in force.
     pub maintenance: Option<MaintenanceStatus>,
-    /// After the timeouts have been shortened, as at the end of a maintenance, quorum leases that
-    /// were granted before still delay the removal of a dead node. This is for how much longer, or
-    /// 0.
+    /// How long it takes until the normal timeouts apply again; 0 if they do. After the timeouts
+    /// have been shortened, as at the end of a maintenance, the quorum leases that were granted
+    /// before still delay the removal of a dead node.
     pub normal_in_ms: u64,
     /// The last period in which this daemon heard from no other member, although they were running.
     pub last_outage: Option<Outage>,
@@ -70,7 +70,7 @@ pub struct Arbiter {
     pub witness: Option<String>,
     /// How many of its votes count for this node now.
     pub votes: u32,
-    /// Whether each member could get its vote in order to keep quorum.
+    /// Whether it works, so that each member could keep quorum with the arbiter's vote.
     pub is_ready: bool,
 }
 

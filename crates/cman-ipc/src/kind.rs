@@ -2,7 +2,7 @@
 //! contains.
 //!
 //! Most kinds are declared next to their message, and only re-exported here. A number is never
-//! reused. A reply that carries data has the number of its request, with the top bit set.
+//! reused. Most replies have the number of their request, with the top bit set.
 
 pub use crate::{
     classic::kinds::*,

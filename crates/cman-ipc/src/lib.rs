@@ -8,9 +8,8 @@
 //!    directory and sends [`Hello`] with the range of its protocol versions.
 //! 2. The daemon answers with [`Welcome`] and the version for all further messages, or with an
 //!    [`ErrorReply`] with [`ErrorCode::Version`], and closes the connection.
-//! 3. The client sends [`Request`]s. Each has exactly one [`Reply`], in order. Only
-//!    [`Request::Configuration`], [`Request::Recorder`], [`Request::Logs`] and
-//!    [`Request::GroupList`] have several chunks, of which the last is marked.
+//! 3. The client sends [`Request`]s. Each has exactly one [`Reply`], in order. A long reply,
+//!    such as that to [`Request::Logs`], comes in several chunks, of which the last is marked.
 //! 4. A client that joins a process group receives the [`GroupEvent`]s of the group. Whether its
 //!    own messages to groups have replies depends on the [`hello::Channel`] that it has chosen.
 //! 5. Messages to ports, a feature of the [`classic`] interface, have no reply. The daemon

@@ -1,7 +1,7 @@
 //! The daemon's replies to the requests of clients.
 //!
-//! The number after each variant is its *kind*, which identifies it on the socket. For a reply with
-//! data, that is the kind of the request plus the bit `REPLY`. Long replies are split into
+//! The number after each variant is its *kind*, which identifies it on the socket. For most
+//! replies, that is the kind of the request plus the bit `REPLY`. Long replies are split into
 //! *chunks*, of which the last one is marked.
 
 use crate::{

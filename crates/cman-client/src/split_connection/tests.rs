@@ -188,9 +188,9 @@ fn disconnected_client_receives_the_reason() {
     assert_eq!(error.code(), Some(ErrorCode::NotFound));
 }
 
-/// Answers for a daemon that ignores all requests of the classic interface, but keeps the
-/// connection open. The receiver gets the port number of each `PortSend`, which is a one-way
-/// message.
+/// Answers for a daemon that replies to no request of the classic interface. The tests use only
+/// one-way requests of that interface, after which the fake daemon keeps the connection open. The
+/// receiver gets the port number of each `PortSend`.
 fn never_answer_classic_requests()
 -> (impl Fn(Request) -> Vec<Message> + Send + Sync + 'static, Receiver<u8>) {
     let (port_sender, received_ports) = channel();
