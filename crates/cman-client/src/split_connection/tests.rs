@@ -7,13 +7,16 @@
 use super::{EventConnection, Progress, RequestConnection, Wait};
 use crate::{Error, Socket, fake_daemon::FakeDaemon};
 use cman_ipc::{
-    ClassicRequest, ErrorCode, ErrorReply, Message, Notice, Reply, Request, encode, hello::Ticket,
+    Channel, ClassicRequest, Decoder, ErrorCode, ErrorReply, Message, Notice, Reply, Request,
+    encode, hello::Ticket, paths::PUBLIC_SOCKET,
 };
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     net::{AddressFamily, SocketAddrUnix, SocketType, bind, listen, socket},
 };
 use std::{
+    io::{Read, Write},
+    os::unix::net::UnixListener,
     path::Path,
     sync::mpsc::{Receiver, channel},
     thread,
@@ -246,6 +249,33 @@ fn event_connection_reports_a_missing_daemon() {
     let dir = tempfile::tempdir().unwrap();
     let opened = EventConnection::open(dir.path(), Socket::Public, "test", Ticket(1));
     assert!(opened.unwrap_err().is_not_running());
+}
+
+#[test]
+fn event_connection_reports_that_its_ticket_was_refused() {
+    // `FakeDaemon` accepts any ticket, so this daemon reads the greeting and refuses it by itself.
+    let dir = tempfile::tempdir().unwrap();
+    let listener = UnixListener::bind(dir.path().join(PUBLIC_SOCKET)).unwrap();
+    let daemon = thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        let mut decoder = Decoder::new();
+        while decoder.missing() > 0 {
+            let mut bytes = vec![0; decoder.missing()];
+            stream.read_exact(&mut bytes).unwrap();
+            decoder.feed(&bytes);
+        }
+        stream.write_all(&encode(&refusal()).unwrap()).unwrap();
+        decoder.next_message().unwrap()
+    });
+
+    let ticket = Ticket(7);
+    let error = EventConnection::open(dir.path(), Socket::Public, "test", ticket).unwrap_err();
+
+    assert_eq!(error.code(), Some(ErrorCode::NotFound), "{error:?}");
+    match daemon.join().unwrap() {
+        Some(Message::Hello(hello)) => assert_eq!(hello.channel, Channel::Events(ticket)),
+        other => panic!("{other:?}"),
+    }
 }
 
 /// The daemon answers requests whose caller has stopped. The next caller must not receive those

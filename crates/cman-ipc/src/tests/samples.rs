@@ -81,6 +81,7 @@ fn requests() -> Vec<Request> {
         Request::DaemonMetrics,
         Request::Releases,
         Request::RemoveSilent,
+        Request::NetworkPaths,
         Request::Nodes,
         Request::PastEvents,
         Request::Recorder,
