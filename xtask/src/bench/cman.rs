@@ -72,7 +72,8 @@ impl CmanCluster {
     }
 
     /// Chooses the node that sends, if only one does. The coordinator, which orders the messages,
-    /// has a shorter path for its own. So a load that depends on latency is sent by another node.
+    /// delivers its own ones sooner. That would flatter a load that depends on latency, so another
+    /// node sends such a load.
     fn sender(&self, load: Load) -> Result<usize> {
         let is_timed = !matches!(load, Load::Flood { .. });
         Ok(if is_timed && coordinator_as_seen_by(&self.cluster, 1)? == 1 { 2 } else { 1 })

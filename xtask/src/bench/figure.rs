@@ -27,7 +27,7 @@ pub(crate) enum Target {
     AboveZero,
 }
 
-/// One row of the table.
+/// One line of the table of results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Figure {
     /// Messages a second at the slowest receiver.

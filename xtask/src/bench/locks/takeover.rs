@@ -79,7 +79,7 @@ pub(super) struct Round {
 }
 
 /// A node, a time, and the line that its watcher has printed then. `None` means that the watcher's
-/// output has ended, and so has the node's command.
+/// output has ended. If the work is a command, that happens when the command ends.
 type Report = (usize, Instant, Option<String>);
 
 /// A cluster in which one node has the work, and the others wait for it.
