@@ -4,8 +4,8 @@
 //! members store the new version, and then switch to it together.
 //!
 //! The *token* is the timeout after which a silent member counts as dead. A *lease* is a node's
-//! permission to act for a limited time, which grows with the token. A *view* is the agreed list of
-//! members, and the *coordinator* is the node that proposed it.
+//! permission to act for a limited time, and a longer token means longer leases. A *view* is the
+//! agreed list of members, and the *coordinator* is the node that proposed it.
 
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{

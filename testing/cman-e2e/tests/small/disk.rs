@@ -145,14 +145,14 @@ fn a_full_disk_is_a_warning() -> Result<()> {
     Ok(())
 }
 
-/// Node 3 leaves with its vote and returns, but node 2 cannot store its return. After a restart,
+/// Node 3 gives up its vote and returns, but node 2 cannot store its return. After a restart,
 /// node 2 would expect only two votes, so the cluster raises an alarm and refuses further changes
 ///
 #[test]
 fn a_change_of_votes_that_too_few_have_stored_is_an_alarm() -> Result<()> {
     const ALARM: &str = "too few nodes have stored the last change of votes";
-    // With this token timeout, the refusal below takes longer than the tool waits for other
-    // replies.
+    // The refusal below comes after eight token timeouts. With this one, that is longer than the
+    // tool waits for an ordinary reply.
     let mut cluster = binaries::cluster(&Conf::new(3).token(1400))?;
     let disk = SmallDisk::at(&cluster.node(2)?.state_dir())?;
     cluster.start_all()?;
@@ -262,7 +262,7 @@ fn lost_state_is_replaced_by_a_higher_epoch() -> Result<()> {
     }
 
     // When all nodes lose their state, they derive the epoch from the seconds of the wall clock.
-    // The views above came faster than one a second, so the clock has to catch up first.
+    // The views above may have come faster than one a second, so let the clock catch up first.
     while wall_seconds()? <= before {
         std::thread::sleep(Duration::from_millis(100));
     }

@@ -139,8 +139,9 @@ fn last_man_standing_lowers_the_expected_votes_down_to_one_node() -> Result<()> 
     Ok(())
 }
 
-/// A node that has just started may not support a lease for some time, which is seconds with this
-/// long token timeout. Node 1 must keep quorum even when such nodes join and become the majority.
+/// A node that has just started must wait before it helps to renew leases, and with this long token
+/// timeout it waits for seconds. Node 1 must keep quorum even when such nodes join and become the
+/// majority.
 #[test]
 fn members_keep_quorum_whatever_joins() -> Result<()> {
     let conf = |nodes| Conf { version: nodes as u64, ..Conf::new(nodes).token(4000) };

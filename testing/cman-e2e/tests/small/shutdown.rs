@@ -236,7 +236,7 @@ fn the_node_leaves_when_its_client_agrees() -> Result<()> {
 }
 
 /// A client that reacts to a notification must find the state that it announces, both in the status
-/// and in the shared memory that shows the node's lease. A *view* is a membership.
+/// and in the shared memory that shows the node's lease. A *view* is an agreed list of members.
 #[test]
 fn events_match_the_state() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(TOKEN_MS))?;
@@ -295,7 +295,7 @@ fn a_configuration_comes_into_force_while_nodes_run() -> Result<()> {
             Ok(version(cluster.node(number)?)? == "6.2.0 config 2")
         })?;
     }
-    // The switch is also a change of membership, whose notifications come first.
+    // The switch installs a new view with the same members, and that is reported first.
     while program.next_notice()? != (Notice::Config { version: 2 }) {}
 
     // A file with an error changes nothing.

@@ -138,8 +138,7 @@ impl San {
         Ok(())
     }
 
-    /// Runs `cman wait --fenced` on a node, which waits until the node has no fencing left to wait
-    /// for.
+    /// Runs `cman_tool wait --fenced` on a node, which returns once no fencing is outstanding.
     fn wait_until_fenced(&self, node: usize) -> Result<()> {
         let wait = ["wait", "--fenced", "--timeout", "60"];
         let waited = self.fenced.cluster.node(node)?.tool_prints(&wait);

@@ -54,7 +54,8 @@ const FAILURES: [Failure; 6] = [
 ];
 
 /// Causes each failure in a pair. Exactly one node must continue, and must not lose quorum even
-/// briefly (W-04, W-05). The victims alternate, so that both roles in the pair are hit.
+/// briefly (W-04, W-05). The victims alternate, so that both the coordinator, which has
+/// proposed the current membership, and the other member fail.
 fn survives_each_failure(fixture: &mut WitnessCluster, failures: &[Failure]) -> Result<()> {
     for (&failure, victim) in failures.iter().zip([1, 2].into_iter().cycle()) {
         let other = 3 - victim;

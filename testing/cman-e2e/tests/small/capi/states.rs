@@ -60,8 +60,9 @@ fn ports_of_a_new_member_are_unknown_at_first() -> Result<()> {
     }
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
 
-    // Drop messages on the data port. The probes of that port must pass, or node 3 would not be
-    // admitted (R-127): they have 1400 bytes and a UDP header. Small datagrams pass too.
+    // Drop the messages that arrive at node 1's data port. Node 3 is admitted only if the probes of
+    // that port pass (R-127), so small datagrams, and those of exactly 1400 bytes, are let through.
+    // `udp length` includes 8 bytes of header.
     let rules = "table inet deaf { chain input { type filter hook input priority 0; \
                  udp dport 5404 udp length > 110 udp length != 1408 drop; }; }";
     let namespace = cluster.lab().namespace(1);

@@ -35,7 +35,7 @@ fn expect(client: &mut OldClient, table: &[(u32, Vec<u8>, i32)]) -> Result<()> {
 /// Builds the node record that asks for a node by its name, or by its id if the name is empty.
 fn node_query(id: i32, name: &str) -> Vec<u8> {
     // The first field is the size of the record.
-let mut record = ints(&[440, id]);
+    let mut record = ints(&[440, id]);
     record.resize(NODE_NAME, 0);
     record.extend_from_slice(name.as_bytes());
     record.resize(NODE_LEN, 0);
@@ -165,7 +165,6 @@ fn only_administrators_change_the_cluster() -> Result<()> {
     expect(&mut client, &[(command::START_EVENTS, vec![], 0)])?;
     expect(&mut admin, &[(command::KILL, ints(&[2]), 0)])?;
     cluster.node_mut(2)?.wait_exit(TIMEOUT)?;
-
     client.wait_for(&Notice::Event { reason: reason::STATE_CHANGE, argument: 0 })?;
 
     expect(&mut admin, &[(command::LEAVE, ints(&[0]), 0)])?;

@@ -64,7 +64,7 @@ fn in_a_namespace_the_command_has_its_own_proc_and_shares_other_mounts() -> Resu
 }
 
 /// Without `CAP_SYS_ADMIN`, there is no PID namespace. The command leaves a `sleep` behind that
-/// holds a file lock, so that lock is free only if the process was killed.
+/// holds a file lock, so that lock is free afterwards only if the `sleep` was killed.
 #[test]
 fn without_the_privilege_it_warns_and_ends_what_is_left() -> Result<()> {
     let cluster = with_locks(1)?;

@@ -144,7 +144,7 @@ fn the_supervisor_is_killed() -> Result<()> {
     first.ends_with(&cluster, 128 + Signal::KILL.as_raw())
 }
 
-/// `cman run` forwards the signal, which kills the job's shell but not the children of that.
+/// `cman run` forwards the signal, which kills the job's shell but not the shell's children.
 #[test]
 fn the_command_ends_before_its_children() -> Result<()> {
     let (cluster, mut first) = expect_lock_passes_on("job", |_, first| first.signal(Signal::USR1))?;

@@ -137,7 +137,8 @@ fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
     let failed = fixture.cman(2, "service restart web", 1)?;
     expect_words(&failed, &["The restart on n1 has failed", "running on n2"])?;
 
-    // n1 would still take over, as the last choice. The output for people warns of it instead.
+    // n1 would still take over, as the last choice, so the JSON lists it. The text output does not
+    // count it as a standby, and warns of its failed start.
     fixture.wait_for_list(2, r#""standby":["n3","n1"]"#)?;
     let words = ["DEGRADED", "the last start of service web on n1 has failed", "standby: n3"];
     expect_words(&fixture.done(2, "status")?, &words)?;

@@ -93,7 +93,7 @@ fn expect_overruled(fixture: &mut WitnessCluster, loser: usize) -> Result<()> {
     fixture.cluster.lab_mut().heal()?;
     fixture.cluster.wait_formed(&[1, 2], BOUND)?;
 
-    // The loser keeps its version in a file, and has an alarm until the operator deletes that.
+    // The loser keeps its version in a file, and has an alarm until the operator deletes the file.
     let node = fixture.cluster.node(loser)?;
     let has_alarm =
         || -> Result<bool> { Ok(node.tool_prints(&["overview"])?.contains("was overruled")) };
