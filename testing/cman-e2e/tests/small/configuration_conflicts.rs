@@ -41,31 +41,43 @@ fn common_text(cluster: &Cluster) -> Result<String> {
     read(cluster)?.pop().context("no nodes")
 }
 
+/// All nodes ask for their own text with the same new version at the same time. One text comes into
+/// force. Each other node keeps a copy of its text, and its proposal is refused (CF-02).
 #[test]
 fn of_two_changes_at_once_one_is_refused() -> Result<()> {
     let cluster = cluster()?;
-    for round in 2..6 {
+    for version in 2..6 {
         let mut commands = Vec::new();
         for node in cluster.nodes() {
-            let element = format!("<rm round=\"{round}\" from=\"{}\"/>", node.number());
-            node.configure_text(&text(round, &element))?;
-            commands.push((element, node.tool_command()));
+            let element = format!("<rm round=\"{version}\" from=\"{}\"/>", node.number());
+            node.configure_text(&text(version, &element))?;
+            commands.push((node, element, node.tool_command()));
         }
 
-        // All nodes propose their own text at the same time.
         let mut started = Vec::new();
-        for (element, mut command) in commands {
-            started.push((element, command.args(["version", "-r"]).spawn()?));
+        for (node, element, mut command) in commands {
+            started.push((node, element, command.args(["version", "-r"]).spawn()?));
         }
-        let mut done = Vec::new();
-        for (element, mut child) in started {
-            if child.wait()?.success() {
-                done.push(element);
-            }
+        let mut results = Vec::new();
+        for (node, element, mut child) in started {
+            results.push((node, element, child.wait()?.success()));
         }
 
         let found = common_text(&cluster)?;
-        ensure!(done.iter().any(|element| found.contains(element)), "{done:?} succeeded; {found}");
+        let (winners, losers): (Vec<_>, Vec<_>) =
+            results.into_iter().partition(|(_, element, _)| found.contains(element));
+        ensure!(matches!(winners[..], [(_, _, true)]), "no successful command has set {found}");
+
+        for (node, element, has_succeeded) in losers {
+            let kept = fs::read_to_string(node.config().with_extension("conf.old"))?;
+            ensure!(kept.contains(&element), "{element} is not kept: {kept}");
+
+            // A command may come so late that the daemon has already replaced the file with the
+            // winner's text. It then succeeds, because there is nothing left to propose.
+            let has_proposed =
+                node.log().contains(&format!("a client requested version {version} of"));
+            ensure!(!(has_proposed && has_succeeded), "{element} has lost, but was not refused");
+        }
     }
     Ok(())
 }

@@ -215,9 +215,15 @@ fn silence_of_a_daemon_is_reported_in_round_numbers() -> Result<()> {
     let output = cluster.node(1)?.tool(&["wait", "-t", "1"]);
     cluster.node(1)?.resume()?;
     let printed = String::from_utf8_lossy(&output?.stderr).into_owned();
-    // The time of the silence must not be printed as a fraction, such as 0.998.
-    ensure!(!printed.contains('.') || !printed.contains("0."), "it printed {printed}");
-    expect_words(&printed, &["no answer for"])
+
+    // The tool waits up to a second for each reply, so it prints "1 s" or whole milliseconds.
+    expect_words(&printed, &["no answer for"])?;
+    let (_, time) = printed.split_once("no answer for ").context("no time")?;
+    let (amount, unit) = time.split_once(' ').context("no unit")?;
+    let is_whole_number = amount.parse::<u32>().is_ok();
+    let has_unit = unit.starts_with("s.") || unit.starts_with("ms.");
+    ensure!(is_whole_number && has_unit, "it printed {printed}");
+    Ok(())
 }
 
 #[test]

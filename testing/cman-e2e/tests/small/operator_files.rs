@@ -389,13 +389,15 @@ fn an_outdated_hosts_file_disturbs_no_link() -> Result<()> {
     };
     watched.cluster.wait_until("both links", TIMEOUT, both_work)?;
 
-    // A daemon checks its links once a second. After the next check, node 1 must not complain in
-    // its log.
+    // A daemon checks its links once a second. After the next check, node 1 must not log that a
+    // path or multicast has failed, or works again.
     sleep(Duration::from_secs(1));
     let before = watched.cluster.node(1)?.log().len();
     sleep(Duration::from_secs(12));
     let log = watched.cluster.node(1)?.log().split_off(before);
-    ensure!(!log.contains("carries"), "{log}");
+    for change in ["reachable on link", "does not work on link", "works again on link"] {
+        ensure!(!log.contains(change), "{log}");
+    }
     Ok(())
 }
 
