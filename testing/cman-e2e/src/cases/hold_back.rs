@@ -16,6 +16,7 @@ use crate::{
     figure::Figure,
     load,
     ordered::{Load, Members, Session, check},
+    timeout::TIMEOUT,
     watch::ms_between,
 };
 use anyhow::{Context, Result, ensure};
@@ -29,8 +30,6 @@ use std::{
 
 const NODES: usize = 5;
 const MESSAGE_SIZE: usize = 64 << 10;
-/// The limit for waits whose length is not measured.
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// The rate is measured over this time.
 const WINDOW: Duration = Duration::from_secs(1);
 /// By how much the others' rate of messages may drop.

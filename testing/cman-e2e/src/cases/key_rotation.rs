@@ -11,6 +11,7 @@ use crate::{
     node::Node,
     ordered::{Load, Members, check},
     report::Event,
+    timeout::TIMEOUT,
 };
 use anyhow::{Result, ensure};
 use std::{fs, process::Stdio, thread::sleep, time::Duration};
@@ -24,8 +25,6 @@ const ROTATION_WITH_PARTITION: usize = 7;
 const ROTATION_WITH_CRASH: usize = 14;
 /// The member that is cut off leaves and returns, and so does the coordinator.
 const VIEW_CHANGES_MAX: f64 = 4.0;
-/// The limit for waits whose length is not measured.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the scenario, and counts the changes at a node that no fault hits.
 pub fn key_rotation(scale: &Scale) -> Result<Vec<Figure>> {

@@ -13,6 +13,7 @@ use crate::{
     figure::Figure,
     lab::{Lab, Network},
     ordered::{Load, Members, Session, check, session::Seen},
+    timeout::TIMEOUT,
 };
 use anyhow::{Context, Result, ensure};
 use std::{thread::sleep, time::Duration};
@@ -20,8 +21,6 @@ use std::{thread::sleep, time::Duration};
 const NODES: usize = 5;
 /// What each node sends.
 const LOAD: Load = Load { rate: 50, size: None };
-/// How long the members may take to come together, and to receive everything.
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two faults.
 const PAUSE: Duration = Duration::from_secs(2);
 /// No member may wait longer for a message.

@@ -9,6 +9,7 @@ use crate::{
     cluster::now_ns,
     figure::Figure,
     ordered::{Load, Members, Session, check, check::percentile_us},
+    timeout::TIMEOUT,
 };
 use anyhow::{Context, Result, ensure};
 use std::{thread::sleep, time::Duration};
@@ -18,8 +19,6 @@ const NODES: usize = 5;
 const LOAD: Load = Load { rate: 100, size: Some(64) };
 /// The limit for the 99th percentile of the latency.
 const P99_MS: f64 = 50.0;
-/// The limit for waits whose length is not measured.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Cuts three paths one after the other, each for the time `scale.fault`.
 pub fn one_bad_path(scale: &Scale) -> Result<Vec<Figure>> {

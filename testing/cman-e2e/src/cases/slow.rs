@@ -9,6 +9,7 @@ use crate::{
     cluster::now_ns,
     figure::Figure,
     ordered::{Load, Members, Session, check},
+    timeout::TIMEOUT,
     watch::ms_between,
 };
 use anyhow::{Context, Result, ensure};
@@ -19,8 +20,6 @@ const NODES: usize = 5;
 const LOAD: Load = Load { rate: 100, size: Some(1024) };
 /// Messages must flow everywhere within this time after the daemon resumes.
 const RESUMED_MS: f64 = 100.0;
-/// The limit for waits whose length is not measured.
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long messages flow before the pause, and after it.
 const UNDISTURBED: Duration = Duration::from_secs(2);
 

@@ -1,4 +1,7 @@
-//! The releases of Debian that machines run.
+//! The releases of Debian that the test machines can run.
+//!
+//! The tests, and the guides in the manual that they follow, are written for Debian 13. Their
+//! scripts are adapted when they run on Debian 12.
 
 use anyhow::{Result, bail};
 
@@ -16,9 +19,6 @@ pub enum Debian {
 
 impl Debian {
     /// The release that [`DEBIAN`] names, or else the newest one.
-    ///
-    /// # Errors
-    /// Fails when the variable names another release.
     pub fn chosen() -> Result<Self> {
         match std::env::var(DEBIAN).ok().as_deref() {
             None | Some("13") => Ok(Self::Trixie),
@@ -36,17 +36,18 @@ impl Debian {
         }
     }
 
-    /// Gives a script for Debian 13, or its output, the packages and the version of PostgreSQL of
-    /// this release, as the guides tell their readers to do.
+    /// Adapts a script that was written for Debian 13, or its expected output, to this release.
+    /// Some packages have other names in Debian 12, and PostgreSQL has version 15 instead of 17.
     #[must_use]
     pub fn adapt(self, script: &str) -> String {
-        let places = ["postgresql-17", "postgresql/17/", "@17-", " 17 main", " -v 17 "];
-        let adapt = |script: String, place| script.replace(place, &str::replace(place, "17", "15"));
+        let versioned_phrases = ["postgresql-17", "postgresql/17/", "@17-", " 17 main", " -v 17 "];
+        let adapt =
+            |script: String, phrase| script.replace(phrase, &str::replace(phrase, "17", "15"));
         match self {
             Self::Bookworm => {
                 let script = script.replace("fence-agents-ipmilan", "fence-agents ipmitool");
                 let script = script.replace("fence-agents-virsh", "fence-agents");
-                places.into_iter().fold(script, adapt)
+                versioned_phrases.into_iter().fold(script, adapt)
             }
             Self::Trixie => script.to_owned(),
         }

@@ -1,4 +1,8 @@
-//! The parts of a server that are outside of its container: its watchdog and its disk paths.
+//! Simulates the hardware of a server, for a test machine that is only a container.
+//!
+//! The machine gets a watchdog that really kills it, and two paths to shared storage that can fail
+//! or hang. One leads to the data of the services. The other leads to the *witness*, a small shared
+//! disk that breaks ties between the nodes.
 
 use super::{
     Machines,
@@ -8,14 +12,15 @@ use super::{
 use crate::command::run;
 use anyhow::Result;
 
-/// The addresses that the services of such a server may have.
+/// The range from which services take their floating addresses.
 const SERVICE_ADDRESSES: &str = "10.77.0.48/29";
 
-/// Drop it before the machines, because a machine cannot end while one of its paths hangs.
+/// The simulated hardware of one machine. Drop it before the [`Machines`], because a machine cannot
+/// end while one of its paths hangs.
 #[derive(Debug)]
 pub struct Hardware {
     machine: usize,
-    /// It really ends the machine.
+    /// The watchdog, which kills the machine when it expires.
     pub watchdog: Watchdog,
     /// The path to the disks of the services.
     pub data: DiskPath,
@@ -24,13 +29,13 @@ pub struct Hardware {
 }
 
 impl Hardware {
-    /// Makes parts that are not attached yet. The machines must
-    /// [share a directory](Machines::share_directory).
-    ///
-    /// # Errors
-    /// Fails when the watchdog cannot be made.
+    /// Creates the parts, but does not attach them to the machine yet. The machines must [share a
+    /// directory](Machines::share_directory).
     pub fn new(machines: &Machines, machine: usize) -> Result<Self> {
-        let (data, witness) = (DiskPath::default(), DiskPath::default());
+        let data = DiskPath::default();
+        let witness = DiskPath::default();
+
+        // After a reset, a real machine completes no pending write, and has lost its addresses.
         let paths = [data.control(), witness.control()];
         let namespace = machines.lab.namespace(machine);
         let watchdog = Watchdog::start(machines, machine, move || {
@@ -50,10 +55,8 @@ impl Hardware {
         self.witness.set(state);
     }
 
-    /// Lets both paths work again. If the machine is off, its cache is lost first.
-    ///
-    /// # Errors
-    /// Fails when a disk of a machine that is off stays mounted.
+    /// Lets both paths work again. If the machine is off, the paths first fail until its disks are
+    /// unmounted, so that its cached writes are lost, as on a real machine.
     pub fn repair_paths(&self, machines: &Machines) -> Result<()> {
         if !machines.is_on(self.machine)? {
             self.set_paths(PathState::Fails);

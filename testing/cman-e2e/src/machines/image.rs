@@ -1,7 +1,9 @@
-//! A file system in which the package is already installed.
+//! Prepares a file system for test machines in which the package is already installed.
 //!
-//! The tests boot some 150 machines. Installing the package on each of them would take minutes, so
-//! it is installed once, with `dpkg` under a running systemd, and that machine's disk is reused.
+//! The machines are containers that start from a common read-only file system, the *base*. The
+//! tests boot some 150 of them, and installing the package on each would take minutes. So it is
+//! installed once, with `dpkg` under a running systemd, and that machine's changes become a further
+//! layer of the base.
 
 use super::Machines;
 use crate::{command::run, lab::Lab};
@@ -15,9 +17,6 @@ use std::{
 
 /// Installs the package on a machine with this base, and stores what has changed in `layer`.
 /// Returns the base for further machines: both directories, as an overlay mount lists them.
-///
-/// # Errors
-/// Fails when the machine does not boot, or the package cannot be installed.
 pub fn with_package(base: &Path, package: &Path, layer: &Path) -> Result<PathBuf> {
     let machines = Machines::new(Lab::new(1)?, base);
     machines.boot(&[1])?;

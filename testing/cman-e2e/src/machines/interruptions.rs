@@ -1,4 +1,8 @@
-//! Short interruptions of the machines that run PostgreSQL, judged by a session that stays open.
+//! Briefly interrupts the servers of a highly available PostgreSQL, which the cluster should
+//! tolerate.
+//!
+//! A client keeps a database session open meanwhile. If the session is lost, or a fence agent is
+//! run, the cluster manager has overreacted.
 
 use super::{Machines, database::Database};
 use anyhow::{Context, Result, ensure};
@@ -9,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A cluster manager that takes offence at an interruption has begun to act within this time.
+/// A cluster manager that reacts to an interruption has begun to do so this long after its end.
 const AFTERMATH: Duration = Duration::from_secs(3);
 
 /// What is interrupted.
@@ -30,9 +34,6 @@ impl Interruption {
 
 impl Machines {
     /// Stops all processes of a machine, or lets them continue. Its clock keeps running.
-    ///
-    /// # Errors
-    /// Fails when the processes cannot be listed.
     pub fn set_paused(&self, machine: usize, is_paused: bool) -> Result<()> {
         let signal = if is_paused { Signal::STOP } else { Signal::CONT };
         for process in self.lab.processes(machine)? {
@@ -43,10 +44,8 @@ impl Machines {
 }
 
 impl Database {
-    /// Causes an interruption. The inner error says what harm it has done.
-    ///
-    /// # Errors
-    /// Fails when the database does not run beforehand, or the interruption cannot be caused.
+    /// Causes an interruption. The inner error says what harm it has done. The outer error means
+    /// that the test could not be carried out.
     pub fn interrupt(&self, kind: Interruption, length: Duration) -> Result<Result<()>> {
         let lab = &self.machines.lab;
         let holder = self.holder()?;
@@ -61,7 +60,9 @@ impl Database {
             Interruption::Port => lab.plug(holder, works),
             Interruption::Pause => self.machines.set_paused(holder, !works),
         };
-        // The repair takes about as long as the fault, so each part is down for the whole length.
+
+        // The time counts from before the interruption. Undoing it takes about as long as causing
+        // it, so each server is then down for the whole `length`.
         let end = Instant::now() + length;
         set_working(false)?;
         sleep(end.saturating_duration_since(Instant::now()));

@@ -1,7 +1,13 @@
-//! Debian machines with systemd: containers in the network namespaces of a [`Lab`].
+//! Simulates Debian machines for tests that need systemd and the installed package.
 //!
-//! All machines begin with the same file system, the *base*. A machine stores what it changes in a
-//! directory of its own, as on a disk: it is still there after a power cut.
+//! Each machine is a `systemd-nspawn` container on the test network, the [`Lab`]. Machines are
+//! numbered from 1, and named n1, n2 and so on. Tests run shell scripts on them.
+//!
+//! All machines start from the same read-only file system, the *base*. An overlay stores the
+//! changes of each machine in a directory of its own. That is its *disk*, and it survives a power
+//! cut.
+//!
+//! `cargo xtask` builds the base and the packages, and passes their paths in environment variables.
 
 pub mod database;
 pub mod debian;
@@ -43,7 +49,7 @@ use std::{
 /// The variable that names the directory of the base.
 pub const BASE: &str = "CMAN_MACHINES_BASE";
 
-/// The variable that names a base in which the package under test is installed: see [`image`].
+/// The variable that names a base in which the package under test is installed. See [`image`].
 pub const INSTALLED: &str = "CMAN_MACHINES_INSTALLED";
 
 /// The variable that names the package under test.
@@ -73,13 +79,14 @@ pub const STOP_RELEASE: &str = "CMAN_STOP_RELEASE_PACKAGE";
 /// The variable with the wire versions of that release and of the package under test.
 pub const STOP_WIRE_VERSIONS: &str = "CMAN_STOP_WIRE_VERSIONS";
 
-/// Starts Pacemaker on corosync on one of n1 to n3, with the settings of `pcs cluster setup`.
+/// A script that starts corosync and Pacemaker, for comparison, with the settings that `pcs cluster
+/// setup` would choose.
 pub const START_PACEMAKER: &str = include_str!("pacemaker.sh");
 
-/// The time in which a machine boots, while others do the same.
+/// How long a machine may take to boot, while others boot too.
 const BOOT_MAX: Duration = Duration::from_secs(90);
 
-/// The time in which a machine ends.
+/// How long a machine may take to shut down, or to disappear after a kill.
 const END_MAX: Duration = Duration::from_secs(120);
 
 /// How often a condition is checked. A check starts processes, so a long wait checks less often.
@@ -117,11 +124,12 @@ const MASKED_GENERATORS: &[&str] = &[
     "tpm2",
 ];
 
-/// Starts a machine with the base `$1`, the directory `$2`, the name `$3` and the network namespace
-/// `$4`. Its mounts are in a namespace of their own, so they end with it.
+/// A script that starts a machine with the base `$1`, the directory `$2`, the name `$3` and the
+/// network namespace `$4`. It runs in a new mount namespace, so its mounts end with the machine.
 ///
-/// It has a control group of its own, which is removed after its end. In a common one, a unit that
-/// stops on one machine would remove the group of the same unit on another.
+/// It first moves into a new control group, in each hierarchy that the host has. If machines shared
+/// a group, a unit that stops on one would remove the group of the same unit on another. A
+/// background process removes the new groups when the machine has ended.
 const START: &str = r#"
     for root in /sys/fs/cgroup /sys/fs/cgroup/unified /sys/fs/cgroup/systemd; do
         case $root in */systemd) line='[0-9]*:name=systemd:' ;; *) line=0:: ;; esac
@@ -137,7 +145,7 @@ const START: &str = r#"
         ${SHARED:+"--bind=$SHARED:/mnt/shared"} \
         --directory="$2/root" --machine="$3" --network-namespace-path="/run/netns/$4""#;
 
-/// The environment of commands.
+/// The environment of the scripts that run on a machine.
 const ENVIRONMENT: [&str; 4] = [
     "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "HOME=/root",
@@ -150,16 +158,14 @@ const ENVIRONMENT: [&str; 4] = [
 pub struct Machines {
     lab: Lab,
     base: PathBuf,
+    /// The machines that boot with the unified layout of control groups (cgroup v2).
     unified: Vec<usize>,
-    /// The systemd of each machine, as last found. A search reads all processes of the host.
-    first_processes: Mutex<BTreeMap<usize, Pid>>,
+    /// Caches the pid of each machine's systemd, because a search reads all processes of the host.
+    init_pids: Mutex<BTreeMap<usize, Pid>>,
 }
 
 impl Machines {
     /// Boots machines for a test, from the base that [`BASE`] names.
-    ///
-    /// # Errors
-    /// Fails without that variable, or when a machine does not boot.
     pub fn boot_new(count: usize) -> Result<Self> {
         let machines = Self::new(Lab::new(count)?, &from_environment(BASE)?);
         machines.boot(&machines.all())?;
@@ -169,7 +175,7 @@ impl Machines {
     /// The machines of this lab. None of them is started.
     #[must_use]
     pub fn new(lab: Lab, base: &Path) -> Self {
-        Self { lab, base: base.to_owned(), unified: Vec::new(), first_processes: Mutex::default() }
+        Self { lab, base: base.to_owned(), unified: Vec::new(), init_pids: Mutex::default() }
     }
 
     /// Lets these machines boot with the unified layout of control groups. The others have the
@@ -190,7 +196,7 @@ impl Machines {
         &mut self.lab
     }
 
-    /// Keeps the machines when this process ends.
+    /// Leaves the machines running when this process ends.
     pub fn keep(self) {
         self.lab.keep();
     }
@@ -201,8 +207,8 @@ impl Machines {
         (1..=self.lab.nodes()).collect()
     }
 
-    /// What a machine has changed in the file system of the base. Only a machine that is off may be
-    /// changed here.
+    /// Returns the directory with a machine's changes to the base. It may be modified only while
+    /// the machine is off.
     #[must_use]
     pub fn disk(&self, machine: usize) -> PathBuf {
         self.directory(machine).join("changes")
@@ -212,10 +218,7 @@ impl Machines {
         self.lab.directory().join(Lab::name(machine))
     }
 
-    /// Machines that boot from now on have the same directory as `/mnt/shared`.
-    ///
-    /// # Errors
-    /// It cannot be created.
+    /// Creates a directory that all machines that boot from now on share as `/mnt/shared`.
     pub fn share_directory(&self) -> Result<()> {
         Ok(fs::create_dir(self.shared())?)
     }
@@ -225,12 +228,9 @@ impl Machines {
     }
 
     /// Starts those of these machines that are off, and waits until all have booted.
-    ///
-    /// # Errors
-    /// The error contains the output of a machine that does not boot.
     pub fn boot(&self, machines: &[usize]) -> Result<()> {
         for &machine in machines {
-            if self.first_process(machine)?.is_none() {
+            if self.init_pid(machine)?.is_none() {
                 self.start(machine)?;
             }
         }
@@ -246,11 +246,14 @@ impl Machines {
         if !directory.exists() {
             self.make_disk(machine)?;
         }
+
         let console = fs::File::create(directory.join("console"))?;
-        let (name, namespace) = (Lab::name(machine), self.lab.namespace(machine));
+        let name = Lab::name(machine);
+        let namespace = self.lab.namespace(machine);
         let layout =
             self.unified.contains(&machine).then_some(("SYSTEMD_NSPAWN_UNIFIED_HIERARCHY", "1"));
-        // It runs without this process, so that a kept machine survives it.
+
+        // The machine is detached from this process, so that it can outlive it after `keep`.
         let started = system_command("setsid")
             .args(["--fork", "unshare", "--mount", "sh", "-euc", START, "sh"])
             .args([&self.base, &directory])
@@ -266,7 +269,7 @@ impl Machines {
         Ok(())
     }
 
-    /// The files in which a new machine differs from the base.
+    /// Creates the disk of a new machine, with the files in which it differs from the base.
     fn make_disk(&self, machine: usize) -> Result<()> {
         for part in ["root", "work", "changes/etc/systemd/system"] {
             fs::create_dir_all(self.directory(machine).join(part))?;
@@ -274,6 +277,7 @@ impl Machines {
         let etc = self.disk(machine).join("etc");
         fs::write(etc.join("hostname"), format!("{}\n", Lab::name(machine)))?;
         fs::write(etc.join("hosts"), self.lab.hosts())?;
+
         for unit in MASKED_UNITS {
             symlink("/dev/null", etc.join("systemd/system").join(unit))?;
         }
@@ -282,22 +286,20 @@ impl Machines {
         for name in MASKED_GENERATORS {
             symlink("/dev/null", generators.join(format!("systemd-{name}-generator")))?;
         }
+
         // Without an id, systemd would take this for the first boot, enable further units, and wait
         // for all disks of the host while it stores the id.
         fs::write(etc.join("machine-id"), format!("{:032x}\n", fastrand::u128(1..)))?;
         Ok(())
     }
 
-    /// Puts a new disk into a machine that is off.
-    ///
-    /// # Errors
-    /// Fails when the old disk cannot be removed.
+    /// Discards the disk of a machine that is off, so that it next boots as a new machine.
     pub fn renew(&self, machine: usize) -> Result<()> {
         fs::remove_dir_all(self.directory(machine)).context("cannot remove the old disk")
     }
 
     fn has_booted(&self, machine: usize) -> Result<bool> {
-        if self.first_process(machine)?.is_none() {
+        if self.init_pid(machine)?.is_none() {
             return Ok(false);
         }
         let state =
@@ -314,24 +316,22 @@ impl Machines {
         format!("{}: {}", Lab::name(machine), lines.get(from..).unwrap_or_default().join("\n"))
     }
 
-    /// A shell that runs a script on a machine, in the home directory of root, and stops at its
-    /// first failing command. The script is [adapted](Debian::adapt) to the release of the machine.
-    ///
-    /// # Errors
-    /// Fails when the machine is off.
+    /// Returns a command that runs a script on a machine, in the home directory of root. The script
+    /// stops at its first failing command, and is [adapted](Debian::adapt) to the machine's
+    /// release.
     pub fn command(&self, machine: usize, script: &str) -> Result<Command> {
-        let first = self.running(machine)?.as_raw_nonzero().to_string();
+        let init = self.running_init(machine)?.as_raw_nonzero().to_string();
         let mut command = system_command("nsenter");
-        command.args(["--target", &first, "--mount", "--uts", "--ipc", "--net", "--pid"]);
+        command.args(["--target", &init, "--mount", "--uts", "--ipc", "--net", "--pid"]);
         command.args(["--cgroup", "env", "--ignore-environment"]).args(ENVIRONMENT);
         let script = Debian::chosen()?.adapt(script);
         command.args(["sh", "-ec", &format!("cd /root\n{script}")]);
         Ok(command)
     }
 
-    /// Runs a script to its end, in a session of its own, as after a login. Linux divides the
-    /// processors among sessions, and each service of each machine has one. In a common session,
-    /// the commands of all tests together would get no more time than a single daemon.
+    /// Runs a script to its end, in a new session, as after a login. Linux's scheduler divides the
+    /// CPU time among sessions, and each service of each machine has one. In a shared session, the
+    /// commands of all tests together would get no more time than a single daemon.
     fn output(&self, machine: usize, script: &str) -> Result<Output> {
         let shell = self.command(machine, script)?;
         let mut session = system_command("setsid");
@@ -339,88 +339,75 @@ impl Machines {
         Ok(session.stdin(Stdio::null()).output()?)
     }
 
-    /// Runs a script, and returns its output.
-    ///
-    /// # Errors
-    /// Fails with everything that it printed when its exit status is not 0.
+    /// Runs a script and returns its stdout. If it fails, the error contains all of its output.
     pub fn run(&self, machine: usize, script: &str) -> Result<String> {
         script::ensure_no_check_is_ignored(script)?;
         let output = self.output(machine, script)?;
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         if !output.status.success() {
-            let (name, status) = (Lab::name(machine), output.status);
+            let name = Lab::name(machine);
+            let status = output.status;
             let errors = String::from_utf8_lossy(&output.stderr);
             bail!("{name}: `{}`: {status}\n{printed}{errors}", script.trim());
         }
         Ok(printed)
     }
 
-    /// Collects what explains a failure. All commands of the script run, whether they fail or not.
+    /// Runs a script that collects information about a failure. It continues after failing
+    /// commands.
     #[must_use]
     pub fn diagnose(&self, machine: usize, script: &str) -> String {
         self.run(machine, &format!("set +e\n{script}\ntrue")).unwrap_or_default()
     }
 
     /// Runs a script on several machines at the same time. Returns their outputs.
-    ///
-    /// # Errors
-    /// Fails like [`run`](Self::run), with the error of the first machine that has one.
     pub fn run_on(&self, machines: &[usize], script: &str) -> Result<Vec<String>> {
         scope(|scope| {
             let start = |&machine| scope.spawn(move || self.run(machine, script));
-            let running: Vec<_> = machines.iter().map(start).collect();
+            let running_init: Vec<_> = machines.iter().map(start).collect();
             let join = |thread: std::thread::ScopedJoinHandle<'_, Result<String>>| {
                 thread.join().unwrap_or_else(|_| bail!("a thread panicked"))
             };
-            // All threads end, also after a failure.
-            running.into_iter().map(join).collect::<Vec<_>>().into_iter().collect()
+            // Join all threads before returning the first error.
+            running_init.into_iter().map(join).collect::<Vec<_>>().into_iter().collect()
         })
     }
 
-    /// The path by which this process reaches a file of a machine, until that machine ends.
-    ///
-    /// # Errors
-    /// Fails when the machine is off.
+    /// Returns the path by which this process reaches a file of a running machine. It is valid
+    /// until that machine ends.
     pub fn path(&self, machine: usize, file: &str) -> Result<PathBuf> {
-        let root = format!("/proc/{}/root", self.running(machine)?.as_raw_nonzero());
+        let root = format!("/proc/{}/root", self.running_init(machine)?.as_raw_nonzero());
         Ok(Path::new(&root).join(file.trim_start_matches('/')))
     }
 
     /// Copies a file into a directory of a machine that runs.
-    ///
-    /// # Errors
-    /// Fails when the machine is off, or has no such directory.
     pub fn copy(&self, machine: usize, file: &Path, directory: &str) -> Result<()> {
         let name = file.file_name().context("the file has no name")?;
-        let to = self.path(machine, directory)?.join(name);
-        fs::copy(file, &to)
-            .with_context(|| format!("cannot copy {} to {}", file.display(), to.display()))?;
+        let target = self.path(machine, directory)?.join(name);
+        fs::copy(file, &target)
+            .with_context(|| format!("cannot copy {} to {}", file.display(), target.display()))?;
         Ok(())
     }
 
-    /// Installs a package of any format whose dependencies are there.
-    ///
-    /// # Errors
-    /// Fails when the package cannot be installed.
+    /// Installs a Debian package, an RPM or a tarball. Its dependencies must be installed already.
     pub fn install(&self, machines: &[usize], package: &Path) -> Result<()> {
         for &machine in machines {
             self.copy(machine, package, "root")?;
         }
+
         let name = package.file_name().context("the package has no name")?;
         let name = name.to_string_lossy();
         let command = match name.rsplit('.').next() {
-            // The packages of Debian are not in the database of `rpm`.
+            // `rpm` cannot see the dependencies, because they were installed as Debian packages.
             Some("rpm") => format!("rpm --upgrade --nodeps {name}"),
             Some("gz") => format!("tar xf {name} && cmand-*/install"),
             _ => format!("dpkg --install {name}"),
         };
-        self.run_on(machines, &command).map(drop)
+        self.run_on(machines, &command)?;
+        Ok(())
     }
 
     /// Gives all machines this configuration and one key.
-    ///
-    /// # Errors
-    /// Fails when a machine lacks the package.
     pub fn configure(&self, conf: &Conf) -> Result<()> {
         self.run(1, "cman_tool keygen")?;
         let key = fs::read(self.path(1, "etc/cluster/cman.key")?)?;
@@ -428,78 +415,64 @@ impl Machines {
             fs::write(self.path(machine, "etc/cluster/cluster.conf")?, conf.to_xml())?;
             fs::write(self.path(machine, "etc/cluster/cman.key")?, &key)?;
         }
-        self.run_on(&self.all(), "chmod 600 /etc/cluster/cman.key").map(drop)
+        self.run_on(&self.all(), "chmod 600 /etc/cluster/cman.key")?;
+        Ok(())
     }
 
-    /// Sends a signal to systemd. Only a process outside of the machine can stop it.
-    ///
-    /// # Errors
-    /// Fails when the machine is off.
+    /// Sends a signal to a machine's systemd. This is done from outside, because process 1 is
+    /// immune to SIGSTOP from its own machine.
     pub fn signal_systemd(&self, machine: usize, signal: Signal) -> Result<()> {
-        Ok(kill_process(self.running(machine)?, signal)?)
+        Ok(kill_process(self.running_init(machine)?, signal)?)
     }
 
-    /// Repeats a script until it succeeds. The loop runs on the machine, which costs less.
-    ///
-    /// # Errors
-    /// Fails after the limit, or when the machine is off.
+    /// Repeats a script until it succeeds, or fails after `limit`. The loop runs on the machine,
+    /// which is cheaper than entering it each time.
     pub fn repeat(&self, machine: usize, script: &str, limit: Duration) -> Result<()> {
         script::ensure_no_check_is_ignored(script)?;
         let repeated = script::repeated(script, limit);
         let output = self.output(machine, &repeated)?;
-        let last = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        let last_output =
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         ensure!(
             output.status.success(),
-            TimedOut(format!("n{machine}: `{script}` fails for {limit:?}: {last}"))
+            TimedOut(format!("n{machine}: `{script}` fails for {limit:?}: {last_output}"))
         );
         Ok(())
     }
 
-    /// Ends a machine without warning. Its disk keeps what was written.
+    /// Kills a machine without warning. Its disk keeps what was written.
     ///
-    /// # Errors
-    /// Fails when the machine is off, or when its watchdog would have reset it before.
+    /// First makes the check of [`Self::ensure_no_reset`] for this machine.
     pub fn cut_power(&self, machine: usize) -> Result<()> {
         watchdog::ensure_no_reset(self, &[machine])?;
         self.act_as_watchdog(machine)
     }
 
-    /// Ends a machine whose reset the test expects, because its fake watchdog cannot do that.
-    ///
-    /// # Errors
-    /// Fails when the machine is off.
+    /// Kills a machine that the test expects its watchdog to reset. A fake watchdog cannot do that.
     pub fn act_as_watchdog(&self, machine: usize) -> Result<()> {
-        let first = self.running(machine)?;
-        let container = parent(first)?;
-        kill_process(first, Signal::KILL)?;
+        let init = self.running_init(machine)?;
+        let container = parent(init)?;
+        kill_process(init, Signal::KILL)?;
         self.wait("the machine ends", END_MAX, || Ok(!is_running(container)))
     }
 
-    /// Shuts a machine down in order.
-    ///
-    /// # Errors
-    /// Fails when the machine is off, does not end, or would have been reset before.
+    /// Shuts a machine down cleanly, after the check of [`Self::ensure_no_reset`].
     pub fn shut_down(&self, machine: usize) -> Result<()> {
         watchdog::ensure_no_reset(self, &[machine])?;
-        let container = parent(self.running(machine)?)?;
-        // The command may end with the machine.
+        let container = parent(self.running_init(machine)?)?;
+        // The shutdown may kill the command itself, so its exit status means nothing.
         let _status = self.command(machine, "systemctl poweroff")?.output()?;
         self.wait("the machine shuts down", END_MAX, || Ok(!is_running(container)))
             .with_context(|| self.console(machine))
     }
 
-    /// The last check of a test with fake watchdogs.
-    ///
-    /// # Errors
-    /// Fails if a real watchdog would have reset a machine.
+    /// Fails if cman has decided to let the watchdog reset a machine. A fake watchdog leaves the
+    /// machine running, so a test that uses one should end with this check.
     pub fn ensure_no_reset(&self) -> Result<()> {
         watchdog::ensure_no_reset(self, &self.all())
     }
 
-    /// Waits for a condition. After the limit, the error names it.
-    ///
-    /// # Errors
-    /// Fails after the limit, or when the condition cannot be checked.
+    /// Waits until `condition` holds. `what` describes it in the error after `limit`.
     pub fn wait(
         &self,
         what: &str,
@@ -513,28 +486,27 @@ impl Machines {
         Ok(())
     }
 
-    /// Whether a machine has processes.
-    ///
-    /// # Errors
-    /// Fails when they cannot be listed.
+    /// Returns whether a machine is running.
     pub fn is_on(&self, machine: usize) -> Result<bool> {
-        Ok(self.first_process(machine)?.is_some())
+        Ok(self.init_pid(machine)?.is_some())
     }
 
-    fn running(&self, machine: usize) -> Result<Pid> {
-        self.first_process(machine)?.with_context(|| format!("{} is off", Lab::name(machine)))
+    /// Like [`Self::init_pid`], but fails if the machine is off.
+    fn running_init(&self, machine: usize) -> Result<Pid> {
+        self.init_pid(machine)?.with_context(|| format!("{} is off", Lab::name(machine)))
     }
 
-    /// The process that has the number 1 on a machine that runs.
-    fn first_process(&self, machine: usize) -> Result<Option<Pid>> {
+    /// Returns the host's pid for process 1 of a machine, or `None` if the machine is off.
+    fn init_pid(&self, machine: usize) -> Result<Option<Pid>> {
         let namespace = self.lab.namespace(machine);
-        let mut known = self.first_processes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.init_pids.lock().unwrap_or_else(PoisonError::into_inner);
         let still_runs =
-            |&pid: &Pid| is_in_namespace(pid, &namespace) && depth_as_first(pid).is_some();
+            |&pid: &Pid| is_in_namespace(pid, &namespace) && depth_if_init(pid).is_some();
         if let Some(pid) = known.get(&machine).copied().filter(still_runs) {
             return Ok(Some(pid));
         }
-        let found = first_process_in(&namespace)?;
+
+        let found = find_init(&namespace)?;
         if let Some(pid) = found {
             known.insert(machine, pid);
         }
@@ -542,23 +514,21 @@ impl Machines {
     }
 }
 
-fn first_process_in(namespace: &str) -> Result<Option<Pid>> {
-    // A container on the machine has such a process too, in a deeper namespace.
-    let with_depth = |pid| Some((pid, depth_as_first(pid)?));
-    let first = processes_in(namespace)?.into_iter().filter_map(with_depth);
-    Ok(first.min_by_key(|(_, depth)| *depth).map(|(pid, _)| pid))
+/// Searches the network namespace of a machine for its process 1.
+fn find_init(namespace: &str) -> Result<Option<Pid>> {
+    // A container that runs on the machine has a process 1 too, but in a deeper pid namespace.
+    let with_depth = |pid| Some((pid, depth_if_init(pid)?));
+    let candidates = processes_in(namespace)?.into_iter().filter_map(with_depth);
+    Ok(candidates.min_by_key(|(_, depth)| *depth).map(|(pid, _)| pid))
 }
 
 /// How deeply the pid namespace of a process is nested, if the process has the number 1 there.
-fn depth_as_first(pid: Pid) -> Option<usize> {
-    let ids = field(pid, "NSpid:").filter(|ids| ids.ends_with("\t1"))?;
+fn depth_if_init(pid: Pid) -> Option<usize> {
+    let ids = status_field(pid, "NSpid:").filter(|ids| ids.ends_with("\t1"))?;
     Some(ids.matches('\t').count())
 }
 
-/// The file or directory that this variable names.
-///
-/// # Errors
-/// Fails without it, with the command that sets it.
+/// Returns the path in an environment variable.
 pub fn from_environment(variable: &str) -> Result<PathBuf> {
     let value = std::env::var_os(variable);
     value.map(PathBuf::from).with_context(|| {
@@ -566,18 +536,19 @@ pub fn from_environment(variable: &str) -> Result<PathBuf> {
     })
 }
 
-/// A field of the status of a process that exists.
-fn field(pid: Pid, name: &str) -> Option<String> {
+/// Returns a field of `/proc/PID/status`, or `None` if the process is gone.
+fn status_field(pid: Pid, name: &str) -> Option<String> {
     let status = fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).ok()?;
     status.lines().find_map(|line| line.strip_prefix(name)).map(str::to_owned)
 }
 
 fn parent(pid: Pid) -> Result<Pid> {
-    let parent = field(pid, "PPid:").and_then(|id| id.trim().parse().ok()).and_then(Pid::from_raw);
+    let parent =
+        status_field(pid, "PPid:").and_then(|id| id.trim().parse().ok()).and_then(Pid::from_raw);
     parent.with_context(|| format!("process {pid:?} has no parent"))
 }
 
-/// Whether a process still does something: it may have ended without its parent noticing.
+/// Returns whether a process exists and is not a zombie.
 fn is_running(pid: Pid) -> bool {
-    field(pid, "State:").is_some_and(|state| !state.trim().starts_with('Z'))
+    status_field(pid, "State:").is_some_and(|state| !state.trim().starts_with('Z'))
 }

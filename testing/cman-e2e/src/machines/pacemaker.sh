@@ -1,5 +1,7 @@
+# Configures and starts corosync and Pacemaker on a test machine, for comparison with cman.
+# NODES lists the node numbers. QUORUM_SETTINGS and MORE_SETTINGS are added to corosync.conf.
 set -e
-# All machines have the same `ls`, so also one key.
+# All machines need the same key, so it is taken from a file that is the same on all of them.
 head -c 256 /usr/bin/ls >/etc/corosync/authkey
 chmod 400 /etc/corosync/authkey
 cat >/etc/corosync/corosync.conf <<END

@@ -1,4 +1,8 @@
-//! A disk with ext4 that several machines can mount.
+//! A disk with ext4 that several test machines can mount.
+//!
+//! It is a loop device of the host. The machines are containers on one kernel, so mounting it on
+//! two of them damages nothing, unlike on real shared storage. A test has to look for such a double
+//! mount itself, or use [`SharedDisk::separate`].
 
 use super::Machines;
 use crate::{command::run, loop_device::LoopDevice};
@@ -7,8 +11,7 @@ use std::path::{Path, PathBuf};
 
 const SIZE_BYTES: u64 = 256 << 20;
 
-/// A loop device. The machines have one kernel, so a second mount damages nothing. A test must look
-/// for it.
+/// The disk, which exists until this is dropped and no machine uses it.
 #[derive(Debug)]
 pub struct SharedDisk {
     device: LoopDevice,
@@ -17,33 +20,26 @@ pub struct SharedDisk {
 }
 
 impl SharedDisk {
-    /// Makes a disk that is `/shared-disk` on all machines, also after a reboot. In a container,
-    /// systemd ignores the lines of `/etc/fstab` that begin with `/dev`.
-    ///
-    /// # Errors
-    /// Fails without loop devices, or when a machine is off.
+    /// Creates a disk that all machines see as `/dev/shared`, also after a reboot. They also get
+    /// the link `/shared-disk` to it, because in a container systemd ignores the lines of
+    /// `/etc/fstab` that begin with `/dev`.
     pub fn attach(machines: &Machines) -> Result<Self> {
         Self::attach_as(machines, "shared")
     }
 
-    /// Makes a further disk, which is `/NAME-disk` and `/dev/NAME`.
-    ///
-    /// # Errors
-    /// As for [`Self::attach`].
+    /// Like [`Self::attach`], with the paths `/dev/NAME` and `/NAME-disk`.
     pub fn attach_as(machines: &Machines, name: &str) -> Result<Self> {
         Self::attach_to(machines, &machines.all(), name)
     }
 
-    /// Makes such a disk for some of the machines.
-    ///
-    /// # Errors
-    /// As for [`Self::attach`].
+    /// Like [`Self::attach_as`], but only for the machines in `owners`.
     pub fn attach_to(machines: &Machines, owners: &[usize], name: &str) -> Result<Self> {
         let image = machines.lab.directory().join(format!("{name}-disk"));
         let device = LoopDevice::create(&image, SIZE_BYTES)?;
         run("mkfs.ext4", &["-q", &image.to_string_lossy()])?;
         let disk = Self { device, name: name.to_owned(), image };
-        disk.give_to(machines, owners).map(|()| disk)
+        disk.give_to(machines, owners)?;
+        Ok(disk)
     }
 
     /// The file with its data.
@@ -53,23 +49,19 @@ impl SharedDisk {
     }
 
     /// Gives it to further machines.
-    ///
-    /// # Errors
-    /// Fails when a machine is off.
     pub fn give_to(&self, machines: &Machines, owners: &[usize]) -> Result<()> {
         let Self { device, name, .. } = self;
         let script =
             format!("{} && ln -s /dev/{name} /{name}-disk", device.script_for_machine(name)?);
-        machines.run_on(owners, &script).map(drop)
+        machines.run_on(owners, &script)?;
+        Ok(())
     }
 
     /// Replaces the device of a machine by one of its own on the same data. As with separate
     /// kernels, the machine then cannot see a mount of the others, and a second mount does damage.
-    ///
-    /// # Errors
-    /// Fails without loop devices, or when the machine is off.
     pub fn separate(&self, machines: &Machines, machine: usize) -> Result<LoopDevice> {
-        let (name, device) = (&self.name, LoopDevice::attach(&self.image, &[])?);
+        let name = &self.name;
+        let device = LoopDevice::attach(&self.image, &[])?;
         let remove = format!("rm /dev/{name} $(grep -l '^b /dev/{name} ' /etc/tmpfiles.d/*)");
         machines.run(machine, &format!("{remove} && {}", device.script_for_machine(name)?))?;
         Ok(device)

@@ -1,7 +1,8 @@
 //! A client that inserts rows into PostgreSQL all the time, and records which were acknowledged.
+//! This shows how long a failover interrupts the database, and whether it loses rows.
 //!
-//! It does not use `psql`, whose start takes longer than a row, and whose shortest time limit for a
-//! connection is 2 s.
+//! It speaks PostgreSQL's wire protocol itself. `psql` would take longer to start than to insert a
+//! row, and its shortest timeout for a connection is 2 s.
 
 use crate::lab::Lab;
 use anyhow::{Context, Result, ensure};
@@ -15,21 +16,24 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// The default pause between two rows.
 const INTERVAL: Duration = Duration::from_millis(40);
-/// TCP repeats a lost request for a connection only after a second, which would add to an outage.
+/// TCP retransmits a lost SYN only after a second, which would add to the measured outage. So the
+/// client gives up early, and tries again.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(50);
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
 
+/// How long a [`SqlSession`] waits for its connection, and for each answer.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Makes the table of the client.
+/// The statement that creates the client's table.
 pub const CREATE_TABLE: &str = "CREATE TABLE numbers (number bigint PRIMARY KEY)";
 
-/// Version 3.0 of the protocol, and the user.
+/// The body of the startup message: version 3.0 of the protocol, and the user.
 const STARTUP: &[u8] = b"\0\x03\0\0user\0postgres\0\0";
-/// The server waits for the next query.
+/// The message with which the server asks for the next query.
 const READY: &[u8] = b"Z\0\0\0\x05I";
-/// The row is inserted, and no transaction is open.
+/// The end of the answer if the row was inserted, and no transaction is open.
 const COMMITTED: &[u8] = b"INSERT 0 1\0Z\0\0\0\x05I";
 
 #[derive(Clone, Copy, Debug)]
@@ -44,18 +48,12 @@ struct Row {
 pub struct SqlClient(Arc<Mutex<Vec<Row>>>);
 
 impl SqlClient {
-    /// Starts it in the network of a machine.
-    ///
-    /// # Errors
-    /// Fails when that network cannot be entered.
+    /// Starts a thread that inserts rows from the network of a test machine.
     pub fn start(lab: &Lab, machine: usize, server: SocketAddr) -> Result<Self> {
         Self::start_with_interval(lab, machine, server, INTERVAL)
     }
 
-    /// The same, with this pause between two rows.
-    ///
-    /// # Errors
-    /// Fails when that network cannot be entered.
+    /// Like [`Self::start`], with this pause between two rows.
     pub fn start_with_interval(
         lab: &Lab,
         machine: usize,
@@ -65,7 +63,8 @@ impl SqlClient {
         let rows = Arc::default();
         let weak = Arc::downgrade(&rows);
         let write = move || {
-            for (number, rows) in (1..).map_while(|number| Some((number, weak.upgrade()?))) {
+            for number in 1.. {
+                let Some(rows) = weak.upgrade() else { break };
                 let sent = Instant::now();
                 if let Ok(acknowledged) = insert(server, number) {
                     lock(&rows).push(Row { number, sent, acknowledged });
@@ -83,7 +82,7 @@ impl SqlClient {
         lock(&self.0).last().is_some_and(|row| row.sent > moment)
     }
 
-    /// The times between two acknowledgements that have ended after this moment.
+    /// Returns the periods between two acknowledgements that ended after `moment`.
     #[must_use]
     pub fn gaps_since(&self, moment: Instant) -> Vec<Range<Instant>> {
         let rows = lock(&self.0);
@@ -92,16 +91,14 @@ impl SqlClient {
         gaps.filter(|gap| gap.end > moment).collect()
     }
 
-    /// The longest of these times.
+    /// Returns the length of the longest of [`Self::gaps_since`].
     #[must_use]
     pub fn longest_gap_since(&self, moment: Instant) -> Option<Duration> {
         self.gaps_since(moment).into_iter().map(|gap| gap.end - gap.start).max()
     }
 
-    /// Returns the number of acknowledged rows. `run` returns the output of a query.
-    ///
-    /// # Errors
-    /// Fails when the table lacks one of them.
+    /// Checks that the table has every acknowledged row, and returns their number. `run` must run a
+    /// query and return its output.
     pub fn check_rows(&self, run: impl FnOnce(&str) -> Result<String>) -> Result<usize> {
         let acknowledged: Vec<_> = lock(&self.0).iter().map(|row| row.number).collect();
         let stored = run("SELECT number FROM numbers")?;
@@ -118,9 +115,6 @@ pub struct SqlSession(TcpStream);
 
 impl SqlSession {
     /// Connects from the network of a machine.
-    ///
-    /// # Errors
-    /// Fails when the server does not accept the session.
     pub fn open(lab: &Lab, machine: usize, server: SocketAddr) -> Result<Self> {
         let stream =
             lab.within(machine, || Ok(TcpStream::connect_timeout(&server, SESSION_TIMEOUT)?))?;
@@ -130,17 +124,15 @@ impl SqlSession {
         Ok(session)
     }
 
-    /// Runs a query.
-    ///
-    /// # Errors
-    /// Fails when the session has ended.
+    /// Runs a query, to check that the session still works.
     pub fn check(&mut self) -> Result<()> {
         self.exchange(&message(b"Q", b"SELECT 1\0")?)
     }
 
     fn exchange(&mut self, request: &[u8]) -> Result<()> {
         self.0.write_all(request)?;
-        let (mut answer, mut buffer) = (Vec::new(), [0; 1024]);
+        let mut answer = Vec::new();
+        let mut buffer = [0; 1024];
         while !answer.ends_with(READY) {
             let length = self.0.read(&mut buffer)?;
             ensure!(length > 0, "the server has ended the session");
@@ -157,6 +149,7 @@ fn lock(rows: &Mutex<Vec<Row>>) -> MutexGuard<'_, Vec<Row>> {
 /// Connects, inserts one row, and disconnects. Returns the time of the acknowledgement.
 fn insert(server: SocketAddr, number: u64) -> Result<Instant> {
     let query = format!("INSERT INTO numbers VALUES ({number})\0");
+    // The messages Startup, Query and Terminate are sent in one go.
     let session = [message(b"", STARTUP)?, message(b"Q", query.as_bytes())?, message(b"X", b"")?];
     let mut stream = TcpStream::connect_timeout(&server, CONNECT_TIMEOUT)?;
     stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
@@ -164,10 +157,12 @@ fn insert(server: SocketAddr, number: u64) -> Result<Instant> {
     await_acknowledgement(stream).context("the row is not acknowledged")
 }
 
-/// Reads to the end. An acknowledgement counts when it arrives: a server that dies after it never
-/// ends the connection, and the wait for that end belongs to the outage.
+/// Reads until the connection ends, and returns when the acknowledgement arrived. If the server
+/// dies right after it, the read only ends with a timeout, and that wait belongs to the outage.
 fn await_acknowledgement(mut stream: impl Read) -> Option<Instant> {
-    let (mut answer, mut buffer, mut acknowledged) = (Vec::new(), [0; 1024], None);
+    let mut answer = Vec::new();
+    let mut buffer = [0; 1024];
+    let mut acknowledged = None;
     loop {
         match stream.read(&mut buffer) {
             Ok(length @ 1..) => answer.extend_from_slice(&buffer[..length]),
@@ -180,6 +175,7 @@ fn await_acknowledgement(mut stream: impl Read) -> Option<Instant> {
     }
 }
 
+/// Frames a message. `kind` is its type byte, which the startup message does not have.
 fn message(kind: &[u8], body: &[u8]) -> Result<Vec<u8>> {
     let length = u32::try_from(size_of::<u32>() + body.len())?;
     Ok([kind, &length.to_be_bytes(), body].concat())
@@ -206,6 +202,7 @@ mod tests {
         let (first, second) = COMMITTED.split_at(5);
         let mut silent = Silent(None);
         assert_eq!(await_acknowledgement(first.chain(&mut silent)), None);
+
         let acknowledged = await_acknowledgement(first.chain(second).chain(&mut silent));
         assert!(acknowledged.unwrap() <= silent.0.unwrap());
     }

@@ -1,6 +1,10 @@
-//! Watchdogs for containers, which have no such device.
+//! Simulates watchdog devices for the test machines, which are containers and have none.
+//!
+//! The *guard*, `cman-guard`, feeds the watchdog of its machine. It lets the watchdog expire when
+//! the machine must be fenced. There are two substitutes: [`FAKE_WATCHDOG`] only satisfies the
+//! guard, whereas a [`Watchdog`] really kills the machine.
 
-use super::{Machines, first_process_in, is_running};
+use super::{Machines, find_init, is_running};
 use crate::lab::Lab;
 use anyhow::{Result, ensure};
 use rustix::{
@@ -15,8 +19,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Makes the watchdog a file, which `strace` lets accept the requests of a driver. It resets
-/// nothing, unless a [`Watchdog`] takes its place.
+/// A script that creates `/dev/watchdog` as a regular file, and runs the guard under `strace`,
+/// which makes every `ioctl` on that file succeed.
 pub const FAKE_WATCHDOG: &str = "
 test ! -e /dev/watchdog; touch /dev/watchdog
 mkdir /etc/systemd/system/cman-guard.service.d
@@ -27,13 +31,14 @@ ExecStart=strace -D -o /dev/null -e inject=ioctl:retval=0 -P /dev/watchdog cman-
 END
 systemctl daemon-reload; systemctl restart cman-guard";
 
-/// Succeeds if the guard has decided, since the last boot, to let the watchdog reset its machine.
+/// A script that succeeds if the guard has decided, since the last boot, to let the watchdog reset
+/// its machine.
 pub const IS_RESET: &str = "journalctl -b -u cman-guard | grep 'machine is reset'";
 
 /// Fails if a real watchdog would have reset one of the machines that are on. A machine with a
 /// [`FAKE_WATCHDOG`] keeps running, so a test would not notice a false fencing otherwise.
-pub(super) fn ensure_no_reset(machines: &Machines, of: &[usize]) -> Result<()> {
-    for &machine in of {
+pub(super) fn ensure_no_reset(machines: &Machines, numbers: &[usize]) -> Result<()> {
+    for &machine in numbers {
         let Ok(device) = machines.path(machine, "dev/watchdog") else { continue };
         if device.symlink_metadata().is_ok_and(|device| device.is_file()) {
             let reason = machines.run(machine, &format!("{IS_RESET} || true"))?;
@@ -43,13 +48,14 @@ pub(super) fn ensure_no_reset(machines: &Machines, of: &[usize]) -> Result<()> {
     Ok(())
 }
 
-/// The timeout that `cman fence watchdog` chooses for the tolerance of a new cluster. The pipe does
-/// not carry the request that sets it.
+/// The timeout that `cman fence watchdog` chooses in a cluster with default settings. It is fixed
+/// here, because the `ioctl` that sets it does not reach the simulation.
 pub const TIMEOUT: Duration = Duration::from_secs(6);
+/// How often the pipe is read.
 const PERIOD: Duration = Duration::from_millis(20);
 
-/// A watchdog that ends its machine. It is a pipe, which a thread outside of the machine reads
-/// until this is dropped.
+/// A watchdog that kills its machine when it expires. The device is a named pipe, which a thread
+/// outside of the machine reads until this is dropped.
 #[derive(Debug)]
 pub struct Watchdog {
     machine: usize,
@@ -57,11 +63,8 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// `after_reset` runs when the machine has been killed. The machines must
-    /// [share a directory](Machines::share_directory).
-    ///
-    /// # Errors
-    /// Fails when the pipe cannot be made.
+    /// Creates the watchdog. `after_reset` runs each time it has killed the machine. The machines
+    /// must [share a directory](Machines::share_directory).
     pub fn start(
         machines: &Machines,
         machine: usize,
@@ -71,16 +74,15 @@ impl Watchdog {
         mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR)?;
         let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let pipe = File::from(open(&path, flags, Mode::empty())?);
+
         let resets = Arc::default();
-        let (weak, namespace) = (Arc::downgrade(&resets), machines.lab.namespace(machine));
+        let weak = Arc::downgrade(&resets);
+        let namespace = machines.lab.namespace(machine);
         thread::spawn(move || watch(pipe, &namespace, &weak, after_reset));
         Ok(Self { machine, resets })
     }
 
-    /// Gives it to its machine, which has the package, also for later boots.
-    ///
-    /// # Errors
-    /// Fails when the machine is off.
+    /// Makes it the `/dev/watchdog` of its machine, also for later boots. cman must be installed.
     pub fn attach(&self, machines: &Machines) -> Result<()> {
         let script = format!(
             "{FAKE_WATCHDOG}
@@ -88,39 +90,48 @@ impl Watchdog {
             systemd-tmpfiles --create watchdog.conf; systemctl restart cman-guard",
             Lab::name(self.machine)
         );
-        machines.run(self.machine, &script).map(drop)
+        machines.run(self.machine, &script)?;
+        Ok(())
     }
 
-    /// When it has ended its machine.
+    /// Returns the times at which it has killed its machine.
     #[must_use]
     pub fn resets(&self) -> Vec<Instant> {
         self.resets.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
+/// Drives a [`Timer`] from the pipe, and kills the machine's systemd when the timer expires.
 fn watch(
     mut pipe: File,
     namespace: &str,
     resets: &Weak<Mutex<Vec<Instant>>>,
     after_reset: impl Fn(),
 ) {
-    let (mut timer, mut systemd) = (Timer::default(), None::<Pid>);
+    let mut timer = Timer::default();
+    let mut systemd: Option<Pid> = None;
     let mut buffer = [0; 256];
     // A machine that has been reset keeps the pipe open until its processes have ended. That must
     // not start the timer again, which would end the next boot.
     let mut is_ending = false;
+
     while let Some(resets) = resets.upgrade() {
+        // If the machine has ended in another way, its watchdog stops too.
         if systemd.is_some_and(|pid| !is_running(pid)) {
-            (timer, systemd) = (Timer::default(), None);
+            timer = Timer::default();
+            systemd = None;
         }
+
+        // A read returns 0 if nobody has the pipe open. It fails if the pipe is open but empty.
         match pipe.read(&mut buffer) {
             Ok(0) if is_ending => is_ending = false,
             _ if is_ending => {}
             Ok(0) => timer.closed(Instant::now()),
             read => timer.held_open(&buffer[..read.unwrap_or(0)], Instant::now()),
         }
+
         if timer.renewed.is_some() && systemd.is_none() {
-            systemd = first_process_in(namespace).ok().flatten();
+            systemd = find_init(namespace).ok().flatten();
         }
         if timer.has_expired(Instant::now()) {
             timer = Timer::default();
@@ -130,25 +141,28 @@ fn watch(
                 after_reset();
             }
         }
+
         drop(resets);
         thread::sleep(PERIOD);
     }
 }
 
-/// What the kernel does with the device of a watchdog.
+/// Follows the rules of a Linux watchdog device.
 #[derive(Debug, Default)]
 struct Timer {
-    /// `None` while it is stopped.
+    /// When the timer was last renewed, or `None` while it is stopped.
     renewed: Option<Instant>,
     is_open: bool,
-    may_stop: bool,
+    /// Whether the last write ended with `V`, which allows a close to stop the timer.
+    has_magic_close: bool,
 }
 
 impl Timer {
-    /// The opening starts the timer, and each write renews it.
+    /// Notes that the device is open. Opening it starts the timer, and each write renews it.
     fn held_open(&mut self, written: &[u8], now: Instant) {
         if !self.is_open || !written.is_empty() {
-            (self.renewed, self.may_stop) = (Some(now), written.ends_with(b"V"));
+            self.renewed = Some(now);
+            self.has_magic_close = written.ends_with(b"V");
         }
         self.is_open = true;
     }
@@ -156,7 +170,7 @@ impl Timer {
     /// A close stops the timer after a `V`, and otherwise renews it once more.
     fn closed(&mut self, now: Instant) {
         if std::mem::take(&mut self.is_open) {
-            self.renewed = (!self.may_stop).then_some(now);
+            self.renewed = (!self.has_magic_close).then_some(now);
         }
     }
 
@@ -174,10 +188,13 @@ mod tests {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         for (written, expires) in [(&b"1V"[..], false), (b"V1", true)] {
+            // Only the write renews the timer, not the fact that the device stays open.
             let mut timer = Timer::default();
             timer.held_open(written, at(0));
             timer.held_open(b"", at(1));
             assert!(!timer.has_expired(at(5)) && timer.has_expired(at(6)));
+
+            // If the first close does not stop the timer, it renews it. The second has no effect.
             timer.closed(at(2));
             timer.closed(at(3));
             assert!(!timer.has_expired(at(7)));

@@ -1,7 +1,7 @@
-//! A client that requests a web page all the time, and measures for how long it gets none.
+//! A client that requests a web page all the time, to measure the outage during a failover.
 
 use crate::lab::Lab;
-use anyhow::{Context, Result};
+use anyhow::{Result, bail};
 use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpStream},
@@ -10,9 +10,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// The pause between two requests.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// TCP repeats a lost request for a connection after a second, which would hide a gap. The kernel
-/// accepts connections, so the load of the machine does not matter here.
+/// TCP retransmits a lost SYN after a second. With a longer timeout, the request could then succeed
+/// and hide an outage. A busy server does not cause a timeout, because its kernel accepts the
+/// connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(900);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -21,6 +23,7 @@ struct Request {
     began: Instant,
     /// The time until the next request.
     took: Duration,
+    /// The body of the response, or `None` if the request failed.
     page: Option<String>,
 }
 
@@ -29,31 +32,31 @@ struct Request {
 pub struct WebClient(Receiver<Request>);
 
 impl WebClient {
-    /// Starts it on a machine of the lab.
-    ///
-    /// # Errors
-    /// The lab has no such machine.
+    /// Starts a thread that sends requests from the network of a test machine.
     pub fn start(lab: &Lab, machine: usize, server: SocketAddr) -> Result<Self> {
         let (sender, requests) = channel();
         let request = move || {
-            let (began, page) = (Instant::now(), fetch(server));
+            let began = Instant::now();
+            let page = fetch(server);
             thread::sleep(INTERVAL);
             Request { began, took: began.elapsed(), page }
         };
+
+        // The thread ends when the receiver is dropped.
         lab.within(machine, || Ok(thread::spawn(move || while sender.send(request()).is_ok() {})))?;
         Ok(Self(requests))
     }
 
-    /// Waits until a new request gets this page. Returns the time of all requests that have failed
-    /// since the last call.
-    ///
-    /// # Errors
-    /// The page does not come within the limit.
+    /// Waits up to `limit` until a new request returns `page`. Returns the total duration of the
+    /// requests that have failed since the last call.
     pub fn gap_until(&self, page: &str, limit: Duration) -> Result<Duration> {
-        let (called, mut gap) = (Instant::now(), Duration::ZERO);
+        let called = Instant::now();
+        let mut gap = Duration::ZERO;
         loop {
-            let request = self.0.recv().ok().filter(|_| called.elapsed() < limit);
-            let request = request.with_context(|| format!("no page {page:?} within {limit:?}"))?;
+            let request = match self.0.recv() {
+                Ok(request) if called.elapsed() < limit => request,
+                _ => bail!("no page {page:?} within {limit:?}"),
+            };
             match request.page {
                 None => gap += request.took,
                 Some(found) if found == page && request.began > called => return Ok(gap),

@@ -1,4 +1,6 @@
-//! The ways in which a cluster is overloaded.
+//! The ways in which a test or a benchmark overloads a cluster.
+//!
+//! In each case, the program `cpg_overload` floods a process group with messages.
 
 use super::TOKEN_MS;
 use crate::conf::Conf;
@@ -34,7 +36,8 @@ impl Case {
         }
     }
 
-    /// The `cluster.conf` for cman. Locks need feature level 2.
+    /// Returns the `cluster.conf` for cman. It sets feature level 2, because the test also uses
+    /// locks.
     #[must_use]
     pub fn configuration(self) -> String {
         let mut conf = Conf::new(self.nodes()).token(TOKEN_MS);
@@ -61,7 +64,9 @@ impl Case {
         }
     }
 
-    /// The arguments of `cpg_overload` for a node's member of the flooded group.
+    /// Returns the arguments for the `cpg_overload` that is in the flooded group on `node`. It
+    /// sends up to `count` messages of `size` bytes, spends `read_ms` on each that it receives, and
+    /// exits early when it has received `total`.
     pub(super) fn bulk_arguments(self, node: usize) -> String {
         let size = match self {
             Self::LargeMessage => 1 << 20,

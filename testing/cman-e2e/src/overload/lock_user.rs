@@ -1,4 +1,7 @@
-//! A bystander that holds one lock, and keeps taking and releasing another.
+//! A client that uses cluster locks while other programs overload the cluster.
+//!
+//! It holds one lock throughout, which it must not lose. It also keeps taking and releasing a
+//! second lock that nobody else wants, to measure how long that takes.
 
 use super::STEP_TIMEOUT;
 use crate::node::Node;
@@ -20,7 +23,7 @@ pub(super) struct LockUser {
     free: LockName,
 }
 
-/// What it has experienced.
+/// The result of [`LockUser::run`].
 pub(super) struct LockReport {
     pub(super) longest_wait: Duration,
     pub(super) has_lost_lock: bool,
@@ -39,9 +42,10 @@ impl LockUser {
         })
     }
 
-    /// Uses the free lock for this long.
+    /// Takes and releases the free lock repeatedly, for the time `span`.
     pub(super) fn run(self, span: Duration) -> Result<LockReport> {
-        let (end, mut longest_wait) = (Instant::now() + span, Duration::ZERO);
+        let end = Instant::now() + span;
+        let mut longest_wait = Duration::ZERO;
         while Instant::now() < end {
             let requested_at = Instant::now();
             let lock = Lock::acquire_within(&self.run_dir, &self.free, STEP_TIMEOUT)?;

@@ -1,5 +1,10 @@
-//! Programs send more than a link, a reader or the processors can take, while bystanders use
-//! another group and locks. The same program, `cpg_overload`, runs on cman and on corosync.
+//! Measures how an overload affects the other users of a cluster.
+//!
+//! Programs *flood* a process group with more messages than a link, a reader or the processors can
+//! take. Meanwhile, *bystanders* use another group and locks, and measure how long they have to
+//! wait. The same C program, `cpg_overload`, has both roles in the groups, on cman and on corosync.
+//!
+//! All nodes are *healthy*, except for one that a case cuts off on purpose.
 
 mod case;
 mod lock_user;
@@ -25,11 +30,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The token timeout of both systems.
+/// How long a node may be silent before it counts as dead, in both systems.
 const TOKEN_MS: u64 = 1800;
 
-/// Bound for steps that take no time of their own.
+/// The limit for waits whose length is not measured.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+
+const BYTES_PER_MEGABIT: f64 = 125_000.0;
 
 /// What an overload has done to the healthy nodes. Each figure is that of the worst node.
 #[derive(Clone, Copy, Debug)]
@@ -67,9 +74,11 @@ pub fn on_cman(
     span: Duration,
     program: impl Fn(&Node) -> Command,
 ) -> Result<Outcome> {
-    let (all, healthy) = (Vec::from_iter(1..=case.nodes()), case.healthy_nodes());
+    let all = Vec::from_iter(1..=case.nodes());
+    let healthy = case.healthy_nodes();
     cluster.start_all()?;
     cluster.wait_formed(&all, STEP_TIMEOUT)?;
+
     let lock_users = healthy.iter().map(|&node| LockUser::start(cluster.node(node)?));
     let lock_users: Vec<_> = lock_users.collect::<Result<_>>()?;
     let watch = Watch::start(cluster, &healthy)?;
@@ -80,6 +89,7 @@ pub fn on_cman(
     let threads = lock_users.into_iter().map(|user| thread::spawn(move || user.run(span)));
     let threads: Vec<_> = threads.collect();
     let mut outcome = run(cluster.lab_mut(), case, span, commands, &daemons)?;
+
     let mut lock_wait = Duration::ZERO;
     for thread in threads {
         let report = thread.join().map_err(|_| anyhow!("a user of locks has panicked"))??;
@@ -89,7 +99,8 @@ pub fn on_cman(
     outcome.lock_wait_ms = Some(lock_wait.as_secs_f64() * 1e3);
 
     for &node in &healthy {
-        // The only view that may come is the one without the node that was cut off.
+        // The only view (list of members) that is not a loss is the one without the node that was
+        // cut off.
         let expected = watch.when_in_view(node, &crate::cluster::ids(&healthy), since)?;
         let expected_views = usize::from(healthy != all && expected.is_some());
         outcome.losses += watch.views(node, since)?.len() - expected_views;
@@ -103,16 +114,21 @@ pub fn on_corosync(case: Case, span: Duration, program: &Path) -> Result<Outcome
     let all = Vec::from_iter(1..=case.nodes());
     let mut corosync = Corosync::new(case.nodes())?;
     corosync.set_token(TOKEN_MS)?;
-    all.iter().try_for_each(|&node| corosync.start(node))?;
+    for &node in &all {
+        corosync.start(node)?;
+    }
     corosync.wait(&all, 0)?;
-    let (since, daemons) = (now_ns(), corosync.pids());
+
+    let since = now_ns();
+    let daemons = corosync.pids();
     let both = |&node| Ok([corosync.client(node, program)?, corosync.client(node, program)?]);
     let commands = all.iter().map(both).collect::<Result<_>>()?;
     let outcome = run(corosync.lab_mut(), case, span, commands, &daemons)?;
     Ok(Outcome { losses: corosync.losses(&case.healthy_nodes(), since), ..outcome })
 }
 
-/// Runs a bystander and a member of the flooded group on each node.
+/// Runs a bystander and a member of the flooded group on each node, with that node's two
+/// `commands`. `daemons` are the pids whose memory is measured. The caller adds the losses.
 fn run(
     lab: &mut Lab,
     case: Case,
@@ -126,6 +142,7 @@ fn run(
         }
     }
     let carried_before = carried_bytes(lab, case)?;
+
     let start = |command, role: &str| {
         Running::start(command, &format!("{} {} {role}", case.nodes(), span.as_secs()))
     };
@@ -148,11 +165,12 @@ fn run(
     for (bystander, _) in programs.iter_mut().take(healthy.len()) {
         message_wait_ms = message_wait_ms.max(bystander.finish(deadline)?.longest_wait_ms);
     }
+
     let slowest = floods.into_iter().min_by(|a, b| a.rate().total_cmp(&b.rate()));
     let slowest = slowest.context("there is no healthy node")?;
     ensure!(slowest.bytes > 0.0, "a node has received nothing of the flood");
     let link = case.megabits(case.nodes()).map(|megabits| {
-        let capacity = f64::from(megabits) * 125_000.0 * slowest.seconds;
+        let capacity = f64::from(megabits) * BYTES_PER_MEGABIT * slowest.seconds;
         let payload = slowest.bytes * link_share(case);
         let average = carried.iter().sum::<f64>() / carried.len() as f64;
         LinkUse {
@@ -161,6 +179,7 @@ fn run(
             overhead_percent: (average / payload - 1.0) * 100.0,
         }
     });
+
     let mut memory_mib = 0.0_f64;
     for &daemon in daemons {
         memory_mib = memory_mib.max(peak_resident_mib(daemon)?);
@@ -185,10 +204,11 @@ fn carried_bytes(lab: &Lab, case: Case) -> Result<Vec<u64>> {
     }
 }
 
-/// How many bytes have to cross the bottleneck for each byte of the flood.
+/// Returns how many bytes have to cross the bottleneck for each byte of the flood.
 fn link_share(case: Case) -> f64 {
     let nodes = case.nodes() as f64;
     match case {
+        // With unicast, the sender's link carries one copy for each other node.
         Case::LargeMessage => nodes - 1.0,
         Case::SlowPort => 1.0,
         // A node's own messages do not come in through its link.

@@ -1,4 +1,7 @@
-//! Passes requests to the server of a bucket, and makes it slow or faulty.
+//! An HTTP proxy between the test nodes and an object store, which makes the store slow or faulty.
+//!
+//! The nodes use a bucket of that store as their *witness*, which breaks ties between them. The
+//! proxy runs on the store's machine, and forwards to the real server on the loopback address.
 
 use super::{PRIORITY, servers};
 use crate::lab::Lab;
@@ -18,7 +21,7 @@ use std::{
 
 /// The port to which the nodes send.
 pub(super) const PORT: u16 = 9000;
-/// How often the listener looks for connections, and for its end.
+/// How often the listener checks for new connections, and whether the relay has been dropped.
 const ACCEPT_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What the store does wrong.
@@ -27,7 +30,7 @@ pub enum Fault {
     /// Nothing.
     #[default]
     None,
-    /// It answers nothing, and does nothing.
+    /// It accepts requests, but neither carries them out nor answers them.
     Away,
     /// Each request takes this much longer.
     Slow(Duration),
@@ -35,7 +38,8 @@ pub enum Fault {
     LosesAnswers,
     /// It reports an error after each write that has succeeded.
     FailsAfterWriting,
-    /// It reports success for the creation of an object that exists.
+    /// It reports success for every write, even for a conditional creation of an object that
+    /// exists.
     IgnoresCondition,
     /// It refuses each write.
     ReadOnly,
@@ -54,7 +58,7 @@ struct State {
 pub struct Relay(Arc<State>);
 
 impl Relay {
-    /// Listens on a machine of the lab.
+    /// Starts to listen on the machine `host` of the test network.
     pub fn start(lab: &Lab, host: usize) -> Result<Self> {
         let state = Arc::<State>::default();
         let shared = Arc::downgrade(&state);
@@ -66,7 +70,8 @@ impl Relay {
             thread::spawn(move || accept(&listener, &shared));
             Ok(())
         };
-        lab.within(host, listen).context("cannot start the relay").map(|()| Self(state))
+        lab.within(host, listen).context("cannot start the relay")?;
+        Ok(Self(state))
     }
 
     /// Replaces the fault for all further requests.
@@ -87,16 +92,20 @@ fn accept(listener: &TcpListener, state: &Weak<State>) {
     }
 }
 
-/// Serves one request. The server closes its connection after the answer, and says so in it.
+/// Serves one request. The answer has `Connection: close`, so the client sends no second one.
 fn serve(mut client: &TcpStream, state: &Weak<State>) -> io::Result<()> {
     let request = read_request(client)?;
     let state = state.upgrade().ok_or(io::ErrorKind::ConnectionAborted)?;
     let fault = *state.fault.lock().unwrap_or_else(PoisonError::into_inner);
     let number = state.requests.fetch_add(1, Ordering::Relaxed);
     drop(state);
+
+    // Some faults keep the request from the server, or delay it.
     let is_write = request.starts_with(b"PUT ");
+
+    // The others drop or falsify the server's answer.
     let answer = match fault {
-        Fault::Away => return io::copy(&mut client, &mut io::sink()).map(drop),
+        Fault::Away => return never_answer(client),
         Fault::ReadOnly if is_write => return client.write_all(&empty_answer("403 Forbidden")),
         Fault::Full if is_write && !request.ends_with(b"\r\n\r\n") => {
             return client.write_all(&empty_answer("507 Insufficient Storage"));
@@ -110,7 +119,7 @@ fn serve(mut client: &TcpStream, state: &Weak<State>) -> io::Result<()> {
         _ => forward(&request)?,
     };
     match fault {
-        Fault::LosesAnswers if number % 5 == 0 => io::copy(&mut client, &mut io::sink()).map(drop),
+        Fault::LosesAnswers if number % 5 == 0 => never_answer(client),
         Fault::FailsAfterWriting if is_write && answer.starts_with(b"HTTP/1.1 2") => {
             client.write_all(&empty_answer("500 Failed"))
         }
@@ -119,13 +128,21 @@ fn serve(mut client: &TcpStream, state: &Weak<State>) -> io::Result<()> {
     }
 }
 
+/// Keeps the connection open until the client gives up.
+fn never_answer(mut client: &TcpStream) -> io::Result<()> {
+    io::copy(&mut client, &mut io::sink())?;
+    Ok(())
+}
+
 fn empty_answer(status: &str) -> Vec<u8> {
     let headers = "ETag: \"1\"\r\nContent-Length: 0\r\nConnection: close";
     format!("HTTP/1.1 {status}\r\n{headers}\r\n\r\n").into_bytes()
 }
 
+/// Reads one request, and adds the header `Connection: close`.
 fn read_request(client: &TcpStream) -> io::Result<Vec<u8>> {
-    let (mut head, mut length) = (String::new(), 0);
+    let mut head = String::new();
+    let mut length = 0;
     let mut reader = BufReader::new(client);
     loop {
         let mut line = String::new();
@@ -135,20 +152,22 @@ fn read_request(client: &TcpStream) -> io::Result<Vec<u8>> {
         if line.trim().is_empty() {
             break;
         }
-        let value = line.to_ascii_lowercase();
-        length = value
+        let header = line.to_ascii_lowercase();
+        length = header
             .strip_prefix("content-length:")
-            .and_then(|it| it.trim().parse().ok())
+            .and_then(|value| value.trim().parse().ok())
             .unwrap_or(length);
         head.push_str(&line);
     }
+
     let mut request = format!("{head}Connection: close\r\n\r\n").into_bytes();
     reader.take(length).read_to_end(&mut request)?;
     Ok(request)
 }
 
 fn forward(request: &[u8]) -> io::Result<Vec<u8>> {
-    let (mut server, mut answer) = (TcpStream::connect(("127.0.0.1", servers::PORT))?, Vec::new());
+    let mut server = TcpStream::connect(("127.0.0.1", servers::PORT))?;
+    let mut answer = Vec::new();
     server.write_all(request)?;
     server.read_to_end(&mut answer)?;
     Ok(answer)

@@ -1,5 +1,9 @@
-//! MinIO and Azurite on a machine of a lab, with keys that are valid nowhere else. Without HTTPS
-//! they listen on its loopback address, behind the [`relay`].
+//! Runs an object store on a machine of the test network (*lab*), so that a cluster can use a
+//! bucket as its *witness*, which breaks ties between its nodes.
+//!
+//! MinIO stands in for Amazon S3, and Azurite for Azure Blob Storage. Their keys are valid nowhere
+//! else. Without HTTPS they listen on the machine's loopback address, behind the [`relay`], which
+//! can inject faults.
 
 use super::{BOUND, Kind, Process, relay, urgent_command};
 use crate::{
@@ -14,17 +18,18 @@ pub(super) const PORT: u16 = 9100;
 
 /// The name of the key, or of the account.
 pub const KEY_ID: &str = "labaccount";
-/// The secret key. Azure needs it in base64, which it is.
+/// The secret key. It is valid base64, as Azure requires.
 pub const SECRET: &str = "bGFiLXNlY3JldC1ub3QtcmVhbA==";
 
-/// Prints the request that MinIO answers with 200 when it is ready.
+/// A shell command that prints the HTTP request that MinIO answers with 200 once it is ready.
 const ASK_HEALTH: &str = r"printf 'GET /minio/health/cluster HTTP/1.0\r\nHost: localhost\r\n\r\n'";
 
-/// Creates the container, with a request that is signed as Azure specifies it.
+/// A script for Node.js that creates Azurite's container, with a request that is signed as Azure
+/// specifies. Its success also shows that Azurite is ready.
 const CREATE_CONTAINER: &str = r#"
 const [account, key, port] = process.argv.slice(1);
 const headers = { "x-ms-date": new Date().toUTCString(), "x-ms-version": "2021-08-06" };
-const signed = ["PUT", ...Array(11).fill(""), ...Object.entries(headers).map(it => it.join(":")),
+const signed = ["PUT", ...Array(11).fill(""), ...Object.entries(headers).map(pair => pair.join(":")),
     `/${account}/${account}/bucket`, "restype:container"].join("\n");
 const hmac = require("crypto").createHmac("sha256", Buffer.from(key, "base64"));
 headers.authorization = `SharedKey ${account}:${hmac.update(signed).digest("base64")}`;
@@ -38,7 +43,7 @@ pub fn start(lab: &Lab, host: usize, kind: Kind) -> Result<(Process, String)> {
     start_with_secret(lab, host, kind, SECRET)
 }
 
-/// The same with another secret key. MinIO keeps the objects of an earlier start.
+/// Like [`start`], with another secret key. MinIO keeps the objects of an earlier start.
 pub fn start_with_secret(
     lab: &Lab,
     host: usize,
@@ -46,41 +51,50 @@ pub fn start_with_secret(
     secret: &str,
 ) -> Result<(Process, String)> {
     let port = PORT.to_string();
-    let (data, keys) = (lab.directory().join("store"), lab.directory().join("keys.txt"));
+    let data = lab.directory().join("store");
+    let keys = lab.directory().join("keys.txt");
     let endpoint = format!("http://{}:{}", Lab::address(host), relay::PORT);
     fs::create_dir_all(data.join("bucket"))?;
-    let (mut server, mut ready): (Command, Command);
-    let (text, url, endpoint) = if kind == Kind::Azurite {
+
+    let mut server;
+    let mut probe;
+    let (credentials, url, endpoint) = if kind == Kind::Azurite {
         server = urgent_command(lab, host, "azurite-blob");
         server.args(["--disableTelemetry", "--skipApiVersionCheck", "--inMemoryPersistence"]);
         server.args(["--silent", "--blobHost", "127.0.0.1", "--blobPort", &port]);
         server.env("AZURITE_ACCOUNTS", format!("{KEY_ID}:{secret}")).current_dir(&data);
-        ready = lab.command(host, "node");
-        ready.args(["--eval", CREATE_CONTAINER, KEY_ID, secret, &port]);
-        let text = format!("account_name = {KEY_ID}\naccount_key = {secret}\n");
-        (text, "az://bucket/alpha", format!("{endpoint}/{KEY_ID}"))
+        probe = lab.command(host, "node");
+        probe.args(["--eval", CREATE_CONTAINER, KEY_ID, secret, &port]);
+        let credentials = format!("account_name = {KEY_ID}\naccount_key = {secret}\n");
+        (credentials, "az://bucket/alpha", format!("{endpoint}/{KEY_ID}"))
     } else {
         server = minio(lab, host, &format!("127.0.0.1:{port}"), secret);
-        ready = lab.command(host, "bash");
-        ready.args(["-c", &minio_is_ready(PORT)]);
-        let text = format!("aws_access_key_id = {KEY_ID}\naws_secret_access_key = {secret}\n");
-        (text, "s3://bucket/alpha", endpoint)
+        probe = lab.command(host, "bash");
+        probe.args(["-c", &minio_is_ready(PORT)]);
+        let credentials =
+            format!("aws_access_key_id = {KEY_ID}\naws_secret_access_key = {secret}\n");
+        (credentials, "s3://bucket/alpha", endpoint)
     };
-    fs::write(&keys, text)?;
-    let server = run_until_ready(lab, &mut server, &mut ready)?;
+
+    fs::write(&keys, credentials)?;
+    let server = run_until_ready(lab, &mut server, &mut probe)?;
     Ok((server, format!("{url} --endpoint {endpoint} --credentials {}", keys.display())))
 }
 
-/// Starts MinIO with `public.crt` and `private.key` in the directory of the lab. Returns it with
-/// the arguments of `cman witness add`; only the file of keys names the server.
+/// Starts MinIO with HTTPS, for which `public.crt` and `private.key` must be in the directory of
+/// the lab. Returns it with the arguments of `cman witness add`. They have no `--endpoint`, because
+/// the credentials file names the server.
 pub fn start_with_https(lab: &Lab, host: usize) -> Result<(Process, String)> {
-    let (address, keys) = (format!("{}:{PORT}", Lab::address(host)), lab.directory().join("keys"));
+    let address = format!("{}:{PORT}", Lab::address(host));
+    let keys = lab.directory().join("keys");
     fs::create_dir_all(lab.directory().join("store/bucket"))?;
     fs::write(&keys, format!("access_key={KEY_ID}\nsecret_key={SECRET}\nhost_base={address}\n"))?;
-    let (mut server, mut ready) = (minio(lab, host, &address, SECRET), lab.command(host, "sh"));
+
+    let mut server = minio(lab, host, &address, SECRET);
     server.arg("--certs-dir").arg(lab.directory());
+    let mut probe = lab.command(host, "sh");
     let ask = format!("{ASK_HEALTH} | openssl s_client -quiet {address} | grep -q '^HTTP.* 200'");
-    let server = run_until_ready(lab, &mut server, ready.args(["-c", &ask]))?;
+    let server = run_until_ready(lab, &mut server, probe.args(["-c", &ask]))?;
     Ok((server, format!("s3://bucket/alpha --credentials {}", keys.display())))
 }
 
@@ -92,10 +106,11 @@ fn minio(lab: &Lab, host: usize, address: &str, secret: &str) -> Command {
     server
 }
 
-fn run_until_ready(lab: &Lab, server: &mut Command, ready: &mut Command) -> Result<Process> {
+/// Starts `server`, and repeats `probe` until it succeeds.
+fn run_until_ready(lab: &Lab, server: &mut Command, probe: &mut Command) -> Result<Process> {
     let server = Process::start(lab, "store.log", server)?;
     let answers =
-        poll::until(BOUND, Interval::fixed_ms(200), || Ok(ready.output()?.status.success()))?;
+        poll::until(BOUND, Interval::fixed_ms(200), || Ok(probe.output()?.status.success()))?;
     ensure!(answers, "the store does not answer after {BOUND:?}");
     Ok(server)
 }

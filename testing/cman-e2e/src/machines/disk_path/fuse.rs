@@ -1,6 +1,8 @@
-//! A FUSE server whose whole file system is one file. The layouts are those of `linux/fuse.h`.
+//! A minimal FUSE server, whose whole file system is one file: the image of a shared disk.
 //!
-//! A loop device needs only these few requests, which is less code than the use of a library.
+//! A test machine reaches the disk through a loop device on that file. So the server can simulate a
+//! faulty storage path, by failing or holding back reads and writes. A loop device needs so few
+//! kinds of requests that a FUSE library would take more code. The layouts are from `linux/fuse.h`.
 
 use super::{PathControl, PathState};
 use rustix::io::Errno;
@@ -13,6 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+// The opcodes of requests.
 const FORGET: u32 = 2;
 const GETATTR: u32 = 3;
 const OPEN: u32 = 14;
@@ -28,14 +31,15 @@ const BATCH_FORGET: u32 = 42;
 const VERSION: [u32; 2] = [7, 31];
 /// A flag of `INIT`: a write may be longer than a page.
 const BIG_WRITES: u32 = 1 << 5;
-/// A flag of `OPEN`: the kernel caches nothing, which would hide the writes of other machines.
+/// A flag of `OPEN` that turns the page cache off, because it would hide the writes of other
+/// machines.
 const DIRECT_IO: u32 = 1;
 
 const WRITE_BYTES_MAX: u32 = 128 << 10;
 const REQUEST_BYTES_MAX: usize = WRITE_BYTES_MAX as usize + 4096;
 const REPLY_HEADER_BYTES: usize = 16;
 
-/// The positions of fields in a request. The last three are those of `READ` and `WRITE`.
+// The offsets of fields in a request. The last three exist only in `READ` and `WRITE`.
 const OPCODE_AT: usize = 4;
 const ID_AT: usize = 8;
 const OFFSET_AT: usize = 48;
@@ -50,7 +54,8 @@ const MOUNT_POLL: Duration = Duration::from_millis(5);
 pub(super) fn serve(connection: File, image: File, control: PathControl) -> io::Result<()> {
     let server =
         Arc::new(Server { connection, size_bytes: image.metadata()?.len(), image, control });
-    thread::Builder::new().spawn(move || server.run()).map(drop)
+    thread::Builder::new().spawn(move || server.run())?;
+    Ok(())
 }
 
 struct Server {
@@ -68,7 +73,9 @@ impl Server {
             match (&self.connection).read(&mut buffer) {
                 Ok(length) => self.dispatch(Request(buffer[..length].to_vec())),
                 Err(error) => match Errno::from_io_error(&error) {
+                    // The read was interrupted, or the request was withdrawn.
                     Some(Errno::INTR | Errno::NOENT) => {}
+                    // The connection is not mounted yet.
                     Some(Errno::PERM) if began.elapsed() < MOUNT_MAX => thread::sleep(MOUNT_POLL),
                     _ => return,
                 },
@@ -79,8 +86,10 @@ impl Server {
     fn dispatch(self: &Arc<Self>, request: Request) {
         let state = *self.control.state();
         match request.opcode() {
+            // These need no reply.
             FORGET | BATCH_FORGET | INTERRUPT => {}
-            // It waits in a thread of its own, so that `losetup` can still list all devices.
+            // A hanging request waits in a thread of its own. Other requests must still be
+            // answered, or `losetup` would hang when it lists the devices.
             READ | WRITE | FSYNC if state == PathState::Hangs => {
                 let server = Arc::clone(self);
                 thread::spawn(move || server.answer(&request, server.control.state_after_hang()));
@@ -119,17 +128,23 @@ impl Server {
             FSYNC | RELEASE => Ok(Vec::new()),
             INIT => {
                 let [major, minor] = VERSION;
-                let (readahead, background_limits) = (0, 0);
+                let readahead = 0;
+                let background_limits = 0;
                 let words =
                     [major, minor, readahead, BIG_WRITES, background_limits, WRITE_BYTES_MAX];
                 Ok(encode(&[], &words))
             }
             GETATTR => {
-                // No time of validity; then the inode, its size, and no blocks or times.
-                let numbers = [0, 0, 1, self.size_bytes, 0, 0, 0, 0];
-                // No nanoseconds; then a regular file with one link, which belongs to root.
-                Ok(encode(&numbers, &[0, 0, 0, 0o100_600, 1, 0, 0, 0, 0, 0]))
+                // This is `fuse_attr_out`. The cache timeout, the block count and all times are
+                // zero.
+                let inode = 1;
+                let long_fields = [0, 0, inode, self.size_bytes, 0, 0, 0, 0];
+                // It describes a regular file that belongs to root.
+                let mode = 0o100_600;
+                let links = 1;
+                Ok(encode(&long_fields, &[0, 0, 0, mode, links, 0, 0, 0, 0, 0]))
             }
+            // The reply has a file handle, which is not used, and the flags.
             OPEN => Ok(encode(&[0], &[DIRECT_IO, 0])),
             _ => Err(Errno::NOSYS),
         }
@@ -149,7 +164,7 @@ impl Request {
     }
 }
 
-/// Each reply consists of fields with 64 bits, followed by fields with 32 bits.
+/// Encodes the body of a reply. All of them have 64-bit fields first, and then 32-bit fields.
 fn encode(long: &[u64], short: &[u32]) -> Vec<u8> {
     let long = long.iter().flat_map(|field| field.to_ne_bytes());
     long.chain(short.iter().flat_map(|field| field.to_ne_bytes())).collect()

@@ -1,10 +1,10 @@
-//! A machine's own path to shared disks, which can fail, hang and return.
+//! Simulates a test machine's path to shared disks, such as a SAN link, which can fail or hang.
 //!
-//! Each disk is a loop device on a FUSE file, which a thread of this process serves from the shared
-//! image. As with separate kernels, a machine cannot see the mounts of the others, and a second
-//! mount does damage.
+//! The machines are containers on one kernel. Each gets a loop device of its own for a disk, on a
+//! FUSE file that a thread of this process serves from the shared image. So, as with separate
+//! kernels, a machine cannot see the mounts of the others, and a second mount does damage.
 //!
-//! No signal ends a task that waits for a hanging path, so the path must not outlive its test.
+//! No signal can kill a task that waits for a hanging path, so the path must not outlive its test.
 //! Dropping it fails all requests. If this process is killed instead, the kernel does the same when
 //! it closes `/dev/fuse`. The FUSE file is in no mount table, so nothing is left to unmount.
 
@@ -25,15 +25,16 @@ use std::{
     time::Duration,
 };
 
-/// The URL of the disk that [`DiskPath::attach_witness`] makes, as in the guide.
+/// The URL of the disk that [`DiskPath::attach_witness`] makes. It is the one that the manual uses.
 pub const WITNESS_URL: &str = "disk:///dev/disk/by-partlabel/witness";
 const WITNESS_BYTES: u64 = 1 << 20;
 
 /// How long the kernel may need to unmount the file systems of a machine that has ended.
 const UNMOUNT_MAX: Duration = Duration::from_secs(60);
 
-/// Mounts the FUSE connection on standard input over the image `$1`, and makes a device on it. The
-/// mount namespace ends with the script, and only the device keeps the file system alive.
+/// A script that mounts the FUSE connection on its stdin over the image `$1`, and attaches a loop
+/// device to it. Its mount namespace ends with it, and then only the device keeps the file system
+/// alive.
 const ATTACH: &str = r#"
     mount --internal-only -t fuse -o fd=0,rootmode=100600,user_id=0,group_id=0 disk-path "$1"
     exec losetup --find --show "$1" </dev/null"#;
@@ -52,21 +53,27 @@ pub enum PathState {
 
 /// The state of a path, shared with the threads that serve it.
 #[derive(Clone, Debug, Default)]
-pub struct PathControl(Arc<(Mutex<PathState>, Condvar)>);
+pub struct PathControl(Arc<SharedState>);
+
+#[derive(Debug, Default)]
+struct SharedState {
+    state: Mutex<PathState>,
+    changed: Condvar,
+}
 
 impl PathControl {
     fn state(&self) -> MutexGuard<'_, PathState> {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn set(&self, state: PathState) {
         *self.state() = state;
-        self.0.1.notify_all();
+        self.0.changed.notify_all();
     }
 
     /// Waits while the path hangs, and returns the state that follows.
     fn state_after_hang(&self) -> PathState {
-        let state = self.0.1.wait_while(self.state(), |state| *state == PathState::Hangs);
+        let state = self.0.changed.wait_while(self.state(), |state| *state == PathState::Hangs);
         *state.unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -76,7 +83,7 @@ impl PathControl {
         let mut state = self.state();
         if *state == PathState::Hangs {
             *state = PathState::Fails;
-            self.0.1.notify_all();
+            self.0.changed.notify_all();
         }
     }
 }
@@ -91,17 +98,15 @@ pub struct DiskPath {
 #[derive(Debug)]
 struct Disk {
     device: PathBuf,
-    /// Keeps the device open until its input ends. This process must not do that itself: the last
-    /// close of a device waits for its writes, which a process that is dying no longer serves.
+    /// A process that keeps the device open until its stdin is closed. The last close of a device
+    /// waits for its writes. If this process did that while it is dying, it would wait for its own
+    /// FUSE thread forever.
     holder: Child,
 }
 
 impl DiskPath {
     /// Gives a machine the image as `/dev/NAME`, also for later boots, in place of any other device
     /// of that name.
-    ///
-    /// # Errors
-    /// Fails without FUSE or loop devices, or when the machine is off.
     pub fn attach(
         &mut self,
         machines: &Machines,
@@ -111,19 +116,18 @@ impl DiskPath {
     ) -> Result<()> {
         let add = self.connect(image)?.script_for_machine(name)?;
         let remove = format!("rm -f /dev/{name} $(grep -ls '^b /dev/{name} ' /etc/tmpfiles.d/*)");
-        machines.run(machine, &format!("{remove} && {add}")).map(drop)
+        machines.run(machine, &format!("{remove} && {add}"))?;
+        Ok(())
     }
 
-    /// Gives a machine the disk for the witness of its lab, which is at [`WITNESS_URL`].
-    ///
-    /// # Errors
-    /// As for [`Self::attach`].
+    /// Gives a machine the disk of the cluster's witness, which breaks ties, at [`WITNESS_URL`].
     pub fn attach_witness(&mut self, machines: &Machines, machine: usize) -> Result<()> {
         let image = machines.lab.directory().join("witness-disk");
         File::options().create(true).append(true).open(&image)?.set_len(WITNESS_BYTES)?;
         self.attach(machines, machine, &image, WITNESS_URL.trim_start_matches("disk:///dev/"))
     }
 
+    /// Serves `image` through this path, and returns a loop device for it.
     fn connect(&mut self, image: &Path) -> Result<LoopDevice> {
         let open = |path: &Path| {
             let file = File::options().read(true).write(true).open(path);
@@ -131,6 +135,7 @@ impl DiskPath {
         };
         let connection = open(Path::new("/dev/fuse"))?;
         fuse::serve(connection.try_clone()?, open(image)?, self.control.clone())?;
+
         let attached = system_command("unshare")
             .args(["--mount", "sh", "-ec", ATTACH, "sh"])
             .arg(image)
@@ -163,9 +168,6 @@ impl DiskPath {
 
     /// Waits until the kernel has unmounted the disks of a machine that has ended. Until then it
     /// tries to write that machine's cache.
-    ///
-    /// # Errors
-    /// Fails when a disk stays mounted.
     pub fn wait_until_unmounted(&self, machines: &Machines) -> Result<()> {
         let is_mounted = |disk: &Disk| {
             open(&disk.device, OFlags::EXCL | OFlags::CLOEXEC, Mode::empty()).err()
@@ -180,7 +182,7 @@ impl Drop for DiskPath {
     fn drop(&mut self) {
         self.set(PathState::Fails);
         for disk in &mut self.disks {
-            // This closes its input first.
+            // `wait` first closes the holder's stdin, which makes it exit.
             let _has_ended = disk.holder.wait();
         }
     }
