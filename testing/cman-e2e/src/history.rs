@@ -60,11 +60,10 @@ fn views_are_the_same_everywhere(runs: &[DaemonRun]) -> Result<()> {
     for run in runs {
         for event in &run.events {
             let Some((id, members)) = view_id(event).zip(event.members()) else { continue };
-            let (first, first_reporter) =
-                known.entry(id).or_insert_with(|| (members.clone(), run.node));
+            let (first, reporter) = known.entry(id).or_insert_with(|| (members.clone(), run.node));
             ensure!(
                 *first == members,
-                "view {id:?} has the members {first:?} at node {first_reporter}, {members:?} at node {}",
+                "view {id:?} has the members {first:?} at node {reporter}, {members:?} at node {}",
                 run.node
             );
         }

@@ -29,7 +29,7 @@ const ASK_HEALTH: &str = r"printf 'GET /minio/health/cluster HTTP/1.0\r\nHost: l
 const CREATE_CONTAINER: &str = r#"
 const [account, key, port] = process.argv.slice(1);
 const headers = { "x-ms-date": new Date().toUTCString(), "x-ms-version": "2021-08-06" };
-const signed = ["PUT", ...Array(11).fill(""), ...Object.entries(headers).map(pair => pair.join(":")),
+const signed = ["PUT", ...Array(11).fill(""), ...Object.entries(headers).map(it => it.join(":")),
     `/${account}/${account}/bucket`, "restype:container"].join("\n");
 const hmac = require("crypto").createHmac("sha256", Buffer.from(key, "base64"));
 headers.authorization = `SharedKey ${account}:${hmac.update(signed).digest("base64")}`;
