@@ -5,7 +5,7 @@
 //! skipped.
 //!
 //! A machine joins a cluster with an *invitation*, which is a token that an earlier command has
-//! printed. The manual writes `PLACEHOLDER` in its place.
+//! printed. The manual writes `LINE` in its place.
 
 use anyhow::{Context, Result, ensure};
 use std::{fs, path::Path};
@@ -148,8 +148,8 @@ mod tests {
         }
     }
 
-    /// The tests with virtual machines run these steps only from the guide for two machines, so the
-    /// other guide must not differ.
+    /// The tests with virtual machines run the last step only from the guide for two machines, so
+    /// the other guide must not differ.
     #[test]
     fn both_guides_for_gfs2_end_with_the_same_commands() {
         for title in ["Set up alerts", "Test a failure"] {

@@ -31,8 +31,8 @@ pub struct Requirement {
     /// Measures it once.
     pub run: fn(&Scale) -> Result<Vec<Figure>>,
     /// Whether the row must have the machine to itself, usually because it measures times. Such
-    /// rows run one at a time, and repeatedly. The others only count forbidden events, so they run
-    /// once, in parallel.
+    /// rows run one at a time, and repeatedly. The others mostly count forbidden events, so they
+    /// run once, in parallel.
     pub timed: bool,
 }
 

@@ -55,7 +55,7 @@ fn main() -> Result<()> {
         }
         lock(&file, FlockOperation::Unlock).context("cannot unlock")?;
 
-        // The line is not buffered, so a crash right after this call cannot lose it.
+        // The newline flushes stdout, so a crash right after this call cannot lose the line.
         stdout().write_all(format!("{value}\n").as_bytes())?;
     }
     Ok(())

@@ -33,7 +33,7 @@ pub enum Victims {
 }
 
 impl Victims {
-    /// A description.
+    /// Returns the name under which the results are reported.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

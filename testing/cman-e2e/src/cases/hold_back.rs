@@ -102,11 +102,13 @@ pub fn member_left_behind(scale: &Scale, load: Load) -> Result<Vec<Figure>> {
     let evicted_at = eviction_time()?.context("it was not evicted")?;
 
     watched.watch.wait(scale.tokens(1.0), "quorum of the others", |watch| {
-        let mut all_quorate = true;
         for &number in &others {
-            all_quorate &= watch.state_of(number)?.is_some_and(|(_, quorate)| quorate);
+            let is_quorate = watch.state_of(number)?.is_some_and(|(_, quorate)| quorate);
+            if !is_quorate {
+                return Ok(false);
+            }
         }
-        Ok(all_quorate)
+        Ok(true)
     })?;
     let inquorate_ms = without_quorum(&watched, others[0], evicted_at)?;
     memory.sample()?;

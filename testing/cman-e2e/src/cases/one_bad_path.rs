@@ -66,7 +66,7 @@ fn cut_one_way(
     Ok(p99.unwrap_or(0) as f64 / 1e3)
 }
 
-/// Fails unless each receiver has all messages of each sender, from the first that it received on.
+/// Fails if a receiver has missed a message that was sent after it had joined.
 fn expect_all_delivered(sessions: &[Session]) -> Result<()> {
     for session in sessions {
         ensure!(session.ended.is_none(), "{} lost its daemon: {:?}", session.me, session.ended);

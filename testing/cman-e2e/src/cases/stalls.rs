@@ -1,8 +1,9 @@
 //! Pauses a daemon with SIGSTOP, as if its machine had stalled.
 //!
-//! A pause that is shorter than the *token* timeout must have no effect. After a longer one, the
-//! others install a *view* (an agreed list of members) without the node. When it resumes, it must
-//! not mistake its own pause for a failure of the others.
+//! A silent member counts as dead after the *token* timeout. A pause of half that time must have no
+//! effect. After a pause that exceeds it, the others install a *view* (an agreed list of members)
+//! without the node. When it resumes, it must not mistake its own pause for a failure of the
+//! others.
 //!
 //! Both are tested for an ordinary member, and for the *coordinator*, which proposed the view.
 

@@ -364,12 +364,12 @@ impl Machines {
     pub fn run_on(&self, machines: &[usize], script: &str) -> Result<Vec<String>> {
         scope(|scope| {
             let start = |&machine| scope.spawn(move || self.run(machine, script));
-            let running_init: Vec<_> = machines.iter().map(start).collect();
+            let threads: Vec<_> = machines.iter().map(start).collect();
             let join = |thread: std::thread::ScopedJoinHandle<'_, Result<String>>| {
                 thread.join().unwrap_or_else(|_| bail!("a thread panicked"))
             };
             // Join all threads before returning the first error.
-            running_init.into_iter().map(join).collect::<Vec<_>>().into_iter().collect()
+            threads.into_iter().map(join).collect::<Vec<_>>().into_iter().collect()
         })
     }
 

@@ -102,8 +102,6 @@ fn serve(mut client: &TcpStream, state: &Weak<State>) -> io::Result<()> {
 
     // Some faults keep the request from the server, or delay it.
     let is_write = request.starts_with(b"PUT ");
-
-    // The others drop or falsify the server's answer.
     let answer = match fault {
         Fault::Away => return never_answer(client),
         Fault::ReadOnly if is_write => return client.write_all(&empty_answer("403 Forbidden")),
@@ -118,6 +116,8 @@ fn serve(mut client: &TcpStream, state: &Weak<State>) -> io::Result<()> {
         }
         _ => forward(&request)?,
     };
+
+    // The others drop or falsify the server's answer.
     match fault {
         Fault::LosesAnswers if number % 5 == 0 => never_answer(client),
         Fault::FailsAfterWriting if is_write && answer.starts_with(b"HTTP/1.1 2") => {
