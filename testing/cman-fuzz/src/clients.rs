@@ -14,8 +14,8 @@ use cman_types::NodeId;
 const LEGACY_HEADER_BYTES: usize = 20;
 const LEGACY_MAGIC: u32 = 0x434d_414e;
 const LEGACY_VERSION: u32 = 0x1000_0003;
-/// The command that asks for the node's status.
-const STATUS_COMMAND: [u8; 2] = [0xb, 0];
+/// The command that asks whether the node is active.
+const IS_ACTIVE_COMMAND: [u8; 2] = [0xb, 0];
 
 /// In the daemon's own protocol, a header has the size of the body, its kind, and this version.
 const PROTOCOL_VERSION: u16 = 1;
@@ -116,9 +116,9 @@ fn daemon_message(selector: u8, size: u8, body: &[u8]) -> Option<Message> {
 }
 
 /// Encodes a command as the old library does. The first two bytes of `content` give the command's
-/// number, and the rest is its body.
+/// number, and the rest is its body. Shorter content stands for [`IS_ACTIVE_COMMAND`].
 fn legacy_command(content: &[u8]) -> Vec<u8> {
-    let (number, body) = content.split_first_chunk().unwrap_or((&STATUS_COMMAND, &[]));
+    let (number, body) = content.split_first_chunk().unwrap_or((&IS_ACTIVE_COMMAND, &[]));
     let number = u16::from_ne_bytes(*number);
     // The highest bit marks commands for administrators, so it moves from bit 15 to bit 31.
     let number = u32::from(number & 0x7fff) | u32::from(number >> 15) << 31;
