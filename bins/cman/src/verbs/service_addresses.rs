@@ -1,8 +1,8 @@
 //! Normalizes the `--address` of a service.
 //!
 //! The configuration writes an address as `IP[/PREFIX][@INTERFACE]`. People also type the spellings
-//! that they know from other programs: with brackets, with a netmask, with `%eth0` or with `dev
-//! eth0`.
+//! that they know from other programs: with brackets, with a netmask, or with the interface as
+//! `%eth0` or `dev eth0`.
 
 use std::net::{IpAddr, Ipv4Addr};
 
