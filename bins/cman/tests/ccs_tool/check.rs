@@ -153,7 +153,7 @@ fn the_options_of_the_original_ccs_config_validate_are_accepted() {
 
     assert_eq!(run(&["-q"]), (0, String::new(), String::new()));
 
-    // `-R` names the running version, than which the file (version 4) must be newer. 0 turns that
+    // `-R` names the running version. The file, which has version 4, must be newer. 0 turns that
     // check off.
     assert_eq!(run(&["-q", "-R", "3"]).0, 0);
     assert_eq!(run(&["-R", "4"]).0, 254);

@@ -1,6 +1,6 @@
 //! Tests how `cman service` and related commands change the services in the configuration.
 //!
-//! A `Machine` is a temporary directory in which `cman` runs. No daemon runs, so the commands work
+//! A `Machine` is a temporary directory in which `cman` runs. Without a daemon, the commands work
 //! on its file `cluster.conf`. The word `hush` stands for a secret.
 
 use crate::support::Machine;
