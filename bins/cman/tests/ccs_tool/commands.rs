@@ -307,13 +307,14 @@ fn commands_begin_with_the_configuration_in_force() {
 #[test]
 fn the_cluster_accepts_or_refuses_a_new_version() {
     let lab = Lab::new();
-    fs::write(
-        lab.path().join("new.conf"),
-        lab.config().replace("version=\"1\"?", "version=\"1.0\"?"),
-    )
-    .unwrap();
-    let old = lab.run(&["update", "new.conf"]);
-    assert_eq!(old.status, 0, "the same content: {}", old.err);
+
+    // A file with the present version is accepted only if its content is the same too.
+    fs::write(lab.path().join("new.conf"), lab.config()).unwrap();
+    lab.done(&["update", "new.conf"]);
+    fs::write(lab.path().join("new.conf"), lab.config().replace("n3", "n7")).unwrap();
+    let changed = lab.run(&["update", "new.conf"]);
+    assert_eq!(changed.status, 1);
+    assert!(changed.err.contains("write config_version=\"2\""), "{}", changed.err);
 
     // If the daemon refuses a new version, the file stays as it was.
     let newer = lab.config().replace("config_version=\"1\"", "config_version=\"7\"");

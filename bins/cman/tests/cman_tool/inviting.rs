@@ -15,7 +15,6 @@ use cman_client::ipc::{
 };
 use cman_config::mark::marked;
 use cman_invitation::Invitation;
-use cman_io::interface::interfaces;
 use std::{
     fs,
     net::{IpAddr, Ipv4Addr, TcpListener},
@@ -26,15 +25,9 @@ use std::{
     time::Duration,
 };
 
-/// Returns an address of the host, for use as the name of the new node. `accept` refuses an
-/// invitation for a node whose address the machine does not have.
-fn own_name() -> String {
-    let mut interfaces = interfaces().unwrap().into_iter();
-    let own = interfaces.find(|interface| {
-        interface.up && interface.address.is_ipv4() && !interface.address.is_loopback()
-    });
-    own.expect("an interface with an address").address.to_string()
-}
+/// The name of the new node. `accept` refuses an invitation for an address that the machine does
+/// not have, and refuses loopback addresses except for those in 127.77.0.0/16.
+const NEW_NODE: &str = "127.77.0.4";
 
 fn config(version: u64) -> String {
     let nodes = (1..=3).map(|id| format!("<clusternode name=\"n{id}\" nodeid=\"{id}\"/>"));
@@ -132,8 +125,7 @@ fn path(machine: &Machine) -> &str {
 fn a_new_node_is_added_and_receives_the_files_once() {
     let member = Member::new();
     let new = Machine::new();
-    let name = own_name();
-    let line = member.invite(&name);
+    let line = member.invite(NEW_NODE);
     let request = Request::Classic(ClassicRequest::SetConfigVersion { version: 5 });
     assert_eq!(member.requests.count(&request), 1);
 
@@ -152,7 +144,7 @@ fn a_new_node_is_added_and_receives_the_files_once() {
     // The invitation works only once.
     let printed = new.run(&accept(&new, &line)).failed(1);
     assert!(
-        printed.contains("already been used") && printed.contains(&format!("invite {name}")),
+        printed.contains("already been used") && printed.contains(&format!("invite {NEW_NODE}")),
         "{printed}"
     );
 }
@@ -173,7 +165,7 @@ fn a_node_that_exists_is_invited_again_unless_it_runs() {
 fn the_line_can_come_through_a_pipe() {
     let member = Member::new();
     let new = Machine::new();
-    let line = member.invite(&own_name());
+    let line = member.invite(NEW_NODE);
     let mut command = new.command(&accept(&new, "-"));
     let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
     std::io::Write::write_all(&mut child.stdin.take().unwrap(), line.as_bytes()).unwrap();
@@ -187,7 +179,7 @@ fn the_configuration_in_force_is_sent() {
     let new = Machine::new();
     let local = config(7).replace("n3", "n9");
     fs::write(file(&member.machine, "cluster.conf"), &local).unwrap();
-    let line = member.invite(&own_name());
+    let line = member.invite(NEW_NODE);
     assert_eq!(fs::read_to_string(file(&member.machine, "cluster.conf.old")).unwrap(), local);
 
     new.run(&accept(&new, &line)).done();
@@ -199,9 +191,8 @@ fn the_configuration_in_force_is_sent() {
 fn wrong_and_expired_invitations_are_refused() {
     let member = Member::new();
     let new = Machine::new();
-    let name = own_name();
-    let short_lived = member.invite_for(&name, 1);
-    let lasting = member.invite(&name);
+    let short_lived = member.invite_for(NEW_NODE, 1);
+    let lasting = member.invite(NEW_NODE);
     let for_other_machine = member.invite("198.51.100.99");
     let refused = |line: &str, words: &str| {
         let printed = new.run(&accept(&new, line)).failed(1);
@@ -218,7 +209,7 @@ fn wrong_and_expired_invitations_are_refused() {
     );
 
     thread::sleep(Duration::from_millis(1500));
-    refused(&short_lived, &format!("The invitation of {name} expired at "));
+    refused(&short_lived, &format!("The invitation of {NEW_NODE} expired at "));
 
     assert!(!file(&new, "new/key").exists());
     new.run(&accept(&new, &lasting)).done();
@@ -230,7 +221,7 @@ fn a_configuration_of_another_cluster_is_only_replaced_by_force() {
     let new = Machine::new();
     fs::create_dir(file(&new, "new")).unwrap();
     let path = file(&new, "new/cluster.conf");
-    let line = member.invite(&own_name());
+    let line = member.invite(NEW_NODE);
 
     for (present, words) in [
         (config(9).replace("alpha", "beta"), "belongs to cluster beta, but the invitation is for"),
