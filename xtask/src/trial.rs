@@ -53,7 +53,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         outcome.is_ok()
     };
     let passed = thread::scope(|scope| {
-        let trials: Vec<_> = shapes.iter().map(|it| scope.spawn(|| has_passed(*it))).collect();
+        let trials: Vec<_> =
+            shapes.iter().map(|shape| scope.spawn(|| has_passed(*shape))).collect();
         trials.into_iter().filter_map(|trial| trial.join().ok()).filter(|passed| *passed).count()
     });
     ensure!(passed == shapes.len(), "{passed} of {} trials passed", shapes.len());

@@ -208,7 +208,7 @@ impl Run<'_> {
         self.recover().with_context(|| format!("after {name}"))?;
         let since = std::mem::replace(&mut self.judged_until, Instant::now());
         let outages = self.site.database.outages_since(since);
-        let outage = outages.iter().map(|it| it.end - it.start).sum();
+        let outage = outages.iter().map(|gap| gap.end - gap.start).sum();
         let outage_max = limits.outage + self.trial.allowance;
         let mut needless_resets = self.site.reset_since(since);
         needless_resets.retain(|server| !limits.resets.contains(server));
@@ -238,7 +238,9 @@ impl Run<'_> {
     }
 
     fn within_limits(&self) -> Result<()> {
-        let is_beyond = |it: &&Record| it.outage > it.outage_max || !it.needless_resets.is_empty();
+        let is_beyond = |record: &&Record| {
+            record.outage > record.outage_max || !record.needless_resets.is_empty()
+        };
         let beyond: Vec<_> = self.records.iter().filter(is_beyond).map(Record::to_string).collect();
         ensure!(beyond.is_empty(), "these events cost more than promised:\n{}", beyond.join("\n"));
         Ok(())
@@ -248,7 +250,7 @@ impl Run<'_> {
         let since_start = |moment: Instant| moment.saturating_duration_since(self.began);
         let outages = self.site.database.outages_since(self.began).into_iter();
         let outages: Vec<_> =
-            outages.map(|it| since_start(it.start)..since_start(it.end)).collect();
+            outages.map(|gap| since_start(gap.start)..since_start(gap.end)).collect();
         let resets: Vec<_> = self.site.resets().into_iter().map(since_start).collect();
         let history = plot::History { records: &self.records, outages: &outages, resets: &resets };
         plot::draw(&self.trial.output.join("plot.svg"), &history, self.began.elapsed())

@@ -310,8 +310,8 @@ mod tests {
             assert_ne!(round(1), round(2));
             let all = Action::all(shape);
             assert_eq!(all.len(), count);
-            assert!(all.iter().all(|action| round(1).iter().any(|it| it.action == *action)));
-            let hang = round(1).into_iter().find(|it| it.action == Action::Hang).unwrap();
+            assert!(all.iter().all(|action| round(1).iter().any(|event| event.action == *action)));
+            let hang = round(1).into_iter().find(|event| event.action == Action::Hang).unwrap();
             assert!(hang.offset == 0 && hang.lasts >= HANG_MIN, "it alone needs the fencing");
         }
     }

@@ -25,7 +25,8 @@ pub(super) struct History<'a> {
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
 pub(super) fn draw(file: &Path, history: &History<'_>, length: Duration) -> Result<()> {
-    let mut rows: Vec<_> = history.records.iter().map(|it| (!it.is_command, &*it.name)).collect();
+    let mut rows: Vec<_> =
+        history.records.iter().map(|record| (!record.is_command, &*record.name)).collect();
     rows.sort_unstable();
     rows.dedup();
     let rows: Vec<_> = [RESET].into_iter().chain(rows.into_iter().map(|(_, name)| name)).collect();
@@ -57,7 +58,7 @@ fn draw_events(area: &Area<'_>, history: &History<'_>, rows: &[&str], end: f64) 
     for record in history.records {
         let row = rows.iter().position(|name| *name == record.name).unwrap_or_default();
         let color = if record.is_command { COMMAND } else { FAULT };
-        let [start, end] = [record.time.start, record.time.end].map(|it| (minutes(it), row));
+        let [start, end] = [record.time.start, record.time.end].map(|time| (minutes(time), row));
         chart.draw_series([PathElement::new([start, end], color.stroke_width(8))])?;
         chart.draw_series([Circle::new(start, 4, color.filled())])?;
     }
@@ -84,7 +85,7 @@ fn draw_outages(area: &Area<'_>, history: &History<'_>, end: f64) -> Result<()> 
         let at = minutes(outage.start);
         PathElement::new([(at, 0.0), (at, seconds(outage))], BLACK.stroke_width(3))
     }))?;
-    let limits = history.records.iter().map(|it| (it, it.outage_max.as_secs_f64()));
+    let limits = history.records.iter().map(|record| (record, record.outage_max.as_secs_f64()));
     chart.draw_series(limits.filter(|(_, limit)| *limit <= top).map(|(record, limit)| {
         let at = minutes(record.time.start);
         PathElement::new([(at - end / 300.0, limit), (at + end / 300.0, limit)], FAULT)

@@ -124,7 +124,9 @@ fn join_within_periods(
     let mut joined: Vec<Range<Timestamp>> = Vec::new();
     for gap in gaps {
         match joined.last_mut() {
-            Some(last) if periods.iter().any(|it| it.overlaps(last) && it.overlaps(&gap)) => {
+            Some(last)
+                if periods.iter().any(|period| period.overlaps(last) && period.overlaps(&gap)) =>
+            {
                 last.end = gap.end;
             }
             _ => joined.push(gap),
@@ -145,7 +147,8 @@ fn unrecorded_max(action: Action) -> Duration {
 
 /// For how long the history says that the service was interrupted around a gap of the client.
 fn recorded_length(gap: &Range<Timestamp>, action: Action, periods: &[Period]) -> Duration {
-    let overlapping = periods.iter().filter(|period| period.overlaps(gap)).map(|it| &it.time);
+    let overlapping =
+        periods.iter().filter(|period| period.overlaps(gap)).map(|period| &period.time);
     let known_from = if action.hides_a_working_holder() { gap.start } else { Timestamp::MIN };
     overlapping.map(|time| length(&(time.start.max(known_from)..time.end))).sum()
 }
@@ -164,7 +167,7 @@ fn judge_alerts(alerts: &[Value], periods: &[Period]) -> Result<()> {
     let last_sent = with_outages.filter_map(|alert| time(&alert["at"])).max();
     let failures: Vec<_> = periods.iter().filter(|period| period.is_failure).collect();
     for Period { time: outage, .. } in &failures {
-        let is_it = |it: &&Value| time(&it["since"]) == Some(outage.start);
+        let is_it = |other: &&Value| time(&other["since"]) == Some(outage.start);
         let count = reported().filter(is_it).count();
         let may_wait = last_sent.is_none_or(|sent| sent < outage.end + IN_TRANSIT);
         ensure!(count == 1 || count == 0 && may_wait, "{outage:?} was reported {count} times");

@@ -135,7 +135,7 @@ fn wait_second_link(watched: &WatchedCluster) -> Result<()> {
 fn a_link_returns_with_other_settings_and_after_its_address_was_checked() -> Result<()> {
     let mut lab = Lab::new(NODES)?;
     lab.add_networks(2)?;
-    let address = |node: usize| format!("fd00:78::{node}");
+    let address = |node: usize| format!("fd78::{node}");
     let add_address = |lab: &Lab, node| {
         lab.ip(node, &["address", "add", &format!("{}/64", address(node)), "dev", "eth1"])
     };
