@@ -1,4 +1,6 @@
-//! The cipher that the daemon uses.
+//! The cipher with which the daemon *seals* datagrams, by encrypting and authenticating them, and
+//! *opens* those that it receives. Each sender derives a key of its own from the cluster's key, for
+//! each of its two UDP ports, the *lanes*.
 //!
 //! An operator can replace the cluster's key, or switch encryption on or off, while the cluster
 //! runs. The nodes do not all switch at the same instant, so the header of each datagram names its
@@ -39,11 +41,12 @@ impl ClusterCipher {
 impl Cipher for ClusterCipher {
     fn derive(&self, key: Option<u8>, sender: &MemberId, lane: u8) -> Box<dyn Seal> {
         let Some(id) = key else {
+            // Encryption is switched off, so datagrams carry only a checksum.
             return Plain::new(&self.cluster_name).derive(None, sender, lane);
         };
         let keys = self.keys();
         match keys.iter().find(|(known_id, _)| *known_id == id) {
-            Some((_, key)) => key.derive(sender, lane),
+            Some((_, aead)) => aead.derive(sender, lane),
             None => Box::new(NoKey),
         }
     }

@@ -116,13 +116,13 @@ impl ClusterKey {
         if line.is_empty() {
             return Err(KeyError::Empty);
         }
-        let digits = match line.strip_prefix(WORD).and_then(|rest| rest.strip_prefix(b" ")) {
-            Some(digits) => digits,
+        let digits_and_id = match line.strip_prefix(WORD).and_then(|rest| rest.strip_prefix(b" ")) {
+            Some(rest) => rest,
             None if is_newer(line) => return Err(KeyError::NewerFormat),
             None => return Err(KeyError::NotAKey),
         };
 
-        let mut words = digits.splitn(2, |byte| *byte == b' ');
+        let mut words = digits_and_id.splitn(2, |byte| *byte == b' ');
         let digits = words.next().unwrap_or_default();
         let id = match words.next() {
             Some(word) => parse_id(word).ok_or(KeyError::Id)?,
@@ -188,12 +188,11 @@ impl ClusterKey {
         let mut hash = aws_lc_rs::digest::Context::new(&aws_lc_rs::digest::SHA256);
         hash.update(b"cman key check 1");
         hash.update(&self.bytes);
-        let digits = hash.finish();
-        let digits = digits.as_ref().iter().flat_map(|byte| [byte >> 4, byte & 15]);
+        let digest = hash.finish();
+        let digits = digest.as_ref().iter().flat_map(|byte| [byte >> 4, byte & 15]);
         digits.map(digit_of).collect()
     }
 
-    /// The key itself.
     #[cfg_attr(not(feature = "aws-lc"), expect(dead_code, reason = "only ciphers use it"))]
     pub(crate) const fn bytes(&self) -> &[u8; KEY_SIZE] {
         &self.bytes
@@ -267,8 +266,11 @@ mod tests {
             ("cman-key-1", KeyError::NotAKey),
             ("cman-key-2 00", KeyError::NewerFormat),
             ("cman-key-1 00", KeyError::Length { found: 2 }),
+            // An id is a single number that fits into a byte.
             (&format!("{line} 256"), KeyError::Id),
             (&format!("{line} a b"), KeyError::Id),
+            // The digits are in columns 12 to 75. The accented letter takes two bytes, so the
+            // length stays right.
             (&line.replace("1eff", "1eFf"), KeyError::Digit { column: 74 }),
             (&line.replace("00010", "\u{e9}010"), KeyError::Digit { column: 12 }),
         ];

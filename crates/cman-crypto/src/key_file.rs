@@ -144,7 +144,8 @@ mod tests {
         assert_eq!(ids(&file), [0, 1], "the next key does not seal yet");
         file.switch_to(1);
         assert_eq!(ids(&file), [1, 0]);
-        file.retain(&[]);
+        let still_needed = [];
+        file.retain(&still_needed);
         assert_eq!(ids(&file), [1]);
     }
 
@@ -185,6 +186,7 @@ mod tests {
 
     #[test]
     fn a_corosync_key_is_folded_to_32_bytes() {
+        // The parts of 32 bytes are combined with XOR, so byte 32 lands on 0, and byte 127 on 31.
         let mut file = [0; 128];
         file[0] = 0x81;
         file[32] = 0x80;

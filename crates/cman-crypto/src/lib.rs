@@ -47,7 +47,8 @@ use core::fmt::Debug;
 pub const SEAL_MAX: usize = 16;
 
 /// Derives the keys of senders from the cluster's key. This is a trait so that the protocol depends
-/// on no library for cryptography, and so that the simulator and the recorder can supply their own.
+/// on no library for cryptography, and so that the simulator and the code that records a node's
+/// inputs can supply their own ciphers.
 pub trait Cipher: Send + Debug {
     /// Derives the key with which one incarnation of one node seals its datagrams on one lane.
     ///

@@ -2,6 +2,9 @@
 //!
 //! A datagram then carries only a checksum, which also depends on the cluster's name. That detects
 //! damaged datagrams, and those of other clusters. It does not protect against attackers.
+//!
+//! Here, to *seal* a datagram is to append that checksum, and to *open* it is to verify it. The
+//! checksum covers the header (`clear`), the content (`plain`), and the datagram's `counter`.
 
 use crate::{Cipher, Seal};
 use cman_types::MemberId;
@@ -39,6 +42,7 @@ impl Cipher for Plain {
 /// Computes the checksums for one *lane*, which is one of the cluster's two UDP ports.
 #[derive(Debug)]
 struct Checksum {
+    /// A hash of the cluster's name and the lane.
     identity: u64,
 }
 

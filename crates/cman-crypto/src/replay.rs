@@ -49,7 +49,9 @@ impl ReplayWindow {
         self.seen.get(word).is_some_and(|word| word & bit == 0)
     }
 
-    /// Rejects all counters below this one from now on, even if they have not been received.
+    /// Rejects all counters below this one from now on, even if they have not been received. A
+    /// receiver calls this once the sender has proved to be live, because any datagram from before
+    /// that proof may be an old recording.
     pub fn forget_before(&mut self, counter: u64) {
         self.floor = self.floor.max(counter);
     }
@@ -112,6 +114,7 @@ mod tests {
     /// Generates sequences of counters. Most steps are small, some are about the window's size,
     /// and a few are huge. Half of the sequences begin near the highest possible counter.
     fn counters() -> impl Strategy<Value = Vec<u64>> {
+        // The number before each arrow is its weight. 8191 and 8192 hit the edge of the window.
         let step = prop_oneof![
             20 => -8i64..=9,
             3 => -9000i64..=9000,
@@ -150,10 +153,13 @@ mod tests {
     #[test]
     fn only_counters_inside_the_window_are_accepted() {
         let mut window = ReplayWindow::default();
-        assert!(window.insert(50_000));
-        assert!(window.insert(50_000 - (WINDOW - 1)));
-        assert!(!window.insert(50_000 - (WINDOW - 1)));
-        assert!(!window.insert(50_000 - WINDOW));
-        assert!(!window.insert(0));
+        let highest = 50_000;
+        let oldest_inside = highest - (WINDOW - 1);
+
+        assert!(window.insert(highest));
+        assert!(window.insert(oldest_inside));
+        assert!(!window.insert(oldest_inside), "a repetition");
+        assert!(!window.insert(oldest_inside - 1), "too old");
+        assert!(!window.insert(0), "counters begin at 1");
     }
 }

@@ -13,6 +13,7 @@ const CLEAR: &[u8] = b"a clear header of some length, as long as that of a datag
 
 const CONTROL_LANE: u8 = 0;
 const DATA_LANE: u8 = 1;
+/// A sender numbers its datagrams. Any number will do here.
 const COUNTER: u64 = 9;
 
 fn sender() -> MemberId {
@@ -109,23 +110,24 @@ proptest! {
 #[test]
 fn plain_datagrams_of_another_cluster_or_lane_do_not_open() {
     let seal = Plain::new("alpha").derive(None, &sender(), CONTROL_LANE);
-    let bytes = sealed(seal.as_ref(), 1, b"beat");
+    let bytes = sealed(seal.as_ref(), COUNTER, b"beat");
     let others = [
         Plain::new("beta").derive(None, &sender(), CONTROL_LANE),
         Plain::new("").derive(None, &sender(), CONTROL_LANE),
     ];
     for other in others {
-        assert_eq!(open(other.as_ref(), 1, CLEAR, &bytes), None);
+        assert_eq!(open(other.as_ref(), COUNTER, CLEAR, &bytes), None);
     }
     let other_lane = Plain::new("alpha").derive(None, &sender(), DATA_LANE);
-    assert_eq!(open(other_lane.as_ref(), 1, CLEAR, &bytes), None);
+    assert_eq!(open(other_lane.as_ref(), COUNTER, CLEAR, &bytes), None);
 }
 
 /// The value was computed by another implementation, from the description in `docs/spec/wire.md`.
 #[test]
 fn the_checksum_has_not_changed() {
     let seal = Plain::new("alpha").derive(None, &sender(), CONTROL_LANE);
-    let bytes = sealed(seal.as_ref(), 1, b"beat of a node");
+    let counter = 1;
+    let bytes = sealed(seal.as_ref(), counter, b"beat of a node");
     let hex: String =
         bytes[b"beat of a node".len()..].iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, "58390e1880003e8c");
@@ -140,7 +142,10 @@ mod aead {
     fn each_incarnation_lane_cluster_and_key_is_separate() {
         let key = |byte| ClusterKey::from_random([byte; 32]);
         let seal = Aead::new(&key(7), "alpha").derive(&sender(), CONTROL_LANE);
-        let bytes = sealed(seal.as_ref(), 1, b"beat");
+        let bytes = sealed(seal.as_ref(), COUNTER, b"beat");
+
+        // These differ from `seal` in one thing each: the cluster's key, the cluster's name, the
+        // node, the incarnation, the salt, the lane, and the cipher.
         let others = [
             Aead::new(&key(8), "alpha").derive(&sender(), CONTROL_LANE),
             Aead::new(&key(7), "alphb").derive(&sender(), CONTROL_LANE),
@@ -151,7 +156,7 @@ mod aead {
             Plain::new("alpha").derive(None, &sender(), CONTROL_LANE),
         ];
         for other in others {
-            assert_eq!(open(other.as_ref(), 1, CLEAR, &bytes), None, "{other:?}");
+            assert_eq!(open(other.as_ref(), COUNTER, CLEAR, &bytes), None, "{other:?}");
         }
     }
 
@@ -161,7 +166,8 @@ mod aead {
         let key: [u8; 32] = core::array::from_fn(|at| u8::try_from(at).unwrap());
         let cipher = Aead::new(&ClusterKey::from_random(key), "alpha");
         let seal = cipher.derive(&member(2, 1_763_821_000_123, 5), DATA_LANE);
-        let bytes = sealed(seal.as_ref(), 258, b"beat of a node");
+        let counter = 258;
+        let bytes = sealed(seal.as_ref(), counter, b"beat of a node");
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, "1a74d23bad493e3e04bcd4f16e61b3eec23ad8c72485a204ad566343c72e");
     }

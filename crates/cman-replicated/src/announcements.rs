@@ -52,6 +52,7 @@ impl Announcements {
         }
     }
 
+    /// Empties the values of all nodes but the `kept` ones, which are still in the view.
     pub(crate) fn on_nodes_lost(&mut self, kept: &NodeSet, out: &mut Outbox) {
         let lost = self.values.keys().copied().filter(|node| !kept.contains(*node));
         for node in lost.collect::<Vec<_>>() {
@@ -59,6 +60,7 @@ impl Announcements {
         }
     }
 
+    /// Takes the value of each member from its snapshot.
     pub(crate) fn on_synced(&mut self, all: &AllSnapshots, out: &mut Outbox) {
         for (&node, snapshots) in all {
             self.set(node, snapshots.announcement.clone(), out);
@@ -103,7 +105,6 @@ mod tests {
         }
     }
 
-    /// Checks AN-01.
     #[test]
     fn a_value_is_reported_only_when_it_changes() {
         let mut pair = Pair::default();
@@ -114,7 +115,6 @@ mod tests {
         assert_eq!(pair.announce_on_n2(b"b"), [announced(2, b"b")]);
     }
 
-    /// Checks AN-01.
     #[test]
     fn a_value_becomes_empty_when_its_node_is_lost() {
         let mut pair = Pair::default();
@@ -130,7 +130,6 @@ mod tests {
         assert_eq!(out.0, [announced(2, b"")]);
     }
 
-    /// Checks AN-01.
     #[test]
     fn new_members_exchange_their_values() {
         // Before the nodes meet, n2 announces a value, and fails to replace it by an oversized one.

@@ -87,6 +87,7 @@ impl Barriers {
             BarrierRequest::Wait { name } => (name, Task::Wait { requested_at: now }),
         };
 
+        // Only a registration creates a barrier on this node.
         if !self.local_barriers.contains_key(&name) {
             if !matches!(task, Task::Register { .. }) {
                 return Err(BarrierError::NotFound { name });
@@ -105,8 +106,9 @@ impl Barriers {
         Ok(())
     }
 
-    /// Starts the tasks of a barrier until one of them has to wait for the delivery of its
-    /// operation, or none is left. Drops the local state of a barrier that is no longer used.
+    /// Starts the *tasks* of a barrier, which are the queued requests and any cleanup, until one of
+    /// them has to wait for the delivery of its operation, or none is left. Drops the local state
+    /// of a barrier that is no longer used.
     fn advance(&mut self, name: &BarrierName, out: &mut Outbox) {
         let Some(local) = self.local_barriers.get_mut(name) else { return };
         let registration = self.registrations.of(name, self.me);

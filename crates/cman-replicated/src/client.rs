@@ -27,6 +27,7 @@ pub enum ClientRequest {
     Port(PortRequest),
 }
 
+// The tag of each variant in the encoding.
 choice!(ClientRequest {
     1 = Group(request),
     2 = Port(request),
@@ -39,32 +40,23 @@ choice!(ClientRequest {
 /// clients at once, as a [`crate::Output::Group`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum ClientEvent {
-    /// An event of the barriers.
     Barrier(BarrierEvent),
-    /// An event of the fencing record.
     Fence(FenceEvent),
-    /// An event of the locks.
     Lock(LockEvent),
-    /// An event of the ports.
     Port(PortEvent),
 }
 
 /// Why a request was refused. Nothing has changed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The barriers refused it.
     #[error(transparent)]
     Barrier(#[from] BarrierError),
-    /// The fencing record refused it.
     #[error(transparent)]
     Fence(#[from] FenceError),
-    /// The groups refused it.
     #[error(transparent)]
     Group(#[from] GroupError),
-    /// The locks refused it.
     #[error(transparent)]
     Lock(#[from] LockError),
-    /// The ports refused it.
     #[error(transparent)]
     Port(#[from] PortError),
 }

@@ -59,7 +59,8 @@
 //!    | those members are | stored *fenced* and *left* | stored promises of guards |
 //!    |---|---|---|
 //!    | a majority by themselves | trusted | trusted |
-//!    | a majority with the witness, if no absent node can have had its vote | trusted | trusted |
+//!    | a majority with the witness, which cannot have voted for an absent node | trusted | trusted
+//!    |
 //!    | a majority with the witness in any other case | erased | trusted |
 //!    | not a majority, but the other nodes cannot have had quorum alone | erased | trusted |
 //!    | none of these | erased | erased |
@@ -73,7 +74,7 @@
 //!    return that only it saw. Then even the nodes that the live state has as *fenced* or *left*
 //!    become *lost*.
 //! 4. A node that is still *unknown* becomes *lost* at once if it held locks. The others get time
-//!    to join, and then become *lost* unless a setting such as `clean_start` exempts them.
+//!    to join, and then become *lost* unless the configuration exempts them, as `clean_start` does.
 //!
 //! For example, n3 of three nodes is fenced by its power switch, and then n1 and n2 reboot. If both
 //! have their memory, n3 is still *fenced*, and services start without waiting for it. If n2 has
@@ -199,10 +200,10 @@ pub enum FenceStep {
         /// What it promises; `None` if no guard runs any more.
         guard: Option<GuardPromise>,
     },
-    /// The sender's fence service, `cman fence automatic`, has checked whether its devices work.
+    /// The sender's *fence service*, `cman fence automatic`, has checked whether its devices work.
     /// This report expires like a claim.
     Checked {
-        /// See [`Presence::service`].
+        /// The problem that it has found, or an empty text. `None` if the service has ended.
         service: Option<Bytes>,
     },
     /// The node still runs some time after its fencing.
@@ -234,8 +235,8 @@ impl FenceStep {
     }
 }
 
-/// The reply to a client, when its request was delivered. All other members handle the request at
-/// the same position of the stream.
+/// The reply to a client, when its request was delivered. All members apply the requests of all
+/// clients in the same order, so they all come to this result.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct FenceEvent {
     /// The node that the request was about.

@@ -54,7 +54,8 @@ impl ReplicatedState {
     }
 
     /// Returns the group members whose nodes are not, or no longer, synchronized with this one.
-    /// Nobody could remove such a member, so tests check that there are none (G-03).
+    /// Such a member would stay for ever, because only its own node sends its leave. So tests check
+    /// that there are none (G-03).
     pub fn stale_entries(&self) -> impl Iterator<Item = (&GroupName, Process)> {
         self.groups.memberships().filter(|(_, process)| !self.sync.is_synced_member(process.node))
     }
@@ -116,6 +117,7 @@ impl Groups {
             }
         };
 
+        // A *safe* message is delivered only when all nodes of the view have received it.
         let safe = matches!(request, GroupRequest::Send { safe: true, .. });
         out.multicast_as(&Message::Group(operation), safe);
         Ok(())
@@ -255,8 +257,8 @@ impl Groups {
         }
     }
 
-    /// Removes the processes of all nodes that are not `kept`. Each group reports them in a single
-    /// event (G-10).
+    /// Removes the processes of all nodes but the `kept` ones, which are still with this node. Each
+    /// group reports them in a single event (G-10).
     pub(crate) fn on_nodes_lost(&mut self, kept: &NodeSet, out: &mut Outbox) {
         for (name, group) in &mut self.by_name {
             let lost: Vec<_> =

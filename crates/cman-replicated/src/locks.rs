@@ -8,9 +8,9 @@
 //!
 //! For example, n1 holds the lock of a database, n2 is waiting for it, and n1 is cut off. n1 loses
 //! quorum, and with it the lock. The others install a view without n1, which makes the request of
-//! n2 the first in the table. The gate of n2 waits 2.4 s for the processes on n1 to end and, if the
-//! database uses fencing, until n1 has been fenced. Only then does n2 take the lock and tell its
-//! client.
+//! n2 the first in the table. The gate of n2 waits for the processes on n1 to end, which is the 2 s
+//! that they may take plus a margin, and, if the database uses fencing, until n1 has been fenced.
+//! Only then does n2 take the lock and tell its client.
 //!
 //! # Terms
 //!
@@ -123,7 +123,6 @@ choice!(LockRequest {
 pub struct LockEvent {
     /// The id that the client has given to the request.
     pub id: u64,
-    /// What has happened.
     pub outcome: LockOutcome,
 }
 

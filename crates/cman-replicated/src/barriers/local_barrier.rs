@@ -149,7 +149,8 @@ impl LocalBarrier {
                 return Some(RegistrationOp::Register { nodes: *nodes, enable: options.enabled });
             }
 
-            // Without a registration, the barrier is either unknown or complete.
+            // Without a registration, the barrier is either unknown or complete. If it is complete,
+            // a wait or a change has nothing left to do, and succeeds.
             (_, None) if !self.is_complete => Err(self.not_found()),
             (Task::Delete, None) => {
                 self.on_deleted(out);
@@ -197,6 +198,7 @@ impl LocalBarrier {
                 // The client gets its reply when the wait ends.
                 return self.begin_wait(session, requested_at);
             }
+            // A request that was rejected because the barrier has completed counts as a success.
             Task::Change(_) | Task::Wait { .. } if was_applied || self.is_complete => Ok(()),
             Task::Change(_) | Task::Wait { .. } => Err(self.not_found()),
             Task::Delete => {

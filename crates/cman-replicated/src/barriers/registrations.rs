@@ -100,6 +100,7 @@ impl Registrations {
     pub(super) fn apply(&mut self, node: NodeId, name: &BarrierName, op: RegistrationOp) -> bool {
         let Some(own) = self.by_node.get_mut(&node).and_then(|of_node| of_node.get_mut(name))
         else {
+            // The node has no registration of this name, so all it can do is register.
             let RegistrationOp::Register { nodes, enable } = op else { return false };
             let new = BarrierRegistration { nodes, enabled: enable, waiting: false };
             return self.add(node, name, new);

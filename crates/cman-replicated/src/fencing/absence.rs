@@ -22,7 +22,8 @@ pub(crate) struct Absence {
     /// The run of the node's daemon that was a member in that period, if it is known.
     pub(crate) last: Option<MemberId>,
     pub(crate) state: AbsentState,
-    /// The promise of the node's guard to stop its programs within a known time (FR-09).
+    /// The promise of the node's *guard*, a local program, to stop the node's work within a known
+    /// time after a loss of quorum (FR-09).
     pub(crate) guard: Option<GuardPromise>,
     /// The last attempt that failed. It is kept for the operator while the next attempt runs.
     pub(crate) failure: Option<FenceProgress>,
@@ -109,6 +110,7 @@ impl Absence {
                 // If the reports differ, the guard may have withdrawn its promise.
                 guard: if self.guard == other.guard { self.guard } else { None },
                 failure: self.failure.max(other.failure),
+                // If either member has the node as lost, the fencing has to be finished.
                 is_optional: self.is_optional && other.is_optional,
                 ..self
             },

@@ -108,7 +108,7 @@ pub enum Action {
     ActTogether,
 }
 
-/// How an [`Action::Fence`] or an [`Action::Probe`] has ended.
+/// How a *job*, which is an [`Action::Fence`] or an [`Action::Probe`], has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum JobOutcome {
     /// The job has succeeded, or was not needed because its claim was refused or revoked.
@@ -186,7 +186,8 @@ impl Quorum {
 pub struct Automatic {
     /// The caller may replace the settings at any time.
     pub settings: Settings,
-    /// Whether the cluster may just have started, so that absent nodes may be in any state.
+    /// Whether the cluster may just have started, so that unknown nodes may be running services. It
+    /// is false if automatic fencing was switched on later, by a change of the configuration.
     is_start: bool,
     /// The present period. A change of it shows that some node has joined.
     period: u64,
@@ -226,6 +227,7 @@ impl Automatic {
     pub fn decide(&mut self, now: Instant, status: &FencingStatus) -> Vec<Action> {
         self.quorum = self.quorum.next(now, status.quorate);
         self.reset_wait.observe(now, Epoch(status.epoch), status.quorate);
+        // While the members are still merging their states, the list of lost nodes is not final.
         if !status.is_synced {
             return Vec::new();
         }
@@ -262,6 +264,7 @@ impl Automatic {
 
         let has_failed = outcome == JobOutcome::Failed;
         let (phase, pause) = match (loss.phase, self.settings.pair) {
+            // The devices have not answered, so probe again.
             (Phase::Probing(since), _) if has_failed => {
                 (Phase::NeedsProbe(Some(since)), PROBE_TIME_MAX)
             }
@@ -334,6 +337,7 @@ impl Automatic {
     /// Notes the joins since a loss. A node that rejoins again and again must not put the fencing
     /// off for ever. So while quorum lasts, only as many joins count as the cluster has nodes.
     fn count_joins(&self, loss: &mut Loss, status: &FencingStatus) {
+        // With quorum, each further join restarts the delay, up to that limit.
         if status.quorate
             && let Some(joins) = &mut loss.joins
         {
@@ -345,6 +349,8 @@ impl Automatic {
             return;
         }
 
+        // Either no join is counted yet, or there is no quorum, and the count starts over. The lost
+        // node keeps its period, so a different present period shows that some node has joined.
         let has_any_joined = self.period != loss.period;
         if has_any_joined {
             loss.joins = Some(Joins { last_at: self.last_join_at, count: 1 });
@@ -409,6 +415,7 @@ impl Automatic {
     ) -> Option<Instant> {
         let after_join = self.time_to_join(victim);
         let short_grace = SHORT_GRACE.min(after_join);
+        // A loss that is noticed just after quorum began still belongs to the cluster's forming.
         let was_lost_after_forming = loss.noticed > quorate_since + short_grace;
 
         let (since, grace) = match (loss.joins, self.quorum) {
@@ -417,6 +424,7 @@ impl Automatic {
             (Some(joins), _) if after_join == Duration::MAX && was_lost_after_forming => {
                 (joins.last_at, short_grace)
             }
+            // The usual case after a join: the full time, counted only while there is quorum.
             (Some(joins), _) => (joins.last_at.max(quorate_since), after_join),
             // Whatever interrupted the quorum may also have cut off the lost node.
             (None, Quorum::Regained { .. }) => (quorate_since, short_grace),

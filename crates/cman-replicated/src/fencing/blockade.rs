@@ -13,7 +13,8 @@ use cman_types::{Instant, NodeId, NodeSet};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// How long this node may keep a grant waiting. A disk that is merely busy finishes within it.
+/// How long this node may keep a *grant* waiting: a lock that another member has won, but may not
+/// use yet. A disk that is merely busy finishes within it.
 const BLOCKING_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The locks that were granted to other members, but that too few disks have stored so far.
@@ -26,7 +27,8 @@ pub(super) struct WaitingGrants {
 
 impl WaitingGrants {
     /// Handles a report in which another member lists all its locks. `before` is its previous
-    /// report, and `after` is the new one.
+    /// report, and `after` is the new one. Each lock comes with a token that differs from grant to
+    /// grant.
     pub(super) fn on_report(&mut self, node: NodeId, before: &Holdings, after: &Holdings) {
         let already_waiting = self.by_node.remove(&node).unwrap_or_default();
 
@@ -36,6 +38,8 @@ impl WaitingGrants {
             if *token == Token::INHERITED {
                 return false;
             }
+            // Any other lock that was in the previous report has been stored, unless it is still
+            // waiting.
             let is_new_grant = before.get(name) != Some(token);
             is_new_grant || already_waiting.get(name) == Some(token)
         });

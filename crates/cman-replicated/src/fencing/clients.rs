@@ -72,7 +72,7 @@ enum StepKind {
     Claim,
     /// The client reports that its agent has succeeded or failed.
     EndOfAttempt,
-    /// A node's *guard* withdraws its promise to stop the node's programs when quorum is lost.
+    /// A node's guard withdraws its promise to stop the node's programs when quorum is lost.
     GuardWithdrawal,
     Other,
 }
@@ -93,13 +93,16 @@ impl StepKind {
 pub(crate) struct Fencing {
     pub(super) me: NodeId,
     pub(super) state: SharedState,
+    /// The waits for the *guards* of absent nodes. A guard is a program that has promised to stop
+    /// its node's work within a known time after a loss of quorum.
     pub(crate) guard_waits: GuardWaits,
     /// Whether this node was *unfenced*, that is, given access to the shared storage, since its
     /// daemon started, and still has that access (FR-15).
     pub(super) is_unfenced: bool,
     /// The present time, which the owner sets before each input.
     pub(crate) now: Instant,
-    /// The answers to guards, held back until the others have stored the withdrawal (FR-18).
+    /// The answers to guards that have withdrawn their promise. Each is held back until the other
+    /// members have stored the withdrawal on their disks (FR-18).
     withdrawals: Vec<(Session, FenceEvent)>,
     /// The clients whose request is not delivered yet, by the number of its operation.
     pending: BTreeMap<u64, Client>,
@@ -330,6 +333,8 @@ impl Fencing {
             result = Err(FenceError::Running { by: self.me });
         }
 
+        // If this node sees a report of its own fencing, it may be about to die. Should it still
+        // run when the timer ends, it tells the members that the fencing has not worked (FR-03).
         let counts_as_fenced = self.state.mark_of(node) == Some(Mark::Fenced);
         if is_about_me && kind == StepKind::EndOfAttempt && counts_as_fenced {
             self.survival_timer = SurvivalTimer::Starting;
@@ -359,6 +364,7 @@ impl Fencing {
                 let client = Client { expires: self.now + CLAIM_TIMEOUT, ..client };
                 self.claims.insert(node, LocalClaim::new(client, self.state.period_of(node)));
             }
+            // A report need not end the claim: it may be about an earlier period, for example.
             StepKind::EndOfAttempt if !self.has_claim(node) => {
                 self.claims.remove(&node);
             }
@@ -383,6 +389,7 @@ fn reported_access(step: &FenceStep) -> Option<bool> {
             // A fence service reports this whenever it restarts, even if the node has its storage.
             // Believing it would stop the services that are running here.
             CheckResult::NotUnfenced(_) => None,
+            // Any other report comes from a service that has got past the unfencing.
             _ => Some(true),
         },
         FenceStep::Unfenced => Some(true),

@@ -20,13 +20,14 @@ pub(crate) struct GuardWaits {
     now: Instant,
     /// When this node's uninterrupted quorum began; `None` while it has no quorum.
     quorate_since: Option<Instant>,
-    /// Whether the members need the vote of an external quorum device to be a majority.
+    /// Whether the members are a majority only with the vote of a *quorum device*, a tie-breaker
+    /// outside the cluster.
     pub(crate) needs_device: bool,
     /// For each node, when the last view that contained it was replaced.
     member_until: BTreeMap<NodeId, Instant>,
-    /// The nodes that this node has seen as members or as lost, during its present quorum and since
-    /// the last merge. If one of them is off now, this node has watched it become so, and cannot
-    /// have missed a later return.
+    /// The nodes that this node has seen as members or as *lost* (absent, and not yet off), during
+    /// its present quorum and since the last merge. If such a node is off now, it went off while
+    /// this node had quorum, so it cannot have returned unnoticed.
     observed: NodeSet,
     /// When each wait in progress ends.
     ends: BTreeMap<NodeId, Instant>,
@@ -81,8 +82,8 @@ impl GuardWaits {
     fn end_of_wait(&self, node: NodeId, absence: &Absence, state: &SharedState) -> Option<Instant> {
         let may_still_run = absence.state == AbsentState::Fenced && state.is_fenced_by_guard(node);
         // Even a node that was really off may have booted, and have had quorum with the help of the
-        // quorum device, unseen by all present members. If they are a majority by themselves, that
-        // is impossible, because every quorum includes one of them.
+        // quorum device, unseen by all present members. That is impossible if the members are a
+        // majority without the device, because every quorum then includes one of them.
         let may_have_returned = self.needs_device && !self.observed.contains(node);
         if !may_still_run && !may_have_returned {
             return None;

@@ -59,8 +59,9 @@ impl Memory {
         self.nodes.iter().filter(|(_, record)| record.is_off()).map(|(node, _)| *node)
     }
 
-    /// Adds the id of the *streak*, a value from the log of the tie-breaking witness. If it is the
-    /// same after a reboot, it proves that the memory is still up to date (FR-19).
+    /// Adds the id of the *streak*. The *witness*, a tie-breaker outside the cluster, begins a new
+    /// streak whenever it starts to vote for a further node. So if the id is the same after a
+    /// reboot, no absent node has had its vote, and the memory is still up to date (FR-19).
     ///
     /// The file has no field for it, and adding one would keep release 0.4.0 from reading the file
     /// after a downgrade. So the streak is disguised as the last fencing in the record that a node
@@ -242,6 +243,8 @@ impl SharedState {
             }
         }
 
+        // A node id may have passed to a new machine, and fencing that id says nothing about the
+        // *former* one. Of the machines with one id, only a member is certainly the current one.
         self.writers.mark_ambiguous_as_former();
         for machine in member_machines {
             self.writers.set_member(machine);
@@ -292,6 +295,7 @@ impl SharedState {
 
         // An absent node that held locks must be fenced, unless it is off. Without an entry in the
         // live state it would count as unknown, and the configuration may spare such nodes (FR-16).
+        // Nor is its fencing *optional*, which would let a client give it up for good.
         let writers: Vec<NodeId> = self.writers.active_nodes().collect();
         for node in writers {
             if self.member(node).is_none() {

@@ -1,4 +1,5 @@
-//! Writes this node's [`Memory`] to its disk, and waits for the disks of the other members.
+//! Writes this node's [`Memory`], which is what it knows about fencing, to its disk, and waits for
+//! the disks of the other members.
 //!
 //! Suppose that n1 mounts a shared disk, and that all other nodes then reboot. They must still find
 //! out that n1 has to be fenced before they mount that disk. So n1 reports the lock that protects
@@ -147,7 +148,7 @@ impl ReplicatedState {
         self.persistence.machine = machine;
 
         // The file also contains the *streak*, a value from the log of the tie-breaking witness. If
-        // the witness still reports the same streak, no absent node has had its vote since.
+        // the witness still reports the same streak, it has not voted for an absent node since.
         let streak = memory.take_streak(self.fencing.me);
         self.persistence.evidence = Evidence::restored(&memory, streak);
         self.fencing.state.merge_memories(vec![(self.fencing.me, memory)]);
@@ -210,6 +211,8 @@ impl ReplicatedState {
     /// Writes, reports and acknowledges whatever has changed. Call it after each input of the node:
     /// after [`Self::on_lease`], and before the outputs are polled.
     pub fn keep_memory(&mut self, now: Instant, votes: &impl Votes) {
+        // Changed locks have to be reported, and a new streak (see `restore`) may have to be
+        // stored.
         let has_new_streak = self.persistence.evidence.on_streak(votes.witness_streak());
         if self.locks.take_holdings_changed() || has_new_streak {
             self.persistence.schedule_progress();
@@ -218,6 +221,8 @@ impl ReplicatedState {
             return;
         }
 
+        // What the disks say about absent nodes may be out of date. The members decide how far to
+        // trust it once they have quorum, and have merged their states.
         let has_quorum = self.tenure().is_some();
         if has_quorum && !self.is_syncing() {
             self.advance_trust(self.persistence.position.epoch, votes);
@@ -295,8 +300,8 @@ impl ReplicatedState {
         let members = &self.fencing.state.members;
         let stored_by = &mut self.persistence.stored_by;
 
-        // The reports of this node are needed only by a quorum without it, so it never waits for
-        // its own disk.
+        // The stored reports of this node are needed only by a later quorum that lacks this node,
+        // and so cannot read its disk. Therefore this node never waits for its own write.
         stored_by.insert(self.fencing.me);
         debug_assert!(
             stored_by.iter().all(|node| members.contains_key(&node)),

@@ -163,8 +163,10 @@ impl ReplicatedState {
             period: state.period_of(node),
             incarnation: last_member.map_or(0, |member| member.incarnation.0),
             is_claimed: awaits_guard || has_claimant,
+            // Clients do not unfence a node that has this flag, which is what `stays_fenced` needs.
             is_fenced_member: is_marked || (is_me && self.stays_fenced()),
-            // The replicated state cannot tell that, so the caller fills it in.
+            // The replicated state cannot tell whether only the daemon has ended. The caller sets
+            // it.
             is_restarting: false,
             is_awaited: standing == Standing::Lost || awaits_guard || awaits_disks,
             guard_ms: self.guard_of(node).map(|guard| guard.within_ms),

@@ -34,7 +34,7 @@ pub(crate) struct Snapshot {
     pub(crate) records: BTreeMap<NodeId, FenceRecord>,
     /// The nodes that are no longer members, and members that a client is fencing.
     pub(crate) absent: BTreeMap<NodeId, Absence>,
-    /// The members about which something is known.
+    /// What is known about members: their marks, their guards, and whether they can fence others.
     pub(crate) present: BTreeMap<NodeId, Presence>,
     /// Whether the cluster has *settled*: a client has said which unknown nodes have to be fenced.
     /// That happens once after the cluster has started (FR-08).
@@ -104,6 +104,7 @@ impl SharedState {
         }
 
         for member in info.view.ids() {
+            // What the disks say about a node matters only while that node is absent.
             self.retire_record(member);
             // A fencing counts only within its period, and this member has lived into the next.
             if is_merge && self.mark_of(member.node).is_some() {
@@ -153,6 +154,7 @@ impl SharedState {
     pub(super) fn normalize(&mut self) {
         self.end_stale_claims();
 
+        // The last fencing of an absent node applies only as long as the node is *fenced*.
         let Snapshot { records, absent, .. } = &mut self.live;
         for (node, record) in records {
             if !self.members.contains_key(node) {
@@ -281,14 +283,15 @@ impl SharedState {
 
         // A report about an earlier period does not show that the node is off now.
         if period == Some(self.period_of(node)) {
-            // Only one of these two changes lasts: a member keeps the mark, and an absent node
-            // keeps the state.
+            // Only one of these two changes lasts. For a member, `normalize` drops the absence. For
+            // an absent node, `update_member` does nothing.
             self.absence_or_lost(node).state = AbsentState::Fenced;
             self.update_member(node, |presence| presence.mark = Some(Mark::Fenced));
         }
     }
 
-    /// The node gets access to its storage again, so it no longer counts as fenced (FR-03).
+    /// *Unfencing* gives the node access to its storage again, so it no longer counts as fenced
+    /// (FR-03).
     fn unfence(&mut self, node: NodeId) {
         self.update_member(node, |presence| presence.mark = None);
         if let Some(absence) = self.live.absent.get_mut(&node)

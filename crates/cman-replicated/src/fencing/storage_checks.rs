@@ -27,7 +27,8 @@ const ALARM_TIME: Duration = Duration::from_secs(3600);
 const KEY_WAS_LOST: &str = "it had to unfence itself, because its storage had forgotten its key; \
                             make the array keep its reservations over a restart (`aptpl`)";
 
-/// What the fence service has to do next. It reports the end to [`StorageChecks::finish`].
+/// What the *fence service*, the program that runs the fence agents, has to do next. It reports the
+/// end to [`StorageChecks::finish`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StorageJob {
     /// Ask the devices whether this node has access.
@@ -55,7 +56,9 @@ pub struct StorageChecks {
     /// The membership *period* in which the last job began. It changes whenever a node joins, and
     /// the schedule then starts over. Setting it to `None` has the same effect.
     period: Option<u64>,
+    /// The pause after the last job, if the node has access.
     pause: Duration,
+    /// When the next job begins.
     due: Instant,
     /// The job that is running.
     job: Option<StorageJob>,
@@ -64,7 +67,8 @@ pub struct StorageChecks {
     undisturbed_quorum: Option<Instant>,
     /// Whether this node has been undisturbed ever since the last job began.
     is_undisturbed_since_job: bool,
-    /// The same for the last job that was answered with "on". It allows the node to unfence itself.
+    /// Whether this node has been undisturbed ever since the start of the last job that was
+    /// answered with "on". Only then may it unfence itself.
     is_undisturbed_since_on: bool,
     alarm_until: Instant,
 }
@@ -78,6 +82,7 @@ impl StorageChecks {
         quorate_since: Option<Instant>,
         is_two_node: bool,
     ) {
+        // Another node is about to fence this one, or has reported that it has done so.
         let is_victim =
             status.of(status.node).is_none_or(|own| own.is_claimed || own.is_fenced_member);
         // With the setting `two_node`, a node may fence its partner without a majority. So an
@@ -128,6 +133,8 @@ impl StorageChecks {
         self.access = match (self.access, has_access) {
             (_, Some(true)) | (Access::Granted, None) => Access::Granted,
             (Access::Granted, Some(false)) if self.is_undisturbed_since_on => Access::Forgotten,
+            // An "off" may be a real fencing, or the node has lost access before and not regained
+            // it.
             _ => Access::CutOff,
         };
 

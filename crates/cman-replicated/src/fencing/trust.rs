@@ -10,8 +10,9 @@
 //!
 //! - The members are a majority, which overlaps every quorum.
 //! - They are a majority together with the *witness*, a tie-breaker outside the cluster, and no
-//!   absent node can have had its vote. The witness votes only for the nodes that the last entry of
-//!   its log *names*. A *streak* is a series of entries in which no name is ever added.
+//!   absent node can have had the witness's vote. The witness votes only for the nodes that the
+//!   last entry of its log *names*. A *streak* is a series of entries in which no name is ever
+//!   added.
 //!
 //! As an example of the second way, n2 of a pair is fenced, and the witness then names only n1. n1
 //! stores the id of the streak with its memory, and reboots. If the witness is still in the same
@@ -55,7 +56,7 @@ choice!(Trust { 0 = Nothing, 1 = Guards, 2 = All });
 /// The facts with which this node can prove that its memory is up to date.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Evidence {
-    /// See [`super::Memory::is_complete`].
+    /// Whether the memory has everything that this node has ever acknowledged as stored.
     pub(super) is_complete: bool,
     /// The last streak during which the memory is known to have been up to date.
     streak: Option<u64>,
@@ -82,7 +83,7 @@ impl Evidence {
     /// The streak to write to the disk together with this memory.
     ///
     /// Suppose that n2 has just left, and that the witness still names it. n2 could then come back
-    /// and get the vote without breaking the streak, which would prove nothing. So a streak is
+    /// and get the vote within the same streak, so that streak would prove nothing. So a streak is
     /// stored only if it leaves out every node that the memory has as off.
     pub(super) fn streak_to_store(&self, memory: &Memory) -> Option<u64> {
         let are_all_left_out = memory.nodes_off().all(|node| self.left_out.contains(node));
@@ -102,8 +103,8 @@ impl Evidence {
 }
 
 impl ReplicatedState {
-    /// Whether locks have to wait for the decision. If a member has lost its memory, the decision
-    /// may be that nodes which count as off now have to be fenced again.
+    /// Whether locks have to wait for the decision on [`Trust`]. If a member has lost its memory,
+    /// the decision may be that nodes which count as off now have to be fenced again.
     pub(crate) fn awaits_trust(&self) -> bool {
         let stored = &self.fencing.state.stored;
         self.has_memory() && stored.trust.is_none() && !stored.incomplete_members.is_empty()
@@ -145,7 +146,9 @@ impl ReplicatedState {
             Trust::All
         } else if is_majority_with_witness || votes.is_indispensable(&complete) {
             // An absent node may be writing: the witness may have voted for it, or an operator may
-            // have declared it off without fencing it. But a member that has lost its memory cannot
+            // have declared it off without fencing it. So `Trust::All` is not justified.
+            //
+            // But a member that has lost its memory cannot
             // have been in a quorum without one of the `complete` members, so it has forgotten
             // nothing that only it saw. Unlike with `Trust::Nothing`, the nodes that the running
             // daemons have as off therefore need not be fenced again.
@@ -163,7 +166,9 @@ impl ReplicatedState {
 
         // The decision erases only stored records. This daemon may itself still believe that n2 is
         // off, although n2 came back while this node had no quorum. A new streak must not vouch for
-        // such a belief. A majority rules that out, because one of its members saw n2 return.
+        // such a belief. The belief is sound if this node has had quorum ever since n2 went off
+        // (`has_observed`), or if the members are a majority, one of which would have seen n2
+        // return. Nodes that only vote never write, so only the working nodes matter.
         let may_be_stale = |node| self.is_off(node) && !self.fencing.guard_waits.has_observed(node);
         let is_current =
             votes.is_majority(&members) || !self.locks.working_nodes().any(may_be_stale);

@@ -63,7 +63,8 @@ pub(super) fn seen_after_last_quorum(all: &AllSnapshots) -> BTreeMap<NodeId, Epo
 impl SharedState {
     /// Takes the result of [`seen_after_last_quorum`], and makes sure that these nodes are fenced.
     pub(super) fn suspect_unseen_returns(&mut self, seen_later: BTreeMap<NodeId, Epoch>) {
-        // A membership period is named by the epoch of a view, so the two can be compared.
+        // An absent node has a *period*, which tells when it was last a member. A period is named
+        // by the epoch of a view, so the two can be compared.
         for (node, Epoch(period)) in seen_later {
             let is_outdated = match self.live.absent.get(&node) {
                 // The node was fenced or had left, but that was before it was last seen.
@@ -93,6 +94,7 @@ impl ReplicatedState {
         }
 
         let mut history = self.view_history.clone();
+        // From feature level 3 on, the stored period of each node stands in for its last view.
         if self.has_memory() {
             let records = self.fencing.state.stored.nodes.iter();
             history.last_seen = records

@@ -26,7 +26,7 @@ pub(crate) type Machine = (NodeId, u64);
 /// The locks of the fenced units of one machine.
 pub(crate) type Holdings = BTreeMap<LockName, Token>;
 
-/// The fencing token of a holder. It tells one grant of a lock from the next.
+/// The *fencing token* of a holder: a number that is greater each time that the lock is granted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Token(pub(crate) u64);
 
@@ -118,7 +118,8 @@ impl Writers {
         }
     }
 
-    /// Handles node ids that have several current machines after a merge.
+    /// Handles node ids for which a merge has brought several machines that are not marked as
+    /// former.
     ///
     /// Suppose that n1 knows one machine as n3, and n2 knows another. If n3 is said to be fenced,
     /// it is unclear which of the two that was. So both count as former machines.

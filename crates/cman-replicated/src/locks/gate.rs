@@ -5,8 +5,8 @@
 //! depends on the kind of work that runs under the lock:
 //!
 //! - An IP address, a process or an ordinary systemd unit is stopped by its *keeper*, the program
-//!   that holds the lock, within a known time after the node's lease has ended. So it is enough to
-//!   wait for that time (LK-04).
+//!   that holds the lock, within a known time after the node's *lease*, its time-limited proof of
+//!   quorum, has ended. So it is enough to wait for that time (LK-04).
 //! - A *fenced unit* may write to shared storage, and makes no such promise. Its lock also waits
 //!   until the absent nodes have been fenced (LK-05).
 //!
@@ -58,7 +58,7 @@ pub struct LockRules {
     pub unfencing: NodeSet,
     /// The stop times of the services that take longer than the default to stop, by lock.
     pub stop_times: BTreeMap<LockName, StopTime>,
-    /// The work of every configured service, by lock.
+    /// A hash of the addresses, mounts and units of every configured service, by lock.
     pub works: BTreeMap<LockName, WorkId>,
     /// With `two_node`, the two nodes. Each of them then has quorum without the other.
     pub pair: Option<NodeSet>,
@@ -138,6 +138,7 @@ impl Gate {
     /// is later (LK-04).
     pub(super) fn opens_at(&self, kind: LockKind, is_heir: bool) -> Option<Instant> {
         let quorate_since = self.quorate_since?;
+        // An heir's predecessor held the lock until its clean release, so no lost node held it.
         let leases_ended_at = if is_heir { quorate_since } else { quorate_since.max(self.lost_at) };
         Some(leases_ended_at + wait_after_loss(kind))
     }
@@ -145,8 +146,8 @@ impl Gate {
     /// The nodes that must still be fenced before work may start under the lock `name` (LK-05).
     fn pending_fencings(&self, name: &LockName, kind: LockKind) -> NodeSet {
         let FencingFacts { unfenced, writers, .. } = &self.fencing;
-        let configured = self.rules.nodes_to_fence_for(kind).into_iter().flat_map(NodeSet::iter);
-        let lost = configured.filter(|node| unfenced.contains(*node));
+        let relevant = self.rules.nodes_to_fence_for(kind).into_iter().flat_map(NodeSet::iter);
+        let lost = relevant.filter(|node| unfenced.contains(*node));
 
         // A fenced unit waits for every machine that may be writing, even one that is no longer
         // configured. Other work waits only for a machine that held this very lock (FR-16).

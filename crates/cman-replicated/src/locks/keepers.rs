@@ -62,8 +62,9 @@ struct OwnRequest {
     /// Set while the lock is free, but the request that is first in line does not take it. At this
     /// time, this request takes the lock instead (LK-10).
     overtakes_at: Option<Instant>,
-    /// While this node is cut off from its storage, a waiting request is withdrawn as a candidate,
-    /// with a note that says why. This is its original note, which is restored afterwards.
+    /// While this node is cut off from its storage, a waiting request stops being a *candidate*,
+    /// which may win, and its *note*, a text for operators, says why. This is its original note,
+    /// which is restored afterwards.
     note_as_candidate: Option<String>,
 }
 
@@ -94,13 +95,19 @@ pub(crate) struct Locks {
     pub(crate) me: NodeId,
     pub(super) table: Table,
     pub(super) gate: Gate,
+    /// The holders of one lock that have met in a merge of partitions.
     rivals: Rivals,
+    /// The last *fencing token* of each lock that a client here has got. That is a number which
+    /// comes with a lock, and is higher for each new holder.
     pub(crate) issued_tokens: IssuedTokens,
+    /// Finds the locks that other nodes have taken over while this one was away.
     pub(crate) takeovers: Takeovers,
     /// The fencing tokens of this node's holders that are no longer the highest of their lock,
     /// because the last merge has revealed a later grant in another partition (LK-11).
     outranked: BTreeSet<u64>,
+    /// The state of the locks of systemd units that use fencing.
     units: FencedUnits,
+    /// Keeps new fencing tokens above those that absent nodes have granted.
     pub(crate) token_floor: TokenFloor,
     /// The work that each holder started, by its fencing token. Only the holders that were granted
     /// their lock before the last change of the configuration are listed.
@@ -160,6 +167,7 @@ impl Locks {
         let kind = LockKind::FencedUnit;
         let terms = LockTerms { kind, note: abandoned_note(), ..LockTerms::new(name) };
         let number = self.add(None, terms.clone(), Phase::Ending { ends_at: Instant::FAR });
+        // Requests are ranked by the view in which they arrived, and their position in it.
         let before_any_view = (0, 0);
         let entry = Entry::new(self.me, number, terms, before_any_view);
         self.table.insert(Entry { token: Some(Token::INHERITED.0), ..entry });
@@ -214,6 +222,7 @@ impl Locks {
         if self.is_removed(name) {
             self.examine_all();
         }
+        // The reserved names are those that cman itself uses, such as the locks of services.
         if name.is_reserved() {
             self.service_changes += 1;
         }
@@ -351,7 +360,9 @@ impl Locks {
     }
 
     fn release(&mut self, number: u64, out: &mut Outbox) {
-        // Only a holder that has never lost its lock may pass it directly to the next (LK-06).
+        // Only a holder that has never lost its lock may pass it directly to the next, which then
+        // need not wait for absent nodes. Such a holder names the present view in `held_in`
+        // (LK-06).
         let held_in = match self.phase(number) {
             None | Some(Phase::Releasing) => return,
             Some(Phase::Holding { .. }) => Some(self.table.epoch),

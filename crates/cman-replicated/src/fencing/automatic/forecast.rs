@@ -24,6 +24,7 @@ impl Automatic {
         for victim in status.with(Standing::Lost) {
             forecasts.extend(self.forecast_of_lost(now, victim));
         }
+        // The *suspects* have not joined since the cluster started, and are fenced unless they do.
         for victim in self.suspects(status) {
             forecasts.extend(self.forecast_of_unknown(now, victim, status));
         }
@@ -41,6 +42,7 @@ impl Automatic {
         }
 
         let has_quorum = self.quorum.since().is_some();
+        // In a cluster of two, the survivor fences its partner even without quorum.
         let may_fence = has_quorum || self.settings.pair.is_some();
         if !may_fence {
             return None;
@@ -88,7 +90,8 @@ impl Automatic {
 
         let agents_left = (begins_at + preparation + methods.time_limit).since(now);
         let ends_in = match victim.guard_ms {
-            // The guard's time runs alongside everything else, so the longer of the two counts.
+            // The guard's time runs alongside the delays and agents, so whichever ends later
+            // counts.
             Some(promised_ms) if methods.has_guard => {
                 let promised = Duration::from_millis(promised_ms.into());
                 Some(self.reset_wait.remaining(promised).max(agents_left))

@@ -14,6 +14,9 @@ const AFTER_JOIN: u64 = 30;
 const TOKEN_TIMEOUT: u64 = 1;
 /// The time in which each node of a pair has one turn to fence the other.
 const ROUND: u64 = 20;
+/// When the two turns begin within a round.
+const FIRST_TURN: u64 = 0;
+const SECOND_TURN: u64 = ROUND / 2;
 /// Longer than any delay, to show that something does not happen at all.
 const LONG_TIME: u64 = 1000;
 
@@ -108,7 +111,8 @@ impl Run {
         self.node(node)
     }
 
-    /// Lets a node join or rejoin, which begins a new view and a new period for all members.
+    /// Lets a node join or rejoin. That gives all members a new *period*, the number by which one
+    /// loss of a node is told from the next.
     fn join(&mut self, node: usize) {
         self.set(node, Standing::Member);
         self.status.epoch += 1;
@@ -226,6 +230,7 @@ fn each_join_extends_the_delay_but_not_for_ever() {
         run.idles_for(time_between_joins);
     }
 
+    // This join is one too many, so the delay still runs from the previous one.
     run.join(3);
     run.fences_after(AFTER_JOIN - time_between_joins);
 }
@@ -269,9 +274,11 @@ fn unknown_nodes_are_declared_lost_after_their_time_to_join_if_so_configured() {
 fn only_a_node_that_could_be_switched_off_gets_time_to_boot() {
     let power_and_guard = Methods { has_guard: true, ..POWER };
     let cases = [
+        // Waiting for a guard switches nothing off.
         (GUARD, Some(PROMISED_MS), 0),
         // Without the guard's promise, the fencing could not succeed anyway.
         (GUARD, None, AFTER_JOIN),
+        // The power switch could hit the node while it boots.
         (power_and_guard, Some(PROMISED_MS), AFTER_JOIN),
     ];
     for (methods, guard_ms, time_to_boot) in cases {
@@ -312,7 +319,8 @@ fn a_fencing_is_called_off_when_its_reasons_no_longer_hold() {
     run.join(3);
     assert_eq!(reasons_to_stop(&run), [Some(Revoked::Returned); 2]);
 
-    // Node 3 has rebooted, probably because of the agent. A caller needs that agent's result.
+    // Node 3 has rebooted, probably because of the agent. Whoever has requested a fencing waits for
+    // the agent's result, so that agent may finish.
     run.node(3).incarnation = 2;
     assert_eq!(reasons_to_stop(&run), [Some(Revoked::Returned), None]);
 
@@ -335,7 +343,7 @@ fn a_requested_agent_ends_when_a_daemon_that_had_ended_is_back() {
 
 #[test]
 fn two_nodes_take_turns_and_the_survivor_acts() {
-    for wait in [0, ROUND / 2] {
+    for wait in [FIRST_TURN, SECOND_TURN] {
         let mut run = Run::pair(wait);
         let probe = run.probes_after(AFTER_LOSS);
         run.finish(&probe);
@@ -360,10 +368,11 @@ fn two_nodes_take_turns_and_the_survivor_acts() {
 #[test]
 fn one_of_two_nodes_skips_a_turn_when_its_devices_were_out_of_reach() {
     let pause_between_probes = 3;
-    let mut run = Run::pair(0);
+    let mut run = Run::pair(FIRST_TURN);
     let probe = run.probes_after(AFTER_LOSS);
     run.fail(&probe);
 
+    // The second probe is answered, but node 1 lets the rest of this round pass.
     let probe = run.probes_after(pause_between_probes);
     run.finish(&probe);
     run.fences_after(ROUND - pause_between_probes);
@@ -373,7 +382,10 @@ fn one_of_two_nodes_skips_a_turn_when_its_devices_were_out_of_reach() {
 /// the first round that begins at least half a round later.
 #[test]
 fn slow_devices_do_not_move_the_turns_of_two_nodes() {
-    for (wait, answered_at, round_begins_at) in [(0, 14, 2 * ROUND), (10, 4, ROUND)] {
+    // With rounds of 20 s, an answer at 14 s is too close to the round at 20 s. One at 4 s is not.
+    for (wait, answered_at, round_begins_at) in
+        [(FIRST_TURN, 14, 2 * ROUND), (SECOND_TURN, 4, ROUND)]
+    {
         let mut run = Run::pair(wait);
         let probe = run.probes_after(AFTER_LOSS);
         run.idles_for(answered_at);
@@ -386,7 +398,7 @@ fn slow_devices_do_not_move_the_turns_of_two_nodes() {
 #[test]
 fn one_of_two_nodes_that_starts_alone_waits_for_an_administrator() {
     let never_seen = 0;
-    let mut run = Run::pair(0);
+    let mut run = Run::pair(FIRST_TURN);
     run.node(2).incarnation = never_seen;
     run.idles_for(LONG_TIME);
 
@@ -395,7 +407,8 @@ fn one_of_two_nodes_that_starts_alone_waits_for_an_administrator() {
     assert_eq!(run.acts_after(0), Action::ActAlone);
 }
 
-/// A new view may hide an interruption of quorum, in which the lost node could have worked (FR-09).
+/// A *view* is a list of members, numbered by its `epoch`. A new view may hide an interruption of
+/// quorum, in which the lost node could have worked (FR-09).
 #[test]
 fn the_time_of_a_guard_runs_during_delays_and_begins_anew_with_a_view() {
     let promised_ms = u64::from(PROMISED_MS);

@@ -1,5 +1,8 @@
 //! Checks that the encoding of the fencing [`Memory`] and its messages never changes (G-27).
 //!
+//! The *memory* is what a member stores about fencing: the last state of each node, and the locks
+//! under which each machine may be writing. It sends a copy in its *snapshot* when nodes meet.
+//!
 //! Nodes with different releases must understand each other during a rolling upgrade. So each test
 //! builds sample messages, and compares them with the bytes that an earlier release wrote for the
 //! same samples. The values in the samples are arbitrary, but must not be changed.
@@ -81,6 +84,7 @@ fn the_messages_of_release_0_4_0_are_read_and_written_alike() {
 /// after a reboot that its memory is up to date (FR-19).
 #[test]
 fn the_streak_of_release_0_5_0_is_read_and_written_alike() {
-    let memory = memory().with_streak(NODE, Some(5));
+    let streak_id = 5;
+    let memory = memory().with_streak(NODE, Some(streak_id));
     assert_alike(vec![("snapshot-streak", snapshot_with(memory))], WRITTEN_BY_0_5_0);
 }
