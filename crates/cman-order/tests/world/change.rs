@@ -1,9 +1,10 @@
 //! View changes in the simulated cluster.
 //!
-//! Real nodes agree on a new view by exchanging frames. Here the test decides, and only drives the
-//! streams through their part: each is frozen, reports what it has, fetches what it lacks of the
-//! resulting *plan*, and is closed. The members of a new view that come from the same old view are
-//! a *lineage*, and each lineage has a plan of its own.
+//! Each node has a *stream*, which orders the messages of its view. Real nodes agree on a new view
+//! by exchanging frames. Here the test decides, and only drives the streams through their part:
+//! each is frozen, reports what it has, fetches what it lacks of the resulting *plan*, and is
+//! closed. The members of a new view that come from the same old view are a *lineage*, and each
+//! lineage has a plan of its own.
 //!
 //! Nodes and views are identified by their indexes in `World::nodes` and `World::views`.
 
@@ -16,7 +17,8 @@ use cman_types::{Epoch, Incarnation, MemberId, NodeId, Salt, ViewId};
 use cman_wire::frame::{Holdings, OrderRecord};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How the old view ends for one lineage.
+/// How the old view ends for one lineage. `sequence` is the plan, and all members of the old view
+/// are known to have everything up to the sequence number `stable`.
 struct Ending {
     lineage: Vec<usize>,
     sequence: Vec<OrderRecord>,
@@ -123,7 +125,8 @@ impl World {
             if let Some(stream) = &mut self.nodes[id].stream {
                 stream.freeze();
 
-                // Nothing can block a stable unit, so the last flush has delivered all.
+                // A message is *stable* if all members have it. Nothing can block its delivery
+                // then, so the stream must have delivered it already.
                 assert!(
                     stream.delivered() >= stream.stable(),
                     "node {id} is behind what is stable"

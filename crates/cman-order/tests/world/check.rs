@@ -65,7 +65,7 @@ pub(crate) struct View {
 #[derive(Clone, Default)]
 pub(crate) struct Log {
     pub(crate) items: Vec<Item>,
-    /// How many of the first `items` agree with the view's `sequence`.
+    /// The length of the longest prefix that `items` shares with the view's `sequence`.
     prefix: usize,
     /// How many messages of each member are among the `items`.
     of_sender: Vec<usize>,
@@ -108,7 +108,8 @@ impl View {
         assert_eq!(message.safe, delivery.safe);
         let item = Item { number: delivery.number, sender, index };
 
-        // P5: Its possible causes must have been delivered here.
+        // P5: Its possible causes must have been delivered here. They are the first `causes`
+        // entries of the view's sequence, unless the message was accepted in an earlier view.
         if message.view == view {
             assert!(message.causes <= log.prefix, "P5: {item:?} before its cause");
         }

@@ -2,7 +2,7 @@
 //!
 //! Every delivery is checked against the promises P1 to P5 of `docs/spec/order.md`. At the end of
 //! each run, all accepted messages must have been delivered, and no node may still send or store
-//! anything.
+//! anything. The scenarios are in `script`, and make these checks themselves.
 //!
 //! Each test runs some fixed seeds and one random seed. A failure prints its seed. Set
 //! `CMAN_ORDER_SEED=n` to run only that seed, or `CMAN_ORDER_SEEDS=n` to run n random ones.
@@ -77,7 +77,8 @@ fn run_seeds(fixed_seeds: u64, scenario: fn(u64)) {
 
 #[test]
 fn the_promises_hold_through_partitions_crashes_and_view_changes() {
-    run_seeds(15, script::storm);
+    let fixed_seeds = 15;
+    run_seeds(fixed_seeds, script::storm);
     // With this seed, a message is lost with its sender, and another failed node has reacted to it.
     // The survivors must not deliver that reaction.
     run(17_438_716_016_339_821_532, script::storm);
@@ -85,17 +86,20 @@ fn the_promises_hold_through_partitions_crashes_and_view_changes() {
 
 #[test]
 fn all_messages_arrive_although_30_percent_of_the_frames_are_lost() {
-    run_seeds(4, script::lossy);
+    let fixed_seeds = 4;
+    run_seeds(fixed_seeds, script::lossy);
 }
 
 #[test]
 fn all_messages_arrive_although_one_path_is_cut() {
-    run_seeds(6, script::one_path_cut);
+    let fixed_seeds = 6;
+    run_seeds(fixed_seeds, script::one_path_cut);
     // With this seed, the coordinator sends the last message, and it is lost on the cut path.
     run(1_167_129_064_368_877_714, script::one_path_cut);
 }
 
 #[test]
 fn a_member_that_receives_nothing_is_evicted_and_can_rejoin() {
-    run_seeds(2, script::deaf_member);
+    let fixed_seeds = 2;
+    run_seeds(fixed_seeds, script::deaf_member);
 }

@@ -1,5 +1,6 @@
 //! The simulated nodes, and the event loop that runs them.
 //!
+//! A *stream* orders the messages of one view at one node, and does its work when it is *flushed*.
 //! A node does for its stream what the daemon does: it passes in messages and frames, flushes the
 //! stream, and carries out the results. The network addresses a node by its `id`, which is its
 //! index in `World::nodes`. A stream addresses it by its position in the member list of the view.
@@ -143,6 +144,7 @@ impl World {
             let members = self.views[self.nodes[id].view].members.clone();
             match to {
                 Some(to) => self.send(id, members[usize::from(to)], frame),
+                // A frame without a recipient goes to all other members.
                 None => {
                     for to in members.into_iter().filter(|to| *to != id) {
                         self.send(id, to, frame.clone());

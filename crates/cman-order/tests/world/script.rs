@@ -7,7 +7,7 @@ use crate::{MS, Net, Node, Random, US, World};
 use cman_types::Instant;
 use core::time::Duration;
 
-/// No member may store more than a full repair buffer and full send windows.
+/// No member may store more than the 64 MiB that it keeps for a slow member, and what is in flight.
 const HELD_BYTES_MAX: usize = 100 << 20;
 
 /// Each period of random traffic has at most one message that is longer than this.
@@ -23,7 +23,7 @@ const NONE_SAFE: SafePercent = SafePercent(0);
 impl World {
     fn new(seed: u64, nodes: usize) -> Self {
         let mut random = Random::new(seed);
-        // The payload of a tiny, an ordinary and a jumbo frame.
+        // The payload of a tiny, an ordinary and a jumbo frame. A repeated value is more likely.
         let room = random.pick(&[200, 1300, 1300, 8900]);
         Self {
             now: Instant::ZERO,
@@ -183,6 +183,7 @@ fn pairs(group: &[usize]) -> Vec<(usize, usize)> {
 
 /// Up to six nodes go through four rounds of new faults, traffic and partitions, and then merge.
 pub(crate) fn storm(seed: u64) {
+    // The nodes are added afterwards, because the world's random generator chooses their number.
     let mut world = World::new(seed, 0);
     let count = 1 + world.random.below(6);
     world.nodes = (0..count).map(|_| Node::new()).collect();
@@ -228,7 +229,8 @@ pub(crate) fn one_path_cut(seed: u64) {
     world.net.cuts.insert((from, to));
     world.random_traffic(500 * MS, MS, NONE_SAFE);
 
-    // The repairs take a detour, but must finish well before the lag timeout of 4 s.
+    // The repairs take a detour, but must finish well before the 4 s after which a member without
+    // progress would be evicted.
     let end = world.now + 3000 * MS;
     let sent: usize = world.nodes.iter().map(|node| node.accepted.len()).sum();
     let has_arrived =
@@ -246,7 +248,8 @@ fn delivered_counts(world: &World) -> impl Iterator<Item = usize> {
 }
 
 /// One of four nodes stops receiving. The coordinator must report that node, and no other, as
-/// lagging. The node is then evicted, and rejoins when the network has healed.
+/// *lagging*, which it does after 4 s without progress. The node is then evicted, and rejoins when
+/// the network has healed.
 pub(crate) fn deaf_member(seed: u64) {
     let mut world = World::new(seed, 4);
     world.begin();
