@@ -16,8 +16,8 @@ use crate::{backoff::Backoff, setup::Setup, stream_limits::WINDOW_BYTES, waits::
 use cman_types::Instant;
 use core::time::Duration;
 
-/// After this many bytes, an acknowledgement is urgent. Senders can then use the rest of the window
-/// while it travels.
+/// The *window* is how much the senders may send before they must wait for acknowledgements. After
+/// a quarter of it, an acknowledgement is urgent. Senders can then use the rest while it travels.
 const URGENT_AFTER_BYTES: usize = WINDOW_BYTES / 4;
 
 /// What a member holds, and what is waiting for its acknowledgement.
@@ -49,10 +49,10 @@ pub(crate) struct AckSchedule {
     /// The sequence number acknowledged last, and when.
     acknowledged: u64,
     acknowledged_at: Option<Instant>,
-    /// The coordinator waits for the acknowledgement of this sequence number.
+    /// The highest sequence number whose acknowledgement the coordinator has asked for.
     reminded_of: u64,
     /// Since when this member has held more than it has acknowledged.
-    since: Option<Instant>,
+    unacknowledged_since: Option<Instant>,
     /// Bytes received since the last acknowledgement.
     bytes: usize,
     /// Repeats the last acknowledgement until everything is stable.
@@ -73,7 +73,7 @@ impl AckSchedule {
             acknowledged: 0,
             acknowledged_at: None,
             reminded_of: 0,
-            since: None,
+            unacknowledged_since: None,
             bytes: 0,
             repeat: Backoff::new(setup.heartbeat_interval),
             due: Instant::FAR,
@@ -110,12 +110,13 @@ impl AckSchedule {
 
     /// When to acknowledge that this member holds more than before.
     fn due_for_progress(&mut self, now: Instant, demand: Demand) -> Instant {
-        let since = *self.since.get_or_insert(now);
+        let since = *self.unacknowledged_since.get_or_insert(now);
         let covers_safe_message =
             demand.safe.is_some_and(|safe| self.acknowledged < safe && safe <= demand.held);
         let is_coordinator_waiting = self.reminded_of > self.acknowledged;
 
         if covers_safe_message || self.bytes >= URGENT_AFTER_BYTES {
+            // Even urgent acknowledgements keep their spacing, but never wait longer than others.
             let earliest = self.acknowledged_at.map_or(now, |at| at + self.spacing);
             earliest.min(since + self.delay)
         } else if demand.needs_stability() || is_coordinator_waiting {
@@ -128,7 +129,7 @@ impl AckSchedule {
     /// Whether an acknowledgement has waited long enough to leave together with a data frame, which
     /// saves a datagram and a wake-up.
     pub(crate) fn may_piggyback(&self, now: Instant) -> bool {
-        self.since.is_some_and(|since| now - since >= self.quiet_delay / 2)
+        self.unacknowledged_since.is_some_and(|since| now - since >= self.quiet_delay / 2)
     }
 
     /// When the next acknowledgement is due.
@@ -147,7 +148,7 @@ impl AckSchedule {
 
         self.acknowledged = held;
         self.acknowledged_at = Some(now);
-        self.since = None;
+        self.unacknowledged_since = None;
         self.bytes = 0;
         self.due = Instant::FAR;
     }
@@ -232,7 +233,12 @@ mod tests {
     #[test]
     fn an_acknowledgement_is_repeated_with_backoff_until_it_is_stable() {
         // The times are in milliseconds. No wait exceeds the heartbeat interval of 100 ms.
-        for (demand, expected) in [(pressed(5, 4), [4, 12, 28]), (quiet(5, 4), [54, 154, 254])] {
+        for (demand, expected) in [
+            // A sender is waiting, so the first wait is twice the limit of 2 ms for short delays.
+            (pressed(5, 4), [4, 12, 28]),
+            // Nothing is waiting, which adds twice the limit of 25 ms for long delays.
+            (quiet(5, 4), [54, 154, 254]),
+        ] {
             let mut member = Member::new();
             member.schedule.sent(Instant::ZERO, 5);
             let times = [(); 3].map(|()| {

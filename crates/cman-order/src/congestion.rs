@@ -4,10 +4,10 @@
 //! The signal is delay, because loss says little. A long queue delays the heartbeats, and so makes
 //! leases expire, before it drops anything. A bad cable drops datagrams without any queue.
 //!
-//! The window follows Swift (Kumar et al., 2020): it grows while the delay is below a target, and
-//! otherwise shrinks in proportion to the excess. Far below the target, it doubles.
-//! The target is relative to the lowest delay seen, as in LEDBAT (RFC 6817). A loss counts as
-//! congestion only on a path that has a queue, as in TCP Veno (Fu and Liew, 2003).
+//! That amount is the *window*. It follows Swift (Kumar et al., 2020): it grows while the delay is
+//! below a target, and otherwise shrinks in proportion to the excess. Far below the target, it
+//! doubles. The target is relative to the lowest delay seen, as in LEDBAT (RFC 6817). A loss counts
+//! as congestion only on a path that has a queue, as in TCP Veno (Fu and Liew, 2003).
 //!
 //! The controller works in *rounds*. A round begins when a *unit*, which is the payload of one data
 //! frame, fills the window. It ends when all members have acknowledged that unit. The length of a
@@ -122,6 +122,7 @@ impl Controller {
             self.overflow_until = now + LOSS_EFFECT;
             self.has_round_overflowed = true;
         }
+        // Any other kind of loss ends the effect of earlier random ones.
         self.random_loss_until = if queueing < EMPTY_QUEUE { now + LOSS_EFFECT } else { now };
     }
 
@@ -169,6 +170,7 @@ impl Controller {
         // One quick round does not prove that the network can carry a whole window in that time, so
         // the estimate falls by at most a quarter per round.
         let shortest = if self.round_ended_at.is_some() { self.round_time * 3 / 4 } else { base };
+        // Nor does it rise above the delay at which the window aims.
         self.round_time = delay.max(shortest).min(base + target);
     }
 

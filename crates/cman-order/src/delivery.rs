@@ -77,6 +77,7 @@ impl Deliverer {
         self.blocked_at = None;
 
         let records = store.records();
+        // Up to this sequence number, all records and units are here.
         let held = store.held();
         while let Some(OrderRecord { first, run }) = records.next_up_to(&mut self.cursor, held) {
             for (number, unit) in (first..).zip(run.from..last_unit(run) + 1) {
@@ -128,10 +129,12 @@ mod tests {
     fn a_safe_message_blocks_delivery_until_it_is_stable() {
         let mut store = Store::new(1);
         for (number, (text, safe)) in (1..).zip([(b"a", false), (b"b", true), (b"c", false)]) {
-            store.insert(0, number, &unit(text, safe));
+            let sender = 0;
+            store.insert(sender, number, &unit(text, safe));
         }
         store.order(OrderRecord { first: 1, run: Run { sender: 0, from: 1, count: 3 } });
-        store.advance(u64::MAX);
+        let no_limit = u64::MAX;
+        store.advance(no_limit);
 
         let mut deliverer = Deliverer::new(1);
         // Returns the newly delivered messages, and the sequence number that blocks the rest.

@@ -82,14 +82,14 @@ impl UnorderedUnits {
             self.schedule.pop_first();
             let Some(watch) = self.watches.remove(&sender) else { continue };
             let last_ordered = store.records().last_ordered(sender);
-            let contiguous = store.contiguous(sender);
+            let last_without_gap = store.contiguous(sender);
 
-            let are_all_ordered = contiguous <= last_ordered;
+            let are_all_ordered = last_without_gap <= last_ordered;
             if are_all_ordered {
                 continue;
             }
             if last_ordered == watch.last_ordered {
-                overdue.push((sender, contiguous));
+                overdue.push((sender, last_without_gap));
                 let tries = watch.tries.saturating_add(1);
                 let due = now + wait_after(waits.step, self.longest, tries);
                 self.watch(due, sender, Watch { tries, ..watch });
@@ -101,8 +101,8 @@ impl UnorderedUnits {
         overdue
     }
 
-    /// Since when the longest-waiting sender has made no progress, if a check has found such a
-    /// sender.
+    /// Among the senders that a check has found without progress, returns the earliest start of a
+    /// watch.
     pub(crate) fn since(&self) -> Option<Instant> {
         self.watches.values().filter(|watch| watch.tries > 0).map(|watch| watch.since).min()
     }
@@ -130,7 +130,8 @@ mod tests {
         // Member 1 has sent two units, and member 2 one. Only member 1's first unit gets a record.
         for (sender, unit) in [(1, 1), (1, 2), (2, 1)] {
             store.insert(sender, unit, &Bytes::new());
-            unordered_units.on_unit(Instant::ZERO, sender, 0, waits);
+            let last_ordered = 0;
+            unordered_units.on_unit(Instant::ZERO, sender, last_ordered, waits);
         }
         store.order(OrderRecord { first: 1, run: Run { sender: 1, from: 1, count: 1 } });
         assert_eq!(unordered_units.due(), at(1));

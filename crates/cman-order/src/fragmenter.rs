@@ -14,7 +14,8 @@ const REST_MIN: usize = 64;
 /// Takes units from the front of a queue.
 ///
 /// Only the first message of the queue can be partly sent. It stays in the queue until its last
-/// fragment has been sent, so that the next view can send all of it again (R-42m).
+/// fragment has been sent, so that all of it can be sent again if the *view*, the list of members,
+/// changes before that (R-42m).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Fragmenter {
     /// How many bytes fit into a unit. It is at least 64.

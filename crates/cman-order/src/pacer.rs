@@ -1,8 +1,8 @@
 //! Spreads a sender's data frames out over time.
 //!
-//! If a sender sent its whole congestion window at once, it would overflow short queues in the
-//! network. Its other frames, such as acknowledgements, would also wait behind the burst on its own
-//! link.
+//! If a sender sent all that it may have in flight (its *window*) at once, it would overflow short
+//! queues in the network. Its other frames, such as acknowledgements, would also wait behind the
+//! burst on its own link.
 
 use cman_types::Instant;
 use core::time::Duration;

@@ -3,8 +3,8 @@
 
 use cman_types::Prng;
 
-/// About how many members step in at a time if the path between the coordinator and another member
-/// is down.
+/// About how many members pass frames on at a time, if the path between a member and the
+/// *coordinator*, which orders the messages, is down.
 const HELPERS: u64 = 3;
 
 /// The indexes of the members that can be asked, in ascending order. This node is not among them.
@@ -25,6 +25,7 @@ impl Peers {
     /// cannot reach each other. If all members did so, they would flood the receiver.
     pub(crate) fn is_helper(&self, prng: &mut Prng) -> bool {
         // The candidates are the peers and this node, without the two ends of the broken path.
+        // Adding one and taking away two leaves one less than there are peers.
         let candidates = self.0.len().saturating_sub(1) as u64;
         candidates <= HELPERS || prng.below(candidates) < HELPERS
     }

@@ -96,7 +96,7 @@ impl Queue {
         self.messages.insert(index.min(self.messages.len()), message);
     }
 
-    /// Sets the limit for bulk senders. The stream sets it to its current window, which it sends in
+    /// Sets the limit for bulk senders. The caller passes as much as this node can send in
     /// about one round trip, so the queue stays short in time on any network.
     pub(crate) const fn set_bulk_limit(&mut self, bytes: usize) {
         self.bulk_bytes_max = Some(bytes);

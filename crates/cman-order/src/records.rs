@@ -59,7 +59,7 @@ pub(crate) enum Added {
 pub(crate) struct OrderRecords {
     /// Contiguous runs that are not freed.
     runs: VecDeque<OrderRecord>,
-    /// How many runs were freed.
+    /// How many runs were freed, because all members have their units.
     freed_runs: u64,
     /// The last sequence number of the contiguous records.
     end: u64,
@@ -67,7 +67,7 @@ pub(crate) struct OrderRecords {
     last_ordered: Vec<u64>,
     /// Runs beyond a gap, by their first sequence number.
     beyond_gap: BTreeMap<u64, Run>,
-    /// The highest sequence number known to be assigned.
+    /// The highest sequence number known to be assigned, even if its record has not arrived.
     known_end: u64,
 }
 
@@ -189,6 +189,7 @@ impl OrderRecords {
         let Some(new) = skip_units(ordered, already_known) else {
             return Added::Nothing;
         };
+        // A run that skips or repeats a unit of its sender contradicts the earlier records.
         if new.run.from != self.last_ordered(new.run.sender) + 1 {
             return Added::Rejected;
         }
@@ -218,6 +219,7 @@ impl OrderRecords {
         loop {
             let index = usize::try_from(cursor.run - self.freed_runs).ok()?;
             let run = *self.runs.get(index)?;
+            // Skip the units of this run that the cursor has passed.
             if let Some(rest) = skip_units(run, cursor.at + 1 - run.first) {
                 return Some(rest);
             }

@@ -61,11 +61,12 @@ struct Walk {
     survivors: BTreeSet<u16>,
     /// The units that at least one survivor has.
     held: BTreeMap<u16, Ranges>,
-    /// The first of those units for which no survivor has a record.
+    /// The first unit in `held` for which no survivor has a record.
     first_without_record: BTreeMap<u16, u64>,
     /// The units that all survivors have delivered, or that are in the plan so far.
     placed: BTreeMap<u16, Vec<(u64, u64)>>,
-    /// The unit at which the walk has stopped following the records of a sender.
+    /// The unit at which the walk has stopped following the records of a sender, because nobody has
+    /// that unit, or nobody has the record of an earlier one.
     stopped_at: BTreeMap<u16, u64>,
     /// The last sequence number that the walk has dealt with.
     position: u64,
@@ -183,7 +184,8 @@ impl Walk {
             let Some(held) = self.held.get(&sender) else { continue };
             let placed = Ranges::union(self.placed.remove(&sender).unwrap_or_default());
             let Some((first, last)) = held.first_without(&placed) else { continue };
-            // If the walk has stopped at a unit that nobody has, the later ones are dropped.
+            // If the walk has stopped before `first`, it did so at a unit that nobody has. The
+            // later ones are dropped, because a sender's units are never delivered with a gap.
             if self.stopped_at.get(&sender).is_some_and(|unit| *unit < first) {
                 continue;
             }

@@ -90,7 +90,7 @@ impl RepairResponses {
 
     /// Answers a request for the records of the sequence numbers `first` to `last`, as far as the
     /// quota allows. Returns the content of each frame to send: its first sequence number, and at
-    /// most `runs_max` runs of records.
+    /// most `runs_max` *runs*, each of which has the records for consecutive units of one sender.
     pub(crate) fn records(
         &mut self,
         requester: u16,

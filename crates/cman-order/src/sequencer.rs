@@ -6,8 +6,8 @@
 //! acknowledgements, the coordinator computes two positions, and *announces* them to the members:
 //!
 //! - `stable` is how far all members hold the sequence. Units up to there can be freed.
-//! - `flow_limit` is how far the members that are making progress hold it. Senders may run one
-//!   window ahead of it.
+//! - `flow_limit` is how far the members that are making progress hold it. Senders may run only a
+//!   limited amount, their *window*, ahead of it.
 //!
 //! Suppose that the sequence ends at 100. n2 has just acknowledged 90, and n3 has been stuck at 40
 //! for a second. Then `stable` is 40 and `flow_limit` is 90: n2 sets the pace, and the members keep
@@ -31,8 +31,11 @@ use std::collections::BTreeSet;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Sequencer {
     me: u16,
+    /// A member that is silent for this long counts as dead.
     token_timeout: Duration,
+    /// A member that is stuck for this long is lagging.
     lag_timeout: Duration,
+    /// The time between two announcements while a sender may be waiting, and while none is.
     ack_interval: Duration,
     ack_delay_max: Duration,
 
@@ -59,7 +62,7 @@ pub(crate) struct Sequencer {
     is_awaited: bool,
     /// Repeats the announcement, which also tells where the sequence ends, until all members hold
     /// everything. If the last records were lost, nothing else would show that.
-    tail: Backoff,
+    repetition: Backoff,
     /// The members that get the announcement by unicast, because multicast may not reach them.
     reminders: BTreeSet<u16>,
 }
@@ -101,7 +104,7 @@ impl Sequencer {
             announced_flow_limit: 0,
             announced_at: now,
             is_awaited: false,
-            tail: Backoff::new(heartbeat_interval),
+            repetition: Backoff::new(heartbeat_interval),
             reminders: BTreeSet::new(),
         }
     }
@@ -168,7 +171,7 @@ impl Sequencer {
             }
         }
         self.lag_check_due = self.lag_check_due.min(now + waits.progress());
-        self.tail.restart(now, waits.acknowledgements(now));
+        self.repetition.restart(now, waits.acknowledgements(now));
         Some((begin, runs))
     }
 
@@ -204,8 +207,8 @@ impl Sequencer {
         let end = store.records().end();
         let is_alone = self.is_alone();
         if let Some(me) = self.members.get_mut(usize::from(self.me)) {
-            // With other members, the coordinator's own progress changes nothing, because they
-            // cannot be ahead of it.
+            // The coordinator's own progress matters only if it is alone. Other members cannot be
+            // ahead of it, so one of them always determines the positions.
             self.progress_changed |= is_alone && me.held < held;
             me.held = me.held.max(held);
         }
@@ -238,7 +241,7 @@ impl Sequencer {
         debug_assert!(self.stable <= held, "what the coordinator lacks is not stable");
         debug_assert!(self.flow_limit <= end, "the flow limit is within the sequence");
         if self.stable == end {
-            self.tail.stop();
+            self.repetition.stop();
         }
     }
 
@@ -259,8 +262,8 @@ impl Sequencer {
             return Vec::new();
         };
 
-        // Other members that have been stuck for a shorter time go too, because the view change
-        // would wait for them in vain.
+        // Other members that have been stuck for at least a token timeout go too, because the view
+        // change would wait for them in vain.
         let mut lagging = vec![slowest];
         for (index, member) in self.members_behind(end) {
             if index != slowest && now - member.progress_at >= self.token_timeout {
@@ -294,7 +297,7 @@ impl Sequencer {
     /// Whether to send an announcement although there are no new order records. `is_urgent`
     /// means that the members are waiting to deliver a message that has just become stable.
     pub(crate) fn should_announce(&mut self, now: Instant, is_urgent: bool) -> bool {
-        let is_repetition_due = self.tail.is_due(now);
+        let is_repetition_due = self.repetition.is_due(now);
         let opens_windows = self.flow_limit - self.announced_flow_limit >= FLOW_UPDATE_UNITS;
         let releases_message = is_urgent && self.stable > self.announced_stable;
         is_repetition_due || opens_windows || releases_message || now >= self.announce_due()
@@ -329,7 +332,7 @@ impl Sequencer {
     /// From the second repetition on, also sends the announcement by unicast to the members that
     /// are still behind.
     pub(crate) fn add_reminders(&mut self, end: u64) {
-        if self.tail.tries() > 1 {
+        if self.repetition.tries() > 1 {
             let members = (0..).zip(&self.members);
             let behind = members.filter(|(index, member)| *index != self.me && member.held < end);
             self.reminders.extend(behind.map(|(index, _)| index).take(REMINDERS_MAX));
@@ -343,6 +346,6 @@ impl Sequencer {
 
     /// When there is something to do without input.
     pub(crate) fn due(&self) -> Instant {
-        self.lag_check_due.min(self.announce_due()).min(self.tail.due())
+        self.lag_check_due.min(self.announce_due()).min(self.repetition.due())
     }
 }

@@ -33,7 +33,7 @@ pub(crate) struct Store {
     /// Memory that the units take, including their overhead.
     bytes: usize,
     /// The sum of [`Self::contiguous`] over all senders.
-    contiguous: u64,
+    contiguous_total: u64,
 }
 
 impl Store {
@@ -43,7 +43,7 @@ impl Store {
             records: OrderRecords::new(members),
             held: Cursor::default(),
             bytes: 0,
-            contiguous: 0,
+            contiguous_total: 0,
         }
     }
 
@@ -79,8 +79,8 @@ impl Store {
         self.units(sender)?.get(unit)
     }
 
-    /// Whether so much is being kept for a slow member that the senders have to wait for it
-    /// (R-56o).
+    /// Whether the *repair buffer*, which is what is kept for a slow member, is so large that the
+    /// senders have to wait for that member (R-56o).
     pub(crate) fn is_repair_buffer_full(&self) -> bool {
         self.bytes >= REPAIR_BYTES_MAX || self.records.run_count() >= REPAIR_RUNS_MAX
     }
@@ -93,13 +93,13 @@ impl Store {
     /// Whether every record has its unit, and further units are waiting for a record.
     pub(crate) const fn has_unordered(&self) -> bool {
         // Each sequence number belongs to one unit, so the two counts can be compared.
-        self.held() == self.records.end() && self.contiguous > self.records.end()
+        self.held() == self.records.end() && self.contiguous_total > self.records.end()
     }
 
     /// Whether every record has its unit, and no unit is waiting for a record. Units beyond a gap
     /// do not count, because they cannot be ordered yet.
     pub(crate) const fn has_all_ordered(&self) -> bool {
-        self.held() == self.records.end() && self.contiguous == self.records.end()
+        self.held() == self.records.end() && self.contiguous_total == self.records.end()
     }
 
     /// Stores a unit, unless that would exceed a limit.
@@ -111,13 +111,15 @@ impl Store {
             return Inserted::Refused;
         }
         let Some(units) = self.units.get_mut(usize::from(sender)) else {
+            // The sender is no member. The unit is dropped like a duplicate, and not requested
+            // again.
             return Inserted::Duplicate;
         };
 
         let contiguous_before = units.contiguous();
         let outcome = units.insert(unit, payload.clone());
         if outcome == Inserted::New {
-            self.contiguous += units.contiguous() - contiguous_before;
+            self.contiguous_total += units.contiguous() - contiguous_before;
             self.bytes += memory_cost(payload.len());
         }
         outcome
@@ -197,6 +199,8 @@ mod tests {
         frame::{FlushReply, Run},
     };
 
+    const NO_LIMIT: u64 = u64::MAX;
+
     /// Gives `count` units of `sender`, starting at its unit `from`, the sequence numbers from
     /// `first` on.
     fn run(first: u64, sender: u16, from: u64, count: u32) -> OrderRecord {
@@ -215,20 +219,20 @@ mod tests {
     #[test]
     fn the_held_position_needs_both_the_unit_and_its_record() {
         let mut store = store();
-        store.advance(u64::MAX);
+        store.advance(NO_LIMIT);
         assert_eq!(store.held(), 0);
 
         store.order(run(1, 1, 1, 2));
-        store.advance(u64::MAX);
+        store.advance(NO_LIMIT);
         assert_eq!(store.held(), 1);
 
         // Unit 2 of member 1 is missing, so later records do not help.
         store.order(run(3, 0, 1, 2));
-        store.advance(u64::MAX);
+        store.advance(NO_LIMIT);
         assert_eq!(store.held(), 1);
 
         store.insert(1, 2, &Bytes::new());
-        store.advance(u64::MAX);
+        store.advance(NO_LIMIT);
         assert_eq!(store.held(), 4);
     }
 
@@ -237,10 +241,13 @@ mod tests {
         let mut store = store();
         store.order(run(1, 0, 1, 2));
         store.order(run(3, 1, 1, 1));
-        store.advance(u64::MAX);
+        store.advance(NO_LIMIT);
 
         store.free(1);
-        let holdings = store.holdings(3, 1);
+        let delivered = 3;
+        let stable = 1;
+        let holdings = store.holdings(delivered, stable);
+        // Each entry is (sender, first unit, last unit).
         assert_eq!(holdings.units, [(0, 2, 2), (1, 1, 1), (1, 3, 3)]);
         assert_eq!(holdings.records, [run(2, 0, 2, 1), run(3, 1, 1, 1)]);
 

@@ -6,8 +6,8 @@
 //!
 //! - A member *holds* the sequence up to a number if it has every unit and record up to there.
 //! - The sequence is *stable* as far as all members hold it. Stable units can be freed.
-//! - The *flow limit* is how far the members that keep up hold it. Senders may run one window ahead
-//!   of it, so a member that is stuck does not stop them.
+//! - The *flow limit* is how far the members that keep up hold it. Senders may run a limited
+//!   amount, their *window*, ahead of it, so a member that is stuck does not stop them.
 //!
 //! This file has the state and its accessors. [`receive`] handles the frames of other members,
 //! [`flush`] does the work that follows from them, and [`close`] ends the view.
@@ -90,7 +90,8 @@ pub struct Stream {
     deliverer: Deliverer,
     stable: u64,
     flow_limit: u64,
-    /// The stable position as the coordinator has announced it.
+    /// The stable position as the coordinator has announced it. `stable` follows it only as far as
+    /// this member holds the sequence.
     announced_stable: u64,
     /// Only the coordinator has one.
     sequencer: Option<Sequencer>,
@@ -170,17 +171,16 @@ impl Stream {
         }
     }
 
-    /// See [`Queue::has_room`].
+    /// Whether the send queue takes another message of a client. See [`Queue::has_room`].
     pub fn has_room(&mut self, previous: Option<QueuePosition>) -> bool {
         self.queue.has_room(previous)
     }
 
-    /// See [`Queue::reopened`].
+    /// Whether the send queue has room again after a refusal. See [`Queue::reopened`].
     pub fn reopened(&mut self) -> bool {
         self.queue.reopened()
     }
 
-    /// The send queue.
     #[must_use]
     pub fn queue(&self) -> &Queue {
         &self.queue

@@ -38,8 +38,8 @@ pub(crate) const ORDER_RUNS_MAX: usize = 64;
 
 // Flow control (R-55o).
 
-/// How much all senders together may have in flight. Under load an acknowledgement takes up to
-/// 4 ms, so this allows 1 GB/s.
+/// The *window*: how much all senders together may have in flight. Under load an acknowledgement
+/// takes up to 4 ms, so this allows 1 GB/s.
 pub(crate) const WINDOW_BYTES: usize = 4 * MIB;
 
 /// A sender may always have this many units in flight, even if its share of the window is smaller
@@ -59,8 +59,8 @@ pub(crate) const SENDER_COUNT_PERIOD: Duration = Duration::from_millis(10);
 /// If a member makes no progress for this long, the senders stop waiting for it.
 pub(crate) const SLOW_AFTER: Duration = Duration::from_millis(50);
 
-/// If such a member turns out to be alive and asks for repairs, the sender waits for it again, for
-/// this long.
+/// If a member that was left behind like that turns out to be alive and asks for repairs, the
+/// sender waits for it again, for this long.
 pub(crate) const STRAGGLER_WAIT: Duration = Duration::from_millis(300);
 
 /// A member that does make progress is still evicted if it falls behind by this many times
@@ -71,7 +71,8 @@ pub(crate) const CATCH_UP_LAG_TIMEOUTS: u32 = 5;
 /// seconds to deliver, and heartbeats must be served in between.
 pub(crate) const FLUSH_UNITS_MAX: u64 = 512;
 
-// Acknowledgements (R-54o), and the coordinator's reports on them.
+// Acknowledgements (R-54o), and the coordinator's *reports* of how far all members have
+// acknowledged.
 
 /// The longest delay of an acknowledgement or a report that nothing is waiting for. It is the value
 /// that QUIC uses, and half of [`SLOW_AFTER`], so the delay does not make a member look stuck.
@@ -162,7 +163,8 @@ pub(crate) const MULTICAST_REPAIR_PERIOD: Duration = Duration::from_millis(5);
 /// because the whole cluster is waiting.
 pub(crate) const RECOVERY_WAIT: Duration = Duration::from_millis(20);
 
-// Detecting losses. `Waits` adds the measured round trip to the first four of these times.
+// Detecting losses. The first four of these times are lengthened according to the measured
+// round trip (see `Waits`).
 
 /// Frames can overtake each other, especially on different paths, so a unit or record counts as
 /// lost only after this time. It is short, because a false alarm costs only one request and one

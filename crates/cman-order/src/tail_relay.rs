@@ -42,6 +42,7 @@ mod tests {
     use super::*;
 
     const HELD: u64 = 7;
+    const MEMBERS: usize = 3;
 
     fn relays_after_announcement(relay: &mut TailRelay, end: u64, members: usize) -> bool {
         relay.on_announcement(end);
@@ -51,14 +52,17 @@ mod tests {
     #[test]
     fn only_a_repeated_announcement_is_relayed_and_only_once() {
         let mut relay = TailRelay::default();
-        assert!(!relays_after_announcement(&mut relay, HELD, 3));
-        assert!(!relays_after_announcement(&mut relay, HELD, 3));
-        assert!(relays_after_announcement(&mut relay, HELD, 3));
-        assert!(!relay.should_relay(HELD, 3), "there was no new announcement");
-        assert!(!relays_after_announcement(&mut relay, HELD, 2), "there is no third member");
+        assert!(!relays_after_announcement(&mut relay, HELD, MEMBERS));
+        assert!(!relays_after_announcement(&mut relay, HELD, MEMBERS));
+        assert!(relays_after_announcement(&mut relay, HELD, MEMBERS));
+        assert!(!relay.should_relay(HELD, MEMBERS), "there was no new announcement");
+        assert!(
+            !relays_after_announcement(&mut relay, HELD, MEMBERS - 1),
+            "there is no third member"
+        );
 
         // Another end of the sequence makes the count start over.
-        assert!(!relays_after_announcement(&mut relay, HELD + 1, 3));
-        assert!(!relays_after_announcement(&mut relay, HELD, 3));
+        assert!(!relays_after_announcement(&mut relay, HELD + 1, MEMBERS));
+        assert!(!relays_after_announcement(&mut relay, HELD, MEMBERS));
     }
 }

@@ -1,15 +1,16 @@
 //! Finds out which units this member has missed, and asks other members for them (R-51o).
 //!
 //! A *unit* is the payload of one data frame, and each sender numbers its units from 1. Suppose
-//! that n1 has the units 1 to 4 of n2, and then receives unit 9, or an order record that mentions
-//! it. The units 5 to 8 are now a *gap*. n1 waits a moment, in case they were only overtaken, and
-//! then asks n2 for them. Any member that has them can answer, so if n2 does not, n1 asks the
+//! that n1 has the units 1 to 4 of n2, and then receives unit 9, or another frame that mentions
+//! unit 9. The units 5 to 8 are now a *gap*. n1 waits a moment, in case they were only overtaken,
+//! and then asks n2 for them. Any member that has them can answer, so if n2 does not, n1 asks the
 //! others in turn, with exponential backoff.
 //!
 //! Two limits keep a member that is far behind from being flooded:
 //!
-//! - The store accepts units only within a *receive window* that begins at the first missing one.
-//!   Units beyond it stay *unchecked*, and become gaps only when the window has moved on.
+//! - The *store*, which keeps the received units, accepts them only within a *receive window* that
+//!   begins at the first missing one. Units beyond it stay *unchecked*, and become gaps only when
+//!   the window has moved on.
 //! - At most [`OUTSTANDING_MAX`] units are requested at a time.
 
 use crate::{
@@ -124,6 +125,7 @@ impl UnitRequests {
             }
             self.check_to(sender, unit, due, store);
         } else {
+            // The unit was known to be missing.
             self.fill(sender, unit, from);
         }
     }

@@ -152,6 +152,7 @@ mod tests {
     #[test]
     fn only_numbers_within_the_receive_window_are_accepted() {
         let mut units = units(&[1]);
+        // Unit 1 is here, so the window reaches from 2 to `RECEIVE_WINDOW + 1`.
         for number in [0, u64::MAX, RECEIVE_WINDOW + 2] {
             assert_ne!(units.insert(number, Bytes::new()), Inserted::New);
         }

@@ -125,15 +125,15 @@ impl Waits {
     }
 
     /// Takes a sample from the first reply to a probe. Several probes may be on their way.
-    pub(crate) fn on_probe_reply(&mut self, now: Instant, from: u16, number: u64) {
+    pub(crate) fn on_probe_reply(&mut self, now: Instant, from: u16, echoed_nonce: u64) {
         let Some(member) = self.measurements.get_mut(&from) else { return };
         // The bounds are swapped, because later times have lower nonces.
         let awaited_nonces = nonce(member.probed_at)..=nonce(member.awaited_from);
-        if !awaited_nonces.contains(&number) {
+        if !awaited_nonces.contains(&echoed_nonce) {
             return;
         }
 
-        let probed_at = Instant::ZERO + Duration::from_nanos(!number);
+        let probed_at = Instant::ZERO + Duration::from_nanos(!echoed_nonce);
         member.round_trip = Some(RoundTrip::with_sample(member.round_trip, now - probed_at));
         member.awaited_from = probed_at + Duration::from_nanos(1);
 
@@ -158,6 +158,7 @@ impl Waits {
     fn fresh_round_trip(&self, now: Instant, member: u16) -> Option<RoundTrip> {
         let measurement = self.measurements.get(&member)?;
         let round_trip = measurement.round_trip?;
+        // `awaited_from` is just after the sending of the probe that was answered last.
         let answered_at = measurement.awaited_from + round_trip.latest;
         if now - answered_at <= FRESH_FOR { Some(round_trip) } else { None }
     }

@@ -48,7 +48,7 @@ pub(crate) struct Window {
     controller: Controller,
     round: Round,
     pacer: Pacer,
-    /// The threshold for [`Self::is_under_pressure`].
+    /// The threshold for [`Self::is_under_pressure`]: half of the smallest congestion window.
     pressure_bytes: usize,
     /// Until this time, the sender follows `stable` instead of the flow limit, and so waits for
     /// stuck members too.
@@ -293,8 +293,10 @@ mod tests {
         let mut sender = Sender::new(3);
         assert_eq!(sender.fill(START), FIRST_WINDOW_UNITS);
 
-        assert!(!sender.advance(START, 10, 10));
-        assert_eq!(sender.fill(START), 10);
+        // A part of the window becomes stable, which makes room but does not end the round.
+        let stable = 10;
+        assert!(!sender.advance(START, stable, stable));
+        assert_eq!(sender.fill(START), stable);
 
         // Everything becomes stable. The round took no time, so the window doubles.
         assert!(sender.advance(START, sender.sent, sender.sent));
@@ -304,7 +306,8 @@ mod tests {
     #[test]
     fn the_window_grows_up_to_the_share_of_the_sender() {
         let mut sender = Sender::new(3);
-        // Member 1 sends too, so each gets half until member 1 has been quiet for a while.
+        // Eight rounds would double the window beyond any share. Member 1 sends too, so each gets
+        // half until member 1 has been quiet for a while.
         sender.window.on_unit(START, 1);
         for _ in 0..8 {
             sender.fill(START);
@@ -321,8 +324,10 @@ mod tests {
         let mut sender = Sender::new(3);
         for now in (0..=100).map(|ms| START + Duration::from_millis(ms)) {
             sender.fill(now);
-            sender.advance(now, 0, sender.sent);
+            let stable = 0;
+            sender.advance(now, stable, sender.sent);
         }
+        // The first window, and ten more in 100 ms.
         assert_eq!(sender.sent / FIRST_WINDOW_UNITS, 11);
     }
 

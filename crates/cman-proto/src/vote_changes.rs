@@ -30,6 +30,8 @@ impl Engine {
     /// normally within eight token timeouts.
     pub fn request_vote_change(&mut self, now: Instant, ticket: u64, change: VoteChange) {
         let views_before = self.installed.count;
+        // If this is true, the administrator has asked for an ordinary change, which must not be
+        // carried out as a declaration later.
         let eligible = self.is_eligible_without_witness() && self.awaited_members(now).is_empty();
 
         // A node that has lost quorum keeps its old view for a while, in case the silent members
@@ -53,6 +55,7 @@ impl Engine {
     pub(crate) fn count_votes(&mut self, now: Instant) {
         let votes = &mut self.votes;
         votes.count = self.cfg.rules.evaluate(&votes.agreement, votes.device.counted(now));
+        // A node that is leaving, or has another configuration than its view, gets no quorum in it.
         votes.count.eligible &= !votes.has_given_up;
     }
 
@@ -84,6 +87,7 @@ impl Engine {
     ) -> Option<Result<(), VoteChangeError>> {
         // This node has lost quorum, and is still waiting for silent members to return.
         if !self.awaited_members(now).is_empty() {
+            // Only a deliberate declaration can still succeed.
             return match request.change {
                 _ if request.eligible => Some(Err(VoteChangeError::QuorumLost)),
                 VoteChange::Votes { .. } => Some(Err(VoteChangeError::NotQuorate)),
@@ -107,6 +111,7 @@ impl Engine {
         }
         match self.check_vote_change(now, agreement, request.change) {
             Err(error) => Some(Err(error)),
+            // The votes are as requested already, so no ballot is needed.
             Ok(()) if in_force && eligible => Some(Ok(())),
             Ok(()) => has_timed_out.then_some(Err(VoteChangeError::NotInTime)),
         }
@@ -143,8 +148,9 @@ impl Engine {
     ) -> Result<(), VoteChangeError> {
         self.check_none_disallowed(now)?;
         let checked = self.cfg.rules.check_change(agreement, change);
-        // Without a majority, only a change of the expected votes passes that check. In a view that
-        // relies on the witness, this is accepted as a deliberate declaration.
+        // If the view relies on the witness, its members are no majority, and `check_change` passes
+        // only a change of the expected votes. That is accepted as a deliberate declaration,
+        // although `check_own_votes` would refuse it.
         if checked.is_ok() && self.rests_on_witness() {
             return Ok(());
         }
@@ -224,6 +230,7 @@ impl Engine {
         configuration: Option<ConfigId>,
     ) -> BallotVoteChanges {
         let next = configuration.and_then(|id| self.config_updates.stored(id));
+        // A switch that keeps the vote state has no effect on the votes.
         let next = next.filter(|next| !self.keeps_vote_state(next));
         BallotVoteChanges {
             departing: departing.clone(),
@@ -235,7 +242,8 @@ impl Engine {
         }
     }
 
-    /// Whether a switch to the configuration `next` has to leave the vote state as it is, and can.
+    /// Whether the members switch to the configuration `next` without changing the *vote state*,
+    /// which is what the nodes store about removed nodes and changed votes.
     ///
     /// An ordinary switch changes the vote state, and needs a majority of the nodes. Fewer members,
     /// such as a survivor with the witness, may still switch if the absent nodes can safely keep
@@ -254,8 +262,9 @@ impl Engine {
             return true;
         }
 
-        // The previous change must normally be complete: a majority by the old count has stored it.
-        // Members that are not a majority by themselves would wait for that for ever.
+        // The previous change must normally be complete, which means that a majority by the votes
+        // from before that change has stored it. Members that are not a majority by themselves
+        // would wait for that for ever.
         let next = draft.configuration.and_then(|id| self.config_updates.stored(id));
         let need_not_wait =
             self.rests_on_witness() || next.is_some_and(|next| self.keeps_vote_state(next));

@@ -85,9 +85,10 @@ impl Engine {
         view: &View,
         departed: &NodeSet,
     ) {
-        // The new view may already begin without an old rule, because a departure or a member's
-        // report has completed the change. Leases that were given by that rule still run, so
-        // whenever the rules differ, this node must assume that any node holds one.
+        // `majorities` lists the rules. The new view may lack an old rule that the last view had,
+        // because a departure or a member's report has completed the change. Leases that were given
+        // by that rule still run, so whenever the rules differ, this node must assume that any node
+        // holds one.
         let previous_majorities = &self.votes.agreement.vote_state.majorities;
         if self.installed.count > 0 && plan.vote_state.majorities != *previous_majorities {
             self.votes.lease.promise_to_all(now, &self.cfg.timing);
@@ -114,6 +115,7 @@ impl Engine {
         // If no node outside the view can hold a lease, there are no old leases to wait for.
         let covers_all_leases =
             !has_other_config && self.cfg.rules.covers_all_leases(vote_state, members);
+        // If the ballot has given this node its vote back, that is stored too.
         if !has_other_config && !abstaining.contains(self.me().node) {
             self.set_abstains(false);
         }
@@ -177,10 +179,13 @@ impl Engine {
         waited >= self.cfg.timing.vote_store_wait() && !gives_up_votes
     }
 
-    /// Whether this node leaves with the ballot, and gives up votes that an old rule counts. It
-    /// cannot grant in the new view, so the proposer counts its confirmation instead.
+    /// Whether this node leaves with the ballot, and gives up votes that an old rule counts. Having
+    /// left, it cannot grant in the new view, so the proposer counts its confirmation instead
+    ///
     fn confirmation_counts_as_grant(&self, propose: &Propose, vote_state: &VoteState) -> bool {
         let me = self.me().node;
+        // `after_departure` changes the state only if it deducts this node's votes from an old
+        // rule.
         propose.departing.contains(me)
             && self.cfg.rules.after_departure(vote_state, &[me].into_iter().collect())
                 != *vote_state

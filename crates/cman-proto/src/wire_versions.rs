@@ -35,6 +35,7 @@ impl Engine {
 
         let (lowest, highest) = self.cfg.wire;
         let common = [of_view, of_ballot, of_receiver].into_iter().flatten().min();
+        // If nothing is known, the lowest version is the most likely to be understood.
         common.unwrap_or(lowest).clamp(lowest, highest)
     }
 
@@ -99,10 +100,11 @@ impl Engine {
 
     /// Records the versions in a hello.
     ///
-    /// Two nodes without a common version never merge. With `two_node`, for example, each could
-    /// have quorum alone, and they would then both act for ever. An earlier release does not give
-    /// way, so this node does. If the configurations differ too, their rank decides who
-    /// gives way instead.
+    /// Two nodes without a common version never merge. With the option `two_node`, for example,
+    /// each could have quorum alone, and they would then both act for ever. So one side has to
+    /// *give way*: it proposes no view and gives no lease. The other node may run an earlier
+    /// release, which never gives way, so this node does. If the configurations differ too,
+    /// the rule for conflicting configurations decides instead.
     pub(crate) fn record_wire_versions(&mut self, now: Instant, from: MemberId, hello: &Hello) {
         if self.shares_wire_version(hello) {
             return self.learn_wire_max(from, hello.wire_max);
@@ -110,6 +112,7 @@ impl Engine {
 
         let may_gain_quorum_alone = self.cfg.rules.two_node && !self.is_quorate(now);
         if (hello.quorate || may_gain_quorum_alone) && !self.conflicts_with(hello) {
+            // Give way for as long as any hello can have an effect. Each further one renews that.
             self.admission.other_release_until = now + self.hello_window() * WINDOWS_MAX;
         }
     }

@@ -97,6 +97,7 @@ impl VoteRules {
 
         let mut next = self.with_ballot_changes(&known.newest, &staying, changes);
         if let Some(earlier_counts) = self.counts_if_majority(&known.newest, known) {
+            // This is an ordinary change, so all counts that are in force stay listed.
             next.majorities = earlier_counts;
         } else if changes.may_declare() {
             declaration::declare(&mut next, version, &known.newest);
@@ -225,8 +226,9 @@ impl VoteRules {
 /// The result of [`VoteRules::agree`] when so many changes are incomplete that the state has no
 /// room for another count. The members keep the newest state, under the version of this ballot.
 fn agree_without_changes(version: VoteVersion, known: KnownVotes) -> (VoteState, NodeSet) {
-    // Under a declaration, a member can stop abstaining only together with a change of the state
-    // (see `review_declaration`), so it has to wait for a later ballot.
+    // If a member stops abstaining under a declaration, the state must record that, by dropping its
+    // fallback (see `review_declaration`). The state cannot change now, so the member has to wait
+    // for a later ballot.
     let is_declared = known.newest.declaration.is_some();
     let still_abstaining = if is_declared { known.abstaining } else { NodeSet::new() };
     (VoteState { version, ..known.newest }, still_abstaining)
@@ -236,7 +238,8 @@ fn agree_without_changes(version: VoteVersion, known: KnownVotes) -> (VoteState,
 /// Even an unchanged state then takes the ballot's version, so that the rival cannot win later.
 ///
 /// While a change is incomplete, an absent node may have stored a rival in a ballot that failed.
-/// A declaration that has ended, but that a member still has on disk, is a rival too.
+/// A declaration ends when all daemons that know it have stopped. If a member still has the
+/// declared state on disk, that is a rival too.
 const fn may_have_rival(known: &KnownVotes) -> bool {
     let is_change_incomplete = known.newest.majorities.len() > 1;
     is_change_incomplete || known.has_ended_declaration

@@ -101,8 +101,9 @@ impl ClusterConfig {
         let Self { id: _, key: _, safeguards: _, rules, timing, device_poll, feature_level } = self;
         let VoteRules { votes, expected_votes, two_node, wait_for_all, options } = rules;
         let VoteOptions { tie_breakers, last_man_standing } = options;
-        // `base_token` needs no place in the hash, because `heartbeat_interval` is derived from it.
-        // `usual_token` is in turn derived from `base_token` and `tolerance`.
+        // `base_token` needs no place in the hash, because `heartbeat_interval`, which is in the
+        // hash, is derived from it. `usual_token` is in turn derived from `base_token` and
+        // `tolerance`.
         let Timing {
             token,
             usual_token: _,
@@ -151,7 +152,8 @@ impl ClusterConfig {
     /// If the witness's log names only n1, no other node may take the vote, so n1 keeps it without
     /// reading the log again. The log also records how long a successor has to wait for n1, and
     /// that wait is only known to be long enough for these times. When they change, n1 must use the
-    /// log again. A tolerance or a maintenance lengthens the lease without changing them.
+    /// log again. `base_token` is the timeout as configured, so these times stay the same when the
+    /// lease is lengthened to tolerate outages or maintenance.
     #[must_use]
     pub const fn witness_times(&self) -> (Duration, Duration) {
         (self.timing.base_token, self.device_poll)

@@ -4,7 +4,8 @@
 //! Suppose that a cluster grows from three nodes to five. If five votes were expected at once, two
 //! running nodes would lose quorum before the new machines had even started. So a new node is at
 //! first marked as *removed* in the [`VoteState`], like a node that has left and given up its
-//! votes. Its votes are expected from the time when it joins.
+//! votes. Its votes are expected from the time when it joins. A *deleted* node, in contrast, is no
+//! longer in the configuration at all.
 
 use cman_types::{NodeSet, VoteOverrides, VoteState};
 
@@ -67,9 +68,12 @@ impl VoteRules {
 
         // A node that has never joined does not know that it is marked as removed, and counts votes
         // as the configuration says. If such nodes were a majority, they could form a second
-        // cluster. `two_node` is exempt, because it allows each node to have quorum alone anyway.
+        // cluster. The option `two_node` is exempt, because it allows each node to have quorum
+        // alone anyway.
         let new_nodes = self.new_nodes(next, &agreement.vote_state);
         let all_nodes = next.nodes().collect();
+        // The new nodes outweigh the rest with more votes, or with as many and the tie-breaker
+        // node.
         let outweigh_the_rest = next.compare_part(&new_nodes, &all_nodes, &NodeSet::new()).is_gt();
         if outweigh_the_rest && !next.two_node {
             let new = next.sum(new_nodes.iter());
@@ -110,7 +114,7 @@ mod tests {
         VoteState { never_joined: set(nodes), ..with_removed(nodes) }
     }
 
-    /// Checks CF-05.
+    /// Two of three nodes keep quorum when n4 and n5 are added (CF-05).
     #[test]
     fn new_nodes_are_expected_from_their_first_join_on() {
         let state = rules(3).switch_state(&rules(5), &VoteState::default(), &set(&[1, 2]));

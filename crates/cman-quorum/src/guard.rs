@@ -110,8 +110,9 @@ impl Guard {
         self.state = State::AwaitingReset;
     }
 
-    /// How long the guard tries to end the programs, once `stop_time` is over. After that, the
-    /// watchdog may fire at any moment.
+    /// How long the guard tries to end the programs, once `stop_time` is over. It gives up a
+    /// quarter before the watchdog's timeout, because the watchdog may fire at any moment from then
+    /// on.
     #[must_use]
     pub fn gives_up_after(watchdog_timeout: Duration) -> Duration {
         watchdog_timeout * 3 / 4
@@ -126,11 +127,13 @@ impl Guard {
         // When the outage begins, the node keeps quorum for the rest of its lease.
         let lease_left = timing.lease.saturating_sub(timing.lease_age_max());
         // The guard counts from its last decision with quorum, which may be one interval before
-        // the lease ends. And after the outage, the nodes need up to `base_token` to meet again.
+        // the lease ends. And after the outage, the nodes need up to `base_token`, the configured
+        // failure timeout, to meet again.
         let overhead = INTERVAL + timing.base_token;
         let outage = (lease_left + grace_period).saturating_sub(overhead);
 
-        // Leases outlast any outage up to the `tolerance`, so such an outage has no overhead.
+        // The `tolerance` is the longest outage during which no lease expires. No guard notices
+        // such an outage, whatever the overhead is.
         outage.max(timing.tolerance)
     }
 

@@ -15,6 +15,7 @@ use crate::votes::{NO_DEVICE, VoteRules};
 impl VoteRules {
     /// The current count in this vote state.
     pub(crate) fn majority(&self, vote_state: &VoteState) -> Majority {
+        // The overrides are the votes that administrators have set at run time.
         let rules = self.with_overrides(&vote_state.overrides);
 
         // Removed nodes have given up their votes. Uncounted nodes lost theirs by being absent when
@@ -96,7 +97,7 @@ mod tests {
         rules.evaluate(&agreed(members, vote_state), NO_DEVICE).eligible
     }
 
-    /// Checks R-196.
+    /// n1 is the tie-breaker.
     #[test]
     fn half_suffices_with_the_tie_breaker() {
         let unchanged = VoteState::default();
@@ -130,6 +131,7 @@ mod tests {
             let digit = |id: u32| combination / 4_u32.pow(id - 1) % 4;
             rules.votes = (1..=4).map(|id| (n(id), digit(id))).collect();
 
+            // More votes may be expected than the nodes have, as with a quorum device.
             for surplus in 0..3 {
                 rules.expected_votes = rules.total() + surplus;
                 for removed in [&[][..], &[2], &[3], &[2, 4]] {
@@ -149,7 +151,7 @@ mod tests {
         }
     }
 
-    /// Checks.
+    /// n3 and n4 lower the expected votes while the tie-breaker n1 is absent.
     #[test]
     fn a_node_that_was_absent_when_the_expected_votes_were_lowered_breaks_no_tie() {
         let rules = with_tie_breakers(4, &[1]);
@@ -175,7 +177,8 @@ mod tests {
         assert_eq!(present_and_needed(&[3, 4]), (2, 3));
     }
 
-    /// When a view splits, a member does not give up its quorum lease for the smaller part.
+    /// The comparison matters when a view splits: a member does not give up its quorum lease for
+    /// the smaller part.
     #[test]
     fn the_half_with_the_tie_breaker_is_the_larger_part() {
         let compare = |rules: &VoteRules, part: &[u32]| {

@@ -58,6 +58,7 @@ impl KnownVotes {
             if report.abstains || valid_state.is_none() {
                 known.abstaining.insert(node);
             }
+            // `merged` picks the newer of the two states.
             if let Some(state) = valid_state
                 && *state != known.newest
             {

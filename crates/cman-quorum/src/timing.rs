@@ -67,7 +67,8 @@ impl Timing {
     /// The protocol assumes that no clock runs more than 1 % too fast or too slow.
     pub const CLOCK_ERROR_PPM: u32 = 10_000;
 
-    /// Returns the times of a cluster that configures only a token timeout.
+    /// Returns the times of a cluster that configures only a token timeout. The lease and the stall
+    /// bound together take 95 % of it, which leaves room for clock drift.
     #[must_use]
     pub fn new(token: Duration) -> Self {
         Self {
@@ -136,6 +137,7 @@ impl Timing {
     ///
     #[must_use]
     pub fn lease_left_min(&self) -> Duration {
+        // Without a configured tolerance, this is half of the token timeout.
         self.lease_needed_for(self.tolerance).max(self.token / 2)
     }
 
@@ -161,6 +163,7 @@ impl Timing {
     #[must_use]
     pub fn token_of_promises(&self) -> Duration {
         if self.follows_tolerance() {
+            // `new` makes the lease three quarters of the token timeout, so this is the inverse.
             next_millisecond(self.lease * 4 / 3).max(self.token)
         } else {
             self.token

@@ -25,8 +25,8 @@ impl VoteRules {
     /// Returns these rules as administrators have changed them.
     ///
     /// When a node gains votes, the expected votes rise to cover them, since two partitions could
-    /// otherwise both have quorum. When a node loses votes, they do not fall below the value that
-    /// was configured or set.
+    /// otherwise both have quorum. When a node loses votes, the expected votes do not fall below
+    /// the value that was configured or set.
     #[must_use]
     pub fn with_overrides(&self, overrides: &VoteOverrides) -> Self {
         let mut rules = self.clone();
@@ -79,7 +79,7 @@ impl VoteRules {
         state.overrides.uncounted =
             if lowers_quorum { voters.without(members) } else { NodeSet::new() };
 
-        // Like the configured value, the stored one includes the votes of removed nodes. They are
+        // Like the configured value, the stored one includes the votes of removed nodes. Those are
         // deducted again whenever votes are counted, for as long as those nodes stay away.
         let votes = requested.saturating_add(rules.sum(state.removed.iter()));
         state.overrides.expected = Some(ExpectedVotes { votes, total: rules.total() });

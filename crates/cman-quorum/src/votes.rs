@@ -103,9 +103,11 @@ impl VoteRules {
     #[must_use]
     pub fn evaluate(&self, agreement: &VoteAgreement, device: u32) -> ViewVotes {
         let VoteAgreement { members, departed, vote_state, abstaining, .. } = agreement;
+        // The overrides are the votes that administrators have set at run time.
         let rules = self.with_overrides(&vote_state.overrides);
         let voting = members.without(abstaining);
 
+        // `majority` applies the overrides itself, so it is called on the configured rules.
         let current = self.majority(vote_state);
         let mut majorities = vec![current.clone()];
         majorities.extend(vote_state.majorities.iter().filter(|count| **count != current).cloned());
@@ -148,15 +150,17 @@ impl VoteRules {
 
     /// The number of needed votes that operators see.
     ///
-    /// In a count, the node that breaks ties has an extra vote, which operators do not see. So that
-    /// two of four nodes do not show quorum with "2 votes present, 3 needed", the extra vote is
-    /// deducted from the needed ones whenever the members fall short without it.
+    /// In a count, the node that breaks ties has an extra vote, which operators do not see. Suppose
+    /// that two of four nodes have quorum thanks to that vote. "2 votes present, 3 needed" would be
+    /// confusing, so they show "2 needed". The extra vote is deducted like that only if the members
+    /// fall short without it.
     fn needed_as_shown(&self, count: &Majority, voting: &NodeSet, device_votes: u32) -> u32 {
-        let node_votes = self.sum(voting.iter().filter(|&node| count.votes_of(node) > 0));
-        if node_votes.saturating_add(device_votes) >= count.needed {
+        // The rules know nothing of the extra vote, whereas `count` includes it.
+        let votes_without_extra = self.sum(voting.iter().filter(|&node| count.votes_of(node) > 0));
+        if votes_without_extra.saturating_add(device_votes) >= count.needed {
             return count.needed;
         }
-        let extra_vote = count.sum(voting).saturating_sub(node_votes);
+        let extra_vote = count.sum(voting).saturating_sub(votes_without_extra);
         count.needed.saturating_sub(extra_vote)
     }
 
@@ -224,7 +228,7 @@ mod tests {
         rules.evaluate(view, NO_DEVICE).eligible
     }
 
-    /// Checks.
+    /// Exactly half is not enough, or both halves of a split would have quorum.
     #[test]
     fn a_majority_is_more_than_half() {
         assert!(is_eligible(&rules(5), &view_of(&[1, 2, 3])));
@@ -232,7 +236,7 @@ mod tests {
         assert!(!is_eligible(&rules(4), &view_of(&[1, 2])));
     }
 
-    /// Checks R-141.
+    /// So the last of three nodes has quorum alone.
     #[test]
     fn the_votes_of_removed_nodes_are_not_expected() {
         let last_node = agreed(&[1], &with_removed(&[2, 3]));
@@ -241,7 +245,7 @@ mod tests {
         assert_eq!((votes.expected, votes.needed), (1, 1));
     }
 
-    /// Checks R-141.
+    /// n4 and n5 are members but still marked as removed, so n1 has one of three votes.
     #[test]
     fn the_votes_of_removed_members_do_not_count() {
         assert!(!is_eligible(&rules(5), &agreed(&[1, 4, 5], &with_removed(&[4, 5]))));
@@ -260,7 +264,7 @@ mod tests {
         assert!(!is_eligible(&rules(7), &agreed(&[3, 4, 5, 6, 7], &growing)));
     }
 
-    /// Checks R-208.
+    /// n3 abstains, so three other members of the five nodes are needed.
     #[test]
     fn members_that_abstain_do_not_count() {
         let three = VoteAgreement { abstaining: set(&[3]), ..view_of(&[1, 2, 3]) };
@@ -273,7 +277,7 @@ mod tests {
         assert!(is_eligible(&rules(5), &four));
     }
 
-    /// Checks R-148.
+    /// Either node of this pair has quorum alone, but only after both have been present.
     #[test]
     fn the_first_quorum_waits_for_all() {
         let pair = VoteRules { wait_for_all: true, two_node: true, ..rules(2) };
@@ -284,7 +288,7 @@ mod tests {
         assert!(is_eligible(&pair, &survivor));
     }
 
-    /// Checks R-141.
+    /// n1 has five of the seven votes.
     #[test]
     fn one_node_with_most_of_the_votes_outweighs_the_others() {
         let mut rules = rules(3);

@@ -99,7 +99,7 @@ impl ProblemKind {
         )
     }
 
-    /// A problem of this kind.
+    /// Returns a problem of this kind, with `text` as its description.
     pub fn with(self, text: impl Into<String>) -> Problem {
         Problem { kind: self, text: text.into() }
     }

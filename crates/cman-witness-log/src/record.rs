@@ -77,7 +77,6 @@ pub struct Record {
 /// Absent nodes whose watchdogs must have fired, so that their services may run elsewhere.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct FencedNodes {
-    /// Their ids.
     pub nodes: NodeSet,
     /// The number of a view that has had quorum without them, and has counted them as fenced.
     pub epoch: Epoch,
@@ -116,13 +115,13 @@ impl Record {
         }
     }
 
-    /// Returns the `streak_start` for the record that follows this one, which has `number`.
+    /// Returns the `streak_start` for the next record. `number` is that of this record.
     pub(crate) fn continued_streak(&self, number: u64, next_members: &NodeSet) -> Option<u64> {
         let adds_no_node = next_members.without(&self.members).is_empty();
         if adds_no_node { Some(self.streak_start.unwrap_or(number)) } else { None }
     }
 
-    /// The node that it names, if it names only one.
+    /// The node that the record names, if it names only one.
     #[must_use]
     pub fn sole_member(&self) -> Option<NodeId> {
         if self.members.len() == 1 { self.members.iter().next() } else { None }
@@ -224,10 +223,13 @@ mod tests {
     fn a_streak_ends_with_a_record_that_adds_a_node() {
         let mut last = record();
         for (number, members, expected) in [
+            // These records add no node, so they continue the streak that began at 7.
             (8, "2", Some(7)),
             (9, "2", Some(7)),
+            // Node 5 is added, which begins a new streak.
             (10, "2 5", None),
             (11, "5", Some(10)),
+            // Node 2 is added.
             (12, "2", None),
         ] {
             let members = ids_of(members).unwrap();
@@ -242,12 +244,13 @@ mod tests {
     #[test]
     fn the_text_of_a_record_never_changes() {
         assert_eq!(record().encode("ab12", 7), TEXT.as_bytes());
+        // An unknown line, as a later release might add it, is skipped.
         let later = format!("{TEXT}site north\n");
         assert_eq!(Record::decode(later.as_bytes(), "ab12", 7), Some(record()));
         assert_eq!(Record::name(7), "record-0000000007");
     }
 
-    /// That release added the line `streak_start` (W-20).
+    /// Release 0.5.0 added the line `streak_start` (W-20).
     #[test]
     fn the_record_of_release_0_5_0_is_read_and_written_alike() {
         let stored = include_bytes!("../../../testing/releases/0.5.0/witness-record");
@@ -256,7 +259,8 @@ mod tests {
         assert_eq!(Record::decode(stored, "ab12", 7), Some(record));
     }
 
-    /// Nor is a record with another witness's id, another number, or the node id 0 (W-01).
+    /// A record with another witness's id, another number, or the node id 0 is not valid either
+    /// (W-01).
     #[test]
     fn a_truncated_record_is_not_valid() {
         for length in 0..TEXT.len() {

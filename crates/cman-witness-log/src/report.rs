@@ -37,7 +37,7 @@ pub struct Report {
     /// The node offers to write the record after the one with this number, on behalf of a node that
     /// has the vote but cannot reach the store (W-18).
     pub offer: Option<u64>,
-    /// The node accepts such an offer from another node.
+    /// The node accepts another node's offer to write on its behalf.
     pub consent: Option<Consent>,
     /// The last record says that the other nodes have counted this one as fenced (W-22).
     pub fenced: Option<FencedNodes>,
@@ -157,6 +157,7 @@ mod tests {
         assert_eq!(report.offer, Some(7));
         assert_eq!(report.consent.unwrap().after, 6);
         assert_eq!(report.encode(), text);
+        // The stamp after the record number 6 has only two of its three numbers.
         assert_eq!(Report::decode(b"witness a\nconsent 6 900 2\n", "a").unwrap().consent, None);
     }
 

@@ -1,8 +1,9 @@
 //! Judges whether a store is suitable as a witness, and how often the nodes should poll it (W-09).
 //!
-//! The witness gives its vote to the half of a split cluster that creates the next record of its
-//! log. So the store must never let two requests create the same object. Before a new store gets a
-//! vote, a *trial* tests that with *races*, in which all nodes try to create one object at once.
+//! The *witness* is a log on shared storage, the *store*. It gives its vote to the half of a split
+//! cluster that creates the next record. So the store must never let two requests create the same
+//! object. Before a new store gets a vote, a *trial* tests that with *races*, in which all nodes
+//! try to create one object at once.
 //!
 //! A node keeps the vote for two *poll intervals* after it has last checked the log. The interval
 //! must therefore suit the store's *delay*, which is the time that one request takes.
@@ -119,6 +120,7 @@ mod tests {
         for delay in (0..=3000).map(Duration::from_millis) {
             assert!(leaves_no_gap(poll_for(delay), delay), "{delay:?}");
         }
+        // 10/3 of 300 ms is exactly the minimum. A longer delay rounds up to the next tenth.
         assert_eq!(poll_for(Duration::from_millis(300)), POLL_MIN);
         assert_eq!(poll_for(Duration::from_millis(305)), Duration::from_millis(1100));
         assert!(!leaves_no_gap(POLL_MIN, Duration::from_millis(400)));
@@ -126,6 +128,7 @@ mod tests {
 
     #[test]
     fn a_fast_store_gets_four_reads_per_second() {
-        assert_eq!(reads_per_month(POLL_MIN, Duration::from_millis(20)), 10_368_000);
+        let seconds_per_month = 30 * 24 * 60 * 60;
+        assert_eq!(reads_per_month(POLL_MIN, Duration::from_millis(20)), 4 * seconds_per_month);
     }
 }

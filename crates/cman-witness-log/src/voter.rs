@@ -15,12 +15,15 @@
 //!    the lease that follows, that takes at most the old record's *hold*. n1 waits that long.
 //!
 //! A question also states the poll interval, the hold for a new record, and the *wait*, which is
-//! how long the node lets any new vote age before it counts it.
+//! how long the node lets any new vote age before it counts it. It *suffices* if the members would
+//! have quorum with the vote. Its *stamp*, which a record keeps, tells how new the node's view and
+//! configuration are.
 //!
 //! In the example, record 8 names only n1, so nobody else may write record 9. n1 therefore has a
 //! *sole* vote, which its node keeps even while the store is unreachable (W-11).
 //!
-//! The module `rounds` has the requests to the store. The other modules are refinements.
+//! The module `rounds` has the requests to the store: a *round* is one check of the log, or one
+//! attempt to write. The other modules are refinements.
 
 mod fenced;
 mod handover;
@@ -53,7 +56,7 @@ pub enum Output {
     Request(RequestId, Request),
     /// Tell the node that the witness votes for this ring.
     Vote {
-        /// The ring of the question.
+        /// The name of the ring's first view, which identifies the ring.
         ring: ViewName,
         /// No later record existed at this time.
         confirmed_at: Instant,
@@ -103,10 +106,11 @@ struct Last {
     learned_at: Instant,
     /// From this time on, no node acts on an earlier record.
     clear_at: Instant,
-    /// Whether some question of this node has had the same members as the record.
+    /// Whether some question of this node has had the same members as the record. If not, the
+    /// record was written for a view that this node has not asked about.
     was_asked: bool,
-    /// Whether it is certain that no successor which names another node has been sent from here.
-    /// Such a write could arrive at any time, so a sole vote needs this certainty.
+    /// Whether it is certain that this node has not sent a next record that names another node.
+    /// Such a write could reach the store at any time, so a sole vote needs this certainty.
     is_unshared: bool,
     /// The last ring that has got a vote on this record, and the configuration of that question.
     voted_ring: Option<(ViewName, ConfigId)>,
@@ -121,6 +125,7 @@ impl Last {
     ///
     /// A program that starts cannot know how old the record is, and would wait all over again.
     fn has_outdated_wait(&self, now: Instant, question: &Question) -> bool {
+        // `earlier` says for how long after this record nodes may still act on an older one.
         let may_write = question.suffices && self.record.stamp <= Stamp::of(question);
         may_write && self.record.earlier > self.record.hold && now >= self.clear_at
     }
@@ -151,10 +156,10 @@ pub struct Voter {
     voted: Option<(ViewName, Instant)>,
     /// Whether rounds try to create the next record, instead of reading it.
     wants_to_write: bool,
-    /// Whether an operator has declared all absent nodes to be off, so that this node may take the
-    /// vote whichever nodes the last record names (W-08).
+    /// Whether an operator has made a *declaration* that all absent nodes are off, so that this
+    /// node may take the vote whichever nodes the last record names (W-08).
     may_take_vote: bool,
-    /// Whether the cluster's feature level has sole votes, and votes that begin to count later.
+    /// Whether the cluster's feature level supports sole votes, and `clear_at` in [`Output::Vote`].
     has_sole_votes: bool,
     /// Whether the node has a sole vote.
     is_sole: bool,
@@ -165,8 +170,9 @@ pub struct Voter {
     faults: SeenFaults,
     /// Whether the other side of a tie could run more services than this one.
     runs_fewer_services: bool,
+    /// The ring of the node's present view. The question may be about a proposed view instead.
     installed_ring: Option<ViewName>,
-    /// When the present delay of a write ends (W-17).
+    /// Until when this node delays its write, so that a fitter side can win the tie (W-17).
     yields_until: Option<Instant>,
     /// The newest permission that this node has given to write on its behalf (W-18).
     consent: Option<Consent>,
@@ -291,6 +297,7 @@ impl Voter {
         self.yields_until = None;
         if let Standing::Yields(until) = standing {
             self.yields_until = Some(until);
+            // While the write is delayed, the node's present view keeps its vote.
             self.renew_waiting_ring(question);
         }
 
@@ -305,6 +312,7 @@ impl Voter {
 
         let was_writing =
             core::mem::replace(&mut self.wants_to_write, standing == Standing::Writes);
+        // The first attempt to write does not wait for the next regular check of the log.
         if now >= self.due() || (self.wants_to_write && !was_writing) {
             self.start_round(now, question);
         }
@@ -317,8 +325,9 @@ impl Voter {
             // The node itself ends a sole vote when these times change (W-11).
             self.is_sole &= (before.poll, before.wait) == (question.poll, question.wait);
         }
-        // The members of a declared view must get into the log. Otherwise an absent node that the
-        // last record names could start alone, get the vote, and act beside them (W-08).
+        // If the view relies on a declaration, its members must get into the log. Otherwise an
+        // absent node that the last record names could start alone, get the vote, and act beside
+        // them (W-08).
         self.may_take_vote |= question.is_declared;
         self.round_at = None;
     }
@@ -352,9 +361,11 @@ impl Voter {
             self.outputs.push_back(Output::Vote { ring, confirmed_at, clear_at, is_sole });
         }
 
-        // If only a delayed write stands in the way of a sole vote, the voter repeats the record.
-        // That uses up the number for which the delayed write is meant (W-11). The ordinary rounds
-        // go on meanwhile, so a store that refuses writes does not cost the vote.
+        // The record may name only this node, and yet give no sole vote, because a write of the
+        // next record may still be on its way to the store. The voter then repeats the record. That
+        // uses up the number for which the delayed write is meant (W-11). It also does so to drop
+        // an outdated wait, or to list a fenced node. The ordinary checks of the log go on
+        // meanwhile, so a store that refuses writes does not cost the vote.
         let repeats = (is_alone && !is_sole) || last.has_outdated_wait(now, question);
         if (repeats || self.has_unrecorded_fencing(question)) && now >= self.repeat_at {
             self.repeat_at = now + question.poll * REPEAT_POLLS;
@@ -376,16 +387,18 @@ impl Voter {
     /// to notice that. n2 would write first, and take the vote from the node that runs the
     /// services.
     fn deferral(&self, now: Instant, question: &Question) -> Option<Duration> {
+        // A node that has asked for the record's members was in their view, and has not just
+        // started. After a declaration, there is nobody to wait for.
         let last = self.last.as_ref().filter(|last| !last.was_asked && !self.may_take_vote)?;
         let named = &last.record.members;
         let drops_others =
             question.members.len() == 1 && named.len() > 1 && named.contains(self.node);
 
-        // With short leases, the hold exceeds the wait by less than 5 %, if at all.
-        let is_long = self.has_sole_votes && question.hold > question.wait * 21 / 20;
+        // With short leases, the hold exceeds the wait by less than 5 % (1/20), if at all.
+        let are_leases_long = self.has_sole_votes && question.hold > question.wait * 21 / 20;
         // n1 notices the split within about 4/3 of a lease, and the hold is longer than a lease.
         let time = question.hold * 4 / 3 + question.wait;
-        let must_defer = drops_others && is_long && now < last.learned_at + time;
+        let must_defer = drops_others && are_leases_long && now < last.learned_at + time;
         if must_defer { Some(time) } else { None }
     }
 
@@ -410,6 +423,7 @@ impl Voter {
         if now >= confirmed_at + question.poll * 2 {
             Standing::Unconfirmed
         } else if record.members == question.members && record.hold == question.hold {
+            // The record matches. The usual wait may not suffice to outlast the earlier records.
             if now + question.wait < *clear_at { Standing::Waits } else { Standing::Votes }
         } else if !question.suffices {
             Standing::TooFew

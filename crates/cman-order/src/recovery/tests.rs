@@ -17,7 +17,7 @@ fn run(first: u64, sender: u16, from: u64, count: u32) -> OrderRecord {
 
 /// An entry in the tail of a plan.
 fn tail(sender: u16, from: u64, count: u32) -> OrderRecord {
-    run(0, sender, from, count)
+    run(UNNUMBERED, sender, from, count)
 }
 
 /// The report of a survivor that has delivered the sequence up to `delivered`. Each entry of
@@ -132,6 +132,7 @@ fn a_faulty_report_causes_neither_a_panic_nor_a_long_plan() {
         let bad = holdings(delivered, &units, &records);
         let good = holdings(0, &[(1, 1, 1)], &[run(1, 1, 1, 1)]);
         for plan in [plan_of(&[(0, bad.clone())]), plan_of(&[(0, bad), (1, good)])] {
+            // The bound is generous. The reports have only nine records and two survivors.
             assert!(plan.len() < 20, "{plan:?}");
         }
     }

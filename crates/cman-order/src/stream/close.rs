@@ -121,7 +121,7 @@ impl Stream {
         let Some(rest) = skip_units(ordered, already_delivered) else { return };
 
         for unit in rest.run.from..=last_unit(rest.run) {
-            // The units of a sender are never delivered with a gap.
+            // The units of a sender are never delivered with a gap, so a missing unit ends the run.
             if unit != self.deliverer.last_unit(sender) + 1 {
                 return;
             }
@@ -149,7 +149,8 @@ impl FinalDeliveries {
     /// Returns the list for the next unit. The transitional event comes before the first unit for
     /// which one of the usual guarantees may not hold.
     fn list_for(&mut self, number: u64, completes_safe: bool) -> &mut VecDeque<Delivery> {
-        // Another partition may have the sequence numbers or units that are missing here.
+        // The plan skips a sequence number here, or the unit has none. Another partition may have
+        // what is missing, and so deliver in another order.
         let is_order_uncertain = number != self.next_number;
         // A message that is marked as safe promises that all members of the view have it.
         let is_safety_uncertain = completes_safe && number > self.stable;

@@ -7,7 +7,11 @@
 //! `sequencer`, gives each unit a sequence number by sending an *order record*. A member *holds*
 //! the sequence as far as it has all units and records, and the sequence is *stable* as far as all
 //! members hold it. A *safe* message is delivered only when it is stable. The *flow limit* is like
-//! the stable position, but ignores members that are stuck; senders may run one window ahead of it.
+//! the stable position, but ignores members that are stuck; senders may run a limited amount, their
+//! *window*, ahead of it.
+//!
+//! `self.waits` measures the round trips to other members, and derives from them how long to wait
+//! for a frame before it counts as lost.
 
 use super::{Phase, Stream};
 use crate::{
@@ -149,7 +153,8 @@ impl Stream {
         }
 
         // A round of congestion control ends when a full window has become stable. The network is
-        // busy then, so it is a good time to look for queues.
+        // busy then, so this is a good time to measure another round trip, and to look for a member
+        // whose datagrams queue up in the network.
         let has_round_ended = self.window.advance(now, &self.store, positions);
         if has_round_ended {
             self.waits.measure_next(now);
@@ -382,7 +387,7 @@ impl Stream {
         self.waits.on_loss(now);
         self.waits.measure(now, peer);
         // Under load, units may only seem lost because they wait in a network queue that has grown
-        // since the last measurement. So measure again.
+        // since the last measurement. So measure the round trips again.
         if let Some(&(sender, ..)) = request.units.first()
             && self.window.is_under_pressure(&self.store)
         {

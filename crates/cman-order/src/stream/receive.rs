@@ -32,6 +32,7 @@ impl Stream {
         match self.store.insert(sender, data.unit, &data.payload) {
             Inserted::New => self.on_new_unit(now, from, data),
             Inserted::Duplicate => self.stats.duplicate_units += 1,
+            // There is no room for the unit now, so it has to be requested later.
             Inserted::Refused => self.note_unit_exists(now, sender, data.unit),
         }
     }
@@ -65,6 +66,7 @@ impl Stream {
         }
         let Some(units) = self.store.units(sender) else { return };
 
+        // No correct sender can be this far ahead of the units that have arrived without a gap.
         if unit > units.contiguous().saturating_add(UNITS_AHEAD_MAX) {
             self.stats.refused += 1;
         } else if sender != self.setup.me {
@@ -93,7 +95,9 @@ impl Stream {
         };
         self.store.note_end(end);
 
-        // With such a frame, the coordinator says that it is still waiting for acknowledgements.
+        // A frame without runs, in which the end is not stable, shows that the coordinator still
+        // waits for acknowledgements. This member then acknowledges sooner, and may pass the frame
+        // on to a member that the coordinator cannot reach.
         let is_reminder =
             from == self.setup.coordinator && order.runs.is_empty() && order.stable < end;
         if is_reminder {
@@ -177,9 +181,10 @@ impl Stream {
         }
     }
 
-    /// If the request shows that units of this member were lost while it sent at full speed, passes
-    /// that on to congestion control. The queueing delay to the requester tells an overflowing
-    /// queue from a random loss.
+    /// If the request shows that units of this member were lost while it sent at full speed (in a
+    /// *round* of congestion control), reports that to congestion control. The time that datagrams
+    /// to the requester wait in the network shows whether a queue has overflowed there, or the loss
+    /// was random.
     fn note_own_losses(&mut self, now: Instant, from: u16, request: &RepairRequest) {
         let own_range = request.units.iter().find(|(sender, ..)| *sender == self.setup.me);
         if let Some(&(_, unit, _)) = own_range
@@ -215,8 +220,8 @@ impl Stream {
 
     /// Handles the reply to a probe from [`Self::poll_probe`], and ignores replies to other probes
     ///
-    pub fn on_probe_reply(&mut self, now: Instant, from: u16, number: u64) {
-        self.waits.on_probe_reply(now, from, number);
+    pub fn on_probe_reply(&mut self, now: Instant, from: u16, nonce: u64) {
+        self.waits.on_probe_reply(now, from, nonce);
     }
 
     /// Whether a frame belongs to this view, and has come from another of its members.

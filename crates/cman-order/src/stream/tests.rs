@@ -20,6 +20,9 @@ use core::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
 const MIB: usize = 1 << 20;
+const URGENT: bool = true;
+const NOT_URGENT: bool = false;
+/// A member that is silent for this long counts as dead.
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A member that makes no progress for this long *lags*: the coordinator wants it evicted.
 const LAG_TIMEOUT: Duration = Duration::from_secs(4);
@@ -218,6 +221,7 @@ fn a_flush_orders_all_units_that_have_arrived_without_a_gap() {
     coordinator.flush(now);
     assert_eq!(sequence_frames(&mut coordinator), [], "the first unit is missing");
 
+    // Now a unit of member 2 arrives, then the missing one, and then a message of its own client.
     coordinator.on_data(now, 2, &Data { sender: 2, ..first.clone() });
     coordinator.on_data(now, 1, &first);
     assert_eq!(coordinator.send(agreed("own")), Ok(()));
@@ -269,8 +273,8 @@ fn urgent_messages_go_before_all_that_wait() {
     assert!(stream.stats().sent_units > 0 && stream.queue().len() == 1, "partly sent");
     assert_eq!(stream.send(agreed("waits")), Ok(()));
     while stream.send(of_size(64 << 10)) == Ok(()) {}
-    stream.send_always(agreed("plain"), false);
-    stream.send_always(agreed("urgent"), true);
+    stream.send_always(agreed("plain"), NOT_URGENT);
+    stream.send_always(agreed("urgent"), URGENT);
 
     cluster.silent = vec![];
     cluster.run_until_idle();
@@ -319,6 +323,7 @@ fn a_message_of_5_mib_arrives_intact() {
 #[test]
 fn a_member_that_only_creeps_forward_lags() {
     let mut stream = open(0, 2);
+    // This needs more units than the member acknowledges in the 25 s of the test.
     assert_eq!(stream.send(of_size(100_000)), Ok(()));
 
     let lags_from = 1000 * MS + 5 * LAG_TIMEOUT;
@@ -349,8 +354,8 @@ fn a_backlog_is_delivered_in_slices() {
     assert_eq!(flushes, [(512, true), (1024, true), (1200, false)]);
 }
 
-/// The members store what a silent member lacks, up to the size of the repair buffer (R-55o,
-/// R-56o).
+/// The members store what a silent member lacks, up to a limit, which is the size of the *repair
+/// buffer* (R-55o, R-56o).
 #[test]
 fn a_silent_member_fills_the_repair_buffer_and_catches_up() {
     let mut cluster = Cluster::new(3);
@@ -366,7 +371,8 @@ fn a_silent_member_fills_the_repair_buffer_and_catches_up() {
     };
     flood(&mut cluster, 10);
 
-    // For the first 50 ms, the sender waits for the silent member.
+    // For the first 50 ms, the sender waits for the silent member, so no more is stored than may be
+    // in flight.
     cluster.silent = vec![2];
     assert!(flood(&mut cluster, 45) <= WINDOW_BYTES);
 
@@ -452,7 +458,7 @@ fn a_frozen_stream_stores_and_serves_units_but_does_not_deliver_them() {
     assert_eq!((streams[0].poll_frame(), streams[0].due()), (None, Instant::FAR));
 
     // It has stored the unit, but has delivered only the message from before.
-    let units = vec![(1, late.unit, late.unit)];
+    let units = vec![(late.sender, late.unit, late.unit)];
     let holdings = streams[0].holdings();
     assert_eq!((holdings.delivered, &holdings.units), (1, &units));
 
@@ -476,6 +482,7 @@ fn closing_delivers_sent_messages_and_keeps_a_partly_sent_one() {
     }
 
     let large = of_size(7 * MIB);
+    // This message is too large to be sent without acknowledgements, so it stays partly sent.
     assert_eq!(stream.send(large.clone()), Ok(()));
     stream.flush(Instant::ZERO + 20 * MS);
     assert_eq!(stream.queue().len(), 1);
@@ -493,6 +500,7 @@ fn closing_delivers_sent_messages_and_keeps_a_partly_sent_one() {
     let Closed { before, after, mut queue } = stream.close(&sequence, stable);
     assert_eq!(texts(&before), ["agreed"]);
     assert_eq!(texts(&after), ["safe", "next"]);
+    // The number 0 means that a message had no sequence number.
     assert_eq!((before[0].number, after[0].number), (1, 0));
 
     assert_eq!((queue.len(), queue.front()), (1, Some(&large)));

@@ -2,6 +2,11 @@
 //!
 //! The roles decide, and the engine acts. A role's method is given the facts that it needs, updates
 //! the role's own state, and returns [`Action`]s, which the engine performs in order.
+//!
+//! The proposer sends a proposed view, a *ballot*, to its members. From their replies it makes a
+//! *plan*, which has the votes of the new view, and the messages that are still to be delivered in
+//! the old views. Each member fetches the messages that it lacks, and *confirms* the plan. The view
+//! is installed when all have confirmed.
 
 use cman_quorum::{Timing, VoteRules};
 use cman_types::{ConfigId, Instant, MemberId, NodeId, Prng, View, ViewId};
@@ -75,13 +80,15 @@ pub(super) enum Action {
 
     /// Replace this node's ballot by a new one.
     StartBallot(Box<ProposalDraft>),
-    /// Tell the ballot that has just been started which members did not answer its predecessors.
+    /// Tell the ballot that has just been started which members did not answer the ballots that it
+    /// replaces.
     InheritUnanswered(Unanswered),
     /// Do not admit this node to a view for the given time, because it has refused a ballot.
     DelayAdmission(NodeId, Duration),
     /// This node did not answer a ballot. Count that as a failure, which delays its next admission.
     CountFailure(NodeId),
-    /// Give up the ballot and look for a view. Listen to the other nodes before proposing one.
+    /// Give up the ballot and look for a view. Before proposing one, listen to the other nodes for
+    /// the time `listen`.
     BecomeCandidate { listen: Duration, why: &'static str },
     /// Give up the ballot, because this node cannot fetch messages that these members have.
     GiveUpWithoutDataPath(BTreeSet<MemberId>),

@@ -1,5 +1,9 @@
 //! Tests of the proposer and the participant on their own, without an engine. In each of them, n1
 //! proposes a first view of n1, n2 and n3.
+//!
+//! A proposed view is called a *ballot*. Its members answer with a *flush reply*, from which the
+//! proposer makes a *plan*. A member *confirms* the plan by reporting that it lacks no messages. It
+//! then keeps the ballot as *pending*, until the proposer installs the view.
 
 use cman_quorum::{BallotVoteChanges, ClusterConfig};
 use cman_types::{Epoch, Instant, MemberId, NodeSet, Prng, ViewId, VoteState};
@@ -82,7 +86,8 @@ impl Fixture {
     }
 
     fn proposer(&self) -> Proposer {
-        Proposer::new(START, &self.cluster.timing, self.proposal(), reply(), BTreeSet::new())
+        let released_leases = BTreeSet::new();
+        Proposer::new(START, &self.cluster.timing, self.proposal(), reply(), released_leases)
     }
 
     fn participant(&self) -> Participant {
@@ -116,7 +121,8 @@ fn the_proposer_installs_only_when_every_member_has_confirmed() {
 
     assert_eq!(proposer.on_flush_reply(&local, node(2), reply()), []);
     assert_eq!(proposer.on_flush_reply(&local, node(3), reply()), [Action::PreparePlan]);
-    proposer.prepare_plan(&local, &BallotVoteChanges::default(), None);
+    let no_device_vote = None;
+    proposer.prepare_plan(&local, &BallotVoteChanges::default(), no_device_vote);
 
     let missing = 0;
     assert!(matches!(proposer.confirm(&local)[..], [Action::KeepPending(_)]));
@@ -155,7 +161,8 @@ fn a_participant_remembers_the_ballot_before_it_confirms() {
     let actions = participant.on_plan(START, timing, &Plan::default());
     assert_eq!(actions, [Action::BeginRecovery(Plan::default()), Action::ReportMissing(ballot())]);
 
-    let actions = participant.confirm(START, timing, &[]);
+    let earlier_pending_views = [];
+    let actions = participant.confirm(START, timing, &earlier_pending_views);
     let [Action::KeepPending(_), report] = &actions[..] else {
         panic!("expected a pending view and a report, but got {actions:?}");
     };
@@ -169,6 +176,7 @@ fn a_participant_gives_up_when_the_proposer_is_silent() {
     let fixture = Fixture::new();
     let timing = &fixture.cluster.timing;
     let mut participant = fixture.participant();
+    // It still waits after one token timeout, the time after which a silent member counts as dead.
     assert_eq!(participant.on_timeout(START + TOKEN, timing), []);
 
     let actions = participant.on_timeout(participant.next_timeout(timing), timing);

@@ -33,6 +33,7 @@ pub(super) fn describe(
         proposed.entry(change.node).or_insert(change);
     }
 
+    // The proposer's reasons for a departure apply only to those who were in its view.
     let mut changes = Vec::new();
     let shares_view_with_proposer = stayed.contains(&propose.ballot.coordinator);
     for node in left.iter() {

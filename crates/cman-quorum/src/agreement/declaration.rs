@@ -39,7 +39,8 @@ pub(super) fn declare(next: &mut VoteState, ballot: VoteVersion, previous: &Vote
 
 impl VoteRules {
     /// Removes the declaration from `next` if the members of the ballot can do without it.
-    /// Otherwise checks that the state before the declaration is still safe to fall back on.
+    /// Otherwise drops the state from before the declaration, if it is no longer safe to fall back
+    /// on.
     pub(super) fn review_declaration(
         &self,
         next: &mut VoteState,
@@ -59,8 +60,9 @@ impl VoteRules {
             return;
         }
 
-        // The state before the declaration does not fit a new configuration. It may also be out of
-        // date if this ballot lets a member vote again that has lost its own, possibly newer state.
+        // The state from before the declaration is dropped in two cases. If the ballot switches to
+        // a new configuration, that state no longer fits. And if a member has lost its stored state
+        // (it *abstains*), that member may have known a newer one.
         if changes.next_rules.is_some() || !known.abstaining.is_empty() {
             declaration.before = None;
         }
@@ -82,6 +84,7 @@ impl VoteRules {
             add_count(&mut joint, count);
         }
 
+        // The caller still has to add the count that results from this ballot.
         let has_room_for_new_count = joint.len() < MAJORITIES_MAX;
         if has_room_for_new_count { Some(joint) } else { None }
     }

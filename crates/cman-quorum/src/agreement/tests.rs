@@ -216,7 +216,7 @@ fn lowered_expected_votes_do_not_allow_two_majorities() {
     assert!(!rules.is_majority(&lowered, &set(&[3, 4, 5])));
 }
 
-/// Checks R-208.
+/// The voting members must be a majority, so that one of them knows the newest state.
 #[test]
 fn a_member_abstains_until_the_others_are_a_majority_or_all_nodes_are_present() {
     let initial = VoteState::default();
@@ -228,6 +228,7 @@ fn a_member_abstains_until_the_others_are_a_majority_or_all_nodes_are_present() 
         nodes
     };
 
+    // The first list has the members that vote, and the second those that abstain.
     assert_eq!(still_abstaining(&[1, 2], &[3, 4]), set(&[3, 4]));
     assert_eq!(still_abstaining(&[1, 2, 5], &[3]), set(&[]));
     assert_eq!(still_abstaining(&[], &[1, 2, 3, 4, 5]), set(&[]));
@@ -246,7 +247,7 @@ fn expected_votes_that_were_requested_on_a_majority_are_no_declaration() {
     assert_eq!(agree(&rules(5), &[1, 2], &initial, &requested_on_majority), initial);
 }
 
-/// Checks R-209.
+/// The administrator only knew that the other nodes were off at that time.
 #[test]
 fn a_declaration_holds_until_all_its_members_have_restarted() {
     let rules = rules(5);
@@ -276,7 +277,7 @@ fn a_majority_gives_the_state_before_an_ended_declaration_a_new_version() {
     assert_eq!(state, VoteState { version: SECOND_BALLOT, ..before });
 }
 
-/// Checks R-209.
+/// n1 of five nodes runs alone on a declaration, and the others return one by one.
 #[test]
 fn a_majority_by_the_earlier_state_needs_no_declaration() {
     let rules = rules(5);
@@ -297,7 +298,7 @@ fn a_majority_by_the_earlier_state_needs_no_declaration() {
     assert!(state.majorities.contains(&rules.majority(&initial)));
 }
 
-/// Checks.
+/// n1 has lost its state, makes a declaration alone, and then restarts.
 #[test]
 fn a_node_that_lost_its_state_votes_only_while_its_declaration_holds() {
     let rules = rules(3);

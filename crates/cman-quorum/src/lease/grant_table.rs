@@ -79,8 +79,9 @@ impl GrantTable {
         votes: &ViewVotes,
         timing: &Timing,
     ) {
-        // Any reply, even without a grant, lets the next heartbeats give this member a lease. An
-        // earlier lease may end later than the new one, if the timeouts have been lowered since.
+        // Any reply, even without a grant, lets the next heartbeats give this member a lease. That
+        // lease runs from the sending of the reply, so it ends by `new_end`. An earlier lease may
+        // end later, if the timeouts have been lowered since.
         let new_end = now + timing.lease;
         let latest_end = self.given_leases.entry(member).or_insert(new_end);
         *latest_end = new_end.max(*latest_end);
@@ -170,6 +171,7 @@ impl GrantTable {
         let end_with = |hub_votes: &Tally| {
             let own_grant = if hub_may_grant { Some((now, hub_votes)) } else { None };
             match self.majority_date(own_grant, votes) {
+                // The lease is shortened a little, because the members' clocks may run faster.
                 Some(date) => date + timing.shortened(timing.lease),
                 None => Instant::ZERO,
             }

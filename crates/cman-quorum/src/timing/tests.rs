@@ -160,6 +160,7 @@ fn a_lease_expires_before_its_node_is_declared_dead_with_any_token_timeout() {
     }
 }
 
+/// With the fifth that a client may need for its last action, nothing is left for clock drift.
 #[test]
 fn a_lease_of_four_fifths_of_the_token_timeout_would_expire_too_late() {
     let mut timing = Timing::new(ms(2000));
@@ -254,13 +255,16 @@ fn assert_safe_and_tolerant(timeouts: Timeouts, without_maintenance: Timeouts) {
 fn the_token_timeout_of_a_maintenance_gives_the_same_times_as_in_older_releases() {
     let timing = Timing::of(Timeouts { maintenance_token: ms(75_000), ..DEFAULT });
 
+    // The lease is 3/4 of the token timeout, the stall bound 1/5, and the tolerance 2/5. Only the
+    // heartbeat interval keeps its default.
     assert_eq!(timing.token, ms(75_000));
     assert_eq!(timing.lease, ms(56_250));
     assert_eq!(timing.stall_bound, ms(15_000));
     assert_eq!(timing.heartbeat_interval, ms(150));
     assert_eq!(timing.tolerance, ms(30_000));
 
-    // Unlike a tolerance, it also lengthens the leases that the witness gives to a majority.
+    // Unlike a tolerance, a longer token timeout also lengthens the leases that depend on the
+    // witness when its vote is for a majority of the nodes.
     let is_for_majority = true;
     assert_eq!(timing.witness_lease(is_for_majority), timing.lease);
 }

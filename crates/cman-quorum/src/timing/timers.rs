@@ -52,7 +52,8 @@ timers! {
     lease_age_max = heartbeat_interval * 2;
     /// How long a member waits at least before it replies to an ordinary heartbeat.
     reply_delay_min = heartbeat_interval / 2;
-    /// The longest random time that it adds, so that the replies do not arrive all at once.
+    /// The longest random time that a member adds to that wait, so that the replies do not arrive
+    /// all at once.
     reply_delay_spread = heartbeat_interval * 3 / 8;
     /// A lease is running low if less than this is left.
     low_lease = lease / 2;
@@ -77,7 +78,8 @@ timers! {
     /// A node that was itself paused has missed packets, so it suspects no other node for this long
     /// afterwards.
     suspicion_pause = heartbeat_interval * 2;
-    /// Such a node also tolerates longer silences for a while, by at most this much.
+    /// A node that was paused also tolerates longer silences for a while, by at most this much
+    ///
     stall_delay_max = base_token / 4;
     /// How long members wait for silent ones if they would have no quorum without them.
     silence_wait = token * 16, at most 30_000 ms;
@@ -102,7 +104,7 @@ timers! {
     /// A deputy starts counting `deputy_after` anew when a view begins, but its lease keeps running
     /// out. If less than this is left of the lease, it acts sooner by what is missing.
     lease_after_install = base_token / 2;
-    /// The most by which a deputy acts sooner for that reason.
+    /// The most by which a deputy acts sooner because of `lease_after_install`.
     deputy_advance_max = base_token / 4;
     /// If a deputy's turn has come but it cannot act yet, it checks again after this long.
     recheck_pause = heartbeat_interval / 8;
@@ -135,8 +137,8 @@ timers! {
     install_patience = base_token * 5 / 100;
     /// For how long a node refuses the ballots of a former coordinator that fell silent.
     silent_coordinator_refused = base_token * 4;
-    /// A node without a view refuses those ballots only if it has heard from another possible
-    /// proposer within this time.
+    /// A node without a view refuses that coordinator's ballots only if it has heard from another
+    /// possible proposer within this time.
     other_proposer_window = heartbeat_interval * 4;
     /// For how long a proposer does not admit a node that has refused its ballot.
     refusing_member_delay = base_token * 4;

@@ -8,6 +8,9 @@
 //! see that record. It can use the old vote for two more poll intervals, and a lease that it
 //! obtains in the last moment runs on after that. This total is the *hold* of the old record, and
 //! n1 must let it pass before it counts its new vote.
+//!
+//! A *lease* is a node's permission to act. `base_lease` is its length without a *tolerance*, which
+//! is the longest network outage that must have no effect.
 
 use core::time::Duration;
 
@@ -17,11 +20,11 @@ impl Timing {
     /// The longest lease that may depend on the witness's vote. `is_for_majority` says whether the
     /// nodes that the record names are a majority even without that vote.
     ///
-    /// A configured tolerance makes leases long, so that they outlast a network outage. While both
-    /// nodes of a pair are members, they give each other these long leases. The record that names
-    /// both therefore has to support only short leases, and has a short hold. That matters when n2
-    /// dies. n1 has already waited for the tolerance before it declares n2 dead, and a long hold
-    /// would make it wait for the tolerance a second time (W-21).
+    /// A configured tolerance makes leases long. While both
+    /// nodes of a pair are members, they give each other these long leases without the witness. The
+    /// record that names both therefore has to support only short leases, and has a short hold.
+    /// That matters when n2 dies. n1 has already waited for the tolerance before it declares n2
+    /// dead, and a long hold would make it wait for the tolerance a second time (W-21).
     #[must_use]
     pub fn witness_lease(&self, is_for_majority: bool) -> Duration {
         if is_for_majority && self.follows_tolerance() { self.base_lease() } else { self.lease }
@@ -51,6 +54,7 @@ impl Timing {
         let old_hold = self.witness_hold(poll, was_majority);
         let wait_for_vote = self.witness_wait(poll).max(old_hold);
 
+        // The death is detected, the new vote begins to count, and a heartbeat brings a lease.
         self.token + wait_for_vote + self.heartbeat_interval
     }
 }

@@ -30,6 +30,7 @@ fn tally(rules: &VoteRules, members: &[u32], vote_state: &VoteState) -> Tally {
     Tally {
         present: votes.present,
         expected: votes.expected,
+        // The first entry is the current rule for counting votes.
         needed: votes.majorities[0].needed,
         eligible: votes.eligible,
     }
@@ -129,6 +130,7 @@ fn repeating_the_request_after_nodes_have_failed_lowers_quorum() {
 
 #[test]
 fn removing_nodes_after_the_request_lowers_quorum() {
+    // Three voters remain, so two are needed. The expected votes never fall below one.
     let state = VoteState { removed: set(&[4, 5]), ..two_expected_of_five_present() };
     let two = tally(&rules(5), &[1, 2], &state);
     assert_eq!(two, Tally { present: 2, expected: 1, needed: 2, eligible: true });

@@ -1,14 +1,15 @@
 //! Reads and creates the records of the witness's log, by Disk Paxos (Gafni and Lamport) with one
 //! shared disk.
 //!
-//! Each node owns one *slot* on the disk, which it stores in two copies. A *look* is a read of all
-//! slots. The caller begins a request, and then alternates between looking and carrying out the
-//! [`Step`] that the [`Client`] returns. The client takes even its own state from each look, so a
-//! request may be cut short at any point, by an error or by a crash.
+//! The *witness* breaks the tie when a cluster splits in half, and its log consists of numbered
+//! records. Each node owns one *slot* on the disk, which it stores in two copies. A *look* is a
+//! read of all slots. The caller begins a request, and then alternates between looking and carrying
+//! out the [`Step`] that the [`Client`] returns. The client takes even its own state from each
+//! look, so a request may be cut short at any point, by an error or by a crash.
 //!
 //! To create a record, a node stores three states, and looks after each one (DW-04):
 //!
-//! 1. A *promise*, which is a ballot higher than any on the disk.
+//! 1. A *promise*, which is a *ballot* (the number of an attempt) higher than any on the disk.
 //! 2. A *proposal* with that ballot. If the disk already has proposals, the node must adopt the
 //!    text of the highest, because that text may have been decided. Otherwise it uses its own.
 //! 3. The proposed text as the decided record.
@@ -152,6 +153,7 @@ impl Client {
                 let text = Arc::from(text.as_slice());
                 return self.compete(job, look, next, Some(text));
             }
+            // The record has been decided with this node's text, by this node or by another one.
             Request::Create(number, text) if number == last && **text == **record => {
                 Answer::Created
             }
@@ -161,6 +163,7 @@ impl Client {
             }
             Request::Read(number) if number > last => Answer::Absent,
             Request::Read(number) if number == last => Answer::Found(record.to_vec()),
+            // The disk keeps only the last record.
             Request::Read(_) => Answer::Later(*last, record.to_vec()),
         };
         Some(Step::Answer(answer))
@@ -292,7 +295,8 @@ mod tests {
         let mut disk = disk();
         let [mut one, mut other] = [0, 1].map(|slot| Client::new(slot, POLL));
         one.begin(create(2, "a"));
-        assert_eq!(run(&mut one, Instant::ZERO, &mut disk, 2), None);
+        let steps = 2;
+        assert_eq!(run(&mut one, Instant::ZERO, &mut disk, steps), None);
 
         // The period counts from the first read that sees the proposal.
         let mut read_at = |time| ask(&mut other, Instant::ZERO + time, &mut disk, Request::Read(2));

@@ -91,8 +91,8 @@ impl Layout {
         Self { id: id.into() }
     }
 
-    /// Returns the initial content of the disk, in which all slots know record 1. Returns `None` if
-    /// the name or the record is too long.
+    /// Returns the initial content of the disk, in which all slots know record 1. In the scratch
+    /// area, that record is empty. Returns `None` if the name or the record is too long.
     #[must_use]
     pub fn format(&self, cluster: &str, first_record: &[u8]) -> Option<Vec<u8>> {
         let mut bytes = self.encode_block(HEADER_BLOCK, &with_length(cluster.as_bytes())?)?;
@@ -273,7 +273,7 @@ mod tests {
         let layout = Layout::new("ab12");
         let mut disk = layout.format("pair", &record(1, &[1, 2])).unwrap();
 
-        // 17 is the first ballot of slot 1.
+        // A ballot is a counter times `SLOTS` plus the slot, so 17 is the first one of slot 1.
         let decided = State::decided(2, record(2, &[1, 2]));
         let accepted = Some(Proposal { ballot: Ballot(17), text: record(3, &[2]) });
         let mut states = vec![decided.clone(), State { promised: Ballot(17), accepted, ..decided }];
@@ -306,6 +306,7 @@ mod tests {
     #[test]
     fn one_damaged_copy_loses_nothing_and_two_are_an_error() {
         let (disk, expected) = example_disk();
+        // Every seventh byte is enough, and saves time.
         for at in (0..BLOCK_BYTES).step_by(7) {
             let mut disk = disk.clone();
             disk[3 * BLOCK_BYTES + at] ^= 1;
@@ -322,7 +323,7 @@ mod tests {
         assert_eq!(Layout::new("ab13").look(Area::Log, &disk), Err(Damage::Foreign));
         assert_eq!(states(&vec![0; RESERVED_BYTES]), Err(Damage::Foreign));
 
-        // The disk ends before the last slot.
+        // The disk ends before the last slot, number 15, which has the blocks 31 and 32.
         assert_eq!(states(&disk[..31 * BLOCK_BYTES]), Err(Damage::Slot(15)));
 
         // The blocks of slot 0 turn up in the place of slot 1.
@@ -340,7 +341,8 @@ mod tests {
             let text = Arc::<[u8]>::from(vec![b'x'; length]);
             let accepted = Some(Proposal { ballot: Ballot(16), text: Arc::clone(&text) });
             let state = State { promised: Ballot(16), accepted, ..State::decided(1, text) };
-            Layout::new([b'i'; 64])
+            let long_id = [b'i'; 64];
+            Layout::new(long_id)
                 .copy(Area::Scratch, SLOTS - 1, 1, &state)
                 .map(|(_, block)| block.len())
         };

@@ -2,6 +2,9 @@
 //!
 //! The operator may have named the wrong device. So a disk is accepted only if it is blank, or
 //! holds a witness of this cluster that is certainly not in use.
+//!
+//! A *witness* breaks the tie when a cluster splits in half. On a disk, it consists of a header
+//! block with the cluster's name, and of blocks in which the nodes store the last record of a log.
 
 use super::layout::{Area, BLOCK_BYTES, Block, HEADER_BLOCK, ZEROS, decode_state};
 use crate::CLOSING_MARK;
@@ -28,6 +31,7 @@ pub fn survey(bytes: &[u8], cluster: &str) -> Result<(), Occupant> {
         }
     }
 
+    // Without a header, no node can be using the disk as its witness.
     let Some(header) = Block::at(bytes, HEADER_BLOCK) else { return Ok(()) };
     let name = header.cluster().unwrap_or_default();
     if name != cluster.as_bytes() {
@@ -39,6 +43,7 @@ pub fn survey(bytes: &[u8], cluster: &str) -> Result<(), Occupant> {
     let log_blocks = HEADER_BLOCK + 1..Area::Log.look_bytes() / BLOCK_BYTES;
     let newest_state = log_blocks
         .filter_map(|index| Block::at(bytes, index))
+        // Blocks with another id belong to a witness that the header no longer names.
         .filter(|block| block.id == header.id)
         .filter_map(|block| decode_state(block.body))
         .max();

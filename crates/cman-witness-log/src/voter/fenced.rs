@@ -1,10 +1,11 @@
 //! Tells an absent node, through the witness's log, that it counts as fenced (W-22).
 //!
-//! A machine that was paused may reach the store before it reaches a member, or never reach a
-//! member at all. A record that leaves it out proves little, because the loser of an ordinary split
-//! finds such a record too, and then still has time to stop its work. So once the watchdog of an
-//! absent node must have fired, the members write their record again under the next number, and
-//! list that node in it as fenced.
+//! The witness is a log on shared storage, the *store*, whose last record names the nodes that have
+//! its vote. A machine that was paused may reach the store before it reaches a member, or never
+//! reach a member at all. A record that leaves it out proves little, because the loser of an
+//! ordinary split finds such a record too, and then still has time to stop its work. So once the
+//! watchdog of an absent node must have fired, the members write their record again under the next
+//! number, and list that node in it as fenced.
 //!
 //! No vote depends on this.
 
@@ -26,8 +27,9 @@ impl Voter {
         record.fenced.as_ref().filter(|fenced| fenced.nodes.contains(self.node))
     }
 
-    /// Returns the fenced nodes to list in the record for this question. The list is valid only for
-    /// the view that it came from, because in a later view those nodes may have returned.
+    /// Returns the fenced nodes to list in the record for `question`, which describes the view for
+    /// which the node wants the vote. The list is valid only for the view that it came from,
+    /// because in a later view those nodes may have returned.
     pub(super) fn fenced_for(&self, question: &Question) -> Option<&FencedNodes> {
         self.fenced.as_ref().filter(|fenced| fenced.epoch == question.newest.epoch)
     }
@@ -40,7 +42,9 @@ impl Voter {
         let is_recorded =
             |node| record.fenced.as_ref().is_some_and(|recorded| recorded.nodes.contains(node));
 
-        // With older releases in the cluster, a repeated record could interrupt the vote (W-07).
+        // Without `has_sole_votes`, older releases may be in the cluster, and a repeated record
+        // could interrupt the vote (W-07). As for any write, the members must have quorum with the
+        // witness (`suffices`), and the record must not come from a newer view (`stamp`).
         let may_write =
             self.has_sole_votes && question.suffices && record.stamp <= Stamp::of(question);
         may_write && !fenced.nodes.iter().all(is_recorded)

@@ -1,8 +1,8 @@
 //! Hands the vote to a member that can still reach the store (W-18).
 //!
-//! The witness is a log on shared storage, and only a node that its last record names may write the
-//! next one. If that node has lost the store, a partner that joins would never get the vote. So the
-//! partner writes the record in its place:
+//! The witness is a log on shared storage, the *store*, and only a node that its last record names
+//! may write the next one. If that node has lost the store, a partner that joins would never get
+//! the vote. So the partner writes the record in its place:
 //!
 //! ```text
 //!  n1: named in record 7, no store            n2: not named, reaches the store
@@ -12,6 +12,9 @@
 //!
 //! That record is the one that n1 would have written, so it is as safe as a slow write of n1. A
 //! *sole* vote is one that n1 keeps without checking the log, because nobody else may write.
+//!
+//! The *question* names the members for which a node wants the vote, and `suffices` says whether
+//! they would have quorum with it.
 
 use super::{Output, Standing, Voter};
 use crate::record::Stamp;
@@ -63,6 +66,7 @@ impl Voter {
         if let Some(last) = &mut self.last {
             last.is_unshared = false;
         }
+        // Tell the node that its vote is no longer sole, if the cluster supports such votes.
         if self.has_sole_votes {
             self.outputs.push_back(Output::Share);
         }
@@ -83,6 +87,7 @@ impl Voter {
         let is_valid = last.number == consent.after && last.record.members.contains(from);
         if is_valid && last.permitted < Some(consent.stamp) {
             last.permitted = Some(consent.stamp);
+            // Access the log at once.
             self.round_at = None;
         }
     }

@@ -1,5 +1,9 @@
 //! Follows the witness's log on the store, and appends records to it (W-03).
 //!
+//! The *store* is the shared storage that has the log, and the nodes that the last record names
+//! have the witness's vote. A *question* says for which members this node wants that vote. A
+//! record's *hold* is how long its nodes may still act after the next record has been created.
+//!
 //! The voter needs to know two things: the last record of the log, and a recent time at which that
 //! record was certainly still the last one. It finds out in *rounds*. If record 7 is the last one
 //! that it knows, a round has two steps:
@@ -91,7 +95,8 @@ impl Voter {
         let is_unanswered = self.rounds.values().any(|round| round.started_at >= round_at);
         let has_succeeded = self.confirmed_at >= Some(round_at) && !self.wants_to_write;
 
-        // A vote lasts two poll intervals, so several rounds can fail before it expires.
+        // A vote lasts two poll intervals. Checking two to four times per interval lets several
+        // rounds fail before it expires.
         let pause = if self.is_serial && is_unanswered {
             question.poll * 2
         } else if has_succeeded {
@@ -122,18 +127,21 @@ impl Voter {
         // Record 1 gives no vote, and has no hold. But the cluster may have used another
         // tie-breaker until now, so the first real record waits as if it had a predecessor like
         // itself.
-        let hold = if last.number == 1 { question.hold } else { last.record.hold };
+        let previous_hold = if last.number == 1 { question.hold } else { last.record.hold };
         let record = Record {
             stamp: Stamp::of(question),
             members: question.members.clone(),
             hold: question.hold,
-            earlier: hold.max(last.clear_at.since(now)),
+            // Nodes may still act on the last record for its hold, and on older ones until
+            // `clear_at`.
+            earlier: previous_hold.max(last.clear_at.since(now)),
             streak_start: last.record.continued_streak(last.number, &question.members),
             fenced,
         };
 
-        // Any other node that this record names may later write a record without this node. So the
-        // node must resume checking the log before the request leaves (W-11).
+        // A node that alone is named has a *sole* vote, which it keeps without checking the log.
+        // But any other node that the new record names may later write a record without this node.
+        // So the sole vote must end before the request leaves (W-11).
         if record.sole_member() != Some(self.node) {
             last.is_unshared = false;
             self.is_sole = false;
@@ -182,6 +190,7 @@ impl Voter {
                 Ok(record) => self.finish(now, &Round { number, ..round }, Some(record)),
                 Err(why) => self.give_up(why),
             },
+            // If no record is known yet, the missing one is record 1.
             (_, Answer::Gone) => self.give_up(Standing::Lost(base.max(1))),
 
             (Phase::Verifying(next), Answer::Found(bytes))
@@ -244,6 +253,8 @@ impl Voter {
     fn adopt(&mut self, now: Instant, number: u64, record: Record) {
         // The vote may have belonged to other nodes in between: to those of a record that was
         // skipped, or of a delayed write. It must then count as new, so that the node waits (W-06).
+        // The vote continues only if the record directly follows one whose members this node has
+        // asked for, and names this node too.
         let follows_own_record = |last: &Last| last.was_asked && last.number + 1 == number;
         let continues = self.last.as_ref().is_some_and(follows_own_record)
             && record.members.contains(self.node);
@@ -256,9 +267,10 @@ impl Voter {
             self.stride = (self.stride * 2).min(STRIDE_MAX);
         }
 
-        // An earlier run of this program may have sent a successor that is still on its way. That
-        // is ruled out if this run has confirmed the log before the record appeared. This run may
-        // also have allowed another node to write the successor (W-18).
+        // A sole vote needs the certainty (`is_unshared`) that no write of the next record is on
+        // its way. An earlier run of this program may have sent one, unless this run has confirmed
+        // the log before `record` appeared. This run may also have allowed another node to write
+        // the next record (W-18).
         let has_consented = self.consent.is_some_and(|consent| number <= consent.after);
         let is_unshared = self.confirmed_at.is_some() && !has_consented;
 

@@ -17,6 +17,10 @@ use core::time::Duration;
 /// The poll period of the witness. The voter checks the log twice per period.
 const POLL: Duration = Duration::from_secs(1);
 
+// Whether the node still has a sole vote when a voter starts.
+const SOLE_VOTE: bool = true;
+const NO_SOLE_VOTE: bool = false;
+
 fn question(epoch: u64, members: &str) -> Question {
     let ring = ViewName { epoch: Epoch(epoch), coordinator: NodeId::new(1).unwrap() };
     Question {
@@ -53,19 +57,19 @@ impl Bench {
     /// The log starts with record 1, which allows both nodes to write record 2.
     fn new() -> Self {
         let log = vec![Record::first(ids_of("1 2").unwrap()).encode("a", 1)];
-        let voter = Voter::new(NodeId::new(1).unwrap(), "a".into(), false);
+        let voter = Voter::new(NodeId::new(1).unwrap(), "a".into(), NO_SOLE_VOTE);
         Self { voter, log, now: Instant::ZERO, requests: 0 }
     }
 
     /// Replaces the voter with a new one, at a feature level that permits sole votes.
     fn restart(&mut self) {
-        self.voter = Voter::new(NodeId::MIN, "a".into(), false);
+        self.voter = Voter::new(NodeId::MIN, "a".into(), NO_SOLE_VOTE);
         self.voter.set_level(FeatureLevel::SOLE_VOTE);
     }
 
     /// Like [`Self::restart`], but the node still has a sole vote from the previous voter.
     fn restart_with_sole_vote(&mut self) {
-        self.voter = Voter::new(NodeId::MIN, "a".into(), true);
+        self.voter = Voter::new(NodeId::MIN, "a".into(), SOLE_VOTE);
         self.voter.set_level(FeatureLevel::SOLE_VOTE);
     }
 
@@ -154,7 +158,7 @@ fn the_end_of_a_long_log_is_found_with_few_requests() {
     }
 }
 
-/// The rule has one exception: a *declaration*, by which an operator states that the absent nodes
+/// The one exception is a *declaration*, by which an operator states that the absent nodes
 /// are off (W-05, W-08).
 #[test]
 fn only_a_named_node_with_a_newer_question_writes() {
@@ -229,6 +233,7 @@ fn a_new_vote_waits_for_the_longer_hold_of_the_previous_record() {
     let mut bench = Bench::new();
     bench.run(&Question { hold: POLL * 10, wait: POLL * 11, ..question(5, "1 2") });
     let silent_rounds = (0..30).take_while(|_| bench.run(&question(6, "1")).is_empty()).count();
+    // The remaining 6.5 s are 13 rounds of half a second.
     assert_eq!(silent_rounds, 13, "10 s, of which the node itself waits 3.5 s");
 }
 
@@ -268,8 +273,8 @@ fn a_new_program_keeps_a_sole_vote_unless_the_log_contradicts_it() {
     assert_eq!(bench.run(&alone), [Withdraw]);
 }
 
-/// `take` declares that node 2 is off. Node 2 then joins, so the declaration must not be used
-/// against it, even after it has left again (W-08).
+/// The last record names only node 2, and `take` declares that node 2 is off. Node 2 then joins, so
+/// the declaration must not be used against it, even after it has left again (W-08).
 #[test]
 fn a_declaration_does_not_cover_a_node_that_has_returned() {
     let mut bench = Bench::new();
@@ -319,6 +324,7 @@ fn the_vote_outlasts_a_maintenance_and_the_log_forgets_its_times() {
     };
     // The maintenance ends. Record 4 has the normal hold, but `earlier` says that nodes may still
     // act on its predecessor for 20 s.
+    // 40 rounds take those 20 s.
     assert_eq!(last_record_after(40), (4, POLL * 20));
     // When that time is over, the voter repeats the record once with the normal time, so that a
     // restarted node need not wait for 20 s.
@@ -381,6 +387,7 @@ fn a_network_fault_delays_only_a_write_that_may_have_a_rival() {
 
     // Each fault delays the write by half of the question's `wait`: 1.75 s, or 3.5 rounds.
     let no_carrier = NetworkFaults { no_carrier: true, no_ping: false };
+    // The further arguments are the age of the fault, and the view that the node has installed.
     assert_eq!(rounds_until_write(NetworkFaults::default(), POLL, &both), 0);
     assert_eq!(rounds_until_write(no_carrier, POLL, &both), 4);
     assert_eq!(rounds_until_write(NetworkFaults { no_ping: true, ..no_carrier }, POLL, &both), 7);
@@ -435,6 +442,7 @@ fn a_record_whose_successor_was_permitted_gives_no_sole_vote() {
     assert_eq!(bench.voter.poll_output(), Some(Output::Share));
     assert_eq!(bench.voter.consent(), Some(Consent { after: 3, stamp: Stamp::of(&both) }));
 
+    // So record 3 gives no sole vote. The voter writes record 4 itself in order to get one.
     bench.run(&alone);
     assert_eq!(bench.log.len(), 4, "it has to use up the number that the partner may write");
 }
@@ -462,7 +470,7 @@ fn a_fencing_is_recorded_once_without_a_gap_in_the_vote_and_the_fenced_node_find
     }
 
     // Node 2 resumes in its old view, and reads the log.
-    bench.voter = Voter::new(NodeId::new(2).unwrap(), "a".into(), false);
+    bench.voter = Voter::new(NodeId::new(2).unwrap(), "a".into(), NO_SOLE_VOTE);
     bench.run(&question(3, "1 2"));
     assert_eq!(bench.voter.own_fencing(), Some(&fenced));
 }

@@ -1,5 +1,9 @@
 //! Feeds a stream with frames that no correct member would send. It must not panic, and its memory
 //! and its output must stay bounded.
+//!
+//! A *stream* is one member's part in ordering the messages of a view. Data frames carry *units* of
+//! messages. In sequence frames, the coordinator (member 0) gives sequence numbers to *runs* of
+//! units.
 
 use super::*;
 use crate::stream_limits::{RECEIVE_WINDOW, STORE_BYTES_MAX, UNITS_AHEAD_MAX};
@@ -104,6 +108,7 @@ impl Nonsense {
 fn flush(stream: &mut Stream, now: Instant) {
     stream.flush(now);
     let outputs = core::iter::from_fn(|| stream.poll_frame()).count();
+    // Both bounds are generous. They only have to catch growth without a limit.
     assert!(outputs < 20_000, "{outputs} outputs");
     assert!(stream.stats().held_bytes <= STORE_BYTES_MAX + MIB);
 }
@@ -142,11 +147,13 @@ fn random_frames_cause_no_panic_in_any_phase() {
         }
 
         let closed = stream.close(&nonsense.plan(), nonsense.number());
+        // No frame may add to the 100 messages that were queued above.
         assert!(closed.queue.len() <= 100);
     }
 }
 
-/// The sender sends 180 MB, both to the coordinator and to an ordinary member.
+/// The sender sends 180 MB, both to the coordinator and to an ordinary member. The helper `flush`
+/// checks the memory.
 #[test]
 fn a_sender_that_ignores_flow_control_does_not_exhaust_the_memory() {
     for me in [0, 1] {
@@ -176,5 +183,6 @@ fn a_member_that_keeps_requesting_everything_gets_a_limited_response() {
         stream.on_repair_request(Instant::ZERO, 1, &request);
     }
     let answers = core::iter::from_fn(|| stream.poll_frame()).count();
+    // The member is answered, but only up to its quota of about 500 units at a time.
     assert!((100..1000).contains(&answers), "{answers} frames");
 }
