@@ -61,6 +61,7 @@ impl fmt::Debug for Aead {
 
 /// The key of one incarnation of one sender on one lane.
 struct SenderKey {
+    /// `LessSafeKey` is the library's name for a key whose caller chooses the nonces.
     key: Option<LessSafeKey>,
 }
 
@@ -73,6 +74,8 @@ fn nonce(counter: u64) -> Nonce {
     Nonce::assume_unique_for_key(nonce)
 }
 
+// To *seal* is to encrypt, and to *open* is to decrypt. `clear` is the datagram's header, which is
+// authenticated but not encrypted.
 impl Seal for SenderKey {
     fn seal(&self, counter: u64, clear: &[u8], plain: &[u8], out: &mut Vec<u8>) {
         let Some(key) = &self.key else { return };

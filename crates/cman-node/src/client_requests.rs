@@ -4,6 +4,9 @@
 //! locks and fencing. Most requests become messages to all members. If the node cannot take another
 //! message, it refuses the request with [`Refused::Full`], and the client tries again later.
 //!
+//! A [`Session`] identifies one client. To *fence* a node means to make sure that it has stopped,
+//! for example by turning its power off.
+//!
 //! Methods that are marked "for checkers" let the simulator verify the state of a node.
 
 use cman_order::{Message, SendError, Stats as StreamStats};
@@ -27,7 +30,6 @@ pub enum Refused {
     /// The send queue is full, or a receiver is behind: retry after [`Event::QueueReady`].
     #[error("too many messages wait to be sent: try again in a moment")]
     Full,
-    /// The node is not configured.
     #[error("there is no node {0} in the configuration")]
     NoNode(NodeId),
     /// The service refused the request.
@@ -38,7 +40,6 @@ pub enum Refused {
 /// Why it is unknown whether a node has bound a port.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PortUnknown {
-    /// The node is not configured.
     #[error("there is no node {0} in the configuration")]
     NoNode(NodeId),
     /// The node is not a member of the view.
@@ -73,6 +74,7 @@ impl Node {
         request: ClientRequest,
     ) -> Result<(), Refused> {
         self.report_quorum(now);
+        // The node may be waiting for a silent member. That is pointless if a client fences it.
         self.cancel_wait_for_victim(now, &request);
 
         // After a view change, the members first exchange their state. Each of them would have to
@@ -83,6 +85,7 @@ impl Node {
             self.queue_ready_wanted = true;
             return Err(Refused::Full);
         }
+
         if !self.has_room_for(session, &request) {
             return Err(Refused::Full);
         }
@@ -97,6 +100,8 @@ impl Node {
         }
 
         let answer = self.replicated.on_client(now, session, request).map_err(Refused::Client);
+        // This moves the message, if there is one, into the send queue. `has_room_for` will need
+        // its position there.
         self.collect(now);
         if is_message && answer.is_ok() {
             self.last_queued.insert(session, self.engine.queue_end());
@@ -126,6 +131,7 @@ impl Node {
         } else {
             None
         };
+        // The engine applies the smaller limit if `previous_message` is still in the queue.
         self.engine.accepts_message(previous_message)
     }
 

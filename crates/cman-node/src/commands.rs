@@ -1,4 +1,7 @@
 //! Passes each [`Command`] to the part of the node that carries it out.
+//!
+//! The main parts are the `engine`, which runs the membership protocol, and `replicated`, the state
+//! that all members share, such as locks. The commands themselves are documented at [`Command`].
 
 use crate::{
     input::{Command, CommandError},

@@ -3,7 +3,8 @@
 //! These terms are used below:
 //!
 //! - An *incarnation* is one run of a node's daemon.
-//! - An *epoch* is the number of a view. It grows with every view, also across restarts.
+//! - An *epoch* is the number of a view, which is an agreed list of members. It grows with every
+//!   view, also across restarts.
 //! - A *ring* is a series of consecutive views with the same members, and a *ballot* is a view that
 //!   has been proposed but not installed yet.
 //! - A *quorum device* is a voter that is not a node. A program on each node reports its vote.
@@ -79,7 +80,8 @@ pub struct NodeConfig {
     pub needs_quick_views: bool,
     /// The nodes that can be fenced.
     pub fenceable: NodeSet,
-    /// The nodes that have to undo their fencing before they can access shared storage.
+    /// The nodes that have to be *unfenced* when they return, because their fencing cuts them off
+    /// from shared storage.
     pub unfencing: NodeSet,
     /// For each service that needs longer than usual to stop, the name of its lock and that time.
     pub stop_times: BTreeMap<LockName, StopTime>,
@@ -139,7 +141,6 @@ impl NodeConfig {
 /// Everything that a node needs to know at its start.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setup {
-    /// This node.
     pub me: NodeId,
     /// The incarnation of this start. It must be on disk before the first datagram is sent.
     pub incarnation: Incarnation,
@@ -152,7 +153,6 @@ pub struct Setup {
     pub address: SocketAddr,
     /// The cluster's name. Its hash goes into the unencrypted header of each datagram.
     pub cluster_name: String,
-    /// The configuration's cluster id.
     pub cluster_id: u16,
     /// The configuration in force.
     pub config: NodeConfig,
@@ -295,7 +295,8 @@ pub enum Command {
     WitnessVote {
         /// The ring that the question named.
         ring: ViewName,
-        /// When the vote was confirmed. It must not be later than the fetching of the question.
+        /// When the vote was confirmed. It must not be later than the moment at which the witness's
+        /// program fetched the question from this node.
         confirmed_at: Instant,
         /// When the nodes that had the vote before can no longer act. A new vote does not count
         /// until then (W-07).
@@ -308,7 +309,7 @@ pub enum Command {
     /// before it names another node in the log.
     WitnessShare,
     /// Report the current *streak* of the witness's log: the series of records in which no node has
-    /// gained the vote (W-20).
+    /// gained the vote. While it lasts, no absent node can have had the vote (W-20).
     WitnessStreak {
         /// Identifies the streak; `None` if no record is known.
         streak: Option<u64>,
@@ -329,8 +330,9 @@ pub enum Command {
         /// Why, as a clause.
         reason: String,
     },
-    /// Accept only the present key of the cluster, and that of an accepted configuration. Nodes
-    /// that missed the introduction of the present key cannot return without it.
+    /// Stop accepting datagrams that are encrypted with earlier keys of the cluster. The present
+    /// key stays valid, and so does that of a configuration to which the members may still switch.
+    /// A node that has only an earlier key can then no longer rejoin.
     RetireKeys {
         /// The version of the configuration in force. The command is refused if the node has
         /// switched to another one meanwhile.

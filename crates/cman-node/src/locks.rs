@@ -30,14 +30,16 @@ impl Node {
     /// Suppose that n1 had quorum alone while n2 was off, and that n2 has quorum alone now. n2 has
     /// never seen the fencing tokens that n1 issued, so its own have to skip ahead.
     pub(crate) fn note_majority(&mut self, view: &View) {
-        // With `two_node`, each node can have quorum alone. An operator can also force quorum on a
-        // minority, by declaring that the other nodes are off.
+        // With the option `two_node`, each node can have quorum alone. An operator can also force
+        // quorum on a minority, by declaring that the other nodes are off.
         let may_quorums_be_disjoint =
             self.setup.config.cluster.rules.two_node || self.engine.has_declaration();
         let is_majority = self.is_majority_without_device(view);
         self.replicated.set_is_majority(is_majority && !may_quorums_be_disjoint);
     }
 
+    /// Whether the members are a majority without the help of a quorum device, a voter that is not
+    /// a node.
     pub(crate) fn is_majority_without_device(&self, view: &View) -> bool {
         let device_votes = 0;
         self.engine.votes().is_majority(&view.nodes().collect(), device_votes)
@@ -54,7 +56,8 @@ impl Node {
     pub(crate) fn hand_over_locks(&mut self) {
         self.is_handing_over = true;
         self.replicated.hand_over_locks();
-        self.replicated.set_departure_notice(DepartureNotice::HasBegun, true);
+        let is_given = true;
+        self.replicated.set_departure_notice(DepartureNotice::HasBegun, is_given);
     }
 
     /// Leaves the cluster, and gives up this node's votes if `remove` is set.
@@ -98,9 +101,9 @@ impl Node {
     /// The *tenure*, which identifies this node's current uninterrupted stretch of quorum. It is
     /// `None` without quorum. A lock is valid only during the tenure in which it was granted.
     ///
-    /// Keepers read the tenure from shared memory. The caller must publish it there before
-    /// [`Node::lease_deadline`], or a lock of the last tenure would seem to have the new lease
-    /// (LK-03).
+    /// Keepers read the tenure from shared memory. The caller must publish it there before it
+    /// publishes [`Node::lease_deadline`], the time until which this node may act. Otherwise a lock
+    /// of the last tenure would seem to be valid until the new deadline (LK-03).
     #[must_use]
     pub fn tenure(&self) -> Option<u64> {
         self.replicated.tenure()

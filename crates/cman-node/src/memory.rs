@@ -1,5 +1,7 @@
 //! The parts of fencing that depend on the votes and on the configuration (FR-16 to FR-20).
 //!
+//! To *fence* a node means to make sure that it has stopped, for example by turning its power off.
+//!
 //! Each member keeps a *memory* on its disk: which nodes have been fenced, and which machines are
 //! *writers*, meaning that they run a service that may be writing to shared storage. After a
 //! restart of the whole cluster, the memory tells which absent nodes must be fenced before services
@@ -36,7 +38,8 @@ struct VoteCounter<'a> {
     /// Whether that device is the witness, which breaks ties by means of shared storage.
     has_witness: bool,
     /// A number that the witness has reported with a vote for the present members. It changes when
-    /// the witness gives its vote to a node that did not have it.
+    /// the witness gives its vote to a node that did not have it. So if it equals the stored
+    /// number, no absent node has had that vote since.
     witness_streak: Option<u64>,
 }
 
@@ -58,6 +61,7 @@ impl Votes for VoteCounter<'_> {
     fn is_indispensable(&self, nodes: &NodeSet) -> bool {
         // Suppose that an operator has just forced quorum on n1, by declaring that n2 and n3 are
         // off. The votes of n2 and n3 no longer count, but until now they may well have had quorum.
+        // So in the view that made the declaration, the present votes prove nothing about the past.
         let current_view = self.engine.view().map(|view| view.id.into());
         if self.engine.declared_in() == current_view {
             return false;
@@ -79,8 +83,9 @@ impl Votes for VoteCounter<'_> {
 }
 
 impl VoteCounter<'_> {
-    /// Whether the cluster may have a quorum device. Even if none is registered here, it shows in
-    /// expected votes that belong to no node.
+    /// Whether the cluster may have a quorum device. Even if none is registered here, there may be
+    /// one if more votes are expected than all nodes have together. If the votes are unknown, the
+    /// answer is yes.
     fn may_have_device(&self) -> bool {
         let votes = self.engine.votes();
         let Some(majority) = votes.majorities.first() else { return true };
@@ -95,6 +100,7 @@ fn voters(majority: &Majority) -> NodeSet {
 impl Node {
     /// Lets the replicated state store and report whatever has changed in the memory.
     pub(crate) fn keep_memory(&mut self, now: Instant) {
+        // A ring is a series of views with the same members.
         let is_vote_for_present_members = self.witness_voted_for == self.ring;
         let counter = VoteCounter {
             engine: &self.engine,
@@ -142,8 +148,9 @@ impl Node {
         removed.chain(self.replicated.replaced_writers()).collect()
     }
 
-    /// Whether a request refers to a configured node or, if it confirms that a former machine is
-    /// off, to such a machine (FR-02).
+    /// Whether the machine that a request names is known (FR-02). Normally it must be a configured
+    /// node. But a request with the special period [`FORMER_MACHINE`] confirms that a former
+    /// machine is off, and must name such a machine.
     pub(crate) fn knows_machine(&self, FenceRequest { node, step }: &FenceRequest) -> bool {
         match step {
             FenceStep::Done { period: Some(FORMER_MACHINE), .. } => {

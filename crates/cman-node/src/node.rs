@@ -77,10 +77,11 @@ pub struct Node {
     /// Identifies the current *ring*, a series of consecutive views with the same members, by its
     /// first view.
     pub(crate) ring: Option<ViewId>,
+    /// The views that clients were told about.
     pub(crate) shown_views: ShownViews,
     /// Whether this node is about to leave, and waits for its locks to be released (LK-09).
     pub(crate) is_handing_over: bool,
-    /// The text that [`Node::votes_kept`] returns.
+    /// Why this node could not give up its votes when it left. See [`Node::votes_kept`].
     pub(crate) votes_kept: Option<String>,
 
     // Messages of clients.
@@ -100,8 +101,7 @@ pub struct Node {
 
     // The quorum device, which is a voter that is not a node.
     pub(crate) device: DeviceWatch,
-    /// Whether the device was last reported as available.
-    pub(crate) reported_device: bool,
+    pub(crate) is_device_reported_alive: bool,
     pub(crate) device_expectation: DeviceExpectation,
     /// The proposed view (*ballot*) for which the device was asked to vote, with its members. It is
     /// cleared when a view is installed.
@@ -115,11 +115,13 @@ pub struct Node {
     /// A number that the witness reports with its vote. It changes when the log gives the vote to a
     /// node that did not have it (W-20).
     pub(crate) witness_streak: Option<u64>,
+    /// Set while the log names only this node, so that no other node can take the vote.
     pub(crate) sole_vote: Option<SoleVote>,
     /// All nodes that have been members since an operator declared that the absent nodes are off.
     /// It is `None` unless this node was a member at that time (W-08).
     pub(crate) declarers: Option<NodeSet>,
-    /// After the timeouts were lowered: when the log stops imposing the longer ones (W-15).
+    /// Records in the log say how long a node must wait before it takes the vote over. After the
+    /// timeouts were lowered, they still demand the old, longer wait until this time (W-15).
     pub(crate) log_settles_at: Instant,
 }
 
@@ -168,7 +170,7 @@ impl Node {
             device: DeviceWatch::new(setup.config.cluster.device_poll),
             paths: Paths::new(timing.base_token),
             outages: OutageWatch::default(),
-            reported_device: false,
+            is_device_reported_alive: false,
             device_expectation: DeviceExpectation::default(),
             has_witness: false,
             witness_streak: None,
@@ -186,6 +188,7 @@ impl Node {
 
         node.apply_timing();
         let has_vote = !node.setup.abstains;
+        // Load what earlier runs of the daemon have stored about fencing.
         node.replicated.restore(node.setup.machine, &node.setup.memory, has_vote);
         node.replicated.set_wall_clock(now, node.setup.wall_seconds);
         node.start_locks();
@@ -240,6 +243,7 @@ impl Node {
     pub fn handle_timeout(&mut self, now: Instant) {
         self.begin_input(now);
         self.session_layer.handle_timeout(now);
+        // The engine may wait for silent members, unless a program here needs a new view at once.
         self.engine.set_view_demand(self.view_demand());
         self.engine.handle_timeout(now);
         self.probe_paths(now);
@@ -337,9 +341,11 @@ impl Node {
                 self.handle_engine_event(now, event, &mut batches);
             }
             self.replicated.on_lease(now, self.engine.lease_end());
+            // Have any change in what this node knows about fencing written to disk.
             self.keep_memory(now);
 
-            // Each of these steps may give the engine new input, and so cause further events.
+            // Each of these steps may give the engine new input, and so cause further events: a
+            // message of the services, a view change for new fencing tokens, or the witness's vote.
             let has_progressed =
                 self.poll_services(now) || self.renew_tokens(now) || self.cast_sole_vote(now);
             if !has_progressed {
@@ -419,7 +425,8 @@ impl Node {
         self.reported_quorate = quorate;
         self.reported_votes = (votes, expected, needed);
         if quorate && has_quorum_changed {
-            // A configuration with which a cluster has had quorum is more than a local file.
+            // Until now the configuration may have been only a local file. Since a cluster has had
+            // quorum with it, it counts as agreed (CF-07).
             self.engine.set_config_agreed();
         }
 

@@ -1,4 +1,5 @@
-//! Turns the notices of the engine and of the session layer into events for the operator.
+//! Turns the notices of the engine (the membership protocol) and of the session layer (which
+//! authenticates datagrams) into events for the operator.
 //!
 //! Besides its text, such an event lists the *rejections* that it is about, so that programs need
 //! not parse the text. A rejection says that one node has refused to let another one join.
@@ -30,6 +31,7 @@ impl Node {
     }
 
     pub(crate) fn report_notice(&mut self, now: Instant, notice: &Notice) {
+        // If the others refuse to let this node rejoin for a while, the text says for how long.
         let rejoin_delay = self.engine.own_rejoin_delayed_until().unwrap_or(now).since(now);
         let names = &self.setup.config.names;
         let mut text = operator_text::notice(notice, self.me.node, rejoin_delay, names);
@@ -45,7 +47,8 @@ impl Node {
             self.votes_kept = Some(text.clone());
         }
 
-        // Standing in for the coordinator is the only notice that needs no attention.
+        // `ActingAsHub` says that this node stands in for a silent coordinator. That is the only
+        // notice that needs no attention.
         let warning = !matches!(notice, Notice::ActingAsHub(_));
         let rejections = rejection_in(notice, self.me.node).into_iter().collect();
         self.events.push_back(Event::Notice { warning, text, rejections });
@@ -58,8 +61,8 @@ impl Node {
                 UnknownSenderKind::NotConfigured => {
                     (RejectReason::NotConfigured, self.engine.timing().rejection_retry())
                 }
-                // Of two daemons with the same node id, the one in a working view stays. If this
-                // one is not in such a view, it has no better claim than the other.
+                // Of two daemons with the same node id, the one that is a working member of a
+                // cluster stays. If this daemon is not, it has no better claim than the other.
                 UnknownSenderKind::SameNodeId if self.engine.is_working() => {
                     (RejectReason::DuplicateNode, Duration::ZERO)
                 }
@@ -90,7 +93,8 @@ impl Node {
     }
 
     /// Returns a rejection for each sender in the notice that uses this node's id. Senders that are
-    /// not configured are left out, because their datagrams may be replays.
+    /// not configured are left out, because they have not proved that they are running: their
+    /// datagrams may be replays.
     fn rejections_of(&self, notice: &UnknownSenderNotice) -> Vec<Rejection> {
         if notice.kind == UnknownSenderKind::NotConfigured {
             return Vec::new();

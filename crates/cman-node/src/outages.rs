@@ -37,7 +37,8 @@ impl NearMiss {
     /// Returns this interruption if it is worth reporting.
     fn if_notable(self, timing: &Timing) -> Option<Self> {
         let is_long = self.length > near_miss_threshold(timing);
-        // After the token timeout the members give up on each other, which is reported anyway.
+        // After a silence as long as the token timeout, the members remove each other. That is no
+        // *near* miss, and is reported anyway.
         let is_survived = self.length < timing.token;
         let has_tolerance = timing.follows_tolerance();
 
@@ -85,6 +86,7 @@ impl OutageWatch {
 
         let is_in_outage = self.members_before_outage.is_some();
         if is_in_outage {
+            // Only a frame ends an outage, so a pause during it counts as a part of it.
             return None;
         }
 
@@ -96,8 +98,9 @@ impl OutageWatch {
             if members.is_empty() {
                 return None;
             }
-            let pause = NearMiss { length: pause, tolerance: timing.tolerance, was_paused: true };
-            return pause.if_notable(timing);
+            let near_miss =
+                NearMiss { length: pause, tolerance: timing.tolerance, was_paused: true };
+            return near_miss.if_notable(timing);
         }
 
         if now.since(self.silent_since) >= shortest {
@@ -162,6 +165,7 @@ mod tests {
         MemberId { node: NodeId::MIN, incarnation: Incarnation(incarnation), salt: Salt::default() }
     }
 
+    /// Plays through a silence of [`SILENCE_SECONDS`], which a frame of the peer ends.
     fn measure(Silence { tolerance, runs_every, peer_restarts }: Silence) -> Report {
         let token = seconds(TOKEN_SECONDS);
         let timing = Timing::of(Timeouts { token, tolerance, ..Timeouts::default() });
@@ -183,6 +187,7 @@ mod tests {
     #[test]
     fn a_stall_or_a_restart_is_no_outage() {
         assert_eq!(measure(NETWORK_OUTAGE).outage, Some(SILENCE));
+        // A node that runs only every 3 s is pausing, and does not blame the network.
         assert_eq!(measure(Silence { runs_every: 3, ..NETWORK_OUTAGE }).outage, None);
         assert_eq!(measure(Silence { peer_restarts: true, ..NETWORK_OUTAGE }).outage, None);
     }

@@ -3,6 +3,9 @@
 //! Events are meant for clients (the programs on this node), for the operator's log, or for the
 //! disk. The node does no I/O itself, so some events ask the caller to do something and to report
 //! back.
+//!
+//! A *view* is a list of members that the nodes have agreed on. To *fence* a node means to make
+//! sure that it has stopped, for example by turning its power off.
 
 mod status;
 
@@ -185,8 +188,9 @@ pub enum Event {
         /// Whether the change is in force.
         result: Result<(), VoteChangeError>,
     },
-    /// A view has been proposed that may need the vote of the quorum device. The device's program
-    /// should obtain that vote, and report it with [`Command::DevicePoll`](crate::Command).
+    /// A view has been proposed that may need the vote of the quorum device, a voter that is not a
+    /// node. The device's program should obtain that vote, and report it with
+    /// [`Command::DevicePoll`](crate::Command).
     DeviceAsked {
         /// The id of the proposed view, which is also the id of the ring that it would begin.
         ballot: ViewId,
@@ -247,7 +251,7 @@ pub struct Store {
     /// An upper bound on the view numbers used so far. After a restart, the node continues above it
     ///
     pub epoch_ceiling: Epoch,
-    /// How votes are counted.
+    /// How votes are counted: which nodes were removed, and whose votes were changed.
     pub vote_state: VoteState,
     /// Whether this node must not vote, because it may have lost a newer vote state.
     pub abstains: bool,

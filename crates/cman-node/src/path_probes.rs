@@ -18,7 +18,7 @@ use core::net::SocketAddr;
 impl Node {
     /// Sends the probes that are due.
     pub(crate) fn probe_paths(&mut self, now: Instant) {
-        // These nodes cannot join, because their heartbeats arrive but messages do not. Probing
+        // *Blocked* nodes cannot join, because their heartbeats arrive but messages do not. Probing
         // them may show the operator why.
         let blocked: Vec<MemberId> = self.engine.without_data_path(now).collect();
         if now < self.paths.due() && blocked.is_empty() {
@@ -31,6 +31,7 @@ impl Node {
         let blocked_nodes: Vec<NodeId> = blocked.iter().map(|id| id.node).collect();
         let probes = self.paths.tick(now, members.iter().map(|id| id.node), &blocked_nodes);
         if probes.is_empty() {
+            // Multicast probes only accompany a round of unicast probes.
             return;
         }
 
@@ -87,6 +88,7 @@ impl Node {
         }
     }
 
+    /// Sends a probe on one link only. If `node` is given, no other node accepts the datagram.
     fn send_on_link(&mut self, link: u8, to: Destination, node: Option<NodeId>, probe: DataProbe) {
         let sealed = self.session_layer.seal(to, node, Lane::Data, &[Frame::DataProbe(probe)]);
         let links = LinkSet::only(link);

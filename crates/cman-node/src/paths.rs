@@ -31,8 +31,8 @@ use tracing::debug;
 pub use path::PathStatus;
 pub use size_search::SizeLimit;
 
-/// Limits the traffic in large clusters. With this many probed nodes, rounds are twice as far
-/// apart as with few; with twice as many nodes, three times as far, and so on.
+/// Limits the traffic in large clusters: the time between two rounds grows by one basic interval
+/// for every so many probed nodes.
 const NODES_PER_INTERVAL: u32 = 16;
 /// One in this many rounds also tests multicast.
 const MULTICAST_ROUNDS: u32 = 4;
@@ -131,6 +131,7 @@ impl Paths {
     fn is_probing_members(&self) -> bool {
         match self.links.numbers.len() {
             0 => false,
+            // Only if a tool has asked for it, and the next round falls into that period.
             1 => self.next_round_at <= self.measured_until,
             _ => true,
         }
@@ -149,6 +150,7 @@ impl Paths {
             return Vec::new();
         }
 
+        // `self.peers` is rebuilt from the nodes that are probed now, which keep their state.
         let mut previous = core::mem::take(&mut self.peers);
         let mut probes = Vec::new();
         if self.is_probing_members() {
@@ -177,7 +179,8 @@ impl Paths {
         mut peer: PeerPaths,
         probes: &mut Vec<PathProbe>,
     ) {
-        // A node that has restarted can be both a member and blocked, but is probed only once.
+        // After a restart, a node's old daemon can still be a member while the new one is blocked.
+        // Such a node is probed only once.
         if self.peers.contains_key(&node) {
             return;
         }

@@ -1,10 +1,14 @@
 //! Reports how long an outage this node would tolerate at present, and which waits are running.
 //!
-//! An operator can announce a *maintenance*, for which the cluster lengthens its leases and its
-//! *token timeout*, the silence after which a member counts as dead. Neither the start nor
-//! the end of a maintenance takes effect at once. At the start, a node first has to obtain a long
-//! lease. At the end, the long leases that were already given have to expire before a failover can
-//! be fast again. Tools show these values, and wait for them.
+//! An operator can announce a *maintenance*, for which the cluster lengthens its *leases*, the
+//! time-limited permissions to act, and its *token timeout*, the silence after which a member
+//! counts as dead. Neither the start nor the end of a maintenance takes effect at once. At
+//! the start, a node first has to obtain a long lease. At the end, the long leases that were
+//! already given have to expire before a failover can be fast again. Tools show the
+//! remaining times, and wait for them to pass.
+//!
+//! The *witness* is a tie-breaker: a log on shared storage, whose last record names the nodes that
+//! have its vote.
 
 use cman_types::{Instant, NodeSet};
 use core::time::Duration;
@@ -16,7 +20,8 @@ use crate::{input::NodeConfig, node::Node, outages::Outage};
 pub struct Patience {
     /// Whether this node would keep quorum through an outage of [`crate::Timing::tolerance`].
     pub has_long_lease: bool,
-    /// Whether it would do so only while it can reach the storage of the witness.
+    /// Whether it would keep quorum through such an outage only while it can reach the storage of
+    /// the witness.
     pub needs_witness: bool,
     /// The members whose heartbeats are overdue. Only the coordinator observes all members.
     pub late: NodeSet,
@@ -50,7 +55,8 @@ impl Node {
         let timing = engine.timing();
 
         // After a restart or a change of the votes, this node cannot tell whose leases it has
-        // helped to renew. So it may remove no member until all such leases have expired.
+        // helped to renew. So it may remove no member until all such leases have expired. Only a
+        // wait beyond the present length of a lease is reported.
         let old_leases_end_in = if_longer_than(timing.lease, engine.unknown_promise_left(now));
         let long_timeouts_end_at = engine.long_leases_until().max(self.log_settles_at);
 
@@ -97,6 +103,7 @@ impl Node {
         if is_in_maintenance {
             return wait;
         }
+        // Otherwise some wait is normal, and only a longer one is worth reporting.
         let usual_wait = timing.lengthened(timing.witness_wait(self.engine.config().device_poll));
         if_longer_than(usual_wait, wait)
     }

@@ -2,15 +2,18 @@
 //!
 //! A program on the node registers the device, and then *polls* it regularly, which means that it
 //! reports whether the device votes for this node. The votes expire if the polls stop. A poll may
-//! be limited to a *ring*, which is a series of consecutive views with the same members.
+//! be limited to a *ring*, which is a series of consecutive views (lists of members) with the same
+//! members. A new vote does not count at once: the nodes that had it before may still have a
+//! *lease*, which is a permission to act for a limited time.
 //!
 //! The votes count only as far as the cluster *expects* them, that is, includes them in the total
 //! of which a quorum needs a majority. `<quorumd>` in `cluster.conf` arranges that from the start.
 //! Without it, the node asks the cluster to raise the expected votes once the device votes.
 //!
 //! The *witness* is cman's own device, a log on shared storage whose last record names the nodes
-//! that have its vote. If the record names only this node, the vote is *sole*. No other node can
-//! take a sole vote, so the node renews it without the program.
+//! that have its vote, and says how long a node must wait if it takes the vote from them. If the
+//! record names only this node, the vote is *sole*. No other node can take a sole vote, so the node
+//! renews it without the program.
 
 use cman_proto::DeviceScope;
 use cman_quorum::{DeviceError, VoteChangeError, device::Device};
@@ -130,9 +133,10 @@ impl Node {
     /// Called after the members have changed. If the engine has not carried the vote over to the
     /// new view, the device is unavailable until it is polled again.
     pub(crate) fn end_device_vote(&mut self, now: Instant) {
-        if self.reported_device && !self.engine.has_device_vote() {
+        if self.is_device_reported_alive && !self.engine.has_device_vote() {
             // This cannot fail, because a device that was reported as available is registered.
-            _ = self.device.poll(now, false);
+            let available = false;
+            _ = self.device.poll(now, available);
             self.report_device(now, "because it has not voted for the new members yet");
         }
     }
@@ -141,14 +145,16 @@ impl Node {
     pub(crate) fn watch_device(&mut self, now: Instant) {
         if self.sole_vote.is_some() && self.device.votes() > 0 {
             // The node polls in place of the program (W-11).
-            _ = self.device.poll(now, true);
-            // The timeouts may have been lengthened since the last record was written, and a node
-            // that takes over waits only as long as that record says. So this poll supports only a
-            // lease of the basic length (W-14).
+            let available = true;
+            _ = self.device.poll(now, available);
+            // A lease must not outlast the wait in the last record. Leases may have been lengthened
+            // since that record was written, for example for a maintenance. So this poll supports
+            // only a lease of the basic length, without any such extension (W-14).
             self.engine.cover_by_witness(now, self.engine.timing().base_lease());
         }
 
-        if self.device.tick(now) {
+        let has_expired = self.device.tick(now);
+        if has_expired {
             self.engine.set_device_votes(now, 0, None);
             self.report_device(now, "because it was not polled in time");
         }
@@ -162,10 +168,10 @@ impl Node {
             self.request_expected_votes(now);
         }
 
-        if alive == self.reported_device {
+        if alive == self.is_device_reported_alive {
             return;
         }
-        self.reported_device = alive;
+        self.is_device_reported_alive = alive;
         self.votes_recounted = true;
 
         let Some(Device { name, votes, .. }) = self.device.device() else { return };
@@ -204,6 +210,7 @@ impl Node {
         }
 
         let expectation = &mut self.device_expectation;
+        // After a refusal, the next poll repeats the request.
         expectation.requested = result.is_ok();
         let votes = self.device.device().map_or(0, |device| device.votes);
         let text = match result {

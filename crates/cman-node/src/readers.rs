@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 /// A client becomes slow when it has more unread bytes than this.
 const SLOW_BYTES: usize = 8 << 20;
 
-/// If many clients have unread bytes, each one's limit is lowered to an equal share of this.
+/// If many clients have unread bytes, each one's limit is lowered to an equal share of this total.
 const SLOW_TOTAL_BYTES: usize = 64 << 20;
 
 /// A client has stopped if it has read nothing for this long.
@@ -79,8 +79,8 @@ impl Readers {
             let mut reader = before.0.get(&backlog.session).copied().unwrap_or(Reader::new(now));
             reader.note_progress(now, backlog.read_bytes);
 
-            // A slow client stays slow until it is well below the limit. Otherwise the senders
-            // would be paused and resumed with every message.
+            // A slow client stays slow until it is down to three quarters of the limit. Otherwise
+            // the senders would be paused and resumed with every message.
             let limit = if reader.pace == Pace::Slow { slow_bytes / 4 * 3 } else { slow_bytes };
             reader.pace = if now - reader.read_at >= stopped_after {
                 Pace::Stopped
@@ -154,6 +154,7 @@ mod tests {
             readers.observe(now, &[backlog(1, unread_mib, read_bytes)])
         };
 
+        // The arguments are the second, the unread MiB, and the bytes that were read so far.
         assert_eq!(observe(0, 7, 1), None, "it is below the limit");
         assert_eq!(observe(1, 9, 2), Some(vec![Session(1)]), "it has become slow");
         assert_eq!(observe(2, 7, 3), None, "it is still slow");

@@ -1,8 +1,9 @@
 //! Switches a running node to a new configuration (see `docs/spec/configuration.md`).
 //!
 //! A switch has two steps. First each member stores the new configuration and *accepts* it, after
-//! which it is the node's `next_config`. When all have done so, the engine decides on the switch,
-//! and each member *enters* the configuration. The switch can still be called off in between.
+//! which it is the node's `next_config`. When all have done so, the engine (the membership
+//! protocol) decides on the switch, and each member *enters* the configuration. The switch can
+//! still be called off in between.
 //!
 //! A configuration also names the key with which datagrams are encrypted, so the same two steps
 //! serve to rotate keys.
@@ -16,7 +17,8 @@ use crate::{input::NodeConfig, node::Node, output::Event, quorum_device::DeviceE
 impl Node {
     /// Prepares for a switch to `config`, which the caller has written to disk.
     pub(crate) fn accept_config(&mut self, now: Instant, config: NodeConfig) {
-        if self.engine.config_stored(now, config.cluster.clone()) {
+        let is_still_wanted = self.engine.config_stored(now, config.cluster.clone());
+        if is_still_wanted {
             // Other members may switch before this one, and then encrypt with the new key at once.
             self.session_layer.accept_key(config.cluster.key);
             self.next_config = Some(config);
@@ -60,13 +62,15 @@ impl Node {
         let Some(config) = next else { return };
         let before = mem::replace(&mut self.setup.config, config);
 
-        // These need the old configuration for comparison.
+        // These need the old configuration for comparison. The first two concern the vote of the
+        // witness, a tie-breaker on shared storage.
         self.review_sole_vote(now, &before);
         self.note_shorter_hold(now, &before);
         self.inherit_addresses(&before);
 
         let cluster = &self.setup.config.cluster;
         self.device.set_period(cluster.device_poll);
+        // The votes of a quorum device may have to be requested anew under this configuration.
         self.device_expectation = DeviceExpectation::default();
         self.config_entered_at = now;
         self.session_layer.set_key(cluster.key);
@@ -84,6 +88,7 @@ impl Node {
         self.setup.address.set_port(self.setup.config.port);
         self.update_session_peers(now);
 
+        // The configuration may have changed the votes, which clients then have to be told.
         self.votes_recounted = true;
         let agreed = self.engine.is_config_agreed();
         self.events.push_back(Event::ConfigSwitched { id, agreed });

@@ -2,7 +2,8 @@
 //! what a node has done.
 //!
 //! `record!` encodes the fields of a struct in the listed order. `choice!` encodes a variant of an
-//! enum as the listed number, followed by its fields.
+//! enum as the listed number, followed by its fields. The numbers only identify the variants, and
+//! need not be consecutive.
 
 use crate::{
     input::{Command, Lane, NodeConfig, Setup},

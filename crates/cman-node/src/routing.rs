@@ -1,8 +1,9 @@
 //! Turns the frames that the engine sends into datagrams with addresses.
 //!
-//! The engine only says whom a frame is for. [`Node::enqueue_frame`] looks up the addresses, and
-//! collects the frames in [`Batches`], so that those with the same route can share a datagram.
-//! [`Node::seal`] then encrypts each batch, and chooses the links (networks) on which it travels.
+//! The engine, which runs the protocol, only says whom a frame is for. [`Node::enqueue_frame`]
+//! looks up the addresses, and collects the frames in [`Batches`], so that those with the same
+//! route can share a datagram. [`Node::seal`] then encrypts each batch, and chooses the links
+//! (networks) on which it travels.
 //!
 //! A node has two UDP ports, called *lanes*. The data lane carries the messages of clients, and the
 //! control lane carries heartbeats and the rest of the membership protocol.
@@ -76,6 +77,7 @@ impl Node {
                     debug!("sends nothing to node {} directly: its address is unknown", id.node);
                     return;
                 };
+                // A probe tests whether the member's data port is open.
                 let destination = if matches!(frame, Frame::DataProbe(_)) {
                     Destination::DataPort(address)
                 } else {
@@ -83,7 +85,8 @@ impl Node {
                 };
                 batches.push(route(destination, Some(id.node)), frame);
             }
-            // We may never have heard from this node, so we try all its configured addresses.
+            // Unlike a member, a peer is known only by its node id. We may never have heard from
+            // it, so we try all its configured addresses.
             To::Peer(node) => {
                 for address in self.setup.config.addresses_of(node) {
                     let destination = Destination::Unicast(address);
@@ -114,6 +117,7 @@ impl Node {
                 }
             }
 
+            // Members that multicasts do not reach on some link get a unicast copy there.
             if to == Destination::Multicast {
                 self.transmits.extend(self.unicast_copies(&sealed, is_message));
             }

@@ -1,10 +1,10 @@
 //! Connects the engine to the *services* that clients use, such as process groups, locks and
 //! fencing.
 //!
-//! The services form a replicated state machine, `Node::replicated`. The engine gives it views and
-//! messages in the same order on all members. In return, it produces messages to send and events
-//! for clients. After each view change, the members exchange snapshots of their state, and the view
-//! is *synced* when that is complete.
+//! The services form a replicated state machine, `Node::replicated`. The engine, which runs the
+//! membership protocol, gives it views (lists of members) and messages in the same order on all
+//! members. In return, it produces messages to send and events for clients. After each view change,
+//! the members exchange snapshots of their state, and the view is *synced* when that is complete.
 
 use cman_order::Message;
 use cman_proto::event::{Deliver, ViewChange};
@@ -36,6 +36,8 @@ impl Node {
             .collect();
         let level = self.feature_level_of(change);
 
+        // The services must also know how this view can have quorum: whether it needs a quorum
+        // device (a voter that is not a node), and whether it overlaps with every earlier quorum.
         self.replicated.set_needs_device(!self.is_majority_without_device(view));
         self.note_majority(view);
         self.replicated.on_view(now, &ViewInfo { view, transitional, departed: &departed, level });
@@ -94,12 +96,15 @@ impl Node {
                 }
                 // A slow reader has caught up, so its senders may continue.
                 Output::Resumed => self.events.push_back(Event::QueueReady),
-                // Members whose snapshots are overdue are evicted, unless a snapshot still arrives.
+                // The snapshots of these members are overdue, so they are to be removed.
                 Output::Evict { nodes } => self.engine.evict_unsynced(now, &nodes),
+                // The snapshot has arrived after all, so the member may stay.
                 Output::Spare { node } => self.engine.spare_synced(node),
                 Output::Synced { view } => {
+                    // The caller is to learn of this after the events that are queued by now.
                     let events_before = self.events.len();
                     self.finished_transfer = Some(FinishedTransfer { view, events_before });
+                    // Clients whose messages were refused during the exchange may try again.
                     if core::mem::take(&mut self.queue_ready_wanted) {
                         self.events.push_back(Event::QueueReady);
                     }

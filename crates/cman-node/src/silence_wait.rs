@@ -1,9 +1,10 @@
 //! Decides when a node must not wait for members that have gone silent.
 //!
-//! Suppose that the network fails, and n1 hears nothing from n2 and n3. A view of n1 alone would
-//! have no quorum, so it is normally of no use. The engine therefore keeps the old view for a
-//! while, in case the network returns. But some programs on n1 cannot make progress without a new
-//! view, and this module tells the engine about them.
+//! Suppose that the network fails, and n1 hears nothing from n2 and n3. A view (list of members) of
+//! n1 alone would have no quorum, so it is normally of no use. The engine, which runs the
+//! membership protocol, therefore keeps the old view for a while, in case the network returns. But
+//! some programs on n1 cannot make progress without a new view, and this module tells the engine
+//! about them.
 
 use cman_proto::ViewDemand;
 use cman_replicated::{ClientRequest, FenceStep, GroupName};
@@ -19,7 +20,8 @@ static PACEMAKER_GROUP: LazyLock<Option<GroupName>> =
 
 impl Node {
     /// Returns what the engine needs in order to decide whether to wait: how many votes the quorum
-    /// device could add, and whether a new view is needed even without quorum.
+    /// device (a voter that is not a node) could add, and whether a new view is needed even without
+    /// quorum.
     pub(crate) fn view_demand(&self) -> ViewDemand {
         let has_pacemaker =
             PACEMAKER_GROUP.iter().any(|group| !self.group_members(group).is_empty());
@@ -27,6 +29,7 @@ impl Node {
         // held back until the next view.
         let must_release = self.is_handing_over && self.held_locks().next().is_some();
 
+        // `needs_quick_views` is set where the remaining node has to fence the silent ones.
         ViewDemand {
             device_votes: self.device.device().map_or(0, |device| device.votes),
             is_urgent: self.setup.config.needs_quick_views || has_pacemaker || must_release,

@@ -3,8 +3,10 @@
 //! Tools such as `cman status` show it. Methods that are marked "for checkers" let the simulator
 //! verify that the protocol keeps its promises.
 //!
-//! Two terms recur. An *incarnation* is one run of a node's daemon. A *candidate* is a node that
-//! has no usable view and is looking for other nodes, although it still remembers its last view.
+//! A *view* is a list of members that the nodes have agreed on. A *candidate* is a node that has no
+//! usable view and is looking for other nodes, although it still remembers its last view. A *lease*
+//! is a node's permission to act for a limited time, which a majority keeps renewing. An
+//! *incarnation* is one run of a node's daemon.
 
 use cman_proto::PeerReport;
 use cman_replicated::fencing::FencingStatus;
@@ -86,9 +88,10 @@ impl Node {
         }
     }
 
-    /// Returns a token timeout that implies leases at least as long as any that this node may help
-    /// to renew. That includes the leases of an accepted configuration, because the switch to it
-    /// can come at any moment.
+    /// Returns the longest lease that this node may help to renew, expressed as the *token timeout*
+    /// from which such a lease would be derived. (That timeout is the silence after which a member
+    /// counts as dead.) A new configuration that the node has accepted counts too, because the
+    /// switch to it can come at any moment.
     fn token_in_use(&self) -> Duration {
         let current = self.engine.timing().token_of_promises();
         match &self.next_config {
@@ -227,12 +230,14 @@ impl Node {
         let incarnation = match member {
             Some(member) => Some(member.incarnation),
             None if is_me => Some(self.me.incarnation),
+            // A node that wants to join announces itself with hellos.
             None => engine.last_hello_sender(node).map(|id| id.incarnation),
         };
         let rejoin_delayed_until = if is_me {
             engine.own_rejoin_delayed_until()
         } else if member.is_some() {
-            // It may have rejoined despite a delay, together with nodes that had none.
+            // A member has no delay to show, although the engine may still know of one: the node
+            // may have rejoined together with nodes that were not delayed.
             None
         } else {
             engine.rejoin_delayed_until(now, node)

@@ -29,9 +29,11 @@ impl Node {
         // A view can change the votes on request, or stop expecting nodes that have stayed away.
         self.votes_recounted |= change.vote_change.is_some() || !change.not_expected.is_empty();
 
-        // The quorum device votes for one ring at a time.
+        // A quorum device is a voter that is not a node. It votes for one ring at a time, or for a
+        // proposed view (a *ballot*), so its vote has to be reviewed now.
         let ring = self.update_ring(&change);
         self.asked_ballot = None;
+        // If an operator has declared the absent nodes to be off, note who has been a member since.
         self.update_declarers(&change.view);
         if !change.is_same_ring() {
             self.end_device_vote(now);
@@ -45,6 +47,7 @@ impl Node {
         if let Some(id) = new_config {
             self.enter_config(now, id);
         }
+        // This comes last, because the new configuration may have another key.
         self.write_last_will();
     }
 
@@ -89,8 +92,8 @@ impl Node {
         ring
     }
 
-    /// Records the new members. The session layer stops trusting the former ones until they have
-    /// proved again that they are alive.
+    /// Records the new members. The session layer, which authenticates datagrams, stops trusting
+    /// those that are gone until they have proved again that they are alive.
     fn update_members(&mut self, view: &View) {
         let members: BTreeSet<MemberId> = view.ids().collect();
         let gone: Vec<MemberId> = self.members.difference(&members).copied().collect();

@@ -5,9 +5,9 @@
 //! and n2, and that they lose contact. Each tries to append a record that names only itself. The
 //! storage accepts one of the two, say that of n1, and so n1 wins.
 //!
-//! n2 may not learn that it has lost, and may act until its lease expires. So each record states a
-//! *hold*: for how long its nodes may still act after the next record is written. n1 waits for that
-//! time before it counts the vote (W-07).
+//! n2 may not learn that it has lost, and may act until its *lease* (its time-limited quorum)
+//! expires. So each record states a *hold*: for how long its nodes may still act after the next
+//! record is written. n1 waits for that time before it counts the vote (W-07).
 //!
 //! The daemon does not access the log. A separate *program* on each node, `cman-witness`, does
 //! that. It fetches a [`Question`] from its node, which says for which members the node wants the
@@ -25,7 +25,8 @@ use cman_types::{
 /// The number of votes that the witness has.
 pub(crate) const WITNESS_VOTES: u32 = 1;
 
-/// A series of consecutive views with the same members. The witness votes for one ring at a time.
+/// A series of consecutive views (agreed lists of members) with the same members. The witness votes
+/// for one ring at a time.
 ///
 /// A *ballot* is a view that has been proposed but not installed yet. It counts as a ring of its
 /// own, so that the witness can vote for it in advance.
@@ -146,7 +147,8 @@ impl Node {
 
         self.register_device(now, DEVICE_NAME.to_vec(), WITNESS_VOTES)?;
         self.has_witness = true;
-        // `register_device` has told the engine that this is some other kind of device.
+        // `has_witness` was not set yet, so `register_device` has told the engine that this is a
+        // *foreign* device, meaning one that is not the witness. Correct that.
         self.engine.set_foreign_device(false);
         Ok(())
     }
@@ -227,7 +229,8 @@ impl Node {
         }
 
         self.sole_vote = Some(SoleVote { ring: ring.id, ..sole });
-        self.poll_device_dated(now, ring.id, now).is_ok()
+        let confirmed_at = now;
+        self.poll_device_dated(now, ring.id, confirmed_at).is_ok()
     }
 
     /// Turns a sole vote into an ordinary one, which expires unless the program renews it. If no
@@ -243,6 +246,7 @@ impl Node {
     /// `before`. Another log may not name this node, and the holds in the present log may be too
     /// short for the new timeouts (W-11, W-14).
     pub(crate) fn review_sole_vote(&mut self, now: Instant, before: &NodeConfig) {
+        // `arbiter` is a hash of the settings that say what breaks a tie.
         let witness_and_timeouts = |NodeConfig { cluster, .. }: &NodeConfig| {
             (cluster.safeguards.arbiter, cluster.witness_times())
         };

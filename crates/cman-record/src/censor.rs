@@ -1,8 +1,11 @@
 //! Removes confidential messages from a recording.
 //!
-//! Operators attach recordings to bug reports, and a recording has the decrypted content of every
-//! datagram. So messages that may contain a password carry a *marker*, a fixed string of bytes.
-//! This module copies a recording without them, and notes a gap in their place.
+//! Operators attach recordings to bug reports, and a recording, which is a node's log of all its
+//! inputs, has the decrypted content of every datagram. So messages that may contain a password
+//! carry a *marker*, a fixed string of bytes. This module copies a recording without them, and
+//! notes a gap in their place.
+//!
+//! A recording consists of *records*, one for each input, which are grouped into *chunks*.
 
 use crate::{Chunk, Entry, ReadError, Reader, Record, Recorder};
 use cman_types::Instant;
@@ -61,7 +64,8 @@ async fn copy_unmarked<F: Future<Output = ()>>(
     let Some(Entry { record: Record::Setup(setup), at: start, .. }) = reader.next()? else {
         return Err(ReadError::Foreign);
     };
-    let mut copy = Recorder::new(start, &setup, None);
+    let file = None;
+    let mut copy = Recorder::new(start, &setup, file);
 
     let mut now = start;
     let mut resumes_at = Instant::ZERO;
@@ -81,6 +85,7 @@ async fn copy_unmarked<F: Future<Output = ()>>(
             continue;
         }
 
+        // This record is kept, so first note the gap that may precede it.
         if dropped_bytes > 0 {
             copy.record(now, &Record::Gap { bytes: std::mem::take(&mut dropped_bytes) });
         }

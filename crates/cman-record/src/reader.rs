@@ -109,6 +109,7 @@ impl<R: Read> Reader<R> {
         match chunk.strip_prefix(MAGIC) {
             Some([FORMAT]) => {}
             Some([found]) => return Err(ReadError::Format { found: char::from(*found) }),
+            // The file ends right after the magic, before the digit of the format.
             Some(_) => return Err(ReadError::Truncated { begin: 0, end: as_u64(chunk.len()) }),
             None => return Err(ReadError::Foreign),
         }
@@ -130,7 +131,8 @@ impl<R: Read> Reader<R> {
             self.at = 0;
             self.read_chunk()?;
         }
-        let Some((at, length)) = self.chunk.get(self.at..).and_then(head) else {
+        // If the chunk is still empty, the recording has ended.
+        let Some((time, length)) = self.chunk.get(self.at..).and_then(head) else {
             return Ok(None);
         };
 
@@ -142,7 +144,7 @@ impl<R: Read> Reader<R> {
         // The range exists, because the chunk was read record by record.
         let bytes = self.chunk.get(begin..self.at).unwrap_or_default();
         let record = read_all(bytes).map_err(|why| ReadError::Malformed { number, why })?;
-        Ok(Some(Entry { number, at, record, bytes }))
+        Ok(Some(Entry { number, at: time, record, bytes }))
     }
 
     /// Appends records to `chunk` up to the next check, and verifies the checksum. The check itself
@@ -257,6 +259,7 @@ mod tests {
             bad[at] ^= 0x10;
             let (_, result) = read(&bad);
             let error = result.expect_err("damage");
+            // `Malformed` would mean that a record of the damaged chunk has been decoded.
             assert!(!matches!(error, ReadError::Malformed { .. } | ReadError::Io(_)), "{error}");
         }
     }
@@ -265,6 +268,8 @@ mod tests {
     fn truncated_recording_is_read_to_its_last_whole_chunk() {
         let good = recording();
         let (whole, _) = read(&good);
+
+        // Cut the recording after every 59th byte. A longer piece never yields fewer records.
         let mut longest = 0;
         for size in (0..good.len()).step_by(59) {
             let (count, result) = read(&good[..size]);

@@ -1,9 +1,10 @@
 //! The kinds of records in a recording, and their encoding.
 //!
-//! Each input and output of a node has a record. A datagram consists of an unencrypted *clear
-//! header* and its content. Encrypting the content is called *sealing*, and decrypting it
-//! *opening*. A *lane* is one of the node's two UDP ports, and a *link* one of its networks. A
-//! *session* is the connection of a local program, a *client*.
+//! A *recording* lets a developer replay what a node has done. Each input and output of the node
+//! has a record in it. A datagram consists of an unencrypted *clear header* and its content.
+//! Encrypting the content is called *sealing*, and decrypting it *opening*. A *lane* is one of the
+//! node's two UDP ports, and a *link* one of its networks. A *session* is the connection of a local
+//! program, a *client*.
 
 use cman_node::{
     ClientEvent, ClientRequest, Command, Destination, Event, GroupEvent, GroupMessage, Lane,
@@ -64,14 +65,15 @@ pub enum Record<'a> {
         lane: Lane,
         /// Whether it was sent to the group address.
         multicast: bool,
-        /// Its length.
+        /// The length of the whole datagram.
         size: u32,
         /// The address of its sender.
         source: SocketAddr,
         /// Its clear header, or the whole datagram if it is shorter.
         head: &'a [u8],
     },
-    /// The decrypted content of that datagram, or `None` if it failed the authentication.
+    /// The decrypted content of the preceding [`Record::Datagram`], or `None` if it failed the
+    /// authentication.
     Opened(Option<&'a [u8]>),
     /// The node was told that it has read all waiting datagrams.
     Drained,
@@ -110,10 +112,8 @@ pub enum Record<'a> {
         sender: Process,
         /// The incarnation of the sender's node.
         incarnation: Incarnation,
-        /// The number of the message.
         number: u64,
         group: Cow<'a, GroupName>,
-        /// The content of the message.
         payload: &'a [u8],
     },
     /// A client received a message to its port.
@@ -123,7 +123,6 @@ pub enum Record<'a> {
         node: NodeId,
         /// The port that its sender has bound; 0 if none.
         port: u8,
-        /// The content of the message.
         payload: &'a [u8],
     },
     /// Any other event, in its `Debug` form. A replay only has to compare it.
@@ -229,14 +228,15 @@ impl<'a> Record<'a> {
 
     /// Appends a head with the time and the length to `to`, followed by the encoded record.
     pub fn append(&self, now: Instant, to: &mut Vec<u8>) {
-        let head = to.len();
+        let head_start = to.len();
         Head { at: now, length: 0 }.write(to);
-        let begin = to.len();
+        let record_start = to.len();
         self.write(to);
 
-        // Now the length is known. A record has at most one message, so it fits into 32 bits.
-        let length = u32::try_from(to.len() - begin).unwrap_or(u32::MAX);
-        if let Some(place) = to.get_mut(head..begin).and_then(<[u8]>::last_chunk_mut) {
+        // Now the length is known, and replaces the last four bytes of the head. A record has at
+        // most one message, so it fits into 32 bits.
+        let length = u32::try_from(to.len() - record_start).unwrap_or(u32::MAX);
+        if let Some(place) = to.get_mut(head_start..record_start).and_then(<[u8]>::last_chunk_mut) {
             *place = length.to_be_bytes();
         }
     }

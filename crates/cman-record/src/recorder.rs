@@ -41,11 +41,13 @@ pub struct Recorder {
     full_bytes: usize,
     /// The chunk that is being filled.
     current: Vec<u8>,
+    /// The time of the first record in `current`.
     current_since: Instant,
     /// The time of the latest record.
     now: Instant,
-    /// Bytes of dropped records.
+    /// How many bytes of old records were dropped from memory.
     dropped: u64,
+    /// Whether the node's outputs are recorded too.
     outputs: bool,
     file: Option<ToFile>,
 }
@@ -115,7 +117,8 @@ impl Recorder {
         }
     }
 
-    /// Returns the recording in memory as chunks. Copies only the newest chunk.
+    /// Returns the recording in memory as chunks. This is cheap, because the finished chunks are
+    /// shared, and only the unfinished one is copied.
     #[must_use]
     pub fn chunks(&self, now: Instant) -> Vec<Chunk> {
         let mut chunks = vec![Chunk::clone(&self.setup)];
@@ -202,6 +205,9 @@ mod tests {
     use cman_node::Lane;
     use std::sync::mpsc::sync_channel;
 
+    const WITH_OUTPUTS: bool = true;
+    const WITHOUT_OUTPUTS: bool = false;
+
     fn at(ns: u64) -> Instant {
         Instant::from_nanos(ns)
     }
@@ -253,7 +259,7 @@ mod tests {
     #[test]
     fn memory_is_limited_and_dropped_records_are_reported() {
         let datagrams = 10_000;
-        let mut recorder = recorder(false, None);
+        let mut recorder = recorder(WITHOUT_OUTPUTS, None);
         flood(&mut recorder, datagrams);
 
         let recording = recorder.chunks(at(datagrams - 1)).concat();
@@ -274,9 +280,10 @@ mod tests {
     fn the_file_continues_after_a_gap_if_its_queue_was_full() {
         // The queue has room for the setup and two more chunks, and nobody empties it yet.
         let (queue, chunks) = sync_channel(3);
-        let mut recorder = recorder(true, Some(queue));
+        let mut recorder = recorder(WITH_OUTPUTS, Some(queue));
         flood(&mut recorder, 1000);
 
+        // The queue is emptied, so the later records reach the file again.
         let mut file: Vec<Chunk> = chunks.try_iter().collect();
         recorder.record(at(2000), &Record::Timeout);
         recorder.finish(at(2001));

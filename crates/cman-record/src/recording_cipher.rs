@@ -1,8 +1,8 @@
 //! A wrapper around a cipher that records the plain text of datagrams.
 //!
-//! A replay has no key, so it needs each received datagram as it was after decryption (*opening*).
-//! If the node's outputs are recorded too, each sent datagram is recorded before its encryption
-//! (*sealing*).
+//! A *replay* runs a node again on its recorded inputs. It has no key, so it needs each received
+//! datagram as it was after decryption (*opening*). If the node's outputs are recorded too, each
+//! sent datagram is recorded before its encryption (*sealing*).
 
 use crate::{record::Record, recorder::Recorder};
 use cman_crypto::{Cipher, Seal};
@@ -37,7 +37,7 @@ impl Cipher for RecordingCipher {
     }
 }
 
-/// The key of one sender.
+/// Wraps the key of one sender, and records what is encrypted or decrypted with it.
 #[derive(Debug)]
 struct RecordingSeal {
     inner: Box<dyn Seal>,
@@ -46,6 +46,7 @@ struct RecordingSeal {
 }
 
 impl RecordingSeal {
+    /// A cipher has no clock, so the record gets the time of the previous one.
     fn record(&self, record: &Record<'_>) {
         self.recorder.lock().unwrap_or_else(PoisonError::into_inner).record_on(record);
     }

@@ -3,7 +3,8 @@
 //!
 //! `record!` encodes the fields of a struct in the order in which they are listed here. `choice!`
 //! gives each variant of an enum a one-byte number, and `else Other` keeps unknown numbers instead
-//! of refusing them. `cargo xtask spec` compares these lists with `docs/spec/frames.md`.
+//! of refusing them. A closure after the fields validates a decoded value. `cargo xtask spec`
+//! compares these lists with `docs/spec/frames.md`.
 
 use crate::{
     choice, codec,
@@ -221,7 +222,8 @@ record!(Sequence { view: ViewId, first: u64, runs: Vec<Run>, stable: u64, flow_l
 record!(RepairRequest { view: ViewId, units: Vec<(u16, u64, u64)>, records: Option<(u64, u64)> });
 record!(Ack { view: ViewId, held: u64, sent: u64 });
 
-/// An older release ends the body before this field, which then gets its default value.
+/// A field that was added to the end of a frame. An older release ends the body before it, and it
+/// then gets its default value.
 impl<'a, T: Field<'a> + Default> Field<'a> for Appended<T> {
     const SIZE_MIN: usize = 0;
 
@@ -234,8 +236,9 @@ impl<'a, T: Field<'a> + Default> Field<'a> for Appended<T> {
     }
 }
 
-/// The origin and the target are followed by the kind and the body of the inner frame. That frame
-/// needs no length, because it extends to the end of the relay.
+/// A relay wraps another frame for forwarding. The origin and the target are followed by the kind
+/// and the body of the inner frame. That frame needs no length, because it extends to the end of
+/// the relay.
 impl Field<'_> for Relay {
     const SIZE_MIN: usize = 2 * MemberId::SIZE_MIN + 1;
 

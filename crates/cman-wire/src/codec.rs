@@ -98,7 +98,7 @@ pub struct Decoded<'a> {
     pub parts: Vec<Part<'a>>,
 }
 
-/// The kind of [`Relay`].
+/// The kind of [`Relay`], a frame that wraps another one so that a third node can forward it.
 const RELAY: u8 = 5;
 
 /// The kinds of [`Hello`], [`Probe`], [`ProbeAck`], [`Reject`], [`Challenge`],
@@ -164,8 +164,9 @@ impl Decoder {
                 continue;
             }
 
-            // A relay may carry a greeting. That can be checked only after reassembly, so the
-            // parts of relays are kept in every version.
+            // This is a part of a long frame. In an unsupported version, only greetings matter. But
+            // whether a relay carries a greeting can be checked only after reassembly, so the parts
+            // of relays are kept too.
             let part = Part::read(body)?;
             if self.is_supported || part.kind == RELAY || is_greeting_kind(part.kind) {
                 decoded.parts.push(part);

@@ -43,7 +43,8 @@ impl DataProbe {
         let Self { nonce, reply_size, .. } = *self;
         let reply = |size| Self { is_reply: true, reply_size, ..Self::new(nonce, size) };
 
-        let short = reply(0);
+        let no_padding = 0;
+        let short = reply(no_padding);
         let long = (reply_size > 0).then(|| reply(reply_size.min(FULL_SIZE)));
         [short].into_iter().chain(long)
     }
@@ -79,7 +80,8 @@ mod tests {
     #[test]
     fn a_padded_probe_fills_the_datagram() {
         for size in [100, 1272, 1400] {
-            let probe = DataProbe::both_ways(7, size);
+            let nonce = 7;
+            let probe = DataProbe::both_ways(nonce, size);
             let replies: Vec<DataProbe> = probe.replies().collect();
             assert_eq!(
                 replies.iter().map(|reply| reply.padding).collect::<Vec<_>>(),
@@ -99,6 +101,7 @@ mod tests {
         // Kind 29, a body of 9 bytes, the nonce 5, and the flag `is_reply`.
         let bytes = [29, 0, 9, 0, 0, 0, 0, 0, 0, 0, 5, 1];
         let probe = DataProbe { is_reply: true, ..DataProbe::new(5, 0) };
-        assert_eq!(codec::decode(1, &bytes).unwrap().frames, [Frame::DataProbe(probe)]);
+        let wire_version = 1;
+        assert_eq!(codec::decode(wire_version, &bytes).unwrap().frames, [Frame::DataProbe(probe)]);
     }
 }

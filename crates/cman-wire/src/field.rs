@@ -188,8 +188,10 @@ impl Field<'_> for Varint {
             let byte = input.byte()?;
             let bits = u64::from(byte & 0x7f);
             let overflows = (bits << shift) >> shift != bits;
+            // A last byte of zero adds nothing, so a shorter encoding exists.
             let is_superfluous = byte == 0 && shift > 0;
             if overflows || is_superfluous {
+                // Both cases end in the error below.
                 break;
             }
 
@@ -350,6 +352,7 @@ impl<'a, K: Field<'a> + Ord, V: Item<'a>> Field<'a> for BTreeMap<K, V> {
     }
 }
 
+/// Implements [`Field`] for a tuple, given a type parameter and the index of each element.
 macro_rules! tuple {
     ($($kind:ident $at:tt),+) => {
         impl<'a, $($kind: Field<'a>),+> Field<'a> for ($($kind),+) {
@@ -390,7 +393,7 @@ impl<'a> Field<'a> for &'a [u8] {
     }
 
     fn read(input: &mut Reader<'a>) -> Result<Self, WireError> {
-        let count = input.count("bytes", usize::MAX, 1)?;
+        let count = input.count("bytes", usize::MAX, u8::SIZE_MIN)?;
         input.take(count)
     }
 }

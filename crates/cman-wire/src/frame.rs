@@ -97,8 +97,8 @@ impl Frame {
     }
 
     /// Returns the highest epoch that the frame mentions, or 0 if it mentions none. The receiver
-    /// ignores a frame with an implausibly high epoch, because epochs never decrease and could be
-    /// used up.
+    /// ignores a frame with an implausibly high epoch, because epochs never decrease, and adopting
+    /// a huge one could leave none for later views.
     #[must_use]
     pub fn highest_epoch(&self) -> Epoch {
         match self {
@@ -225,10 +225,11 @@ pub struct HeartbeatReply {
     /// Whether the sender's programs have state, such as locks, that must not be merged with the
     /// state of another partition (R-80m).
     pub dirty: bool,
-    /// Whether the sender has messages for which no order has been announced for a whole token
-    /// timeout. They probably do not reach the coordinator.
+    /// Whether the sender has messages for which no order has been announced for a whole *token
+    /// timeout*, the silence after which a member counts as dead. They probably do not reach the
+    /// coordinator.
     pub unordered: bool,
-    /// Whether the sender has stored the vote state of this view on disk.
+    /// Whether the sender has stored on disk how votes are counted in this view.
     pub votes_stored: bool,
     /// The members that are left out of a ballot in which the sender takes part. The hub stops
     /// giving them leases, because the new view must wait until their leases have ended.

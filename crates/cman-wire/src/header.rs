@@ -49,6 +49,7 @@ impl Header {
         out.extend_from_slice(&[HEADER_VERSION, self.wire_version, flags, self.lane, key_id]);
         self.cluster.write(out);
         self.sender.write(out);
+        // No node has the id 0, so it stands for all nodes.
         self.receiver.map_or(0, NodeId::get).write(out);
         self.counter.write(out);
     }

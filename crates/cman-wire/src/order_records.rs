@@ -148,6 +148,7 @@ mod tests {
 
     #[test]
     fn numbers_that_continue_earlier_records_are_omitted() {
+        // The arguments are the first sequence number, the sender, the first unit and the count.
         let records = vec![
             record(7, 0, 4, 2),
             record(9, 1, 1, 1),
@@ -176,13 +177,14 @@ mod tests {
     fn a_list_without_gaps_takes_less_than_three_bytes_a_record() {
         // Three senders alternate, so each unit needs a record of its own.
         let nth_record = |n: u64| record(n + 1, u16::try_from(n % 3).unwrap(), n / 3 + 1, 1);
-        let records: Vec<OrderRecord> = (0..1 << 16).map(nth_record).collect();
+        let records: Vec<OrderRecord> = (0..65_536).map(nth_record).collect();
 
-        assert!(written(&records).len() < 3 << 16);
+        assert!(written(&records).len() < 3 * records.len());
     }
 
     #[test]
     fn redundant_and_oversized_numbers_are_refused() {
+        // Each case is a list of one record, so it begins with the count `0, 0, 0, 1`.
         let cases: [(&str, &[u8]); 7] = [
             ("sequence number that could be omitted", &[0, 0, 0, 1, 1, 1, 0]),
             ("unit that could be omitted", &[0, 0, 0, 1, 2, 1, 1]),

@@ -43,6 +43,7 @@ impl Packer {
     /// raised to 512.
     #[must_use]
     pub fn new(room: usize) -> Self {
+        // A part of the minimum size must fit, together with its head.
         let room = room.max(SLICE_MIN * 2);
         Self { room, numbers: FrameNumbers::default(), datagram: Vec::with_capacity(2 * room) }
     }
@@ -118,7 +119,7 @@ impl FrameNumbers {
     }
 }
 
-/// Sends `body` in parts, each of which fills a datagram.
+/// Sends `body` in parts, each of which fills a datagram. `message` is the number of the frame.
 fn send_in_parts(message: u32, kind: u8, body: &[u8], room: usize, send: &mut impl FnMut(&[u8])) {
     let slice_size = room - FRAME_HEAD - PART_HEAD;
     let count = u16::try_from(body.len().div_ceil(slice_size)).unwrap_or(u16::MAX);
@@ -133,6 +134,7 @@ fn send_in_parts(message: u32, kind: u8, body: &[u8], room: usize, send: &mut im
 /// A long frame of which some parts have arrived.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Partial {
+    /// The number that the sender has given to the frame.
     message: u32,
     count: u16,
     kind: u8,
@@ -176,7 +178,8 @@ impl Assembly {
         let seen = self.parts_seen;
         self.partial.retain(|partial| seen.wrapping_sub(partial.updated_at) <= OTHER_PARTS_MAX);
 
-        // The frame returns to the list only if it remains valid and incomplete.
+        // The frame is taken out of the list, and returns to it only if it remains valid and
+        // incomplete.
         let mut partial = self.take_or_begin(part);
         if partial.count != part.count || partial.kind != part.kind {
             return Err(WireError::Value("a part's count or kind"));

@@ -20,13 +20,13 @@ pub enum RejectReason {
     ConfigNewer,
     /// There is no common wire version.
     WireVersion,
-    /// The node was lost soon after it had joined, and may rejoin later.
+    /// The node was lost soon after it had joined, so it has to wait before it may rejoin.
     RejoinDelayed,
     /// The node was separated from the members with quorum, and its programs have state, such as
     /// locks, that must not be merged with theirs.
     ///
-    /// The coordinator of the rejected partition forwards the rejection to its own members, so
-    /// `Reject::ours` holds the id of the node that first sent it.
+    /// The coordinator of the rejected partition forwards the rejection to its own members. So that
+    /// they learn who has rejected them, `Reject::ours` holds the id of the original sender.
     Disallowed,
     /// The configurations have the same version but different content.
     ConfigDiffers,
@@ -51,7 +51,7 @@ pub enum MembershipReason {
     Joined,
     /// The node or its view became reachable again.
     Merged,
-    /// Nothing arrived from the node for a whole token timeout, after which it counts as dead.
+    /// Nothing arrived from the node for so long that it counts as dead.
     Silent,
     /// The node did not reply to a proposal in time.
     Unresponsive,

@@ -70,6 +70,7 @@ mod tests {
         assert_eq!(values.required(2), Ok(0x0102_u16));
         assert_eq!(values.get::<u8>(3), Ok(None));
         assert_eq!(values.required::<u8>(3), Err(WireError::Truncated));
+        // The value of tag 2 has two bytes, so reading a `u8` leaves one over.
         assert_eq!(values.get::<u8>(2), Err(WireError::Trailing));
     }
 

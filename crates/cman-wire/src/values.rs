@@ -41,8 +41,9 @@ record!(Majority { needed: u32, nodes: BTreeMap<u32, NodeSet> });
 choice!(VoteChange { 0 = Expected { votes }, 1 = Votes { node, votes } });
 record!(ConfigId { version: u64, hash: u64 });
 
-/// A vote state can contain a [`Declaration`]: an administrator's statement that the absent nodes
-/// are off. The declaration in turn can contain the vote state from before it was made.
+/// A vote state says how votes are counted. It can contain a [`Declaration`]: an administrator's
+/// statement that the absent nodes are off. The declaration in turn can contain the vote state from
+/// before it was made.
 ///
 /// That inner state never has a declaration of its own. So the layout is written by hand, with just
 /// one level of nesting, and no input can make the decoder recurse.
@@ -55,6 +56,7 @@ impl Field<'_> for VoteState {
 
     fn write(&self, out: &mut Vec<u8>) {
         write_votes(self, out);
+        // `declared_in` is the declaration's `ballot`, or `None` if there is no declaration.
         self.declared_in().write(out);
         if let Some(declaration) = &self.declaration {
             declaration.before.is_some().write(out);
@@ -126,7 +128,8 @@ macro_rules! name {
 
 name!(GroupName BarrierName LockName);
 
-/// Encoded in nanoseconds, so that rounding can never lengthen a lease.
+/// Encoded in nanoseconds, so that no rounding occurs. It could lengthen a lease, which is the time
+/// for which a node may act.
 impl Field<'_> for Duration {
     const SIZE_MIN: usize = 8;
 
@@ -206,6 +209,8 @@ impl Field<'_> for NodeSet {
             previous_end = Some(last);
 
             let width = usize::try_from(last - first).unwrap_or(usize::MAX).saturating_add(1);
+            // A few bytes can name a huge range. So there is one limit for all sets of the message
+            // together, and another for this set.
             input.spend_nodes(width)?;
             if width + nodes.len() > NODES_MAX {
                 return Err(WireError::TooMany("nodes"));

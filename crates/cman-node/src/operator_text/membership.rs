@@ -19,6 +19,7 @@ pub(crate) fn view(
     let members = names.list(&nodes);
     let coordinator = names.bare(view.id.coordinator.node);
 
+    // A view is also installed when votes or the configuration change. Only one cause is named.
     let why = if let Some(votes) = change.vote_change {
         vote_change(votes, names)
     } else if let Some(id) = change.configuration {
@@ -34,6 +35,8 @@ pub(crate) fn view(
         })
     };
 
+    // A view change has two phases. In `flush` this node waits while the members' answers to the
+    // proposal are collected, and in `recover` the old view is brought to its end.
     format!(
         "view {} installed: members {members}; coordinator {coordinator}; {why}; \
          answers took {} ms, recovery {} ms",
@@ -117,8 +120,9 @@ pub(crate) fn evidence(change: &Change, names: &NodeNames) -> String {
     }
 }
 
-/// Says who has killed a node, given the node `on` which the command was issued. A `because` means
-/// that it was a program, since administrators give no reason.
+/// Says who has killed a node. `on` names the node on which the command was issued, and `because`
+/// is the reason that came with it. Only programs give a reason, so an empty one means an
+/// administrator.
 pub(crate) fn killer(on: &str, because: &str) -> String {
     if because.is_empty() {
         format!("by an administrator on {on}")
@@ -209,7 +213,8 @@ mod tests {
             recover: Duration::ZERO,
         };
 
-        let sentence = view(&change, |_| true, &NAMES);
+        let is_configured = |_| true;
+        let sentence = view(&change, is_configured, &NAMES);
 
         let expected = "members n1, n2; coordinator n2; n2 is back in contact with this node \
                         (they were separated, detected by n2); node 3 parted (";

@@ -126,7 +126,8 @@ pub(crate) fn rejection(
     rejoin_delay: Duration,
     names: &NodeNames,
 ) -> String {
-    // `ours` and `theirs` are versions, as the refusing node sees them: `ours` is its own.
+    // `ours` and `theirs` are versions of the configuration or, for `WireVersion`, of the protocol.
+    // `ours` is that of the refusing node, and `theirs` that of the refused one.
     let Rejection { by, node: id, reason, ours, theirs, other } = rejection;
     let is_by_me = *by == me;
     let by = names.of(*by);
@@ -241,6 +242,7 @@ mod tests {
         let node = NodeId::new(2).unwrap();
         let killing = Notice::Killing { node, by: node, because: "a\x1b[2J\nb".to_owned() };
         let text = notice(&killing, node, Duration::ZERO, &NAMES);
+        // The terminal's escape character is spelled out, and the newline has become a space.
         assert!(text.ends_with(": a\\u{1b}[2J b"), "{text:?}");
     }
 }

@@ -1,7 +1,8 @@
 //! Explains to the operator why this node has quorum, or why it does not.
 //!
 //! Quorum takes more than enough votes in the view (the list of members). The members must also
-//! keep confirming their votes, by renewing this node's lease.
+//! keep confirming their votes, by renewing this node's *lease*, its permission to act for a
+//! limited time.
 
 use crate::names::NodeNames;
 use cman_ipc::sentences::QuorumLoss;
@@ -19,7 +20,7 @@ pub(crate) struct QuorumStatus<'a> {
     pub(crate) is_leaving: bool,
     /// Whether the other members delay its rejoin.
     pub(crate) rejoin_delayed: bool,
-    /// The votes of its view.
+    /// The votes of its view. `votes.present` includes those of silent members.
     pub(crate) votes: &'a ViewVotes,
     /// The votes of the view without those of silent members, which stay in the view for a while if
     /// there would be no quorum without them (R-260).
@@ -91,7 +92,8 @@ pub(crate) fn why(status: &QuorumStatus<'_>) -> String {
         return count;
     }
 
-    // After a change of votes, the members must for a while be a majority by the old votes too.
+    // `eligible` says whether the view can get quorum. Only one obstacle is left: after a change of
+    // votes, the members must for a while be a majority by the old votes too.
     if !votes.eligible {
         return format!(
             "{count}, but votes or nodes were changed while the cluster ran, and too few \
@@ -114,7 +116,7 @@ fn vote_count(status: &QuorumStatus<'_>) -> String {
     let counted =
         status.votes.majorities.first().map_or(0, |majority| majority.device_votes(offered));
 
-    let here = if counted > 0 {
+    let presence = if counted > 0 {
         votes_with_device(status)
     } else if present > expected {
         // With `two_node`, only one vote is expected, and "2 of 1 votes" would be confusing.
@@ -128,11 +130,11 @@ fn vote_count(status: &QuorumStatus<'_>) -> String {
     let has_unused_votes = offered > 1 && offered > counted;
     if has_unused_votes {
         format!(
-            "{here} ({counted} of the quorum device: the others of its {offered} votes are not \
+            "{presence} ({counted} of the quorum device: the others of its {offered} votes are not \
              expected; see `quorumd` in cluster.conf(5)), {needed} needed"
         )
     } else {
-        format!("{here}, {needed} needed")
+        format!("{presence}, {needed} needed")
     }
 }
 

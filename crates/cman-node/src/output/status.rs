@@ -1,7 +1,8 @@
 //! The status of a node, which tools show and the simulator checks.
 //!
 //! A *view* is a list of members that the nodes have agreed on, and its *epoch* is its number. An
-//! *incarnation* is one run of a node's daemon.
+//! *incarnation* is one run of a node's daemon. To *fence* a node means to make sure that it has
+//! stopped, for example by turning its power off. A *fence service* is the program that does so.
 
 use cman_replicated::{
     FenceProgress, FenceRecord,
@@ -104,8 +105,8 @@ pub struct Status {
     /// The node ids of machines that were replaced or removed, but may still be writing to shared
     /// storage (FR-16).
     pub former_machines: Vec<NodeId>,
-    /// The members that delay the start of a service, because they have long failed to store on
-    /// their disks where it is going to run (FR-18).
+    /// Before a service with fencing starts, members have to record on their disks on which node it
+    /// will run. These members have long failed to do so, and delay such a start (FR-18).
     pub awaited_disks: Vec<NodeId>,
     /// Set if this node is such a member, and the others would do better without it (FR-20).
     pub blockade: Option<crate::Blockade>,
@@ -138,7 +139,7 @@ pub struct Status {
     pub needed: u32,
     /// How the votes of the view count.
     pub view_votes: cman_quorum::ViewVotes,
-    /// Whether `wait_for_all` prevents quorum.
+    /// Whether the option `wait_for_all` prevents quorum, until all nodes have been seen once.
     pub waiting_for_all: bool,
     /// Whether a change of votes is incomplete, so that quorum also needs a majority by the votes
     /// as they were before.
@@ -149,7 +150,8 @@ pub struct Status {
     pub has_declaration: bool,
     /// Silent members that stay in the view, because there is no quorum without them.
     pub awaited: Vec<NodeId>,
-    /// Whether clients of this node carry state that must not be merged.
+    /// Whether clients of this node carry state, such as locks, that must not be merged with that
+    /// of another partition.
     pub dirty: bool,
     /// Why the node has quorum, or why not, as a clause for the operator.
     pub why_quorate: String,
@@ -162,7 +164,6 @@ pub struct Status {
     /// The members for which this node wants the vote of the witness, a tie-breaker on shared
     /// storage.
     pub witness_question: Option<Question>,
-    /// Dropped datagrams by cause.
     pub rejected: Rejected,
     /// How often this node's own timers were late by more than a heartbeat interval.
     pub stalls: u64,

@@ -175,6 +175,7 @@ impl Path {
             self.carries_multicast = Some(true);
             return;
         }
+        // Numbers are unique, so at most one of these two recognizes the reply.
         self.sizes.on_reply(number, is_padded);
         self.on_regular_reply(now, number);
     }
@@ -184,6 +185,7 @@ impl Path {
             return;
         };
         let is_first_reply = self.round_trip.is_none();
+        // A reply is late if a newer probe has been sent already.
         let is_late = index + 1 < self.awaited.len();
 
         // Stop waiting for this probe, and for all older ones.
@@ -196,7 +198,8 @@ impl Path {
                 // The probe has been counted as lost, and stays so.
                 return;
             }
-            // Until now the round trip was unknown, so the probes were given up too early.
+            // Until now the round trip was unknown, so the probes were given up too early. Their
+            // losses are forgotten.
             self.history = 0;
             self.history_length = 0;
         }
@@ -312,9 +315,12 @@ mod tests {
         }
 
         // The reply to probe 0 arrives only after three more have been sent.
-        path.on_reply(at(500), 0, false);
+        let is_padded = false;
+        path.on_reply(at(500), 0, is_padded);
 
-        let status = path.status(0, true);
+        let link = 0;
+        let carries_messages = true;
+        let status = path.status(link, carries_messages);
         assert!(status.works);
         assert_eq!(status.loss_percent, 0);
         assert_eq!(status.latency, Some(Duration::from_millis(500)));

@@ -65,6 +65,7 @@ impl SizeSearch {
     /// `number`.
     pub(super) fn next(&mut self, number: u64) -> Option<u16> {
         let current = &mut self.current;
+        // If the probe of the last round is still awaited, it did not pass.
         if let Some((_, size)) = current.awaited.take() {
             current.failed_tries += 1;
             if current.failed_tries == TRIES {
@@ -80,6 +81,7 @@ impl SizeSearch {
         }
 
         let Some(size) = current.size_to_try() else {
+            // The search is complete, so its result replaces that of the previous one.
             self.found = current.passes;
             self.limit = current.limit();
             return None;
@@ -165,6 +167,9 @@ impl Bisection {
 mod tests {
     use super::*;
 
+    const SHORT_REPLY: bool = false;
+    const PADDED_REPLY: bool = true;
+
     const UNLIMITED: u16 = 9000;
     /// Enough for a search to end, but fewer than `RESTART_AFTER`.
     const ROUNDS: u64 = 200;
@@ -177,15 +182,16 @@ mod tests {
             let Some(size) = search.next(number) else { continue };
             probes += 1;
             if size <= out_max {
-                search.on_reply(number, false);
+                search.on_reply(number, SHORT_REPLY);
                 if size <= back_max {
-                    search.on_reply(number, true);
+                    search.on_reply(number, PADDED_REPLY);
                 }
             }
         }
         (search.limit(), probes)
     }
 
+    /// One probe has `SIZE_MIN`, and the other `FULL_SIZE`.
     #[test]
     fn a_path_without_a_limit_needs_two_probes() {
         assert_eq!(run(&mut SizeSearch::new(), UNLIMITED, UNLIMITED), (None, 2));

@@ -114,12 +114,14 @@ impl DropCounters {
             recent.several_sources |= recent.last_source.is_some_and(|last| last != source);
             recent.last_source = Some(source);
             let limiter = self.limiters.get_mut(index);
+            // `observe` records the drop, and says whether its cause is due to be reported.
             recent.needs_notice |= limiter.is_some_and(|limiter| limiter.observe(self.now));
         }
     }
 
     pub(super) const fn counts(&self) -> Rejected {
         let [unauthenticated, replayed, malformed, foreign_cluster, other_version] = self.totals;
+        // `Rejected` has no separate counter for other versions.
         let malformed = malformed + other_version;
         Rejected { unauthenticated, replayed, malformed, foreign_cluster }
     }

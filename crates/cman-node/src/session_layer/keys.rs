@@ -63,6 +63,7 @@ impl Keys {
         if let Some(its_key) = self.behind.get(&node) {
             return *its_key;
         }
+        // There is no other key, or we know the node and it is not behind.
         if self.others.is_empty() || self.members.contains(&node) || has_session(node) {
             return self.current;
         }
@@ -119,14 +120,16 @@ impl Keys {
         self.others.retain(|other| *other != key);
         self.others.push(previous);
 
-        // Only members take part in the switch, so the other nodes are now behind. The exception is
-        // a switch that turns encryption on, because being behind would then mean getting plain
-        // text. Such a node counts as behind only once it sends plain text again.
+        // Only members take part in the switch, so the other nodes are now behind. But if the
+        // switch turns encryption on, `previous` is `None`, and they would be sent plain text
+        // without having asked for it. Each of them then counts as behind only once it sends plain
+        // text itself.
         if previous.is_some() {
             for node in nodes_with_session.filter(|node| !self.members.contains(node)) {
                 self.behind.entry(node).or_insert(previous);
             }
         }
+        // A node that is noted as having the new key is no longer behind.
         self.behind.retain(|_, its_key| *its_key != key);
     }
 

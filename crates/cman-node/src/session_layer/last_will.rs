@@ -1,15 +1,15 @@
 //! The *last will* is a datagram which says that an incarnation (one run of a daemon) has ended.
 //!
 //! A daemon that crashes cannot announce it, and the other nodes would have to wait for a timeout.
-//! So the daemon seals its last will in advance, and another process on the same machine sends it
-//! when the daemon has exited.
+//! So the daemon seals (encrypts and authenticates) its last will in advance, and another process
+//! on the same machine sends it when the daemon has exited.
 
 use super::{SessionLayer, drop_counters::DropReason};
 use cman_types::MemberId;
 use cman_wire::{Header, header::HEADER_SIZE};
 
-/// The lane number that marks a last will. Unlike the lanes for control (0) and data (1), this one
-/// has no port. It only gives the will a derived key and a counter of its own.
+/// A *lane* is a stream of datagrams with its own derived key and counter. This lane number marks a
+/// last will. Unlike the lanes for control (0) and data (1), it has no UDP port.
 pub(super) const LANE: u8 = 2;
 
 /// The counter, and so the nonce, of every last will. Reusing it is safe, because all wills that
@@ -31,6 +31,7 @@ impl SessionLayer {
         let mut clear = Vec::with_capacity(HEADER_SIZE);
         header.write(&mut clear);
 
+        // The will has no content. Its seal only authenticates the header, which is in the clear.
         let mut bytes = clear.clone();
         self.cipher.derive(header.key, &self.me, LANE).seal(COUNTER, &clear, &[], &mut bytes);
         bytes

@@ -8,8 +8,9 @@
 //! A recorded datagram stays authentic for ever, so authenticity does not show that its sender is
 //! still running. This node therefore keeps a *session* for each *incarnation* of a peer, which is
 //! one run of the peer's daemon, identified by a [`MemberId`]. An incarnation is *verified* once it
-//! has answered a random challenge, or once a verified node has named it in a view. Until then its
-//! frames are not passed on, so a recording cannot bring a dead node back (INV-OUTSIDERS).
+//! has answered a random challenge, or once a verified node has named it in a *view*, an agreed
+//! list of members. Until then its frames are not passed on, so a recording cannot bring a dead
+//! node back (INV-OUTSIDERS).
 //!
 //! The rules are in `docs/spec/wire.md`.
 
@@ -68,7 +69,7 @@ pub struct SessionLayerConfig {
     pub cluster_name: String,
     /// All configured nodes.
     pub peers: Vec<NodeId>,
-    /// The token timeout, from which the other timeouts are derived.
+    /// The silence after which a member counts as dead. The other timeouts are derived from it.
     pub token: Duration,
     /// The ids of the accepted keys, with `None` for no encryption. This node seals with the first.
     pub keys: Vec<Option<u8>>,
@@ -79,13 +80,11 @@ pub struct SessionLayerConfig {
 /// A frame that has passed all checks of the session layer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReceivedFrame {
-    /// The sender of the frame.
     pub from: MemberId,
     /// The control address of the datagram's sender.
     pub address: SocketAddr,
     /// Whether the datagram was sent to the multicast group, or names no particular receiver.
     pub multicast: bool,
-    /// The lane of the datagram.
     pub lane: Lane,
     pub frame: Frame,
 }
@@ -423,6 +422,7 @@ impl SessionLayer {
             return Err(DropReason::Unauthenticated);
         }
         if header.receiver.is_some_and(|receiver| receiver != self.me.node) {
+            // It was meant for another node, so someone may have recorded and redirected it.
             return Err(DropReason::Replayed);
         }
 
@@ -443,6 +443,7 @@ impl SessionLayer {
         let plain = if let Some(session) = existing_session {
             let incoming = session.incoming(lane);
             if !incoming.window.is_new(counter) {
+                // With several links, each datagram normally arrives more than once.
                 if self.copies_expected {
                     return Ok(Vec::new());
                 }
@@ -479,6 +480,8 @@ impl SessionLayer {
         sender: MemberId,
         session: PeerSession,
     ) -> Result<(), DropReason> {
+        // A node that is not configured gets an entry too, as long as there is room. Without one it
+        // can only be noted for a rejection.
         if !self.nodes.contains_key(&sender.node) && !self.add_unconfigured(now, sender.node) {
             self.unknown_senders.note(
                 now,
@@ -489,7 +492,8 @@ impl SessionLayer {
             return Err(DropReason::Unauthenticated);
         }
 
-        // If higher incarnations of the node fill all places, this one is most likely a replay.
+        // A node may have only a few sessions. If later incarnations hold all of them, this one is
+        // most likely a replay.
         let node = self.nodes.get_mut(&sender.node);
         let is_admitted = node.is_some_and(|node| node.admit(now, session));
         if is_admitted { Ok(()) } else { Err(DropReason::Replayed) }
@@ -510,7 +514,7 @@ impl SessionLayer {
     }
 
     /// Handles the challenges and responses in an authentic datagram, and returns the other frames
-    /// as far as their sender is trusted with them.
+    /// that may be passed on. That depends on whether the sender is verified and configured.
     fn handle_frames(
         &mut self,
         sender: MemberId,
@@ -536,6 +540,8 @@ impl SessionLayer {
                     }
                 }
                 Frame::ChallengeResponse(ChallengeResponse { nonce }) => {
+                    // A *hello*, with which a node announces itself, is held back until its sender
+                    // is verified.
                     let max_age = self.timing.held_hello_max();
                     let held_hello = session.on_challenge_response(arrival, nonce, max_age);
                     received.extend(held_hello);
@@ -543,6 +549,7 @@ impl SessionLayer {
                 frame => session.accept_frame(self.me, arrival, frame, &mut received),
             }
         }
+        // A frame that is too long for one datagram arrives in parts.
         for part in &decoded.parts {
             if let Some(frame) = session.assemble(arrival.lane, arrival.decoder, part)? {
                 session.accept_frame(self.me, arrival, frame, &mut received);

@@ -45,6 +45,7 @@ mod tests {
     #[test]
     fn persistent_problem_is_reported_once_an_hour() {
         let mut problem = ReportLimiter::default();
+        // For two hours, the problem is observed every 9 s, which is too often for it to be over.
         let seconds = (0..7200).step_by(9);
         let due = seconds.filter(|&at| problem.observe(Instant::ZERO + Duration::from_secs(at)));
         assert_eq!(due.collect::<Vec<_>>(), [0, 3600]);

@@ -21,10 +21,11 @@ use core::{net::SocketAddr, time::Duration};
 /// The maximum number of sessions for one node.
 const SESSIONS_MAX: usize = 4;
 
-/// How often an incarnation that fell silent before it answered is challenged again.
+/// How many more challenges an incarnation gets if it falls silent without having answered.
 const CHALLENGE_RETRIES: u8 = 3;
 
-/// For this long, a new unverified session cannot be evicted for a lower incarnation number.
+/// For this long, a new unverified session cannot be evicted to make room for an earlier
+/// incarnation. See [`NodeSessions::admit`].
 const EVICTION_PROTECTION: Duration = Duration::from_secs(1);
 
 /// How many challenges of one node are answered per second.
@@ -166,8 +167,10 @@ impl PeerSession {
     pub(super) fn record_arrival(&mut self, arrival: Arrival) -> SocketAddr {
         self.last_received_at = arrival.now;
 
-        // Only the first link (network) shows the real source. For a datagram on another link,
-        // the caller substitutes the sender's configured address, which may be outdated.
+        // Nodes may be connected by several networks, called links, and a node's address is the one
+        // on the first link. For a datagram on another link, the caller passes the sender's
+        // configured address instead. That may be outdated, so it is used only until a datagram has
+        // come on the first link.
         let is_first_link = arrival.link == FIRST_LINK;
         if is_first_link || !self.seen_on_first_link {
             self.address.set_ip(arrival.address.ip());

@@ -55,7 +55,7 @@ pub struct UnknownSenderNotice {
 /// An address from which an unknown sender has sent.
 #[derive(Debug, Default)]
 struct KnownAddress {
-    /// When the last rejection for this address was queued, and for which incarnation.
+    /// When the last rejection for this address was queued, and for which run of a daemon.
     last_rejection: Option<(Instant, MemberId)>,
     notices: ReportLimiter,
 }
@@ -98,6 +98,8 @@ impl UnknownSenders {
         address: SocketAddr,
         kind: UnknownSenderKind,
     ) {
+        // If the table is full, make room by forgetting the addresses that were not rejected
+        // recently.
         if self.known.len() >= REMEMBERED_ADDRESSES_MAX && !self.known.contains_key(&address) {
             self.known.retain(|_, known| known.is_recent(now));
             if self.known.len() >= REMEMBERED_ADDRESSES_MAX {
@@ -111,7 +113,8 @@ impl UnknownSenders {
             known.last_rejection = Some((now, id));
             self.to_reject.push(sender);
         }
-        if known.notices.observe(now) {
+        let is_notice_due = known.notices.observe(now);
+        if is_notice_due {
             match kind {
                 UnknownSenderKind::NotConfigured => self.not_configured.add(sender),
                 UnknownSenderKind::SameNodeId => self.same_node_id.add(sender),

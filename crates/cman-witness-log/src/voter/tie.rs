@@ -1,15 +1,17 @@
 //! Lets the healthy side win a tie (W-17).
 //!
-//! When two halves lose each other, the first one to write a record to the witness's log gets its
-//! vote. That may be the machine whose cable was pulled, which no client can reach. So a node waits
+//! The *witness* is a log on shared storage, whose last record names the nodes that have its vote.
+//! When two halves of a cluster lose each other, the first one to write a record gets the vote.
+//! That may be the machine whose cable was pulled, which no client can reach. So a node waits
 //! before it writes if it sees a fault of its own network, or if the other side could run more
 //! services. The protocol tolerates any delay of a write, so this is safe.
 //!
 //! A node asks for the vote with a *question*, which names its members and two times: the *wait*
 //! before a new vote counts, and the *hold* for which it may still act after it has lost the vote.
 //!
-//! Votes are given for a *ring*, which is a series of views with the same members. During a tie,
-//! the node is still in its old ring, while it asks about the smaller view that it proposes.
+//! Votes are given for a *ring*, which is a series of views (agreed lists of members) with the same
+//! members. During a tie, the node is still in its old ring, while it asks about the smaller view
+//! that it proposes.
 
 use super::{Output, Standing, Voter};
 use cman_types::{
@@ -58,7 +60,8 @@ impl Voter {
         })
     }
 
-    /// Sets whether the members of the question could run fewer services than the other nodes.
+    /// Sets whether this node's side, the members of the question, could run fewer services than
+    /// the other side.
     pub const fn set_runs_fewer_services(&mut self, runs_fewer: bool) {
         self.runs_fewer_services = runs_fewer;
     }
@@ -69,7 +72,8 @@ impl Voter {
         self.installed_ring = ring;
     }
 
-    /// Starts the delay when this node first could write a record that leaves another node out.
+    /// Notes the beginning of a tie: the first moment at which this node could write a record that
+    /// leaves out a node of the last record. The delay counts from then on.
     pub(super) fn note_tie(&mut self, now: Instant, question: &Question) {
         let could_write = self.standing(now) == Standing::Writes;
         let Some(last) = &mut self.last else { return };
@@ -89,8 +93,10 @@ impl Voter {
         }
 
         // If the partner has left cleanly, the smaller view is installed already, and has no rival.
-        // Only a new record can renew its vote, so a delay would cost it its quorum.
-        let has_vote = self.voted.is_some_and(|(_, date)| now < date + question.poll * 2);
+        // The old record cannot renew the vote of that view, so a delay would cost it its quorum. A
+        // vote is valid for two poll periods.
+        let has_vote =
+            self.voted.is_some_and(|(_, confirmed_at)| now < confirmed_at + question.poll * 2);
         if has_vote && self.waiting_ring(question).is_none() {
             return None;
         }
@@ -98,16 +104,17 @@ impl Voter {
         // A recent fault counts even if it has ended, because a switch port may forward nothing for
         // half a minute after its carrier has returned. 4/3 of the hold reaches back to before the
         // partner fell silent.
-        let memory = question.hold * 4 / 3;
+        let look_back = question.hold * 4 / 3;
         let SeenFaults { no_carrier_at, no_ping_at } = self.faults;
         let mut end = began_at;
         for seen_at in [no_carrier_at, no_ping_at].into_iter().flatten() {
             // The delays add up, so a pulled cable still loses while the gateway is down for all.
-            if began_at < seen_at + memory {
+            if began_at < seen_at + look_back {
                 end += question.wait / 2;
             }
         }
-        // A fault outweighs any number of services, because no client could reach them.
+        // This delay is half of that for a fault. So a healthy side wins even if it could run fewer
+        // services, because no client could reach those of the faulty side.
         if self.runs_fewer_services {
             end += question.wait / 4;
         }
@@ -131,7 +138,10 @@ impl Voter {
         else {
             return;
         };
+        // Report the vote only if it differs from the last one that was reported.
         if self.voted.replace((ring, confirmed_at)) != Some((ring, confirmed_at)) {
+            // `clear_at` is when the earlier holders of the vote can no longer act. Only a cluster
+            // whose feature level has sole votes understands it. Zero means the usual wait.
             let clear_at = if self.has_sole_votes { last.clear_at } else { Instant::ZERO };
             self.outputs.push_back(Output::Vote { ring, confirmed_at, clear_at, is_sole: false });
         }
