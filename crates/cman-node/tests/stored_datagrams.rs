@@ -3,7 +3,8 @@
 //!
 //! `testing/releases/0.2.0` holds datagrams of that release for every kind of frame. This build
 //! must decode them to the same values, and must produce the same bytes when it sends in that
-//! release's wire version.
+//! release's wire version. A *frame* is one message of the protocol. The *session layer* packs
+//! frames into datagrams and encrypts (*seals*) them, and *opens* them again at the receiver.
 //!
 //! `STORE_DATAGRAMS=1 cargo xtask test stored_datagrams` writes the files. It refuses to do so once
 //! `releases.toml` lists the release.
@@ -110,9 +111,11 @@ fn variants(frame: &Frame) -> Vec<Frame> {
 fn cases() -> BTreeMap<String, Vec<Frame>> {
     let mut cases = BTreeMap::new();
     for frame in samples::all() {
+        // The name of the enum's variant, such as `Hello`.
         let kind: String = format!("{frame:?}").chars().take_while(|&c| c != '(').collect();
         let (suffix, further_forms) = match &frame {
             Frame::Configuration(short) => {
+                // 3,000 bytes need three datagrams.
                 let content: Vec<u8> = (0..=250).cycle().take(3000).collect();
                 let file = frame::ConfigFile { content: content.into(), ..short.file.clone() };
                 let long = Configuration { file, ..short.clone() };
@@ -141,6 +144,7 @@ fn sealed(key: Option<u8>) -> BTreeMap<String, Datagrams> {
         let lane = if frames[0].uses_data_lane() { Lane::Data } else { Lane::Control };
         let is_for_all = matches!(frames[0], Frame::Heartbeat(_) | Frame::Hello(_));
         let receiver = (!is_for_all).then(|| samples::node(2));
+        // The destination does not affect the bytes.
         let to = Destination::Multicast;
         let sent = new_sender().seal_in(WIRE_VERSION, to, receiver, lane, &frames);
         (name, sent.into_iter().map(|transmit| transmit.bytes).collect())
@@ -179,7 +183,9 @@ fn store(file: &str, key: Option<u8>) {
 fn received(key: Option<u8>, datagrams: &Datagrams) -> (Vec<Frame>, SessionLayer) {
     let mut receiver = session_layer(2, key, WIRE_VERSIONS);
     let mut open = |bytes: &Vec<u8>| {
-        receiver.open(Instant::ZERO, 0, sender().address, false, &mut bytes.clone())
+        let link = 0;
+        let multicast = false;
+        receiver.open(Instant::ZERO, link, sender().address, multicast, &mut bytes.clone())
     };
     let frames = datagrams.iter().flat_map(&mut open).map(|received| received.frame).collect();
     assert_eq!(receiver.rejected(), Rejected::default());

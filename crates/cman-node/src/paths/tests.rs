@@ -8,6 +8,9 @@ use std::collections::VecDeque;
 
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Nodes that cannot join are probed too, but these tests have none.
+const NO_BLOCKED_NODES: &[NodeId] = &[];
+
 const FIRST_LINK: LinkSet = LinkSet::only(0);
 const SECOND_LINK: LinkSet = LinkSet::only(1);
 
@@ -61,7 +64,8 @@ impl Network {
 
     fn answer_unicast_probes(&mut self) {
         let members = [node(2), node(3)].into_iter();
-        for PathProbe { node, link, probe } in self.paths.tick(self.now, members, &[]) {
+        for PathProbe { node, link, probe } in self.paths.tick(self.now, members, NO_BLOCKED_NODES)
+        {
             if (self.works)(node.get(), link) {
                 for reply in probe.replies() {
                     self.paths.on_reply(self.now + Self::ROUND_TRIP, node, link, reply);
@@ -95,11 +99,13 @@ impl Network {
     }
 
     fn missing_multicast_messages(&self) -> Vec<(NodeId, LinkSet)> {
-        self.paths.without_multicast(true).collect()
+        let is_message = true;
+        self.paths.without_multicast(is_message).collect()
     }
 
     fn missing_other_multicasts(&self) -> Vec<(NodeId, LinkSet)> {
-        self.paths.without_multicast(false).collect()
+        let is_message = false;
+        self.paths.without_multicast(is_message).collect()
     }
 }
 
@@ -125,6 +131,7 @@ fn messages_use_the_first_link_while_it_works() {
     assert_eq!(network.working_paths(2), [true, true]);
     assert_eq!(network.links_for_messages_to(2), SECOND_LINK);
 
+    // They return when the losses are old, and the link has been clean for 3 s.
     network.run(ms(6000));
     assert_eq!(network.links_for_messages_to(2), FIRST_LINK);
     assert_eq!(network.links_for_messages_to_all(), FIRST_LINK);
@@ -167,7 +174,7 @@ fn messages_leave_a_lossy_path() {
     assert!(status[1].carries_messages);
 }
 
-/// Such members need unicast copies of the multicasts on that link.
+/// A member that gets no multicasts on a link needs unicast copies of them there.
 #[test]
 fn members_without_multicast_are_known_for_each_link() {
     let mut network = Network::passive();
@@ -192,7 +199,8 @@ fn members_without_multicast_are_known_for_each_link() {
 /// A round is due every 62.5 ms. A reply that takes longer must not count as lost.
 #[test]
 fn a_long_path_works_and_has_its_latency() {
-    // About 167 ms. A longer path may seem to be down until its first reply has arrived.
+    // The longest round trip that the timeouts allow for, about 167 ms. A longer path may seem to
+    // be down until its first reply has arrived.
     let supported_round_trip = TOKEN_TIMEOUT / 12;
 
     for round_trip in [20, 62, 66, 100, 160, 400].map(ms) {
@@ -206,7 +214,9 @@ fn a_long_path_works_and_has_its_latency() {
                 let (_, link, reply) = in_flight.pop_front().unwrap();
                 paths.on_reply(now, node(2), link, reply);
             }
-            for PathProbe { link, probe, .. } in paths.tick(now, [node(2)].into_iter(), &[]) {
+            for PathProbe { link, probe, .. } in
+                paths.tick(now, [node(2)].into_iter(), NO_BLOCKED_NODES)
+            {
                 in_flight.extend(probe.replies().map(|reply| (now + round_trip, link, reply)));
             }
 
@@ -249,6 +259,6 @@ fn the_only_link_is_probed_on_request() {
 fn nothing_is_probed_before_the_links_are_known() {
     let mut paths = Paths::new(TOKEN_TIMEOUT);
     assert_eq!(paths.due(), Instant::FAR);
-    assert_eq!(paths.tick(Instant::ZERO, [node(2)].into_iter(), &[]), []);
+    assert_eq!(paths.tick(Instant::ZERO, [node(2)].into_iter(), NO_BLOCKED_NODES), []);
     assert_eq!(paths.for_messages(Some(node(2))), LinkSet::ALL);
 }

@@ -2,6 +2,10 @@
 //!
 //! A member *proposes* a new version. Every member stores it on disk, and then all *switch* to it
 //! in one view change. If any member refuses to store it, none switches.
+//!
+//! All nodes start with version 1, and removing one from `cluster.nodes` simulates its crash.
+//! `vote_counts` returns the votes that are present, expected, and needed for quorum. `TOKEN` is
+//! the *token timeout*, the silence after which a member counts as dead.
 
 use super::{Cluster, TOKEN, node_id};
 use bytes::Bytes;
@@ -9,6 +13,9 @@ use cman_node::{ClusterConfig, Command, ConfigFile, Event, NodeConfig};
 use cman_types::{ConfigId, FeatureLevel, NodeId, hash::fnv_1a};
 use core::{ops::RangeInclusive, time::Duration};
 use std::collections::BTreeMap;
+
+/// The version that the tests propose.
+const NEW_VERSION: u64 = 2;
 
 /// Returns a configuration file in the format of these tests: the version, the token timeout in
 /// milliseconds and the node ids, as in `2 2000 1 2 3`. A feature level may be appended, as in
@@ -26,6 +33,7 @@ pub(super) fn parse(content: &[u8]) -> Box<NodeConfig> {
     let token = numbers.next().unwrap();
     let votes: BTreeMap<NodeId, u32> = numbers.map(|id| (node_id(id), 1)).collect();
 
+    // Begin without any nodes. They are filled in below.
     let mut config = ClusterConfig::plain(0, Duration::from_millis(token.into()));
     config.id = ConfigId { version: version.into(), hash: fnv_1a(content) };
     config.rules.expected_votes = u32::try_from(votes.len()).unwrap();
@@ -87,10 +95,10 @@ fn all_members_switch_together_and_keep_quorum() {
         cluster.run(Duration::from_secs(10));
         cluster.events.clear();
 
-        cluster.propose(proposer, 2, 1..=4);
+        cluster.propose(proposer, NEW_VERSION, 1..=4);
         cluster.run(Duration::from_millis(100));
 
-        let mut switched = cluster.switched(2);
+        let mut switched = cluster.switched(NEW_VERSION);
         switched.sort_unstable();
         assert_eq!(switched, [1, 2, 3], "{:#?}", cluster.events);
         let is_quorum_loss = |event: &Event| matches!(event, Event::Quorum { quorate: false, .. });
@@ -103,7 +111,7 @@ fn all_members_switch_together_and_keep_quorum() {
 
         // Node 4 starts with the new file, and joins.
         cluster.run(Duration::from_secs(10));
-        cluster.version = 2;
+        cluster.version = NEW_VERSION;
         cluster.size = 4;
         cluster.start(4);
         cluster.run(Duration::from_secs(2));
@@ -118,11 +126,11 @@ fn all_members_switch_together_and_keep_quorum() {
 fn the_token_changes_while_nodes_run() {
     let mut cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(10));
-    let file = with_id(file(2, TOKEN / 4, 1..=3));
+    let file = with_id(file(NEW_VERSION, TOKEN / 4, 1..=3));
     cluster.send_command(2, Command::ProposeConfig(file)).unwrap();
     cluster.run(Duration::from_secs(1));
 
-    // The crash is handled within half of the old timeout.
+    // Node 1 crashes. The others replace the view within half of the old timeout, and keep quorum.
     let events = cluster.quorum_events();
     let died_at = cluster.now;
     cluster.nodes.remove(&1);
@@ -142,7 +150,7 @@ fn the_key_of_a_stored_configuration_stays_accepted() {
     // Version 2 has a new key. Node 3 is slow to store it, and meanwhile the others retire keys.
     cluster.key = Some(1);
     cluster.disk_hangs = Some(3);
-    cluster.propose(1, 2, 1..=3);
+    cluster.propose(1, NEW_VERSION, 1..=3);
     cluster.run(Duration::from_secs(1));
     let retire = Command::RetireKeys { version: 1, config_content: file(1, TOKEN, 1..=3) };
     for id in [1, 2] {
@@ -152,9 +160,9 @@ fn the_key_of_a_stored_configuration_stays_accepted() {
     // Node 3 finishes storing, and all switch without refusing a single datagram.
     let events = cluster.quorum_events();
     cluster.disk_hangs = None;
-    cluster.store_configuration(3, &with_id(file(2, TOKEN, 1..=3)));
+    cluster.store_configuration(3, &with_id(file(NEW_VERSION, TOKEN, 1..=3)));
     cluster.run(Duration::from_secs(10));
-    assert_eq!(cluster.switched(2).len(), 3, "{:#?}", cluster.events);
+    assert_eq!(cluster.switched(NEW_VERSION).len(), 3, "{:#?}", cluster.events);
     assert_eq!(cluster.quorum_events(), events);
     for (id, node) in &cluster.nodes {
         assert_eq!(node.status(cluster.now).rejected.unauthenticated, 0, "node {id}");
@@ -173,17 +181,19 @@ fn the_key_of_a_refused_configuration_is_accepted_only_for_a_while() {
 
     cluster.key = Some(1);
     cluster.disk_full = Some(3);
-    cluster.propose(1, 2, 1..=3);
+    cluster.propose(1, NEW_VERSION, 1..=3);
     cluster.run(Duration::from_secs(1));
     let accepts = |cluster: &Cluster| [1, 2].map(|id| cluster.nodes[&id].accepts_key(Some(1)));
     assert_eq!(accepts(&cluster), [true; 2]);
+
+    // They give up waiting for the switch.
     cluster.run(Duration::from_secs(40));
     assert_eq!(accepts(&cluster), [false; 2]);
 
     cluster.disk_full = None;
-    cluster.propose(1, 2, 1..=3);
+    cluster.propose(1, NEW_VERSION, 1..=3);
     cluster.run(Duration::from_secs(60));
-    assert_eq!(cluster.switched(2).len(), 3, "it can be proposed again");
+    assert_eq!(cluster.switched(NEW_VERSION).len(), 3, "it can be proposed again");
     assert_eq!(accepts(&cluster), [true; 2]);
     cluster.assert_quorate_view(&[1, 2, 3]);
 }
@@ -195,20 +205,20 @@ fn no_member_switches_if_one_cannot_store_the_configuration() {
     cluster.run(Duration::from_secs(10));
 
     cluster.disk_full = Some(2);
-    cluster.propose(3, 2, 1..=3);
+    cluster.propose(3, NEW_VERSION, 1..=3);
     cluster.run(Duration::from_secs(1));
 
     let reason = "its disk is full".to_owned();
-    let id = parse(&file(2, TOKEN, 1..=3)).cluster.id;
+    let id = parse(&file(NEW_VERSION, TOKEN, 1..=3)).cluster.id;
     let refused = Event::ConfigRefused { id, by: node_id(2), reason };
     let refusals = cluster.events.iter().filter(|(_, _, event)| *event == refused);
     assert_eq!(refusals.map(|(_, id, _)| *id).collect::<Vec<_>>(), [3], "the node that asked");
-    assert_eq!(cluster.switched(2), [0_u32; 0]);
+    assert_eq!(cluster.switched(NEW_VERSION), [0_u32; 0]);
 
     cluster.disk_full = None;
-    cluster.propose(3, 2, 1..=3);
+    cluster.propose(3, NEW_VERSION, 1..=3);
     cluster.run(Duration::from_secs(1));
-    assert_eq!(cluster.switched(2).len(), 3);
+    assert_eq!(cluster.switched(NEW_VERSION).len(), 3);
 }
 
 /// The proposed configuration names only node 1, and would give it quorum by itself. Node 1 must
@@ -219,17 +229,17 @@ fn a_proposal_is_not_used_without_the_others() {
     cluster.run(Duration::from_secs(10));
 
     cluster.disk_hangs = Some(1);
-    cluster.propose(2, 2, 1..=1);
+    cluster.propose(2, NEW_VERSION, 1..=1);
     cluster.run(Duration::from_millis(100));
     cluster.nodes.remove(&2);
     cluster.nodes.remove(&3);
     cluster.run(TOKEN * 5);
 
     // Only now does node 1 finish storing the proposal.
-    let stored = Command::AcceptConfig(parse(&file(2, TOKEN, 1..=1)));
+    let stored = Command::AcceptConfig(parse(&file(NEW_VERSION, TOKEN, 1..=1)));
     cluster.send_command(1, stored).unwrap();
     cluster.run(TOKEN * 5);
-    assert_eq!(cluster.switched(2), [0_u32; 0]);
+    assert_eq!(cluster.switched(NEW_VERSION), [0_u32; 0]);
 }
 
 /// The new configuration leaves out an ordinary member, or the proposer itself (CF-04).
@@ -238,7 +248,7 @@ fn a_removed_member_leaves() {
     for (nodes, removed) in [(1..=3, 4), (2..=4, 1)] {
         let mut cluster = Cluster::new(4);
         cluster.run(Duration::from_secs(10));
-        cluster.propose(1, 2, nodes.clone());
+        cluster.propose(1, NEW_VERSION, nodes.clone());
         cluster.run(Duration::from_secs(2));
         cluster.assert_quorate_view(&nodes.collect::<Vec<_>>());
         assert!(cluster.left.contains_key(&removed), "{:#?}", cluster.events);
@@ -254,9 +264,9 @@ fn a_starting_node_brings_or_gets_the_newer_configuration() {
 
     // Node 3 misses the switch to version 2, and restarts with version 1.
     cluster.nodes.remove(&3);
-    cluster.propose(1, 2, 1..=3);
+    cluster.propose(1, NEW_VERSION, 1..=3);
     cluster.run(Duration::from_secs(5));
-    assert_eq!(cluster.switched(2).len(), 2);
+    assert_eq!(cluster.switched(NEW_VERSION).len(), 2);
     cluster.start(3);
     cluster.run(Duration::from_secs(10));
     cluster.assert_quorate_view(&[1, 2, 3]);

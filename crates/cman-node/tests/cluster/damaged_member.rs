@@ -20,6 +20,7 @@ const CORRUPTION_PPM: u64 = 100_000;
 /// Changes up to three bytes of a datagram's content, and gives it a valid checksum again.
 fn damage(prng: &mut Prng, bytes: &mut Vec<u8>) {
     let (header, _) = Header::parse(bytes).unwrap();
+    // The header is in the clear. The rest is *sealed*, which here only means checksummed.
     let mut clear = Vec::new();
     header.write(&mut clear);
     let seal = Plain::new("test").derive(None, &header.sender, header.lane);
@@ -30,6 +31,7 @@ fn damage(prng: &mut Prng, bytes: &mut Vec<u8>) {
     for _ in 0..=prng.below(3) {
         let at = usize::try_from(prng.below(size.max(1))).unwrap();
         let Some(byte) = plain.get_mut(at) else { continue };
+        // Prefer values that probe limits: the lowest, the highest, and off by one.
         *byte = match prng.below(4) {
             0 => 0,
             1 => u8::MAX,
@@ -56,8 +58,10 @@ fn random_message(prng: &mut Prng) -> Message {
 }
 
 fn run(seed: u64) {
-    let mut cluster = Cluster::new(DAMAGED);
+    let node_count = DAMAGED;
+    let mut cluster = Cluster::new(node_count);
     let mut prng = Prng::new(seed);
+    // The nodes refuse every configuration that they receive, as a daemon does with a corrupt one.
     cluster.configs_damaged = true;
     cluster.run(Duration::from_secs(5));
 

@@ -3,6 +3,8 @@
 //!
 //! Every node must support the level. So it rises only while all nodes are present and accept it,
 //! and it never falls (CF-10, CF-11, G-26).
+//!
+//! A *view* is an agreed list of members. Removing a node from `cluster.nodes` simulates its crash.
 
 use super::{
     Cluster, TOKEN,
@@ -14,6 +16,9 @@ use core::time::Duration;
 
 /// Long enough for the nodes to form a view, or to notice that one of them has crashed.
 const SETTLE: Duration = Duration::from_secs(10);
+
+/// The version of the proposed configuration. The nodes start with version 1.
+const NEW_VERSION: u64 = 2;
 
 #[derive(PartialEq, Eq, Debug)]
 struct Refusal {
@@ -60,8 +65,10 @@ fn all_members_get_a_higher_level_in_one_view_change() {
     let since = cluster.now;
     assert_eq!(cluster.levels(), [1, 1, 1]);
 
-    assert_eq!(cluster.propose_level(2, FeatureLevel(2)), Ok(()));
+    assert_eq!(cluster.propose_level(NEW_VERSION, FeatureLevel(2)), Ok(()));
     assert_eq!(cluster.levels(), [2, 2, 2]);
+
+    // Node 3, like the others, has installed just one view, and no node has lost quorum.
     assert_eq!(cluster.views_since(since, 3).len(), 1, "no later view has told them");
     assert_eq!(cluster.quorum_events(), events);
 }
@@ -72,14 +79,14 @@ fn an_absent_node_keeps_the_level_from_rising() {
     cluster.nodes.remove(&3);
     cluster.run(SETTLE);
 
-    let Refusal { by, reason } = cluster.propose_level(2, FeatureLevel(2)).unwrap_err();
+    let Refusal { by, reason } = cluster.propose_level(NEW_VERSION, FeatureLevel(2)).unwrap_err();
     assert!(by == 3 && reason.contains("absent") && reason.contains("level 2"), "{reason}");
     assert_eq!(cluster.levels(), [1, 1]);
-    assert!(cluster.switched(2).is_empty());
+    assert!(cluster.switched(NEW_VERSION).is_empty());
 
     cluster.start(3);
     cluster.run(SETTLE);
-    assert_eq!(cluster.propose_level(2, FeatureLevel(2)), Ok(()));
+    assert_eq!(cluster.propose_level(NEW_VERSION, FeatureLevel(2)), Ok(()));
     assert_eq!(cluster.levels(), [2, 2, 2]);
 }
 
@@ -88,18 +95,19 @@ fn a_member_of_an_earlier_release_keeps_the_level_from_rising() {
     for old in 1..=3 {
         let mut cluster = Cluster::formed();
         cluster.old_release = Some(old);
-        assert_eq!(cluster.propose_level(2, FeatureLevel(2)).unwrap_err().by, old);
+        assert_eq!(cluster.propose_level(NEW_VERSION, FeatureLevel(2)).unwrap_err().by, old);
         assert_eq!(cluster.levels(), [1, 1, 1]);
-        assert!(cluster.switched(2).is_empty());
+        assert!(cluster.switched(NEW_VERSION).is_empty());
     }
 }
 
 #[test]
 fn the_level_does_not_fall() {
     let mut cluster = Cluster::formed();
-    assert_eq!(cluster.propose_level(2, FeatureLevel(2)), Ok(()));
+    assert_eq!(cluster.propose_level(NEW_VERSION, FeatureLevel(2)), Ok(()));
 
-    let Refusal { reason, .. } = cluster.propose_level(3, FeatureLevel(1)).unwrap_err();
+    let Refusal { reason, .. } =
+        cluster.propose_level(NEW_VERSION + 1, FeatureLevel(1)).unwrap_err();
     assert!(reason.contains("cannot fall from 2 to 1"), "{reason}");
     assert_eq!(cluster.levels(), [2, 2, 2]);
 }
@@ -107,9 +115,10 @@ fn the_level_does_not_fall() {
 /// Node 3 restarts with a file of level 1, and has to take over the others' configuration to join.
 #[test]
 fn a_node_joins_a_higher_level_only_if_it_supports_it() {
+    // In the second case, node 3 runs a release that supports only level 1, and stays out.
     for (old_release, members) in [(None, &[1, 2, 3][..]), (Some(3), &[1, 2])] {
         let mut cluster = Cluster::formed();
-        assert_eq!(cluster.propose_level(2, FeatureLevel(2)), Ok(()));
+        assert_eq!(cluster.propose_level(NEW_VERSION, FeatureLevel(2)), Ok(()));
         cluster.nodes.remove(&3);
         cluster.run(SETTLE);
 

@@ -20,6 +20,8 @@ use std::collections::BTreeMap;
 /// The token timeout: how long a member may be silent before it counts as dead.
 const TOKEN: Duration = Duration::from_secs(2);
 const LATENCY: Duration = Duration::from_micros(200);
+/// An arbitrary number, by which the result of a change of votes is matched with its request.
+const TICKET: u64 = 7;
 /// No test uses a node id above this one.
 const NODE_ID_MAX: u32 = 9;
 
@@ -63,7 +65,7 @@ struct Cluster {
     configs_damaged: bool,
     /// The node whose release supports only the first feature level.
     old_release: Option<u32>,
-    /// The last view of each node whose state transfer has ended.
+    /// For each node, the last view in which the members have finished exchanging their state.
     synced: BTreeMap<u32, ViewId>,
     /// The nodes that have left, and whether each has warned that its votes may still be expected
     /// although it wanted to give them up.
@@ -100,6 +102,7 @@ impl Cluster {
         let config_content = configuration::file(self.version, TOKEN, 1..=self.size);
         let config = *configuration::parse(&config_content);
         let setup = Setup {
+            // Use a wall clock in milliseconds, so that each start gets a higher number.
             incarnation: Incarnation(1_700_000_000_000 + self.now.as_nanos() / 1_000_000),
             salt: Salt([self.starts; 16]),
             seed: u64::from(self.starts),
@@ -218,10 +221,10 @@ impl Cluster {
     /// that takes longer than 100 ms.
     fn change_votes(&mut self, id: u32, change: VoteChange) -> Option<Result<(), VoteChangeError>> {
         self.events.clear();
-        self.send_command(id, Command::ChangeVotes { ticket: 7, change }).unwrap();
+        self.send_command(id, Command::ChangeVotes { ticket: TICKET, change }).unwrap();
         self.run(Duration::from_millis(100));
         self.events.iter().find_map(|(_, node, event)| match event {
-            Event::VoteChangeDone { ticket: 7, result } if *node == id => Some(*result),
+            Event::VoteChangeDone { ticket: TICKET, result } if *node == id => Some(*result),
             _ => None,
         })
     }
@@ -278,6 +281,7 @@ fn each_view_is_synced_soon_after_its_install() {
     cluster.nodes.remove(&3);
     cluster.run(Duration::from_secs(5));
     let second = cluster.nodes[&1].status(cluster.now).view.unwrap().id;
+    // The crashed node keeps its last entry.
     assert_eq!(cluster.synced, BTreeMap::from([(1, second), (2, second), (3, first)]));
 }
 
@@ -362,6 +366,7 @@ fn a_restarted_node_is_back_within_a_second() {
 /// A node that leaves with `remove` also gives up its vote.
 #[test]
 fn leaving_is_quick_and_removing_lowers_expected_votes() {
+    // The coordinator or an ordinary member leaves, each with and without `remove`.
     for (leaver, remove) in [(1, false), (3, false), (1, true), (3, true)] {
         let mut cluster = Cluster::new(3);
         cluster.run(Duration::from_secs(10));
@@ -397,7 +402,8 @@ fn a_node_that_lost_its_view_reports_that_it_keeps_its_votes() {
     }
 
     cluster.send_command(3, Command::Leave { remove: true }).unwrap();
-    assert_eq!(cluster.left, BTreeMap::from([(3, true)]));
+    let has_warned = true;
+    assert_eq!(cluster.left, BTreeMap::from([(3, has_warned)]));
     cluster.run(TOKEN * 3);
     assert_eq!(cluster.nodes[&1].status(cluster.now).expected_votes, 3);
 }
@@ -470,7 +476,7 @@ fn node_is_evicted_during_a_view_change_or_its_leave() {
 
     // Node 2 is killed during the view change that a change of votes has started.
     let change = VoteChange::Votes { node: node_id(1), votes: 2 };
-    cluster.send_command(1, Command::ChangeVotes { ticket: 7, change }).unwrap();
+    cluster.send_command(1, Command::ChangeVotes { ticket: TICKET, change }).unwrap();
     assert!(!cluster.nodes[&1].status(cluster.now).working, "a ballot is under way");
     cluster.send_command(1, kill(2)).unwrap();
     cluster.run(Duration::from_millis(600));
@@ -513,6 +519,7 @@ fn votes_change_in_one_view_without_loss_of_quorum() {
                 assert_eq!(cluster.views_since(Instant::ZERO, id).len(), 1);
             }
 
+            // Each of the three nodes reports the new count once, and nothing else about quorum.
             let reported = |event: &Event| {
                 matches!(event, Event::Quorum { quorate: true, text, .. }
                     if text.starts_with("votes recounted") && text.ends_with("quorum stays"))
@@ -536,6 +543,7 @@ fn invalid_changes_of_votes_are_refused_at_once() {
     assert_eq!(cluster.change_votes(1, early), Some(Err(VoteChangeError::NoView)));
 
     cluster.run(Duration::from_secs(10));
+    // With 10 expected votes, a quorum would need 6.
     let high = VoteChangeError::TooHigh { needed: 6, present: 3 };
     for (change, error) in [
         (VoteChange::Expected { votes: 0 }, VoteChangeError::Range(0)),
@@ -579,6 +587,7 @@ fn the_votes_of_a_device_are_expected_by_all() {
     assert_eq!(cluster.send_command(1, other), Err(DeviceError::Exists.into()));
     assert_eq!(cluster.vote_counts(1), (3, 3, 2));
 
+    // Node 1 has 5 votes, including the device's 2. Node 2 expects those too, but has only 3.
     cluster.send_command(1, poll()).unwrap();
     cluster.run(Duration::from_secs(4));
     assert_eq!((cluster.vote_counts(1), cluster.vote_counts(2)), ((5, 5, 3), (3, 5, 3)));

@@ -1,5 +1,5 @@
 //! Tests that every kind of record is decoded as it was encoded. The values in the samples are
-//! arbitrary.
+//! arbitrary. A *record* is one input or output of a node, saved for a replay.
 
 use super::*;
 use cman_node::{
@@ -246,6 +246,8 @@ fn the_constant_check_is_the_first_byte_of_that_record() {
 #[test]
 fn truncated_and_invalid_records_are_refused() {
     let read = |bytes: &[u8]| read_all::<Record<'_>>(bytes).map(|_| ());
+
+    // Every prefix of a record is refused, and so is a record with an extra byte.
     for record in samples() {
         let bytes = bytes_of(&record);
         for length in 0..bytes.len() {
@@ -259,6 +261,7 @@ fn truncated_and_invalid_records_are_refused() {
 }
 
 proptest! {
+    /// The first byte is the kind of the record, and the valid kinds are 1 to 19.
     #[test]
     fn decoded_records_have_the_same_encoding(
         kind in 0_u8..20,

@@ -42,6 +42,7 @@ fn round_trip(frame: &Frame) -> Result<Option<Frame>, WireError> {
     decode_long(WIRE_VERSION, codec::kind(frame), &body(frame))
 }
 
+/// Returns the ids 1, `1 + step`, `1 + 2 * step` and so on, up to `highest_id`.
 fn nodes(highest_id: u32, step: usize) -> NodeSet {
     (1..=highest_id).step_by(step).map(node).collect()
 }
@@ -66,7 +67,8 @@ fn the_largest_proposal_fits_into_a_frame() {
     propose.members = members(NODES_MAX);
     propose.departing = scattered.clone();
     propose.removing = scattered;
-    propose.changes = vec![change; 8192];
+    // Each node can both leave and join.
+    propose.changes = vec![change; 2 * NODES_MAX];
     let frame = Frame::Propose(propose);
 
     assert!(body(&frame).len() <= FRAME_BODY_MAX, "{}", body(&frame).len());
@@ -109,6 +111,7 @@ fn ranges_that_touch_overlap_or_descend_are_refused() {
     // Each of these ranges is invalid as the successor of 2..=4.
     for (first, last) in [(5, 9), (4, 9), (1, 1), (9, 8), (0, 9)] {
         let mut bytes = valid.clone();
+        // Only the lowest byte of each `u32` is overwritten.
         bytes[SECOND_RANGE_AT + 3] = first;
         bytes[SECOND_RANGE_AT + 7] = last;
         let decoded = decode_long(WIRE_VERSION, HEARTBEAT, &bytes);
@@ -172,6 +175,7 @@ fn a_flag_other_than_0_or_1_is_refused() {
 /// A node has to carry out a change of votes, so it cannot accept one that it does not understand.
 #[test]
 fn an_unknown_vote_change_is_refused() {
+    // There is no variant with the number 9.
     assert_eq!(read_all::<VoteChange>(&[9, 0, 0, 0, 1]), Err(WireError::Value("VoteChange")));
 }
 

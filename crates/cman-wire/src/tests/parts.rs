@@ -1,5 +1,8 @@
 //! Tests of how frames are packed into datagrams. Short frames share a datagram, and a long frame
 //! is split into parts that the receiver reassembles.
+//!
+//! A *frame* is a message between nodes. Here a challenge serves as a short one, and a proposal as
+//! a long one. `assembly.held()` returns the number of incomplete frames, and their total size.
 
 use super::samples::{challenge, propose};
 use crate::{
@@ -35,7 +38,8 @@ fn long_frame(changes: usize) -> Frame {
 
 fn packed(frames: &[Frame]) -> Vec<Vec<u8>> {
     let mut datagrams = Vec::new();
-    assert_eq!(Packer::new(ROOM).pack(frames, |bytes| datagrams.push(bytes.to_vec())), 0);
+    let left_out = Packer::new(ROOM).pack(frames, |bytes| datagrams.push(bytes.to_vec()));
+    assert_eq!(left_out, 0);
     datagrams
 }
 
@@ -47,6 +51,7 @@ proptest! {
     ) {
         let frame = long_frame(changes);
         let mut datagrams = packed(core::slice::from_ref(&frame));
+        // Duplicate the first datagram, and shuffle them all.
         datagrams.extend(datagrams.clone().into_iter().take(1));
         let mut prng = cman_types::Prng::new(seed);
         datagrams.sort_by_cached_key(|_| prng.next_u64());
@@ -67,6 +72,7 @@ proptest! {
     fn memory_is_bounded(parts in prop::collection::vec((0..9u32, 0..2048u16, 0..4u16), 0..3000)) {
         let mut assembly = Assembly::default();
         for (message, index, more) in parts {
+            // `more` parts follow this one. Parts of the same frame may disagree about the count.
             let count = (index + 1 + more).min(2048);
             let _ = assembly.add(&part(message, index.min(count - 1), count));
             let (frames, bytes) = assembly.held();
@@ -92,11 +98,13 @@ fn short_frames_share_a_datagram_and_keep_their_order() {
 
 #[test]
 fn frames_that_are_too_long_are_left_out() {
+    // A change takes more than 17 bytes, so this is well above the limit.
     let too_long = long_frame(FRAME_BODY_MAX / 17 + 1);
     let mut datagrams = Vec::new();
     let frames = [challenge(), too_long, challenge()];
     let left_out = Packer::new(ROOM).pack(&frames, |bytes| datagrams.push(bytes.to_vec()));
     assert_eq!(left_out, 1);
+    // Each of the two challenges has a datagram of its own.
     assert_eq!(datagrams.len(), 2);
 }
 

@@ -1,5 +1,8 @@
 //! Tests that every frame is decoded to what was encoded, and that damaged or arbitrary bytes
 //! cannot make the decoder panic.
+//!
+//! A *frame* is a message between nodes, encoded as its kind, its length and its body. `decode`
+//! reads the frames of a datagram, and `decode_long` reads the bare body of one frame.
 
 use super::{samples, strategies::frame};
 use crate::{

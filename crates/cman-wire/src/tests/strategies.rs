@@ -24,6 +24,7 @@ use proptest::{
 };
 
 fn node() -> impl Strategy<Value = NodeId> {
+    // Small ids are often adjacent, so that sets of them contain ranges.
     prop_oneof![1..=64u32, any::<u32>()].prop_filter_map("0 is no node id", NodeId::new)
 }
 
@@ -454,8 +455,9 @@ fn small_frame() -> impl Strategy<Value = Frame> {
     ]
 }
 
-/// Any frame but a relay.
+/// Any frame but a relay, which wraps another frame for forwarding.
 fn unrelayed_frame() -> impl Strategy<Value = Frame> {
+    // The numbers are weights. `small_frame` has a higher one, because it covers many kinds.
     prop_oneof![
         8 => small_frame(),
         1 => heartbeat(),

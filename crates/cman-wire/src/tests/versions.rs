@@ -12,6 +12,7 @@ use crate::{
     frame_limits::FRAME_HEAD,
 };
 
+/// `Hello`, `Probe`, `ProbeAck`, `Reject`, `Challenge`, `ChallengeResponse` and `DataProbe`.
 const GREETING_KINDS: [u8; 7] = [6, 7, 8, 9, 22, 23, 29];
 
 /// The versions just below and just above those that this release supports.
@@ -24,6 +25,7 @@ fn is_greeting(frame: &Frame) -> bool {
     GREETING_KINDS.contains(&codec::kind(frame))
 }
 
+/// Wraps the frame in a *relay*, in which a third node can forward it.
 fn relayed(frame: Frame) -> Frame {
     let origin = samples::member_id(2);
     let target = samples::member_id(1);
@@ -80,8 +82,8 @@ fn other_frames_of_an_unsupported_version_are_skipped() {
 
 #[test]
 fn long_greetings_of_an_unsupported_version_arrive_in_parts() {
-    // Sets with many gaps make a hello, which is a greeting, and a heartbeat too long for a
-    // datagram.
+    // Take a hello, which is a greeting, and a heartbeat, which is not. A set of nodes with many
+    // gaps makes each of them too long for a datagram.
     let scattered = (1..500).map(|id| samples::node(id * 2));
     let mut frames = samples::all();
     for frame in &mut frames {
@@ -100,7 +102,8 @@ fn long_greetings_of_an_unsupported_version_arrive_in_parts() {
     for version in UNSUPPORTED {
         let mut assembly = Assembly::default();
         let mut read = Vec::new();
-        Packer::new(1000).pack(&frames, |datagram| {
+        let datagram_size = 1000;
+        Packer::new(datagram_size).pack(&frames, |datagram| {
             for part in decode(version, datagram).unwrap().parts {
                 if let Some((kind, body)) = assembly.add(&part).unwrap() {
                     read.extend(decode_long(version, kind, &body).unwrap());

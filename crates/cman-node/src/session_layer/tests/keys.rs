@@ -2,9 +2,14 @@
 //!
 //! A node first accepts the new key, then sets it as the one to send with, and finally retires the
 //! old one. Here the nodes start without encryption (`None`), and change to key 1.
+//!
+//! `open` delivers a datagram, and returns the frames that were accepted. `retain_members` tells a
+//! node who the members of the cluster now are.
 
 use super::*;
 use std::collections::BTreeSet;
+
+const NOBODY_GONE: &[MemberId] = &[];
 
 /// Returns the key id in the header of a datagram.
 fn key_of(bytes: &[u8]) -> Option<u8> {
@@ -28,7 +33,7 @@ fn members_receive_each_other_while_they_switch() {
     let (mut n1, mut n2) = verified_pair();
     let view = members(&[&n1, &n2]);
     for node in [&mut n1, &mut n2] {
-        node.retain_members(&view, &[]);
+        node.retain_members(&view, NOBODY_GONE);
         node.accept_key(Some(1));
     }
 
@@ -49,9 +54,9 @@ fn members_receive_each_other_while_they_switch() {
 fn an_absent_node_is_answered_with_the_key_that_it_knows() {
     let (mut n1, mut n2) = verified_pair();
 
-    // n1 switches in a view without n2.
+    // n1 switches in a view without n2. It sends no plain text to n2 of its own accord.
     let alone = members(&[&n1]);
-    n1.retain_members(&alone, &[]);
+    n1.retain_members(&alone, NOBODY_GONE);
     n1.accept_key(Some(1));
     n1.set_key(Some(1));
     assert_eq!(key_of(&datagram_to(&mut n1, 2)), Some(1));

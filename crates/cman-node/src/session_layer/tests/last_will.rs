@@ -6,7 +6,8 @@ use super::*;
 #[test]
 fn only_a_node_itself_can_seal_its_last_will() {
     let (mut n1, n2) = verified_pair();
-    let with_wrong_key = session_layer_with(n2.me, "alpha", "other key", 1).last_will();
+    let seed = 1;
+    let with_wrong_key = session_layer_with(n2.me, "alpha", "other key", seed).last_will();
     let genuine = n2.last_will();
     // The header of this forgery names node 2, but its seal is that of node 3.
     let mut renamed = session_layer(member(3, 30)).last_will();
@@ -18,6 +19,7 @@ fn only_a_node_itself_can_seal_its_last_will() {
     }
     assert_eq!(n1.rejected().unauthenticated, 2);
 
+    // Even the genuine will contains no frames. It is reported by `poll_ended`, once.
     assert_eq!(open(&mut n1, at(2), address(2), &genuine), []);
     assert_eq!(n1.poll_ended(), Some(n2.me));
     assert_eq!(n1.poll_ended(), None);
@@ -34,6 +36,7 @@ fn a_last_will_does_not_change_the_address_of_its_sender() {
 #[test]
 fn a_last_will_counts_in_every_wire_version() {
     let (mut n1, mut n2) = verified_pair();
+    // Try the versions just below and just above the range that n1 supports.
     for version in [n1.wire_versions.0 - 1, n1.wire_versions.1 + 1] {
         n2.wire_versions = (version, version);
         open(&mut n1, at(1), address(2), &n2.last_will());

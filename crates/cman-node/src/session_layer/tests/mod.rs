@@ -1,4 +1,8 @@
 //! Helpers for the tests of the session layer, which carry datagrams between layers by hand.
+//!
+//! The session layer *seals* frames into authenticated datagrams, and *opens* those that arrive. It
+//! passes on a sender's frames only after the sender has answered a challenge, and so is
+//! *verified*.
 
 mod keys;
 mod last_will;
@@ -11,6 +15,10 @@ use cman_types::{Epoch, Incarnation, NodeSet, Salt, ViewId};
 use cman_wire::frame::{Hello, HelloKind, RelayRequest};
 
 const MS: Duration = Duration::from_millis(1);
+
+// How a datagram has arrived.
+const BY_UNICAST: bool = false;
+const BY_MULTICAST: bool = true;
 
 fn at(ms: u32) -> Instant {
     Instant::ZERO + MS * ms
@@ -41,6 +49,7 @@ fn session_layer_with(me: MemberId, name: &str, key: &str, seed: u64) -> Session
 }
 
 fn session_layer(me: MemberId) -> SessionLayer {
+    // Each incarnation gets its own seed, and so its own nonces.
     let seed = u64::from(me.node.get()) * 1000 + me.incarnation.0;
     session_layer_with(me, "alpha", "key", seed)
 }
@@ -90,7 +99,7 @@ fn open(
     from: SocketAddr,
     bytes: &[u8],
 ) -> Vec<ReceivedFrame> {
-    session_layer.open(now, FIRST_LINK, from, false, &mut bytes.to_vec())
+    session_layer.open(now, FIRST_LINK, from, BY_UNICAST, &mut bytes.to_vec())
 }
 
 /// The outcome of [`exchange`].

@@ -2,7 +2,9 @@
 //! messages) it writes about them.
 //!
 //! The cluster is called "alpha", and consists of nodes 1 to 4. `member(1, 10)` is node 1 in its
-//! incarnation 10, which is one run of its daemon. Times are in milliseconds.
+//! incarnation 10, which is one run of its daemon. Times are in milliseconds. A *hello* is the
+//! frame with which a node announces itself, and its number is arbitrary here. The arguments of
+//! `session_layer_with` are the node, the cluster's name, its key and a random seed.
 
 use super::*;
 use proptest::{collection::vec, prelude::*};
@@ -68,6 +70,7 @@ fn counters_grow_by_one_on_each_lane() {
         let sealed = n1.seal(Destination::Multicast, None, lane, &[hello(1)]);
         Header::parse(&sealed[0].bytes).unwrap().0.counter
     };
+    // Three datagrams are sealed on the control lane, and then two on the data lane.
     assert_eq!([1, 2, 3].map(|_| counter(Lane::Control)), [1, 2, 3]);
     assert_eq!([1, 2].map(|_| counter(Lane::Data)), [1, 2]);
 }
@@ -229,12 +232,13 @@ fn a_datagram_of_the_other_lane_does_not_open() {
     let (mut n1, mut n2) = verified_pair();
     let mut sent = send(&mut n1, &[ordinary_frame(member(1, 10))]);
     sent[0][LANE_OFFSET] ^= 1;
-    assert_eq!(n2.open(at(1), FIRST_LINK, address(1), false, &mut sent[0]), []);
+    assert_eq!(n2.open(at(1), FIRST_LINK, address(1), BY_UNICAST, &mut sent[0]), []);
     assert_eq!(n2.rejected().unauthenticated, 1);
 }
 
-/// The seal is made without a key id and for the control lane. A header that says otherwise is
-/// refused, although the seal covers it.
+/// Each datagram here has a correct checksum over its header, made with no key id and for the
+/// control lane. The receiver derives its key from what the header claims, so the datagram is
+/// refused if the header names another key or lane.
 #[test]
 fn a_header_that_claims_another_cipher_key_or_lane_is_refused() {
     let valid = Header {
@@ -295,6 +299,7 @@ fn many_unknown_senders_are_reported_in_one_sentence() {
     let mut n2 = session_layer(member(2, 20));
     let mut unknown = session_layer(member(9, 10));
 
+    // For 20 s, datagrams come from 50 addresses in turn.
     let mut notices = Vec::new();
     for ms in 0..20_000_u32 {
         let source = u8::try_from(ms % 50).unwrap_or(0);

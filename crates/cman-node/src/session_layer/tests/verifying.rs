@@ -5,7 +5,8 @@
 //! newest *hello* frame is kept, and passed on after the answer.
 //!
 //! In these tests, n1 is `member(1, 10)` and n2 is `member(2, 20)`, unless a test says otherwise.
-//! Times are in milliseconds, and the token timeout is 2 s.
+//! The number in `hello(3)` only tells hellos apart. Times are in milliseconds. The *token
+//! timeout*, from which the other timeouts are derived, is 2 s.
 
 use super::*;
 use cman_wire::frame::{Reject, RejectReason};
@@ -60,7 +61,7 @@ fn newest_hello_is_kept() {
 fn frames_of_a_verified_incarnation_pass_at_once() {
     let (mut n1, mut n2) = verified_pair();
     let sent = send(&mut n1, &[ordinary_frame(member(1, 10))]);
-    let received = n2.open(at(5), FIRST_LINK, address(1), true, &mut sent[0].clone());
+    let received = n2.open(at(5), FIRST_LINK, address(1), BY_MULTICAST, &mut sent[0].clone());
     assert_eq!(frames(&received), [&ordinary_frame(n1.me)]);
     assert!(received[0].multicast);
 }
@@ -77,7 +78,8 @@ fn replayed_incarnation_is_never_verified() {
     assert!(n2.is_verified(&n1.me));
 
     // The recording is replayed to a restarted node 2, and to n2 after it has forgotten n1.
-    let mut fresh = session_layer_with(member(2, 21), "alpha", "key", 99);
+    let fresh_seed = 99;
+    let mut fresh = session_layer_with(member(2, 21), "alpha", "key", fresh_seed);
     n2.forget(&n1.me);
     for session_layer in [&mut fresh, &mut n2] {
         for round in 1..=3 {
@@ -272,6 +274,7 @@ fn verified_incarnation_is_not_challenged_again() {
     let (mut n1, mut n2) = unverified_pair();
     let sent = send(&mut n1, &[hello(1)]);
     open(&mut n2, at(0), address(1), &sent[0]);
+    // Without an answer, the challenge would be repeated after 100 ms.
     assert_eq!(n2.poll_timeout(), Some(at(100)));
 
     exchange(at(1), &mut n1, &mut n2);
@@ -302,6 +305,7 @@ fn old_silent_incarnation_is_dropped_after_a_new_one_is_verified() {
     exchange(at(1000), &mut restarted, &mut n2);
     assert!(n2.is_verified(&member(1, 10)) && n2.is_verified(&member(1, 11)));
 
+    // Incarnation 10 was last heard at 0 ms. Only the new incarnation keeps sending.
     for ms in [19_999, 20_000] {
         let sent = send(&mut restarted, &[hello(1)]);
         assert_eq!(open(&mut n2, at(ms), address(1), &sent[0]).len(), 1);
@@ -350,13 +354,13 @@ fn datagrams_sealed_before_the_answer_are_refused_after_it() {
 #[test]
 fn only_a_fresh_hello_is_handled_after_the_answer() {
     // The limit is a quarter of the token timeout, which is 500 ms.
-    for (answered, handled) in [(400, 1), (600, 0)] {
+    for (answered_at, hellos_handled) in [(400, 1), (600, 0)] {
         let (mut n1, mut n2) = unverified_pair();
         let sent = send(&mut n1, &[hello(1)]);
         open(&mut n2, at(0), address(1), &sent[0]);
 
-        let frames = exchange(at(answered), &mut n1, &mut n2).received_by_b;
-        assert_eq!(frames.len(), handled, "after {answered} ms");
+        let frames = exchange(at(answered_at), &mut n1, &mut n2).received_by_b;
+        assert_eq!(frames.len(), hellos_handled, "after {answered_at} ms");
         assert!(n2.is_verified(&member(1, 10)));
     }
 }
@@ -400,7 +404,8 @@ fn one_answer_verifies_both_lanes() {
     let sealed =
         n1.seal(Destination::Multicast, None, Lane::Data, &[ordinary_frame(member(1, 10))]);
 
-    let received = n2.open(at(1), FIRST_LINK, data_port, true, &mut sealed[0].bytes.clone());
+    let received =
+        n2.open(at(1), FIRST_LINK, data_port, BY_MULTICAST, &mut sealed[0].bytes.clone());
     assert_eq!(frames(&received), [&ordinary_frame(member(1, 10))]);
     assert_eq!(received[0].address, address(1), "the control address");
     assert_eq!(n2.address_of(&member(1, 10)), Some(address(1)));
@@ -413,7 +418,10 @@ fn challenge_uses_the_control_lane() {
     let data_port = SocketAddr::from(([10, 0, 0, 1], 5404));
     let sealed =
         n1.seal(Destination::Multicast, None, Lane::Data, &[ordinary_frame(member(1, 10))]);
-    assert_eq!(n2.open(at(1), FIRST_LINK, data_port, true, &mut sealed[0].bytes.clone()), []);
+    assert_eq!(
+        n2.open(at(1), FIRST_LINK, data_port, BY_MULTICAST, &mut sealed[0].bytes.clone()),
+        []
+    );
 
     exchange(at(1), &mut n1, &mut n2);
     assert!(n2.is_verified(&member(1, 10)));
@@ -438,7 +446,7 @@ fn an_address_on_the_first_link_stays() {
     let (mut n1, mut n2) = verified_pair();
     let mut arrive = |link, from| {
         let mut sent = send(&mut n1, &[ordinary_frame(member(1, 10))]);
-        n2.open(at(1), link, from, false, &mut sent[0]);
+        n2.open(at(1), link, from, BY_UNICAST, &mut sent[0]);
         n2.address_of(&member(1, 10))
     };
 
