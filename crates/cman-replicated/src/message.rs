@@ -144,15 +144,15 @@ pub(crate) struct Snapshots {
     /// The view for which the snapshots were taken. They are ignored in a later view.
     pub(crate) view: ViewId,
     pub(crate) barriers: NodeRegistrations,
-    /// Unlike the other snapshots, this is about all nodes, because fenced nodes cannot send
-    /// theirs.
+    /// Unlike the other parts, this is about all nodes, because an absent node cannot report that
+    /// it was lost or fenced.
     pub(crate) fencing: fencing::Snapshot,
     pub(crate) groups: Vec<Membership>,
     pub(crate) ports: PortSet,
     pub(crate) announcement: Bytes,
     pub(crate) locks: Vec<locks::Entry>,
-    /// In which views the sender has last had quorum, and seen each node. Sent from feature level 2
-    /// on.
+    /// In which views the sender has last had quorum, and seen each node. Sent from *feature level*
+    /// 2 on. That level is a setting which says what all nodes of the cluster understand.
     pub(crate) view_history: Option<fencing::ViewHistory>,
     /// What the sender stores on its disk about fencing. Sent from feature level 3 on.
     pub(crate) memory: Option<fencing::Memory>,
@@ -164,7 +164,8 @@ pub(crate) struct Snapshots {
     pub(crate) aged_grants: locks::AgedGrants,
 }
 
-/// The tags of the parts of [`Snapshots`]. A service that has operations uses their first byte.
+/// The tags of the parts of [`Snapshots`]. If a service has operations, its tag is the byte with
+/// which they begin.
 mod tag {
     pub(super) const GROUPS: u8 = 1;
     pub(super) const PORTS: u8 = 2;

@@ -77,11 +77,12 @@ pub enum Output {
         value: Bytes,
     },
     /// Remove these members from the view, because their snapshots did not arrive in time. Only the
-    /// view's coordinator gets this output.
+    /// *coordinator*, the node that proposed the view, gets this output.
     Evict { nodes: NodeSet },
     /// Call off the eviction of a member, because its snapshot has arrived after all.
     Spare { node: NodeId },
-    /// Messages that had to wait for a slow reader may be tried again.
+    /// Try again the messages of clients that were held back because a receiving program was
+    /// reading too slowly.
     Resumed,
     /// Tell the operator that a lock had two holders (LK-11).
     LockConflict(LockConflict),
@@ -102,7 +103,7 @@ pub enum Output {
 }
 
 /// The outputs that the caller has not polled yet. All parts of the state share this queue, so that
-/// clients receive their events in the order of the stream (G-02).
+/// clients receive their events in the order in which the messages were delivered (G-02).
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Outbox(pub(crate) VecDeque<Output>);
 
@@ -112,7 +113,8 @@ impl Outbox {
     }
 
     pub(crate) fn multicast(&mut self, message: &Message<'_>) {
-        self.multicast_as(message, false);
+        let safe = false;
+        self.multicast_as(message, safe);
     }
 
     /// Sends a message. If it is `safe`, it is delivered only after all members have received it.

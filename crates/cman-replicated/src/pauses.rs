@@ -6,8 +6,8 @@
 //! cluster may send only a small *allowance* of bytes to each of them.
 //!
 //! A pause only delays the acceptance of requests, and no replicated state depends on it. So pauses
-//! need no feature level, which would disable them until all nodes are upgraded: an older release
-//! ignores them, and keeps sending.
+//! can be used before all nodes are upgraded. A node with an older release just ignores them, and
+//! keeps sending.
 
 use crate::{
     ClientRequest, GroupRequest, PortRequest, ReplicatedState,
@@ -126,7 +126,8 @@ impl Pauses {
         })
     }
 
-    /// Renews the allowances for the channels that no node pauses any more.
+    /// Forgets what was sent to the channels that no node pauses any more, so that the next pause
+    /// begins with full allowances.
     fn renew_allowances(&mut self) {
         self.used_allowances.retain(|(channel, _), _| {
             self.by_node.values().any(|paused| paused.binary_search(channel).is_ok())
@@ -145,8 +146,9 @@ impl Pauses {
         self.renew_allowances();
     }
 
-    /// Ends the pauses of the nodes that are not `kept` in a new view. This node repeats its own
-    /// list, because new members have not received it.
+    /// Handles a new view, in which only the `kept` nodes are still with this one. The pauses of
+    /// all other nodes end. This node repeats its own list, because new members have not received
+    /// it.
     pub(crate) fn on_view(&mut self, kept: &NodeSet, out: &mut Outbox) {
         let before = self.by_node.len();
         self.by_node.retain(|node, _| kept.contains(*node));

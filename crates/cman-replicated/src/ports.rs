@@ -31,7 +31,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Ports {
     me: NodeId,
-    /// Has an entry for this node, and for each member whose snapshot has been adopted (G-03).
+    /// Has an entry for this node, and for each member whose ports are known from its snapshot
+    /// (G-03).
     bound: BTreeMap<NodeId, PortSet>,
     binders: Binders,
 }
@@ -117,6 +118,7 @@ impl Ports {
             PortOperation::Open { port } => {
                 let has_changed = self.bound.entry(node).or_default().insert(port);
                 if has_changed {
+                    // The binder receives events from the delivery of its own open on.
                     if node == self.me {
                         self.binders.on_open_delivered(port);
                     }

@@ -46,13 +46,16 @@ pub struct ReplicatedState {
     pub(crate) pauses: Pauses,
     pub(crate) ports: Ports,
     pub(crate) sync: Sync,
-    /// The token timeout without any lengthening for a maintenance.
+    /// How long a member may normally be silent. This *token timeout* is longer during a
+    /// maintenance.
     base_token: Duration,
+    /// Writes the state of fencing to the disk.
     pub(crate) persistence: Persistence,
+    /// In which views this node has last had quorum, and seen the other nodes.
     pub(crate) view_history: ViewHistory,
-    /// The epoch of the current view.
+    /// The number of the current view.
     epoch: Epoch,
-    /// The feature level of the current view.
+    /// Says which features all members of the current view support.
     level: FeatureLevel,
     pub(crate) out: Outbox,
 }
@@ -81,8 +84,8 @@ impl ReplicatedState {
     }
 
     /// Sets the token timeout, which is how long a member may be silent. `base` is its normal
-    /// value. The value `in_force` can be longer, as during a maintenance, and limits a sync
-    ///
+    /// value. The value `in_force` can be longer, as during a maintenance. It is the time
+    /// that members have to send their snapshots.
     pub const fn set_tokens(&mut self, base: Duration, in_force: Duration) {
         self.base_token = base;
         self.sync.timeout = in_force;
@@ -129,7 +132,8 @@ impl ReplicatedState {
         self.locks.departures()
     }
 
-    /// Sets whether the members of the next view need the quorum device to be a majority.
+    /// Sets whether the members of the next view are a majority only with the vote of the *quorum
+    /// device*, a tie-breaker outside the cluster.
     pub const fn set_needs_device(&mut self, needs_device: bool) {
         self.fencing.guard_waits.needs_device = needs_device;
     }
@@ -175,6 +179,8 @@ impl ReplicatedState {
             self.locks.working_nodes().filter(|node| self.is_possible_holder(*node)).collect();
         let facts =
             FencingFacts { unfenced, writers: self.writers(), lacks_storage: self.lacks_storage() };
+        // No lock is granted while the picture may still change: during a sync, or before the
+        // members have decided how far to trust what their disks say about absent nodes.
         let view_permits_grants =
             !self.is_syncing() && self.level >= FeatureLevel::LOCKS && !self.awaits_trust();
         self.locks.set_absent(facts, &possible_holders, view_permits_grants);
@@ -214,7 +220,8 @@ impl ReplicatedState {
         let (kept, any_lost) = self.sync.on_view(info);
         let has_newcomers = kept.len() < info.view.members.len();
 
-        // A member that drops out may have held locks even if its snapshot was never adopted here.
+        // `any_lost` covers only the nodes that had the same state as this one. But a member that
+        // drops out may have held locks even if its snapshot was never adopted here.
         self.locks.on_view(now, view.epoch, &kept, any_lost || is_any_left_out);
         self.groups.on_nodes_lost(&kept, &mut self.out);
         self.ports.on_nodes_lost(&kept);
@@ -277,13 +284,16 @@ impl ReplicatedState {
         match message {
             Message::Snapshots(snapshots) => self.on_snapshots(sender, *snapshots),
             _ if self.sync.round.is_some() => self.sync.hold(sender, payload),
-            // An aborted sync has held this back, and the sender's state was never adopted here.
+            // This message was held back by a sync that was then aborted. The state of its sender
+            // was never adopted here, so there is nothing to apply it to.
             _ if !self.sync.is_synced(&sender) => {}
             Message::Announcement(Rest(value)) => {
                 self.announcements.set(node, payload.slice_ref(value), out);
             }
             Message::Barrier(op) => self.barriers.on_operation(node, op, out),
             Message::Fence(op) => {
+                // A node's *guard* gives or withdraws its promise to stop that node's work without
+                // quorum. All members have to store that on their disks (FR-18).
                 if matches!(op.request.step, FenceStep::Guarded { .. }) {
                     self.persistence.on_report();
                 }
@@ -337,7 +347,8 @@ impl ReplicatedState {
         let last_fencing = self.fenced(*me).cloned();
 
         // A member that has been fenced and is still running is marked. But the mark stays for as
-        // long as the node is a member, so it may be from a fencing that has been reported before.
+        // long as the node is a member, so it may be from an old fencing, of which the daemon
+        // knows.
         let is_fencing_new = last_fencing.as_ref().map(|record| record.at) != known_fenced_at;
         let has_outlived_fencing = is_fencing_new && self.presence(*me).mark.is_some();
         if grants.is_empty() && !has_outlived_fencing {

@@ -54,11 +54,13 @@ impl ReplicatedState {
         if let Some(first) = locks.table.of(&terms.name).first()
             && !first.is_waiting()
         {
+            // The lock is not free, as a waiting request would otherwise be first in line.
             return Hindrance::Held(first.node);
         }
 
         // This node can only consult its own gate. If that shows no hindrance, the request's node
-        // may still be waiting at its own.
+        // may still be waiting at its own. An *heir*, which skips some waits, already holds the
+        // lock, so a waiting request is never one.
         let is_heir = false;
         let at_gate = locks.gate.hindrance(now, *node, terms, is_heir);
         at_gate
@@ -93,6 +95,7 @@ impl ReplicatedState {
             return self.locks.working_nodes().map(|node| (node, Duration::ZERO)).collect();
         }
         let lease_ends = self.locks.gate.lease_ends();
+        // Without quorum, this node cannot tell that any lease has ended, so the time is zero.
         lease_ends.map(|(node, ended_at)| (node, now.since(ended_at.unwrap_or(now)))).collect()
     }
 

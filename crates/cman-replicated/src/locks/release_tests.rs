@@ -28,8 +28,9 @@ fn name() -> LockName {
     LockName::new("ab").unwrap()
 }
 
-/// One request of each kind. Each flag is set in only one of them, so that the bytes would differ
-/// if two neighbouring flags changed places.
+/// One request of each kind. The values are arbitrary, but must match the stored bytes. Each flag
+/// is set in only one request, so that the bytes would differ if two neighbouring flags changed
+/// places.
 fn requests() -> Vec<Entry> {
     let request = |(number, kind)| {
         let terms = LockTerms {
@@ -87,7 +88,8 @@ fn the_messages_of_release_0_3_0_are_read_and_written_alike() {
 fn the_messages_of_release_0_6_0_are_read_and_written_alike() {
     let channels = vec![Channel::Group(GroupName::new(b"ab").unwrap()), Channel::Port(11)];
     let mut snapshots = empty_snapshots();
-    snapshots.issued_tokens.record(&name(), 9);
+    let token = 9;
+    snapshots.issued_tokens.record(&name(), token);
     let samples = vec![
         ("pauses", Message::Pauses(channels)),
         ("snapshot-tokens", Message::Snapshots(Box::new(snapshots))),

@@ -59,7 +59,8 @@ impl Rivals {
         });
     }
 
-    /// Removes a rival that gives way, yields or releases, and returns the conflict to report.
+    /// Removes a rival that gives way, releases the lock, or *yields* it before its work has begun.
+    /// Returns the conflict to report, if any.
     ///
     /// Only a rival that gives way proves a conflict. One that simply releases may have lost the
     /// lock long ago, because version 0.3.0 reports such a holder like any other.
@@ -82,6 +83,7 @@ impl Rivals {
         holders.remove(index);
 
         let (rival, _) = *holders.first()?;
+        // The contest is over when only one holder is left.
         if holders.len() == 1 {
             self.0.remove(name);
         }
@@ -112,8 +114,8 @@ impl Rivals {
 }
 
 /// Ranks rivals: the greatest value keeps the lock. A holder that is working beats one that is
-/// about to stop anyway. Next comes the higher fencing token, because a resource that checks tokens
-/// refuses the other rival.
+/// about to stop anyway. Next comes the higher *fencing token*, the number of the grant, because a
+/// resource that checks tokens refuses the other rival. The lower node id breaks a tie.
 ///
 /// `Reports::holder` in `cman-service` picks the holder in the same order, so change both together.
 fn strength(holder: &Entry) -> impl Ord + use<> {
@@ -130,10 +132,14 @@ fn is_stopping(Entry { terms, .. }: &Entry) -> bool {
 mod tests {
     use super::{super::LockTerms, *};
 
+    const REQUEST_NUMBER: u64 = 1;
+
     fn holder(node: u32, token: u64, state: &HolderState) -> Entry {
         let terms = LockTerms::new(LockName::of_service("web").unwrap());
         let terms = LockTerms { note: state.to_string(), ..terms };
-        Entry { token: Some(token), ..Entry::new(NodeId::new(node).unwrap(), 1, terms, (0, 0)) }
+        let arrival = (0, 0);
+        let entry = Entry::new(NodeId::new(node).unwrap(), REQUEST_NUMBER, terms, arrival);
+        Entry { token: Some(token), ..entry }
     }
 
     fn running(node: u32, token: u64) -> Entry {
@@ -161,24 +167,22 @@ mod tests {
         Some(Instant::ZERO + GIVE_WAY_AFTER)
     }
 
-    /// Checks LK-11.
     #[test]
     fn the_lower_token_gives_way_first_or_else_the_higher_node_id() {
         assert_eq!(deadlines([running(1, 5), running(2, 6)]), [AT_ONCE, later()]);
         assert_eq!(deadlines([running(1, 5), running(2, 5)]), [later(), AT_ONCE]);
     }
 
-    /// Checks LK-11.
     #[test]
     fn a_rival_that_is_about_to_stop_gives_way_despite_its_higher_token() {
         let revoked = Entry { is_revoked: true, ..running(2, 6) };
         assert_eq!(deadlines([running(1, 5), revoked]), [later(), AT_ONCE]);
 
+        // This rival will release the lock by itself, so the stronger one never gives way.
         let stopping = holder(2, 6, &HolderState::Stopping("drained".into()));
         assert_eq!(deadlines([running(1, 5), stopping]), [Some(Instant::FAR), AT_ONCE]);
     }
 
-    /// Checks LK-11.
     #[test]
     fn a_holder_that_has_lost_its_lock_is_no_rival() {
         let mut lost = running(2, 6);
@@ -187,14 +191,14 @@ mod tests {
         assert_eq!(deadlines([running(1, 5), lost]), [None, None]);
     }
 
-    /// Checks LK-11.
     #[test]
     fn a_late_release_is_no_conflict() {
         let late = running(1, 5);
         let rightful = running(2, 6);
         let mut rivals = Rivals::of(&table(&[late.clone(), rightful]));
 
-        let release = LockOperation::Release { name: late.terms.name, number: 1, held_in: None };
+        let release =
+            LockOperation::Release { name: late.terms.name, number: REQUEST_NUMBER, held_in: None };
         let conflict = rivals.on_operation(late.node, &release);
 
         assert_eq!(conflict, None);

@@ -1,8 +1,10 @@
-//! The longer wait for services whose units need more than the default time to stop (LK-12).
+//! The longer wait for services whose systemd units need more than the default time to stop
+//! (LK-12).
 //!
 //! If a database may take 30 s to stop, its successor has to wait until every absent node that
-//! could be running it has been without a lease for that long. Those nodes are the *possible
-//! holders*. This file extends the [`Gate`], which holds the grants of locks back meanwhile.
+//! could be running it has been without a *lease*, its time-limited proof of quorum, for that long.
+//! Those nodes are the *possible holders*. This file extends the [`Gate`], which holds the grants
+//! of locks back meanwhile.
 
 use super::{
     LockKind, LockName,

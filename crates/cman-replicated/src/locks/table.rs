@@ -84,7 +84,8 @@ pub(crate) struct Entry {
     pub(super) number: u64,
     pub(super) terms: LockTerms,
     /// The epoch of the view in which the request was delivered, and its position among that view's
-    /// requests. Among requests of equal rank, the earliest wins.
+    /// requests. Among requests of equal *rank* (the priority in `terms`, lowest first), the
+    /// earliest wins.
     pub(super) arrival: (u64, u64),
     /// The fencing token, while the request holds the lock.
     pub(super) token: Option<u64>,
@@ -192,7 +193,7 @@ impl Table {
         matching.flat_map(|(_, entries)| entries)
     }
 
-    /// Whether this view has used more than half of its tokens.
+    /// Whether this view has used more than half of its tokens, so that a new view should begin.
     pub(super) const fn is_low_on_tokens(&self) -> bool {
         self.grants > GRANTS_MAX / 2
     }
@@ -260,6 +261,7 @@ impl Table {
                 self.release(&name, (sender, number), held_in);
             }
             LockOperation::Update { name, number, is_candidate, note } => {
+                // A correct node cuts its notes off, so a longer one makes the operation invalid.
                 if note.len() <= NOTE_BYTES_MAX {
                     self.change(&name, (sender, number), |entry| {
                         entry.terms.is_candidate = is_candidate;
@@ -289,6 +291,7 @@ impl Table {
     /// Makes a waiting request the holder although it is not first in line, if the lock is free.
     fn overtake(&mut self, name: &LockName, id: RequestId) {
         let Some(entries) = self.locks.get_mut(name) else { return };
+        // Holders and occupying requests sort first, so the lock is free if a waiting one leads.
         let is_free = entries.first().is_some_and(Entry::is_waiting);
         let is_waiting = entries.iter().any(|entry| entry.id() == id && entry.is_waiting());
         if !is_free || !is_waiting {
@@ -375,7 +378,6 @@ impl Table {
 mod tests {
     use super::*;
 
-    /// Checks LK-02.
     #[test]
     fn a_view_never_uses_the_tokens_of_the_next_one() {
         let node = NodeId::new(1).unwrap();
@@ -385,7 +387,8 @@ mod tests {
         let take = |number| LockOperation::Take { name: name.clone(), number };
         let token = |table: &Table| table.of(&name)[0].token;
 
-        // The view with the epoch 7 has one token left.
+        // The view with the epoch 7 has one token left. Those of epoch 8 begin at `8 << 20`
+        // (LK-02).
         let mut table = Table { epoch: Epoch(7), grants: GRANTS_MAX - 1, ..Table::default() };
         assert!(table.is_low_on_tokens());
         table.apply(node, request(1));

@@ -51,7 +51,7 @@ pub struct ForeignGrant {
     pub name: LockName,
     /// The member whose client has received the lock.
     pub node: NodeId,
-    /// The fencing token.
+    /// The *fencing token*, a number that is higher for each new holder of the lock.
     pub token: u64,
     /// By this node's clock, the grant was made at this time or earlier.
     pub granted_by: Instant,
@@ -68,8 +68,9 @@ pub struct Contact {
 }
 
 impl Contact {
-    /// Builds the notice by which this node recognizes work that has outlived its fencing, when it
-    /// learns that the others have counted it as fenced in the view with the epoch `fenced_in`.
+    /// Call this when the node learns that the others have counted it as fenced, in the view with
+    /// the epoch `fenced_in`. The notice tells its programs which work is from before that fencing,
+    /// and so has to be ended (FR-22).
     #[must_use]
     pub fn notice(self, fenced_in: Epoch) -> FencedNotice {
         // A new daemon does not know since when its machine has been without quorum.
@@ -131,6 +132,7 @@ impl Takeovers {
 
         let Some(epoch) = synced_view else { return };
         let is_renewed = lease_end > self.lease_end.max(now);
+        // An endless lease is never renewed, so it counts as a contact at every input.
         let is_endless = lease_end == Instant::FAR;
         if is_renewed || is_endless {
             self.contact = Contact { epoch, at: now };
@@ -142,7 +144,8 @@ impl Takeovers {
     /// Records a grant to a client of this node while another node is absent. `lost_at` is when a
     /// view last left a node out.
     pub(super) fn record_grant(&mut self, name: &LockName, token: u64, lost_at: Instant) {
-        // A later grant would hide how early the lock was taken over.
+        // Keep the first grant since that loss. A later one would hide how early the lock was taken
+        // over.
         if self.first_grants.get(name).is_some_and(|&(_, at)| at >= lost_at) {
             return;
         }
@@ -193,6 +196,7 @@ impl Takeovers {
 
     /// The grants that the other members have made in views after this node's last contact.
     pub(crate) fn missed_grants(&self, me: NodeId, all: &AllSnapshots) -> Vec<ForeignGrant> {
+        // A token begins with the epoch of its view, so it shows in which view it was granted.
         let first_missed_token = first_token_of(self.contact.epoch.next());
         let mut missed = Vec::new();
         for (&node, snapshots) in all.iter().filter(|(node, _)| **node != me) {
@@ -204,8 +208,9 @@ impl Takeovers {
                 snapshots.issued_tokens.iter().map(|(name, token)| (name, just_now(token)));
 
             for (name, AgedGrant { token, age }) in first.chain(latest) {
-                // The snapshot is older than this moment, and the other clock may be fast. Both
-                // errors move the grant to a later time, so they cause no false alarm.
+                // A grant that seems too early could cause a false alarm. So the age is shortened
+                // by the most that the other clock can be fast. It also lacks the time that the
+                // snapshot took to arrive, which errs on the same safe side.
                 let granted_by = self.now.before(age - age / DRIFT_DIVISOR);
                 if token >= first_missed_token {
                     missed.push(ForeignGrant { name: name.clone(), node, token, granted_by });

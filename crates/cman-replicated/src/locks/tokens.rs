@@ -63,7 +63,8 @@ impl TokenFloor {
             // Every node that can have granted a lock is here, and has contributed its epoch.
             Epoch(0)
         } else if self.is_majority {
-            // A majority shares a node with every earlier quorum, so it needs no margin.
+            // A majority shares a node with every earlier quorum, and that node has brought the
+            // epoch along. So it needs no margin.
             clock
         } else {
             clock.plus(MARGIN_SECONDS)
@@ -83,6 +84,7 @@ impl TokenFloor {
         working: &NodeSet,
     ) -> Option<Instant> {
         let (read_at, seconds) = self.clock?;
+        // The excess is as of the reading of the clock, which has run on since.
         let seconds_too_far_ahead = epoch.0.checked_sub(seconds + MARGIN_SECONDS)?;
         let wait = Duration::from_secs(seconds_too_far_ahead).saturating_sub(now.since(read_at));
 
@@ -101,15 +103,16 @@ impl TokenFloor {
 mod tests {
     use super::*;
 
-    /// Checks LK-14.
     #[test]
     fn grants_wait_for_the_clock_only_if_a_node_is_absent_and_the_wait_is_short() {
         let nodes = |count| (1..=count).filter_map(NodeId::new).collect::<NodeSet>();
         let at = |second| Instant::ZERO + Duration::from_secs(second);
         let mut floor = TokenFloor { members: nodes(2), ..TokenFloor::default() };
-        floor.set_clock(at(0), 1000);
+        let wall_seconds = 1000;
+        floor.set_clock(at(0), wall_seconds);
 
-        // At second 10 the clock reads 1010, so with the margin it permits epochs up to 1070.
+        // The third of three nodes is absent. At second 10 the clock reads 1010, so with the margin
+        // it permits epochs up to 1070.
         assert_eq!(floor.wait_end(at(10), Epoch(1070), &nodes(3)), None);
         assert_eq!(floor.wait_end(at(10), Epoch(1075), &nodes(3)), Some(at(15)));
 

@@ -1,7 +1,11 @@
 //! Pins the bytes of the messages that release 0.2.0 sends.
 //!
 //! Nodes of different releases work together during an upgrade. So each later release must write
-//! the same bytes for these sample messages, and read the same messages from them (G-27).
+//! the same bytes for these sample messages, and read the same messages from them (G-27). The
+//! values in the samples are arbitrary, but must not be changed.
+//!
+//! A message is either an *operation* on the replicated state, or the *snapshots* in which a member
+//! reports its part of that state to new members.
 
 use super::*;
 use crate::{
@@ -30,6 +34,8 @@ fn member(id: u32) -> MemberId {
 /// All states of an absent node, in ascending order. When members disagree about a node, this order
 /// decides whose state prevails (FR-05).
 fn absent_states() -> [AbsentState; 8] {
+    // Within a variant, the first field decides: the node id comes before the text or the
+    // incarnation.
     let failed =
         |by, problem| FenceProgress::Failed { by: node(by), problem: Bytes::from(problem) };
     [
@@ -46,7 +52,8 @@ fn absent_states() -> [AbsentState; 8] {
     ]
 }
 
-/// A snapshot with every state of an absent node, and every mark of a present one.
+/// A snapshot with every state of an absent node (from id 10 on), and every *mark* of a member
+/// (from id 1 on). A mark says that a member was reported as fenced.
 fn fencing_snapshot() -> fencing::Snapshot {
     let failure = Some(FenceProgress::Failed { by: node(3), problem: "no answer".into() });
     let absence = |state| Absence {

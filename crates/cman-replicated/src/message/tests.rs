@@ -87,6 +87,7 @@ fn group_operations_are_encoded_as_specified() {
     );
 }
 
+/// The bytes are the service, the kind, and the fields. An optional field begins with 0 or 1.
 #[test]
 fn port_operations_are_encoded_as_specified() {
     let message_to = |to| PortOperation::Message { to, port: 11, from: 12, payload: Rest(b"text") };
@@ -98,7 +99,8 @@ fn port_operations_are_encoded_as_specified() {
     check(message_to(Some(node(1))), b"\x02\x03\x01\0\0\0\x01\x0b\x0ctext");
 }
 
-/// The bytes are the service, the number 7, the name with its length, and the change.
+/// The bytes are the service, the number of the operation (7), the name with its length, and the
+/// change.
 #[test]
 fn barrier_operations_are_encoded_as_specified() {
     let message =
@@ -113,7 +115,8 @@ fn barrier_operations_are_encoded_as_specified() {
 
 #[test]
 fn fencing_operations_are_encoded_as_specified() {
-    // Each message begins with the service, the number 7, and the node id 7.
+    // Each message begins with the service, the number of the operation (7), and the node id
+    // (also 7). The step follows: its kind, and then its fields.
     let check = |step, step_bytes: &[u8]| {
         let request = FenceRequest { node: node(7), step };
         let bytes = [b"\x04\0\0\0\0\0\0\0\x07\0\0\0\x07", step_bytes].concat();
@@ -151,7 +154,7 @@ fn snapshots_of_unknown_services_are_skipped() {
 /// An earlier release sends no snapshot for a service that it does not have (G-27).
 #[test]
 fn a_missing_snapshot_is_empty() {
-    // The message ends after the view.
+    // The first byte announces snapshots, but the message ends after the view.
     let mut bytes = vec![0];
     sample_snapshots().view.write(&mut bytes);
 
@@ -196,7 +199,7 @@ fn the_name_of_a_fence_agent_is_bounded() {
     assert!(!is_accepted(AGENT_MAX + 1));
 }
 
-/// Checks G-13.
+/// A node may have 16,384 memberships in groups (G-13).
 #[test]
 fn the_memberships_in_a_snapshot_are_bounded() {
     let with_memberships = |count: u32| {
@@ -208,7 +211,7 @@ fn the_memberships_in_a_snapshot_are_bounded() {
     assert_eq!(decode_result(with_memberships(16_385)), Err(WireError::TooMany("memberships")));
 }
 
-/// Checks BR-01.
+/// A node may register 1024 barriers (BR-01).
 #[test]
 fn the_barriers_in_a_snapshot_are_bounded() {
     let with_barriers = |count: u32| {
@@ -221,7 +224,7 @@ fn the_barriers_in_a_snapshot_are_bounded() {
     assert_eq!(decode_result(with_barriers(1025)), Err(WireError::TooMany("registrations")));
 }
 
-/// Checks AN-01.
+/// An *announcement* is a value that a member publishes about itself (AN-01).
 #[test]
 fn the_announcement_in_a_snapshot_is_bounded() {
     let with_size = |size| Snapshots { announcement: vec![0; size].into(), ..sample_snapshots() };

@@ -46,6 +46,7 @@ impl Binders {
 
     /// Records that the oldest undelivered `open` of this node for the port has been delivered.
     pub(super) fn on_open_delivered(&mut self, port: u8) {
+        // The entry stays removed if this was the last one.
         if let Some(count @ 2..) = self.undelivered_opens.remove(&port) {
             self.undelivered_opens.insert(port, count - 1);
         }

@@ -18,7 +18,7 @@ impl Default for PortSet {
     /// Returns the set that contains only port 0.
     fn default() -> Self {
         let mut bits = [0; SIZE];
-        bits[0] = 1;
+        bits[0] = 1; // port 0
         Self { bits }
     }
 }

@@ -61,6 +61,7 @@ impl Locks {
         out: &mut Outbox,
     ) -> Result<(), LockOutcome> {
         self.check_request(client, &terms).map_err(LockOutcome::Refused)?;
+        // A *hindrance* is a reason why the work could not start now, even if the lock were free.
         let hindrance = self.hindrance(now, &terms);
         if let Some(hindrance) = &hindrance
             && gives_up(&terms, hindrance)
@@ -76,8 +77,9 @@ impl Locks {
         let number = self.add(Some(client), terms.clone(), Phase::Waiting);
         out.multicast(&Message::Lock(LockOperation::Request { number, terms }));
 
-        // Sending `Take` right behind the request saves a round trip. If another request gets in
-        // first, the table ignores the `Take`.
+        // A request becomes the holder by a second message, `Take`. Sending that right behind the
+        // request saves a round trip. If another request gets in first, the table ignores the
+        // `Take`.
         if is_uncontested && hindrance.is_none() {
             self.take(number, out);
         }
@@ -87,8 +89,8 @@ impl Locks {
     fn check_request(&self, client: ClientRequestId, terms: &LockTerms) -> Result<(), LockError> {
         // cman's own commands put questions to the keepers of all nodes, in the form of requests
         // that are not candidates. These are allowed at any feature level, so that a command can
-        // ask before it raises the level (KP-36). A question is never granted, so it does no harm
-        // that members with an older release ignore it.
+        // ask before it raises the level to one that has locks (KP-36). Members with an older
+        // release ignore a question, which does no harm because it is never granted.
         let is_question = terms.name.is_reserved() && !terms.is_candidate;
 
         if self.gate.rules.level < FeatureLevel::LOCKS && !is_question {
@@ -104,8 +106,8 @@ impl Locks {
         }
     }
 
-    /// Releases the locks of services that an earlier keeper has left behind. Its successor has now
-    /// stopped their work, except under the locks that it lists as `remaining` (LK-07).
+    /// Releases the locks of services that an earlier keeper has left behind. The new keeper,
+    /// `session`, has stopped the work under all of them but the `remaining` ones (LK-07).
     fn sweep(&mut self, session: Session, remaining: &[LockName], out: &mut Outbox) {
         self.sweeper = Some(session);
 

@@ -52,13 +52,15 @@ impl Locks {
         }
     }
 
-    /// The number of the request by which this node gives the notice `name` at present.
+    /// The number of the request by which this node gives the notice `name` at present. Such a
+    /// request is `Waiting` until it is withdrawn, because it never wins.
     fn own_notice(&self, name: &str) -> Option<u64> {
         self.numbers_where(|own| own.phase == Phase::Waiting && own.terms.name.as_str() == name)
             .pop()
     }
 
     fn give_notice(&mut self, notice: DepartureNotice, out: &mut Outbox) {
+        // At a lower feature level, some members may run a release that has no locks.
         let may_request =
             self.gate.rules.level >= FeatureLevel::LOCKS && self.own.len() < REQUESTS_MAX;
         if may_request

@@ -6,7 +6,8 @@
 //! 2. The other members must have stored on their disks that this node holds the unit's lock, so
 //!    that they still know whom to fence after they have rebooted (FR-18).
 //!
-//! The *holdings* of a node are the locks of its fenced units, each with its fencing token.
+//! The *holdings* of a node are the locks of its fenced units, each with its *fencing token*, a
+//! number that is higher for each new holder. The *table* lists the lock requests of all members.
 
 use super::{Locks, Phase};
 use crate::{
@@ -50,8 +51,9 @@ impl Locks {
     /// The locks under which this machine may be writing.
     ///
     /// If a lock was inherited from before a restart of the daemon, the real kind of its work is
-    /// unknown. It counts as a fenced unit, except on a node without a fence method. There it
-    /// counts only if it was already among the holdings that this node has last `reported`.
+    /// unknown. It counts as a fenced unit, except on a node without a fence method, which is
+    /// refused such locks. There it counts only if it was among the holdings that this node has
+    /// last `reported`, as the node may have had a fence method earlier.
     pub(crate) fn holdings(&self, reported: &Holdings) -> Holdings {
         let is_fenceable = self.gate.rules.fenceable.contains(self.me);
         let mut held = self.units.held.clone();
@@ -90,7 +92,8 @@ impl Locks {
     }
 
     /// While the storage is missing, a waiting request must not be chosen as the next holder. So it
-    /// ceases to be a candidate for the lock, and becomes one again when the storage is back.
+    /// ceases to be a *candidate*, which is a request that may win, and becomes one again when the
+    /// storage is back.
     pub(super) fn examine_storage(&mut self, entry: &Entry, out: &mut Outbox) {
         let lacks_storage = self.lacks_storage(entry.terms.kind);
         let Some(own) = self.own.get_mut(&entry.number) else { return };

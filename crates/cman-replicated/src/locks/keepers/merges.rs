@@ -19,8 +19,9 @@ use cman_types::Instant;
 impl Locks {
     /// The requests of this node, as it reports them in a merge.
     ///
-    /// The table may list a holder whose keeper does not really have the lock, and only this node
-    /// knows that. Such a holder is marked, so that it cannot displace a rival that is working.
+    /// The table may list a holder whose *keeper*, the client that runs the work, does not really
+    /// have the lock, and only this node knows that. Such a holder is marked, so that it cannot
+    /// displace a rival that is working.
     pub(crate) fn snapshot(&self) -> Vec<Entry> {
         let mut entries: Vec<Entry> =
             self.table.entries().filter(|entry| entry.node == self.me).cloned().collect();
@@ -28,9 +29,10 @@ impl Locks {
         for holder in entries.iter_mut().filter(|entry| entry.is_holder()) {
             match self.phase(holder.number) {
                 None | Some(Phase::Holding { .. }) => {}
-                // The keeper no longer has the lock, so this is no rival at all.
+                // The keeper no longer has the lock, so this is no rival: only candidates are.
                 Some(Phase::Ending { .. } | Phase::Releasing) => holder.terms.is_candidate = false,
-                // The keeper has not been told of its grant yet, so this is a weak rival.
+                // The keeper has not been told of its grant yet, so this rival should
+                // lose. Revoked holders, which have been asked to release, rank below all others.
                 Some(Phase::Waiting | Phase::Taking | Phase::Yielding) => holder.is_revoked = true,
             }
         }
@@ -48,7 +50,8 @@ impl Locks {
         self.outranked = outranked.filter_map(|entry| entry.token).collect();
     }
 
-    /// Gives the lock of `entry` up, if it has a rival and the time to give way has come.
+    /// Gives up the lock of `entry`, if it has a rival and the time to give way has come. The
+    /// weaker rival gives way at once, and the stronger one only if the weaker one fails to do so.
     pub(super) fn examine_rivals(&mut self, now: Instant, entry: &Entry, out: &mut Outbox) {
         let Some(deadline) = self.rivals.deadline(now, &self.table, entry) else { return };
 
@@ -59,7 +62,7 @@ impl Locks {
             }
             // A keeper may be watching only the daemon's shared memory. That shows the *tenure*,
             // which is the node's current stretch of quorum, but no single locks. So the tenure has
-            // to end, and the node loses all its locks.
+            // to end, and the node loses all its locks. The next tenure begins `now`.
             Some(Phase::Holding { .. }) => self.change_tenure(now, Some(now), out),
             // The lock has been lost since the merge, but the other members do not know that yet.
             Some(Phase::Ending { .. }) => {}

@@ -26,7 +26,8 @@ impl Locks {
     pub(crate) fn advance(&mut self, now: Instant, lease_end: Instant, out: &mut Outbox) {
         self.set_lease(now, lease_end, out);
 
-        // One timer serves all requests. Those that still wait for some time set it again below.
+        // One timer serves all requests. Each request that still has a deadline sets it again
+        // below.
         if self.due <= now {
             self.due = Instant::FAR;
             self.service_changes += 1;
@@ -41,6 +42,7 @@ impl Locks {
             let own_entries: Vec<Entry> =
                 entries.iter().filter(|entry| entry.node == self.me).cloned().collect();
             for entry in own_entries {
+                // The node whose request is first in line, unless `entry` is that request.
                 let ahead = first.filter(|first| *first != entry.id()).map(|(node, _)| node);
                 self.examine_storage(&entry, out);
                 self.examine_rivals(now, &entry, out);
@@ -65,7 +67,8 @@ impl Locks {
         }
 
         // Quorum normally means that no other partition can grant locks. But with `two_node`, the
-        // other node may have quorum too, until it is known to be off.
+        // other node may have quorum too, until it is known to be off. `token_floor` has to know,
+        // because it keeps new fencing tokens above all that another partition has granted (LK-14).
         let Gate { rules, fencing, .. } = &self.gate;
         let can_grant = is_quorate && rules.level >= FeatureLevel::LOCKS;
         let peer_may_grant = rules.pair.is_some() && !fencing.unfenced.is_empty();
@@ -110,6 +113,7 @@ impl Locks {
                     let overtake = |name| LockOperation::Overtake { name, number };
                     self.send(number, Phase::Taking, out, overtake);
                 } else if let Some(token) = entry.token {
+                    // Only the holder has a *fencing token*, the number that identifies a grant.
                     self.grant_or_yield(now, entry, token, ahead, out);
                 } else {
                     self.take_or_wait(now, entry, ahead, out);
@@ -175,7 +179,10 @@ impl Locks {
     ) {
         let number = entry.number;
         match self.hindrance_of_entry(now, entry, ahead) {
+            // A view has a limited number of fencing tokens. If they are used up, wait for the
+            // next.
             None if entry.is_waiting() && self.table.has_tokens() => self.take(number, out),
+            // The client has asked not to wait for such a hindrance.
             Some(hindrance) if gives_up(&entry.terms, &hindrance) => {
                 self.notify(number, LockOutcome::Busy(hindrance), out);
                 self.detach(number);
@@ -220,6 +227,7 @@ impl Locks {
     fn wake_after_timed_waits(&mut self, now: Instant, terms: &LockTerms) {
         let is_heir = false;
         let usual_wait_end = self.gate.opens_at(terms.kind, is_heir);
+        // A service may be configured with a longer time to stop, and the later end counts.
         if let Some(stopped_at) = usual_wait_end.max(self.gate.stopped_at(&terms.name))
             && now < stopped_at
         {
@@ -278,7 +286,8 @@ impl Locks {
         }
 
         // The same unit may still be running under the lock of a service that has been removed from
-        // the configuration. Only an heir may start regardless (LK-15).
+        // the configuration. An heir is exempt, because its predecessor was running already
+        // (LK-15).
         if is_heir {
             return None;
         }

@@ -24,14 +24,15 @@ impl Locks {
         let Some(terms) = self.own.get(&number).map(|own| &own.terms) else { return };
         let longer_stop_time = self.gate.rules.stop_times.get(&terms.name).map(|time| time.0);
         let stop_time = match terms.kind {
-            // An IP address is removed when the lease ends. A fenced unit promises no time to stop
-            // in, so only the end of its addresses is recorded here.
+            // An IP address is removed when the lease ends. A *fenced unit*, a service that relies
+            // on fencing, does not promise to stop within any time, so only the end of its
+            // addresses is recorded here.
             LockKind::Address | LockKind::FencedUnit => Duration::ZERO,
             LockKind::Process | LockKind::Unit => longer_stop_time.unwrap_or(STOP_TIME),
         };
 
-        // A daemon that has stalled notices the loss late. The client checks the end of the lease
-        // by itself, so it has begun to stop by then.
+        // A daemon that has stalled notices the loss late. But the client checks the lease by
+        // itself, so it has begun to stop when the lease ended, at the latest.
         let lost_at = self.takeovers.now().min(self.gate.leased_until);
         self.takeovers.record_end(&terms.name, lost_at + stop_time);
     }
@@ -43,6 +44,7 @@ impl Locks {
             Phase::Holding { .. } => {
                 self.takeovers.record_end(&own.terms.name, self.takeovers.now());
             }
+            // The lock was lost before, or its client is gone.
             Phase::Ending { .. } => self.takeovers.record_release_of_lost(&own.terms.name),
             _ => {}
         }
