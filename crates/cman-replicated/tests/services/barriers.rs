@@ -5,10 +5,10 @@
 //! enough nodes have arrived, the barrier is *complete*, and the waits end with "done".
 //!
 //! Nearly all tests use one barrier, `b`. The helpers take a node and then a session, so
-//! `wait(&mut cluster, 3, 1)` means that client 1 of node 3 waits. A request that changes a
+//! `wait(&mut cluster, 3, CLIENT_1)` means that client 1 of node 3 waits. A request that changes a
 //! registration takes effect only when it is delivered, which `cluster.run()` does for all pending
 //! messages. `cluster.view(&[1, 2])` gives these nodes a new view, and `cluster.wait` lets time
-//! pass.
+//! pass. `cluster.send(2)` only fixes the place of node 2's next message in the order of delivery.
 
 use crate::cluster::{Answer, Cluster, TOKEN, node_id};
 use cman_replicated::{
@@ -17,8 +17,19 @@ use cman_replicated::{
 };
 use core::time::Duration;
 
-/// The number of nodes that stands for all members of the view.
+// How many nodes must arrive at a barrier. Zero stands for all members of the view.
 const ALL_MEMBERS: u32 = 0;
+const ONE_NODE: u32 = 1;
+const TWO_NODES: u32 = 2;
+const THREE_NODES: u32 = 3;
+
+// The sessions of the clients. Each node has its own.
+const CLIENT_1: u64 = 1;
+const CLIENT_2: u64 = 2;
+const CLIENT_3: u64 = 3;
+const CLIENT_4: u64 = 4;
+const CLIENT_5: u64 = 5;
+const CLIENT_6: u64 = 6;
 
 const AUTODELETE: BarrierOptions = BarrierOptions { autodelete: true, enabled: false };
 const PLAIN: BarrierOptions = BarrierOptions { autodelete: false, enabled: false };
@@ -78,11 +89,11 @@ fn only_reply(cluster: &mut Cluster, id: u32) -> &'static str {
     received[0].1
 }
 
-/// Returns a cluster of `size` nodes. On each, session 1 has registered `b` for `needed` nodes.
+/// Returns a cluster of `size` nodes. On each, client 1 has registered `b` for `needed` nodes.
 fn registered(size: u32, needed: u32, options: BarrierOptions) -> Cluster {
     let mut cluster = Cluster::formed(size);
     for id in 1..=size {
-        register(&mut cluster, id, 1, needed, options);
+        register(&mut cluster, id, CLIENT_1, needed, options);
     }
     cluster.run();
     for id in 1..=size {
@@ -99,21 +110,21 @@ fn registrations(cluster: &mut Cluster, id: u32) -> usize {
 /// This holds both for a barrier for all members and for a fixed number (BR-01, BR-08, BR-10).
 #[test]
 fn no_client_passes_before_the_last_arrival() {
-    for nodes in [ALL_MEMBERS, 3] {
+    for nodes in [ALL_MEMBERS, THREE_NODES] {
         let mut cluster = registered(3, nodes, PLAIN);
 
         for id in [1, 3] {
-            wait(&mut cluster, id, 1);
+            wait(&mut cluster, id, CLIENT_1);
             cluster.run();
         }
         for id in 1..=3 {
             assert_eq!(replies(&mut cluster, id), []);
         }
 
-        wait(&mut cluster, 2, 1);
+        wait(&mut cluster, 2, CLIENT_1);
         cluster.run();
         for id in 1..=3 {
-            assert_eq!(replies(&mut cluster, id), [(1, "done")]);
+            assert_eq!(replies(&mut cluster, id), [(CLIENT_1, "done")]);
         }
         assert_eq!(registrations(&mut cluster, 1), 0, "completion removes the registrations");
     }
@@ -124,22 +135,23 @@ fn no_client_passes_before_the_last_arrival() {
 #[test]
 fn a_complete_barrier_is_remembered_until_deleted() {
     let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
-    wait(&mut cluster, 1, 1);
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 1, CLIENT_1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
 
     for id in [1, 2] {
         assert_eq!(only_reply(&mut cluster, id), "done");
 
         // Further requests succeed at once, without any message.
-        wait(&mut cluster, id, 1);
+        wait(&mut cluster, id, CLIENT_1);
         assert_eq!(only_reply(&mut cluster, id), "done");
-        change(&mut cluster, id, 1, BarrierChange::Timeout(3));
+        change(&mut cluster, id, CLIENT_1, BarrierChange::Timeout(3));
         assert_eq!(only_reply(&mut cluster, id), "done");
 
-        delete(&mut cluster, id, 1);
+        delete(&mut cluster, id, CLIENT_1);
         assert_eq!(only_reply(&mut cluster, id), "done");
-        let again = cluster.request_service(id, 1, BarrierRequest::Delete { name: barrier_name() });
+        let again =
+            cluster.request_service(id, CLIENT_1, BarrierRequest::Delete { name: barrier_name() });
         assert!(matches!(again, Err(ClientError::Barrier(BarrierError::NotFound { .. }))));
     }
 }
@@ -148,50 +160,51 @@ fn a_complete_barrier_is_remembered_until_deleted() {
 /// (BR-10).
 #[test]
 fn registered_node_passes_a_barrier_that_others_completed() {
-    let mut cluster = registered(3, 2, PLAIN);
-    wait(&mut cluster, 1, 1);
-    wait(&mut cluster, 2, 1);
+    let mut cluster = registered(3, TWO_NODES, PLAIN);
+    wait(&mut cluster, 1, CLIENT_1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
 
-    wait(&mut cluster, 3, 1);
+    wait(&mut cluster, 3, CLIENT_1);
     assert_eq!(only_reply(&mut cluster, 3), "done");
 }
 
 /// A wait that is requested before the completion succeeds, and does not start a new round (BR-10).
 #[test]
 fn undelivered_waits_end_with_the_completion() {
-    let mut cluster = registered(3, 2, PLAIN);
+    let mut cluster = registered(3, TWO_NODES, PLAIN);
 
     // Nodes 1 and 2 will complete the barrier. At that point the first wait of node 3 is in flight,
     // and its second is still queued.
-    wait(&mut cluster, 1, 1);
-    wait(&mut cluster, 2, 1);
-    wait(&mut cluster, 3, 1);
-    wait(&mut cluster, 3, 2);
+    wait(&mut cluster, 1, CLIENT_1);
+    wait(&mut cluster, 2, CLIENT_1);
+    wait(&mut cluster, 3, CLIENT_1);
+    wait(&mut cluster, 3, CLIENT_2);
     for id in 1..=3 {
         assert!(cluster.send(id));
     }
     cluster.run();
 
-    assert_eq!(replies(&mut cluster, 3), [(1, "done"), (2, "done")]);
+    assert_eq!(replies(&mut cluster, 3), [(CLIENT_1, "done"), (CLIENT_2, "done")]);
     assert_eq!(registrations(&mut cluster, 3), 0);
 }
 
 /// Afterwards the name is unknown, and can be registered for a different number of nodes (BR-10).
 #[test]
 fn autodelete_frees_the_name_on_completion() {
-    let mut cluster = registered(2, 2, AUTODELETE);
-    wait(&mut cluster, 1, 1);
-    wait(&mut cluster, 2, 1);
+    let mut cluster = registered(2, TWO_NODES, AUTODELETE);
+    wait(&mut cluster, 1, CLIENT_1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
 
     for id in [1, 2] {
         assert_eq!(only_reply(&mut cluster, id), "done");
-        let again = cluster.request_service(id, 1, BarrierRequest::Wait { name: barrier_name() });
+        let again =
+            cluster.request_service(id, CLIENT_1, BarrierRequest::Wait { name: barrier_name() });
         assert!(matches!(again, Err(ClientError::Barrier(BarrierError::NotFound { .. }))));
     }
 
-    register(&mut cluster, 1, 1, 1, PLAIN);
+    register(&mut cluster, 1, CLIENT_1, ONE_NODE, PLAIN);
     cluster.run();
     assert_eq!(only_reply(&mut cluster, 1), "done");
 }
@@ -199,54 +212,58 @@ fn autodelete_frees_the_name_on_completion() {
 /// Unlike the number of nodes and the timeout, this option can change after the arrival (BR-07).
 #[test]
 fn autodelete_may_be_changed_at_any_time() {
-    let mut cluster = registered(2, 2, PLAIN);
-    wait(&mut cluster, 1, 1);
+    let mut cluster = registered(2, TWO_NODES, PLAIN);
+    wait(&mut cluster, 1, CLIENT_1);
     cluster.run();
 
-    change(&mut cluster, 1, 2, BarrierChange::Autodelete(true));
-    assert_eq!(replies(&mut cluster, 1), [(2, "done")]);
+    change(&mut cluster, 1, CLIENT_2, BarrierChange::Autodelete(true));
+    assert_eq!(replies(&mut cluster, 1), [(CLIENT_2, "done")]);
 
     // The barrier completes, and node 1 forgets it.
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
-    assert_eq!(replies(&mut cluster, 1), [(1, "done")]);
-    assert!(cluster.request_service(1, 1, BarrierRequest::Wait { name: barrier_name() }).is_err());
+    assert_eq!(replies(&mut cluster, 1), [(CLIENT_1, "done")]);
+    assert!(
+        cluster
+            .request_service(1, CLIENT_1, BarrierRequest::Wait { name: barrier_name() })
+            .is_err()
+    );
 }
 
 /// Nodes that disagree about the number could wait for ever, so the later one is refused (BR-06).
 #[test]
 fn all_registrations_of_a_name_need_the_same_number() {
     let mut cluster = Cluster::formed(2);
-    register(&mut cluster, 1, 1, 2, PLAIN);
-    wait(&mut cluster, 1, 1);
+    register(&mut cluster, 1, CLIENT_1, TWO_NODES, PLAIN);
+    wait(&mut cluster, 1, CLIENT_1);
     cluster.run();
-    assert_eq!(replies(&mut cluster, 1), [(1, "done")]);
+    assert_eq!(replies(&mut cluster, 1), [(CLIENT_1, "done")]);
 
     // Node 1 has registered the barrier for two nodes. Any other number is refused, on both nodes.
-    register(&mut cluster, 2, 1, 3, PLAIN);
+    register(&mut cluster, 2, CLIENT_1, THREE_NODES, PLAIN);
     cluster.run();
     assert_eq!(only_reply(&mut cluster, 2), "other count");
-    register(&mut cluster, 2, 1, ALL_MEMBERS, PLAIN);
+    register(&mut cluster, 2, CLIENT_1, ALL_MEMBERS, PLAIN);
     cluster.run();
     assert_eq!(only_reply(&mut cluster, 2), "other count");
-    register(&mut cluster, 1, 2, 3, PLAIN);
-    assert_eq!(replies(&mut cluster, 1), [(2, "other count")]);
+    register(&mut cluster, 1, CLIENT_2, THREE_NODES, PLAIN);
+    assert_eq!(replies(&mut cluster, 1), [(CLIENT_2, "other count")]);
 
     // The right number is accepted. Node 1's arrival counts, although it came before node 2 had
     // registered (BR-01).
-    register(&mut cluster, 2, 1, 2, PLAIN);
-    wait(&mut cluster, 2, 1);
+    register(&mut cluster, 2, CLIENT_1, TWO_NODES, PLAIN);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
-    assert_eq!(replies(&mut cluster, 2), [(1, "done"), (1, "done")]);
-    assert_eq!(replies(&mut cluster, 1), [(1, "done")]);
+    assert_eq!(replies(&mut cluster, 2), [(CLIENT_1, "done"), (CLIENT_1, "done")]);
+    assert_eq!(replies(&mut cluster, 1), [(CLIENT_1, "done")]);
 }
 
 /// Both nodes agree on the winner, because they deliver the requests in the same order (BR-06).
 #[test]
 fn the_first_of_two_concurrent_numbers_wins() {
     let mut cluster = Cluster::formed(2);
-    register(&mut cluster, 1, 1, 1, PLAIN);
-    register(&mut cluster, 2, 1, 2, PLAIN);
+    register(&mut cluster, 1, CLIENT_1, ONE_NODE, PLAIN);
+    register(&mut cluster, 2, CLIENT_1, TWO_NODES, PLAIN);
     cluster.run();
 
     assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "other count"));
@@ -258,17 +275,17 @@ fn the_first_of_two_concurrent_numbers_wins() {
 fn a_node_can_register_as_already_arrived() {
     let mut cluster = Cluster::formed(2);
     let enabled = BarrierOptions { enabled: true, ..PLAIN };
-    register(&mut cluster, 1, 1, 2, enabled);
+    register(&mut cluster, 1, CLIENT_1, TWO_NODES, enabled);
 
     // Node 2 gets one reply for its registration, and one for its wait.
-    register(&mut cluster, 2, 1, 2, PLAIN);
-    wait(&mut cluster, 2, 1);
+    register(&mut cluster, 2, CLIENT_1, TWO_NODES, PLAIN);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
-    assert_eq!(replies(&mut cluster, 2), [(1, "done"), (1, "done")]);
+    assert_eq!(replies(&mut cluster, 2), [(CLIENT_1, "done"), (CLIENT_1, "done")]);
 
-    // Node 1 finds the barrier complete.
-    wait(&mut cluster, 1, 1);
-    assert_eq!(replies(&mut cluster, 1), [(1, "done"), (1, "done")]);
+    // Node 1 finds the barrier complete. Its first reply is that to its registration.
+    wait(&mut cluster, 1, CLIENT_1);
+    assert_eq!(replies(&mut cluster, 1), [(CLIENT_1, "done"), (CLIENT_1, "done")]);
 }
 
 /// A node can arrive by enabling the barrier or by waiting, and both freeze these settings (BR-07).
@@ -276,50 +293,50 @@ fn a_node_can_register_as_already_arrived() {
 fn number_and_timeout_cannot_change_after_the_arrival() {
     let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
     for early in [BarrierChange::Nodes(3), BarrierChange::Timeout(9), BarrierChange::Enable] {
-        change(&mut cluster, 1, 1, early);
+        change(&mut cluster, 1, CLIENT_1, early);
         cluster.run();
         assert_eq!(only_reply(&mut cluster, 1), "done", "{early:?}");
     }
 
     // Node 1 has now arrived by enabling the barrier.
     for late in [BarrierChange::Nodes(3), BarrierChange::Timeout(0)] {
-        change(&mut cluster, 1, 1, late);
+        change(&mut cluster, 1, CLIENT_1, late);
         cluster.run();
         assert_eq!(only_reply(&mut cluster, 1), "has arrived", "{late:?}");
     }
 
     // Node 2 arrives by waiting. That completes nothing, as node 1 has changed its number to three.
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
     assert_eq!(replies(&mut cluster, 2), []);
-    change(&mut cluster, 2, 2, BarrierChange::Nodes(3));
-    assert_eq!(replies(&mut cluster, 2), [(2, "has arrived")]);
+    change(&mut cluster, 2, CLIENT_2, BarrierChange::Nodes(3));
+    assert_eq!(replies(&mut cluster, 2), [(CLIENT_2, "has arrived")]);
 }
 
 /// A client that is told "timed out" must not have been counted (BR-08).
 #[test]
 fn a_timeout_withdraws_the_arrival() {
     let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
-    change(&mut cluster, 1, 1, BarrierChange::Timeout(5));
-    wait(&mut cluster, 1, 1);
+    change(&mut cluster, 1, CLIENT_1, BarrierChange::Timeout(5));
+    wait(&mut cluster, 1, CLIENT_1);
     cluster.run();
 
     // After 4 s, only the change of the timeout has been answered.
     cluster.wait(Duration::from_secs(4));
     cluster.run();
-    assert_eq!(replies(&mut cluster, 1), [(1, "done")]);
+    assert_eq!(replies(&mut cluster, 1), [(CLIENT_1, "done")]);
 
     // After 5 s the wait has timed out, but the reply waits until the withdrawal is delivered.
     cluster.wait(Duration::from_secs(1));
     assert_eq!(replies(&mut cluster, 1), []);
     cluster.run();
-    assert_eq!(replies(&mut cluster, 1), [(1, "timed out")]);
+    assert_eq!(replies(&mut cluster, 1), [(CLIENT_1, "timed out")]);
 
     // Node 1 no longer counts, until it waits again.
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
     assert_eq!(replies(&mut cluster, 2), []);
-    wait(&mut cluster, 1, 1);
+    wait(&mut cluster, 1, CLIENT_1);
     cluster.run();
     assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
 }
@@ -328,13 +345,13 @@ fn a_timeout_withdraws_the_arrival() {
 #[test]
 fn a_completion_can_overtake_a_timeout() {
     let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
-    change(&mut cluster, 1, 1, BarrierChange::Timeout(5));
-    wait(&mut cluster, 1, 1);
+    change(&mut cluster, 1, CLIENT_1, BarrierChange::Timeout(5));
+    wait(&mut cluster, 1, CLIENT_1);
     cluster.run();
     assert_eq!(only_reply(&mut cluster, 1), "done");
 
     // Node 2's wait gets into the stream just before node 1 times out and withdraws its arrival.
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 2, CLIENT_1);
     assert!(cluster.send(2));
     cluster.wait(Duration::from_secs(5));
     cluster.run();
@@ -345,25 +362,25 @@ fn a_completion_can_overtake_a_timeout() {
 #[test]
 fn a_timeout_is_reported_at_once_if_the_node_stays_arrived() {
     let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
-    change(&mut cluster, 1, 1, BarrierChange::Timeout(5));
-    wait(&mut cluster, 1, 1);
+    change(&mut cluster, 1, CLIENT_1, BarrierChange::Timeout(5));
+    wait(&mut cluster, 1, CLIENT_1);
     cluster.run();
 
     // Client 1 times out at 5 s, while client 2 has been waiting since 3 s.
     cluster.wait(Duration::from_secs(3));
-    wait(&mut cluster, 1, 2);
+    wait(&mut cluster, 1, CLIENT_2);
     cluster.run();
     cluster.wait(Duration::from_secs(2));
-    assert_eq!(replies(&mut cluster, 1), [(1, "done"), (1, "timed out")]);
+    assert_eq!(replies(&mut cluster, 1), [(CLIENT_1, "done"), (CLIENT_1, "timed out")]);
 
     // Client 2 times out at 8 s, after client 3 has enabled the barrier.
-    change(&mut cluster, 1, 3, BarrierChange::Enable);
+    change(&mut cluster, 1, CLIENT_3, BarrierChange::Enable);
     cluster.run();
     cluster.wait(Duration::from_secs(3));
-    assert_eq!(replies(&mut cluster, 1), [(3, "done"), (2, "timed out")]);
+    assert_eq!(replies(&mut cluster, 1), [(CLIENT_3, "done"), (CLIENT_2, "timed out")]);
 
     // Node 1 still counts.
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
     assert_eq!(only_reply(&mut cluster, 2), "done");
 }
@@ -372,8 +389,8 @@ fn a_timeout_is_reported_at_once_if_the_node_stays_arrived() {
 #[test]
 fn barrier_for_all_completes_when_the_missing_node_is_lost() {
     let mut cluster = registered(3, ALL_MEMBERS, PLAIN);
-    wait(&mut cluster, 1, 1);
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 1, CLIENT_1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
 
     cluster.crash(3);
@@ -385,8 +402,8 @@ fn barrier_for_all_completes_when_the_missing_node_is_lost() {
 #[test]
 fn barrier_for_all_waits_for_new_members() {
     let mut cluster = registered(3, ALL_MEMBERS, PLAIN);
-    wait(&mut cluster, 1, 1);
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 1, CLIENT_1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
 
     cluster.crash(3);
@@ -395,10 +412,10 @@ fn barrier_for_all_waits_for_new_members() {
     cluster.run();
     assert_eq!((replies(&mut cluster, 1), replies(&mut cluster, 2)), (vec![], vec![]));
 
-    register(&mut cluster, 4, 1, ALL_MEMBERS, PLAIN);
-    wait(&mut cluster, 4, 1);
+    register(&mut cluster, 4, CLIENT_1, ALL_MEMBERS, PLAIN);
+    wait(&mut cluster, 4, CLIENT_1);
     cluster.run();
-    assert_eq!(replies(&mut cluster, 4), [(1, "done"), (1, "done")]);
+    assert_eq!(replies(&mut cluster, 4), [(CLIENT_1, "done"), (CLIENT_1, "done")]);
     assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
 }
 
@@ -414,7 +431,7 @@ fn operation_after_an_interrupted_sync_completes_nothing() {
     cluster.start(3);
     cluster.view(&[1, 2, 3]);
     for id in [1, 2] {
-        wait(&mut cluster, id, 1);
+        wait(&mut cluster, id, CLIENT_1);
         while cluster.send(id) {}
         while cluster.deliver(1) || cluster.deliver(2) {}
     }
@@ -434,8 +451,8 @@ fn operation_after_an_interrupted_sync_completes_nothing() {
 /// (BR-13).
 #[test]
 fn loss_of_a_node_ends_waits_for_a_number() {
-    let mut cluster = registered(4, 2, PLAIN);
-    wait(&mut cluster, 1, 1);
+    let mut cluster = registered(4, TWO_NODES, PLAIN);
+    wait(&mut cluster, 1, CLIENT_1);
     cluster.run();
 
     cluster.crash(4);
@@ -443,11 +460,11 @@ fn loss_of_a_node_ends_waits_for_a_number() {
     assert_eq!(only_reply(&mut cluster, 1), "node lost");
 
     // Node 1 no longer counts, until it waits again.
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 2, CLIENT_1);
     assert!(cluster.send(2));
     cluster.run();
     assert_eq!(replies(&mut cluster, 2), []);
-    wait(&mut cluster, 1, 1);
+    wait(&mut cluster, 1, CLIENT_1);
     cluster.run();
     assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
 }
@@ -455,15 +472,15 @@ fn loss_of_a_node_ends_waits_for_a_number() {
 /// The loss of a node ends only waits (BR-13).
 #[test]
 fn an_enabled_barrier_stays_enabled_when_a_node_is_lost() {
-    let mut cluster = registered(3, 2, PLAIN);
-    change(&mut cluster, 1, 1, BarrierChange::Enable);
+    let mut cluster = registered(3, TWO_NODES, PLAIN);
+    change(&mut cluster, 1, CLIENT_1, BarrierChange::Enable);
     cluster.run();
     assert_eq!(only_reply(&mut cluster, 1), "done");
 
     cluster.crash(3);
     cluster.view(&[1, 2]);
 
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
     assert_eq!(only_reply(&mut cluster, 2), "done");
 }
@@ -471,12 +488,12 @@ fn an_enabled_barrier_stays_enabled_when_a_node_is_lost() {
 /// The wait is delivered in the new view, so it begins after the loss (BR-13).
 #[test]
 fn an_undelivered_wait_survives_the_loss_of_a_node() {
-    let mut cluster = registered(3, 2, PLAIN);
-    wait(&mut cluster, 1, 1);
+    let mut cluster = registered(3, TWO_NODES, PLAIN);
+    wait(&mut cluster, 1, CLIENT_1);
     cluster.crash(3);
     cluster.view(&[1, 2]);
 
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
     assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
 }
@@ -490,8 +507,8 @@ fn arrivals_in_separate_partitions_add_up_after_a_merge() {
 
     // Each node registers and waits. The only reply is that to the registration.
     for id in 1..=3 {
-        register(&mut cluster, id, 1, 3, PLAIN);
-        wait(&mut cluster, id, 1);
+        register(&mut cluster, id, CLIENT_1, THREE_NODES, PLAIN);
+        wait(&mut cluster, id, CLIENT_1);
         cluster.run();
         assert_eq!(only_reply(&mut cluster, id), "done");
     }
@@ -509,8 +526,8 @@ fn different_numbers_are_separate_barriers_after_a_merge() {
     let mut cluster = Cluster::formed(4);
     cluster.view(&[1, 2]);
     cluster.view(&[3, 4]);
-    for (id, nodes) in [(1, 2), (2, 2), (3, 3), (4, 3)] {
-        register(&mut cluster, id, 1, nodes, PLAIN);
+    for (id, nodes) in [(1, TWO_NODES), (2, TWO_NODES), (3, THREE_NODES), (4, THREE_NODES)] {
+        register(&mut cluster, id, CLIENT_1, nodes, PLAIN);
         cluster.run();
         assert_eq!(only_reply(&mut cluster, id), "done");
     }
@@ -519,7 +536,7 @@ fn different_numbers_are_separate_barriers_after_a_merge() {
     // that the second needs.
     cluster.view(&[1, 2, 3, 4]);
     for id in [1, 3, 4] {
-        wait(&mut cluster, id, 1);
+        wait(&mut cluster, id, CLIENT_1);
     }
     cluster.run();
     for id in 1..=4 {
@@ -527,7 +544,7 @@ fn different_numbers_are_separate_barriers_after_a_merge() {
     }
 
     // Node 2 completes only the first barrier.
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
     assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
     assert_eq!((replies(&mut cluster, 3), replies(&mut cluster, 4)), (vec![], vec![]));
@@ -539,22 +556,23 @@ fn a_client_that_disconnects_leaves_nothing_behind() {
     for steps in 0..3 {
         let mut cluster = Cluster::formed(2);
 
-        // After the first step, the registration has been delivered on node 1 only.
-        register(&mut cluster, 1, 1, 2, PLAIN);
+        // Without a step, the registration is still in flight. Otherwise it has been delivered on
+        // node 1 only, and the client also begins to wait.
+        register(&mut cluster, 1, CLIENT_1, TWO_NODES, PLAIN);
         for _ in 0..steps {
             cluster.send(1);
             cluster.deliver(1);
         }
         if steps > 0 {
-            wait(&mut cluster, 1, 1);
+            wait(&mut cluster, 1, CLIENT_1);
         }
 
-        cluster.close(1, 1);
+        cluster.close(1, CLIENT_1);
         cluster.run();
         assert_eq!((registrations(&mut cluster, 1), registrations(&mut cluster, 2)), (0, 0));
 
         // The name is free for a different number of nodes.
-        register(&mut cluster, 2, 1, 3, PLAIN);
+        register(&mut cluster, 2, CLIENT_1, THREE_NODES, PLAIN);
         cluster.run();
         assert_eq!(only_reply(&mut cluster, 2), "done");
     }
@@ -565,24 +583,24 @@ fn a_client_that_disconnects_leaves_nothing_behind() {
 #[test]
 fn a_disconnect_keeps_the_registration_for_other_clients() {
     let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
-    register(&mut cluster, 1, 2, ALL_MEMBERS, PLAIN);
-    wait(&mut cluster, 1, 2);
+    register(&mut cluster, 1, CLIENT_2, ALL_MEMBERS, PLAIN);
+    wait(&mut cluster, 1, CLIENT_2);
     cluster.run();
 
     // Client 2 disconnects during its wait, so node 1 no longer counts.
-    cluster.close(1, 2);
+    cluster.close(1, CLIENT_2);
     cluster.run();
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
     assert_eq!(replies(&mut cluster, 2), []);
 
     // Client 1 disconnects while client 3 is still registering. Both nodes stay registered.
-    register(&mut cluster, 1, 3, ALL_MEMBERS, PLAIN);
-    cluster.close(1, 1);
+    register(&mut cluster, 1, CLIENT_3, ALL_MEMBERS, PLAIN);
+    cluster.close(1, CLIENT_1);
     cluster.run();
     assert_eq!(registrations(&mut cluster, 2), 2);
 
-    wait(&mut cluster, 1, 3);
+    wait(&mut cluster, 1, CLIENT_3);
     cluster.run();
     assert_eq!(only_reply(&mut cluster, 2), "done");
 }
@@ -590,17 +608,17 @@ fn a_disconnect_keeps_the_registration_for_other_clients() {
 /// Any client of a node can delete the barrier there, which fails the waits of the others (BR-09).
 #[test]
 fn deletion_affects_only_the_own_node() {
-    let mut cluster = registered(2, 2, PLAIN);
-    wait(&mut cluster, 1, 1);
-    wait(&mut cluster, 1, 2);
-    delete(&mut cluster, 1, 3);
+    let mut cluster = registered(2, TWO_NODES, PLAIN);
+    wait(&mut cluster, 1, CLIENT_1);
+    wait(&mut cluster, 1, CLIENT_2);
+    delete(&mut cluster, 1, CLIENT_3);
     cluster.run();
-    let expected = [(1, "not found"), (2, "not found"), (3, "done")];
+    let expected = [(CLIENT_1, "not found"), (CLIENT_2, "not found"), (CLIENT_3, "done")];
     assert_eq!(replies(&mut cluster, 1), expected);
 
     // Node 2 is still registered, and can wait.
     assert_eq!(registrations(&mut cluster, 2), 1);
-    wait(&mut cluster, 2, 1);
+    wait(&mut cluster, 2, CLIENT_1);
     cluster.run();
     assert_eq!(replies(&mut cluster, 2), []);
 }
@@ -611,30 +629,38 @@ fn deletion_affects_only_the_own_node() {
 fn first_client_to_pass_can_start_the_next_round() {
     let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
     for round in 0..3 {
-        wait(&mut cluster, 1, 1);
-        wait(&mut cluster, 2, 1);
+        wait(&mut cluster, 1, CLIENT_1);
+        wait(&mut cluster, 2, CLIENT_1);
         cluster.run();
         assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
 
         // Node 1 deletes the barrier, registers it again and waits.
-        delete(&mut cluster, 1, 1);
-        register(&mut cluster, 1, 1, ALL_MEMBERS, PLAIN);
+        delete(&mut cluster, 1, CLIENT_1);
+        register(&mut cluster, 1, CLIENT_1, ALL_MEMBERS, PLAIN);
         cluster.run();
-        assert_eq!(replies(&mut cluster, 1), [(1, "done"), (1, "done")], "round {round}");
-        wait(&mut cluster, 1, 1);
+        assert_eq!(
+            replies(&mut cluster, 1),
+            [(CLIENT_1, "done"), (CLIENT_1, "done")],
+            "round {round}"
+        );
+        wait(&mut cluster, 1, CLIENT_1);
         cluster.run();
 
         // Only now does node 2 delete the old barrier. That leaves node 1's wait alone.
-        delete(&mut cluster, 2, 1);
-        register(&mut cluster, 2, 1, ALL_MEMBERS, PLAIN);
+        delete(&mut cluster, 2, CLIENT_1);
+        register(&mut cluster, 2, CLIENT_1, ALL_MEMBERS, PLAIN);
         cluster.run();
-        assert_eq!(replies(&mut cluster, 2), [(1, "done"), (1, "done")], "round {round}");
+        assert_eq!(
+            replies(&mut cluster, 2),
+            [(CLIENT_1, "done"), (CLIENT_1, "done")],
+            "round {round}"
+        );
         assert_eq!(replies(&mut cluster, 1), []);
 
         // End that wait, so that the next round starts like the first.
-        cluster.close(1, 1);
+        cluster.close(1, CLIENT_1);
         cluster.run();
-        register(&mut cluster, 1, 1, ALL_MEMBERS, PLAIN);
+        register(&mut cluster, 1, CLIENT_1, ALL_MEMBERS, PLAIN);
         cluster.run();
         assert_eq!(only_reply(&mut cluster, 1), "done");
     }
@@ -644,21 +670,27 @@ fn first_client_to_pass_can_start_the_next_round() {
 #[test]
 fn requests_of_one_node_are_handled_in_order() {
     let mut cluster = Cluster::formed(2);
-    register(&mut cluster, 1, 1, 2, PLAIN);
-    wait(&mut cluster, 1, 2);
-    change(&mut cluster, 1, 3, BarrierChange::Timeout(1));
-    delete(&mut cluster, 1, 4);
-    register(&mut cluster, 1, 5, ALL_MEMBERS, PLAIN);
-    wait(&mut cluster, 1, 6);
+    register(&mut cluster, 1, CLIENT_1, TWO_NODES, PLAIN);
+    wait(&mut cluster, 1, CLIENT_2);
+    change(&mut cluster, 1, CLIENT_3, BarrierChange::Timeout(1));
+    delete(&mut cluster, 1, CLIENT_4);
+    register(&mut cluster, 1, CLIENT_5, ALL_MEMBERS, PLAIN);
+    wait(&mut cluster, 1, CLIENT_6);
     cluster.run();
 
     // The change comes after client 2's arrival, and the deletion ends that client's wait.
-    let expected = [(1, "done"), (3, "has arrived"), (2, "not found"), (4, "done"), (5, "done")];
+    let expected = [
+        (CLIENT_1, "done"),
+        (CLIENT_3, "has arrived"),
+        (CLIENT_2, "not found"),
+        (CLIENT_4, "done"),
+        (CLIENT_5, "done"),
+    ];
     assert_eq!(replies(&mut cluster, 1), expected);
 
     // Client 6 waits for all members, so it passes when node 1 is alone.
     cluster.view(&[1]);
-    assert_eq!(replies(&mut cluster, 1), [(6, "done")]);
+    assert_eq!(replies(&mut cluster, 1), [(CLIENT_6, "done")]);
 }
 
 /// Every member stores the registrations of all nodes, so their number must be bounded (BR-01).
@@ -669,10 +701,10 @@ fn barriers_per_node_are_limited() {
     let name = |index: u32| BarrierName::new(&index.to_be_bytes()).unwrap();
     let request = |index| BarrierRequest::Register { name: name(index), nodes: 2, options: PLAIN };
     for index in 0..MAX {
-        send_request(&mut cluster, 1, 1, request(index));
+        send_request(&mut cluster, 1, CLIENT_1, request(index));
     }
 
-    let one_more = cluster.request_service(1, 1, request(MAX));
+    let one_more = cluster.request_service(1, CLIENT_1, request(MAX));
     assert!(matches!(one_more, Err(ClientError::Barrier(BarrierError::TooMany { .. }))));
     cluster.run();
     assert_eq!(registrations(&mut cluster, 2), MAX as usize);
@@ -691,7 +723,7 @@ fn a_node_arrives_only_for_itself() {
     const BARRIER_SERVICE: u8 = 3;
     const ENABLE: u8 = 2;
     const WAIT: u8 = 3;
-    let mut cluster = registered(3, 3, PLAIN);
+    let mut cluster = registered(3, THREE_NODES, PLAIN);
 
     // Node 3 arrives three times. An operation consists of the service, a number of eight bytes,
     // the length and the bytes of the name, and the kind.
@@ -716,7 +748,7 @@ fn a_node_arrives_only_for_itself() {
 #[test]
 fn wait_without_a_limit_needs_no_timer() {
     let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
-    wait(&mut cluster, 1, 1);
+    wait(&mut cluster, 1, CLIENT_1);
     cluster.run();
     cluster.wait(TOKEN);
 
@@ -724,6 +756,6 @@ fn wait_without_a_limit_needs_no_timer() {
     assert_eq!(services.due(), cman_types::Instant::FAR);
 
     // The barrier is still registered, so a disconnect makes the node send an operation.
-    services.close_session(cman_types::Instant::ZERO, Session(1));
+    services.close_session(cman_types::Instant::ZERO, Session(CLIENT_1));
     assert!(services.poll().is_some());
 }

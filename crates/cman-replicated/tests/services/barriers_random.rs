@@ -1,5 +1,8 @@
 //! A randomized test of barriers.
 //!
+//! A client *registers* a barrier for its node. The node has *arrived* while a client waits there,
+//! or after one has *enabled* the barrier. The waits end when enough nodes have arrived.
+//!
 //! Clients register, wait, time out, delete and disconnect. Nodes crash and restart, and views
 //! split and merge. The test checks that each request gets exactly one reply, and that no client
 //! passes a barrier before all members of its view have arrived. The `cluster` harness also checks
@@ -83,7 +86,8 @@ impl Run {
     fn step(&mut self) {
         match self.random_nodes.below(1000) {
             0..6 => {
-                for side in self.random_nodes.partition(2) {
+                let sides_max = 2;
+                for side in self.random_nodes.partition(sides_max) {
                     self.random_nodes.cluster.view(&side);
                 }
             }
@@ -127,6 +131,7 @@ impl Run {
     /// Reports that a random node has been fenced, so that the fencing records are compared too.
     fn report_fencing(&mut self, node: u32, session: u64) {
         let victim = node_id(1 + self.random_nodes.below(self.random_nodes.nodes.into()) as u32);
+        // With so few different times, records often have the same one.
         let at = self.random_nodes.below(9);
         let step = FenceStep::Done { at, agent: Bytes::from_static(b"agent"), period: None };
         let request = FenceRequest { node: victim, step };
@@ -237,6 +242,7 @@ impl Run {
     /// Checks that every member of the view has arrived at a barrier that a client has just passed
     /// (BR-10, BR-11).
     fn check_all_have_arrived(&mut self, answer: &Answer, name: &BarrierName) {
+        // `stream` identifies the view in which the barrier has completed.
         let (Cause::View(stream) | Cause::Message(stream, _)) = answer.cause else { return };
         for member in &answer.members {
             // Nothing can be said about a member that has crashed or moved on to another view.
@@ -301,8 +307,8 @@ impl Run {
         }
         self.random_nodes.cluster.run();
 
-        // A member that was reported as fenced has a timer of two token timeouts (FR-03). Let these
-        // timers expire.
+        // A member that was reported as fenced starts a timer of 4 s, after which it tells the
+        // others that it has survived (FR-03). Let these timers expire.
         for _ in 0..10 {
             self.random_nodes.cluster.wait(Duration::from_secs(1));
         }

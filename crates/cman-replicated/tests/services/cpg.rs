@@ -2,7 +2,9 @@
 //!
 //! `cluster.join(3, 30, "g", 300)` means that session 30 of node 3 joins the group `g` as process
 //! 300. A request takes effect only when it is delivered, which `cluster.run()` does for all
-//! pending messages. `cluster.view(&[1, 2])` gives these nodes a new view.
+//! pending messages. `cluster.view(&[1, 2])` gives these nodes a new view. `cluster.send(2)` only
+//! fixes the place of node 2's next message in the order of delivery. `check_settled` asserts that
+//! the given nodes list exactly the clients that have joined and stayed.
 //!
 //! `cluster.received(node, session)` takes the events that a client has received, as lines of text:
 //!
@@ -77,6 +79,8 @@ fn leaver_receives_messages_until_it_has_left() {
 #[test]
 fn death_of_a_process_is_reported_once() {
     let mut cluster = two_members();
+
+    // The second disconnect must change nothing.
     cluster.close(1, 10);
     cluster.close(1, 10);
     cluster.run();
@@ -119,6 +123,7 @@ fn lost_nodes_are_reported_together() {
     cluster.join(3, 30, "g", 300).unwrap();
     cluster.join(3, 30, "h", 300).unwrap();
     cluster.run();
+    // Discard the events of these joins.
     cluster.received(3, 30);
 
     // Node 3 loses both other nodes. The group `h` loses no member, and gets no event.
@@ -136,6 +141,7 @@ fn merged_sides_receive_each_others_members() {
     cluster.run();
     cluster.view(&[1, 2]);
     cluster.view(&[3]);
+    // Discard the events so far.
     for (node, session) in [(1, 10), (2, 20), (3, 30)] {
         cluster.received(node, session);
     }
@@ -317,12 +323,14 @@ fn two_groups_have_one_order() {
     let mut cluster = two_members();
 
     for (node, session) in [(1, 10), (2, 20)] {
-        cluster.join(node, session, "h", node * 100).unwrap();
+        let pid = node * 100;
+        cluster.join(node, session, "h", pid).unwrap();
     }
     cluster.run();
 
     // Both clients send to both groups. The first message of each is sent before either second one.
     for (node, session) in [(1, 10), (2, 20)] {
+        // Discard the events of the joins.
         cluster.received(node, session);
         cluster.send_text(node, session, "g", "in g").unwrap();
         cluster.send_text(node, session, "h", "in h").unwrap();

@@ -6,7 +6,8 @@
 //!
 //! The tests play the membership layer. `cluster.view(&[1, 2])` gives these nodes a new view, and
 //! leaves the others as they are. `cluster.run()` delivers all pending messages. In the helpers,
-//! `by` is the node whose client acts, and `victim` is the node that the request is about.
+//! `by` is the node whose client acts, and `victim` is the node that the request is about. So
+//! `ask(&mut cluster, 2, 4, CLAIM)` means that a client of node 2 claims node 4.
 
 use crate::cluster::{Cluster, node_id};
 use bytes::Bytes;
@@ -300,6 +301,7 @@ fn a_lost_node_has_to_be_fenced_and_one_that_left_has_not() {
     cluster.view(&[1, 2]);
     assert_eq!(progress(&cluster, 3), Some(FenceProgress::Requested));
 
+    // Its return ends the need to fence it.
     cluster.start(3);
     cluster.view(&[1, 2, 3]);
     cluster.run();
@@ -425,6 +427,7 @@ fn unknown_nodes_are_declared_lost_only_once() {
     let settle =
         |ids: &[u32]| FenceStep::Settle { unknown: ids.iter().map(|id| node_id(*id)).collect() };
 
+    // This request is not about a single node, so its `victim` is ignored.
     assert_eq!(ask(&mut cluster, 1, 1, settle(&[2, 3])), Ok(()));
     assert_eq!(progress(&cluster, 2), None, "a member");
     assert_eq!(progress(&cluster, 3), Some(FenceProgress::Requested));
@@ -434,6 +437,7 @@ fn unknown_nodes_are_declared_lost_only_once() {
     cluster.run();
     assert_eq!(progress(&cluster, 3), None);
 
+    // A second such request has no effect, even if it comes from a new member.
     assert_eq!(ask(&mut cluster, 3, 3, settle(&[4])), Ok(()));
     assert_eq!(progress(&cluster, 4), None);
 }
@@ -538,6 +542,8 @@ fn a_member_that_missed_a_return_does_not_make_the_node_count_as_fenced() {
     // Node 2 loses node 3, and meets node 1, which still has node 3 as fenced.
     cut_off_node_3(&mut cluster);
     cluster.run();
+
+    // This claim succeeds only because node 3 counts as lost.
     assert_eq!(ask(&mut cluster, 1, 3, CLAIM_IF_LOST), Ok(()));
 }
 
@@ -553,7 +559,7 @@ fn a_fenced_member_that_survives_or_is_unfenced_must_be_fenced_again() {
         if is_unfenced {
             assert_eq!(ask(&mut cluster, 1, 3, FenceStep::Unfenced), Ok(()));
         } else {
-            // This is well over the two token timeouts after which node 3 reports its survival.
+            // Node 3 tells the others that it has survived if it still runs 4 s after the report.
             for _ in 0..10 {
                 cluster.wait(Duration::from_secs(1));
             }
@@ -587,6 +593,7 @@ fn claims_and_reports_of_the_service_expire_unless_they_are_repeated() {
     cut_off_node_3(&mut cluster);
     let service = |cluster: &Cluster| cluster.nodes[&2].services.presence(node_id(1)).service;
 
+    // As long as the service repeats both, they outlast the timeout.
     for _ in 0..3 {
         assert_eq!(ask(&mut cluster, 1, 3, CLAIM), Ok(()));
         let checked = FenceStep::Checked { service: Some("no agent".into()) };
@@ -597,7 +604,7 @@ fn claims_and_reports_of_the_service_expire_unless_they_are_repeated() {
         assert_eq!(service(&cluster), Some("no agent".into()));
     }
 
-    // The fence service stops repeating them.
+    // The fence service stops repeating them, and the second half of the timeout passes.
     cluster.wait(CLAIM_TIMEOUT / 2);
     cluster.run();
     assert_eq!((ask(&mut cluster, 2, 3, CLAIM), service(&cluster)), (Ok(()), None));
@@ -630,6 +637,7 @@ fn all_members_know_the_guard_of_a_lost_node() {
     cluster.run();
     assert_eq!((known(&cluster, 1), known(&cluster, 3)), (None, None));
 
+    // A promise can be withdrawn.
     assert_eq!(ask(&mut cluster, 3, 3, promise()), Ok(()));
     assert_eq!(ask(&mut cluster, 3, 3, withdrawal), Ok(()));
     assert_eq!(known(&cluster, 1), None);

@@ -14,21 +14,29 @@ use cman_types::{Instant, Prng};
 use proptest::{collection::vec, prelude::*};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// The first two bytes of a message are its service and the kind of its operation.
+/// The first two bytes of a message are its *service*, a part of the replicated state, and the kind
+/// of its operation.
 const GROUP_SERVICE: u8 = 1;
 const KIND_JOIN: u8 = 1;
 const KIND_DIED: u8 = 3;
+
+// The sessions of the clients. Each node has its own.
+const GROUP_CLIENT: u64 = 1;
+const OTHER_CLIENT: u64 = 2;
+const PORT_CLIENT: u64 = 3;
+
+/// The barrier `b` needs this many nodes, so the hostile node cannot complete it by arriving.
+const BARRIER_NODES: u32 = 3;
 
 /// Returns three nodes in one view, each with process 100 in the group `g`. Node 1 also has port
 /// 11, and waits at the barrier `b`.
 fn busy_cluster() -> Cluster {
     let mut cluster = Cluster::formed(3);
     for id in 1..=3 {
-        cluster.join(id, 1, "g", 100).unwrap();
+        cluster.join(id, GROUP_CLIENT, "g", 100).unwrap();
     }
-    // The barrier needs three nodes, so the hostile node cannot complete it by arriving.
-    register_and_wait(&mut cluster, 1, 3);
-    cluster.request_service(1, 3, PortRequest::Bind { port: 11 }).unwrap();
+    register_and_wait(&mut cluster, 1, BARRIER_NODES);
+    cluster.request_service(1, PORT_CLIENT, PortRequest::Bind { port: 11 }).unwrap();
     cluster.run();
     cluster
 }
@@ -45,8 +53,8 @@ fn register_and_wait(cluster: &mut Cluster, id: u32, nodes: u32) {
     let name = BarrierName::new(b"b").unwrap();
     let options = BarrierOptions::default();
     let register = BarrierRequest::Register { name: name.clone(), nodes, options };
-    cluster.request_service(id, 2, register).unwrap();
-    cluster.request_service(id, 2, BarrierRequest::Wait { name }).unwrap();
+    cluster.request_service(id, OTHER_CLIENT, register).unwrap();
+    cluster.request_service(id, OTHER_CLIENT, BarrierRequest::Wait { name }).unwrap();
 }
 
 fn deliver_from_node_3(cluster: &mut Cluster, bytes: Vec<u8>) {
@@ -62,10 +70,11 @@ fn check_victims_are_unharmed(cluster: &mut Cluster) {
     for id in [1, 2] {
         let services = &mut cluster.node(id).services;
         while services.poll().is_some() {}
+        // No group has a member on a node that is outside the view.
         assert_eq!(services.stale_entries().count(), 0);
     }
 
-    // Node 1 still has its port, and neither victim has gained a port.
+    // Node 1 still has its port, and neither victim has gained one. Port 0 is always bound.
     let ports = |id| cluster.nodes[&id].services.all_ports().collect::<Vec<_>>();
     assert_eq!(ports(1), ports(2));
     let ports_of =
@@ -92,17 +101,17 @@ fn check_victims_are_unharmed(cluster: &mut Cluster) {
 /// Returns valid messages of node 3 for several services, as raw material for corrupted ones.
 fn valid_messages() -> Vec<Bytes> {
     let mut cluster = syncing_cluster();
-    cluster.join(3, 2, "h", 7).unwrap();
-    cluster.send_text(3, 2, "h", "text").unwrap();
-    cluster.leave(3, 2, "h").unwrap();
-    cluster.request_service(3, 2, PortRequest::Bind { port: 11 }).unwrap();
+    cluster.join(3, OTHER_CLIENT, "h", 7).unwrap();
+    cluster.send_text(3, OTHER_CLIENT, "h", "text").unwrap();
+    cluster.leave(3, OTHER_CLIENT, "h").unwrap();
+    cluster.request_service(3, OTHER_CLIENT, PortRequest::Bind { port: 11 }).unwrap();
     let message = PortRequest::Send { to: None, port: 11, payload: "text".into() };
-    cluster.request_service(3, 2, message).unwrap();
-    cluster.close(3, 2);
-    cluster.close(3, 1);
-    register_and_wait(&mut cluster, 3, 3);
+    cluster.request_service(3, OTHER_CLIENT, message).unwrap();
+    cluster.close(3, OTHER_CLIENT);
+    cluster.close(3, GROUP_CLIENT);
+    register_and_wait(&mut cluster, 3, BARRIER_NODES);
     let step = FenceStep::Done { at: 1, agent: Bytes::from_static(b"agent"), period: None };
-    cluster.request_service(3, 2, FenceRequest { node: node_id(2), step }).unwrap();
+    cluster.request_service(3, OTHER_CLIENT, FenceRequest { node: node_id(2), step }).unwrap();
 
     cluster.node(3).queue.iter().cloned().collect()
 }
@@ -154,7 +163,7 @@ fn node_acts_only_for_its_own_processes() {
     let mut cluster = busy_cluster();
 
     // Node 3 sends the messages that node 2 would send if its process left or died.
-    cluster.leave(2, 1, "g").unwrap();
+    cluster.leave(2, GROUP_CLIENT, "g").unwrap();
     let leave = cluster.node(2).queue.pop_front().unwrap().to_vec();
     let mut died = leave.clone();
     died[1] = KIND_DIED;
@@ -169,7 +178,7 @@ fn node_acts_only_for_its_own_processes() {
 #[test]
 fn only_members_send_to_a_group() {
     let mut cluster = busy_cluster();
-    cluster.send_text(3, 1, "g", "text").unwrap();
+    cluster.send_text(3, GROUP_CLIENT, "g", "text").unwrap();
     let message = cluster.node(3).queue.pop_front().unwrap().to_vec();
 
     // Byte 7 is the lowest byte of the process id, which becomes 101.
@@ -183,11 +192,12 @@ fn only_members_send_to_a_group() {
     assert!(matches!(cluster.node(1).services.poll(), Some(Output::Group { .. })));
 }
 
-/// Only the incarnation of a node that is in the view and synchronized may change state (G-08).
+/// An *incarnation* is one run of a node's daemon. Only the one that is in the view, and has
+/// finished the sync, may change state (G-08).
 #[test]
 fn other_incarnations_are_ignored() {
     let mut cluster = busy_cluster();
-    cluster.join(3, 2, "h", 7).unwrap();
+    cluster.join(3, OTHER_CLIENT, "h", 7).unwrap();
     let join = cluster.node(3).queue.pop_front().unwrap();
 
     let mut other_incarnation = cluster.node(3).id;
@@ -211,15 +221,17 @@ fn memberships_are_bounded() {
     // whose checks take time in proportion to the number of groups.
     for number in 0..MAX {
         let services = &mut cluster.node(1).services;
-        services.on_client(Instant::ZERO, Session(1), join(number).into()).unwrap();
+        services.on_client(Instant::ZERO, Session(GROUP_CLIENT), join(number).into()).unwrap();
         let Some(Output::Multicast { payload, .. }) = services.poll() else { panic!("no join") };
         services.on_deliver(node_1, payload.clone());
         services.poll();
         cluster.node(2).services.on_deliver(node_1, payload);
     }
     let services = &mut cluster.node(1).services;
-    let refused =
-        services.on_client(Instant::ZERO, Session(1), join(MAX).into()).unwrap_err().to_string();
+    let refused = services
+        .on_client(Instant::ZERO, Session(GROUP_CLIENT), join(MAX).into())
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains("16384"), "{refused}");
 
     // If node 1 sends another join anyway, here of process 1 to the group `x`, node 2 ignores it.
@@ -240,10 +252,10 @@ fn memberships_are_bounded() {
     // A process that leaves frees its place.
     let leave = GroupRequest::Leave { group: group(&name(7)) };
     let services = &mut cluster.node(1).services;
-    services.on_client(Instant::ZERO, Session(1), leave.into()).unwrap();
+    services.on_client(Instant::ZERO, Session(GROUP_CLIENT), leave.into()).unwrap();
     let Some(Output::Multicast { payload, .. }) = services.poll() else { panic!("no leave") };
     services.on_deliver(node_1, payload);
-    services.on_client(Instant::ZERO, Session(1), join(MAX).into()).unwrap();
+    services.on_client(Instant::ZERO, Session(GROUP_CLIENT), join(MAX).into()).unwrap();
     while let Some(out) = services.poll() {
         if let Output::Multicast { payload, .. } = out {
             services.on_deliver(node_1, payload);

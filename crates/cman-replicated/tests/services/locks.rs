@@ -15,6 +15,9 @@ use core::time::Duration;
 const QUORATE: Instant = Instant::FAR;
 const INQUORATE: Instant = Instant::ZERO;
 
+/// Longer than any wait for a lock in these tests.
+const LONG_ENOUGH_SECONDS: u64 = 20;
+
 /// The client that requests the lock on each node.
 const CLIENT: Session = Session(1);
 
@@ -34,7 +37,8 @@ fn ranked(rank: u32) -> LockTerms {
 /// The node `id`, which has just installed a view of n1 and n2, and whose client requests the lock.
 fn requesting_node(id: u32, terms: LockTerms) -> ReplicatedState {
     let level = FeatureLevel::LOCKS;
-    let mut node = ReplicatedState::new(member(id), Duration::from_secs(2));
+    let token_timeout = Duration::from_secs(2);
+    let mut node = ReplicatedState::new(member(id), token_timeout);
     node.set_lock_rules(LockRules { level, ..LockRules::default() });
 
     let address = ([10, 0, 0, 1], 5405).into();
@@ -91,7 +95,7 @@ fn run(nodes: &mut [ReplicatedState; 2], lease_ends: [Instant; 2], seconds: u64)
 /// plus a `STOP_MARGIN` of 0.4 s for clock drift and the kernel (LK-04).
 #[test]
 fn the_better_request_wins_after_the_wait_for_former_holders() {
-    let grants = run(&mut competing_nodes(), [QUORATE, QUORATE], 20);
+    let grants = run(&mut competing_nodes(), [QUORATE, QUORATE], LONG_ENOUGH_SECONDS);
 
     assert_eq!(grants, [Granted { node: 1, in_second: 2 }]);
 }
@@ -102,21 +106,21 @@ fn nobody_gets_a_lock_that_is_occupied() {
     let occupying = LockTerms { is_occupied: true, ..ranked(2) };
     let mut nodes = [requesting_node(1, ranked(1)), requesting_node(2, occupying)];
 
-    assert_eq!(run(&mut nodes, [QUORATE, QUORATE], 20), []);
+    assert_eq!(run(&mut nodes, [QUORATE, QUORATE], LONG_ENOUGH_SECONDS), []);
 }
 
 /// n2 could take the lock after the 2.4 s of waiting for former holders. It leaves the lock to the
 /// better request of n1 for `OVERTAKE_AFTER`, which is 4 s, and so takes it at 6.4 s (LK-10).
 #[test]
 fn a_request_overtakes_a_better_one_whose_node_has_no_quorum() {
-    let grants = run(&mut competing_nodes(), [INQUORATE, QUORATE], 20);
+    let grants = run(&mut competing_nodes(), [INQUORATE, QUORATE], LONG_ENOUGH_SECONDS);
 
     assert_eq!(grants, [Granted { node: 2, in_second: 6 }]);
 }
 
 #[test]
 fn nobody_gets_a_lock_without_quorum() {
-    assert_eq!(run(&mut competing_nodes(), [INQUORATE, INQUORATE], 20), []);
+    assert_eq!(run(&mut competing_nodes(), [INQUORATE, INQUORATE], LONG_ENOUGH_SECONDS), []);
 }
 
 /// A *keeper* is a client that runs some work, such as a service, while its request holds a lock.
@@ -143,7 +147,8 @@ fn a_keeper_that_ends_after_its_lease_leaves_a_note_on_its_lock() {
     }
 
     // n2 still lists the request of n1 as the holder, which is the request with a fencing token.
-    let listed = n2.locks(at(5), "");
+    let any_name = "";
+    let listed = n2.locks(at(5), any_name);
     let holder = listed.iter().find(|request| request.token.is_some()).unwrap();
     assert!(holder.terms.note.contains("its keeper or its daemon has ended"), "{holder:?}");
 }

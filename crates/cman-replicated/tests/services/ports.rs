@@ -3,8 +3,8 @@
 //! A client that has bound a port is its *binder*. It receives the messages to that port, and
 //! learns when other nodes open or close the port with the same number.
 //!
-//! The helpers take a node and then a session, so `bind(&mut cluster, 2, 1, 11)` means that client
-//! 1 of node 2 binds port 11. `cluster.view(&[1, 3])` gives these nodes a new view, and
+//! The helpers take a node and then a session, so `bind(&mut cluster, 2, CLIENT_1, 11)` means that
+//! client 1 of node 2 binds port 11. `cluster.view(&[1, 3])` gives these nodes a new view, and
 //! `cluster.run()` delivers all pending messages. [`received`] explains the notation of events.
 
 use crate::cluster::{Answer, Cluster, node_id};
@@ -14,11 +14,17 @@ use cman_replicated::{
 };
 use cman_types::NodeId;
 
+// The sessions of the clients. Each node has its own.
+const CLIENT_1: u64 = 1;
+const CLIENT_2: u64 = 2;
+const CLIENT_7: u64 = 7;
+const CLIENT_8: u64 = 8;
+
 const NO_EVENTS: [&str; 0] = [];
 const NO_PORTS: [u8; 0] = [];
 
-/// The first two bytes of a message are its service and the kind of its operation. The port
-/// follows.
+/// The first two bytes of a message are its *service*, a part of the replicated state, and the kind
+/// of its operation. The port follows.
 const PORT_SERVICE: u8 = 2;
 const KIND_OPEN: u8 = 1;
 const KIND_CLOSE: u8 = 2;
@@ -68,9 +74,9 @@ fn ports(cluster: &Cluster, id: u32, owner: u32) -> Option<Vec<u8>> {
 /// Returns three nodes in one view. On nodes 1 and 2, client 1 has bound port 11.
 fn two_binders() -> Cluster {
     let mut cluster = Cluster::formed(3);
-    bind(&mut cluster, 1, 1, 11).unwrap();
+    bind(&mut cluster, 1, CLIENT_1, 11).unwrap();
     cluster.run();
-    bind(&mut cluster, 2, 1, 11).unwrap();
+    bind(&mut cluster, 2, CLIENT_1, 11).unwrap();
     cluster.run();
 
     // The events of a binder begin with its own open, so the second misses that of the first
@@ -84,7 +90,7 @@ fn two_binders() -> Cluster {
 #[test]
 fn bound_ports_are_known_everywhere() {
     let mut cluster = two_binders();
-    bind(&mut cluster, 2, 2, 255).unwrap();
+    bind(&mut cluster, 2, CLIENT_2, 255).unwrap();
     cluster.run();
 
     for id in 1..=3 {
@@ -98,18 +104,18 @@ fn bound_ports_are_known_everywhere() {
 #[test]
 fn a_port_has_one_binder_and_a_client_one_port() {
     let mut cluster = Cluster::formed(2);
-    bind(&mut cluster, 1, 1, 11).unwrap();
+    bind(&mut cluster, 1, CLIENT_1, 11).unwrap();
 
-    assert_eq!(bind(&mut cluster, 1, 2, 11), Err(PortError::Taken { port: 11 }));
-    assert_eq!(bind(&mut cluster, 1, 1, 11), Err(PortError::HasPort { port: 11 }));
-    assert_eq!(bind(&mut cluster, 1, 1, 12), Err(PortError::HasPort { port: 11 }));
+    assert_eq!(bind(&mut cluster, 1, CLIENT_2, 11), Err(PortError::Taken { port: 11 }));
+    assert_eq!(bind(&mut cluster, 1, CLIENT_1, 11), Err(PortError::HasPort { port: 11 }));
+    assert_eq!(bind(&mut cluster, 1, CLIENT_1, 12), Err(PortError::HasPort { port: 11 }));
 
-    assert_eq!(bind(&mut cluster, 1, 2, 0), Err(PortError::Zero));
+    assert_eq!(bind(&mut cluster, 1, CLIENT_2, 0), Err(PortError::Zero));
     let request = PortRequest::Send { to: None, port: 0, payload: Bytes::new() };
-    let to_zero = cluster.request_service(1, 1, request);
+    let to_zero = cluster.request_service(1, CLIENT_1, request);
     assert_eq!(port_result(to_zero), Err(PortError::Zero));
 
-    assert_eq!(bind(&mut cluster, 2, 1, 11), Ok(()), "each node has its own ports");
+    assert_eq!(bind(&mut cluster, 2, CLIENT_1, 11), Ok(()), "each node has its own ports");
     assert_eq!(cluster.node(1).queue.len(), 1, "only the accepted bind is multicast");
 }
 
@@ -118,11 +124,11 @@ fn a_port_has_one_binder_and_a_client_one_port() {
 #[test]
 fn binder_receives_its_own_messages_at_once() {
     let mut cluster = Cluster::formed(2);
-    bind(&mut cluster, 1, 1, 11).unwrap();
+    bind(&mut cluster, 1, CLIENT_1, 11).unwrap();
     assert!(cluster.node(1).services.is_bound_here(11));
     assert_eq!(ports(&cluster, 1, 1).unwrap(), NO_PORTS, "the open is not delivered yet");
 
-    send(&mut cluster, 1, 1, None, 11, "mine");
+    send(&mut cluster, 1, CLIENT_1, None, 11, "mine");
     cluster.run();
     assert_eq!(received(&mut cluster, 1), ["client 1: n1 opened", "client 1: n1:11 mine"]);
 }
@@ -133,14 +139,14 @@ fn a_port_is_free_when_its_client_is_gone() {
     let mut cluster = two_binders();
 
     // Port 11 of node 1 passes from client 1 to client 2.
-    cluster.close(1, 1);
+    cluster.close(1, CLIENT_1);
     assert!(!cluster.node(1).services.is_bound_here(11));
-    bind(&mut cluster, 1, 2, 11).unwrap();
+    bind(&mut cluster, 1, CLIENT_2, 11).unwrap();
     assert!(cluster.node(1).services.is_bound_here(11));
 
     // The other node sees a close and an open, and the new binder only its own open. Node 2's
     // message is held back meanwhile.
-    send(&mut cluster, 2, 1, Some(1), 11, "to whom?");
+    send(&mut cluster, 2, CLIENT_1, Some(1), 11, "to whom?");
     cluster.node(2).mute = true;
     cluster.run();
     assert_eq!(received(&mut cluster, 1), ["client 2: n1 opened"]);
@@ -151,7 +157,7 @@ fn a_port_is_free_when_its_client_is_gone() {
     cluster.run();
     assert_eq!(received(&mut cluster, 1), ["client 2: n2:11 to whom?"]);
 
-    cluster.close(1, 2);
+    cluster.close(1, CLIENT_2);
     cluster.run();
     assert_eq!(ports(&cluster, 3, 1).unwrap(), NO_PORTS);
     assert_eq!(received(&mut cluster, 2), ["client 1: n1 closed"]);
@@ -161,15 +167,15 @@ fn a_port_is_free_when_its_client_is_gone() {
 #[test]
 fn messages_reach_one_or_all_binders() {
     let mut cluster = two_binders();
-    bind(&mut cluster, 3, 7, 12).unwrap();
+    bind(&mut cluster, 3, CLIENT_7, 12).unwrap();
 
     // Client 7 has port 12, and client 8 has none. There is no node 9, and nobody has port 13.
-    send(&mut cluster, 3, 7, None, 11, "all");
-    send(&mut cluster, 3, 7, Some(2), 11, "two");
-    send(&mut cluster, 3, 8, Some(2), 11, "");
-    send(&mut cluster, 3, 7, Some(9), 11, "nobody");
-    send(&mut cluster, 3, 7, None, 13, "nobody");
-    send(&mut cluster, 3, 7, Some(3), 12, "myself");
+    send(&mut cluster, 3, CLIENT_7, None, 11, "all");
+    send(&mut cluster, 3, CLIENT_7, Some(2), 11, "two");
+    send(&mut cluster, 3, CLIENT_8, Some(2), 11, "");
+    send(&mut cluster, 3, CLIENT_7, Some(9), 11, "nobody");
+    send(&mut cluster, 3, CLIENT_7, None, 13, "nobody");
+    send(&mut cluster, 3, CLIENT_7, Some(3), 12, "myself");
     cluster.run();
 
     assert_eq!(received(&mut cluster, 1), ["client 1: n3:12 all"]);
@@ -192,7 +198,7 @@ fn lost_nodes_are_removed_and_new_ones_reported() {
     cluster.run();
     assert_eq!(ports(&cluster, 1, 2), None);
     assert_eq!(ports(&cluster, 2, 1), None);
-    bind(&mut cluster, 3, 1, 11).unwrap();
+    bind(&mut cluster, 3, CLIENT_1, 11).unwrap();
     cluster.run();
     assert_eq!(received(&mut cluster, 1), ["client 1: n3 opened"]);
 
@@ -219,8 +225,8 @@ fn changes_during_a_merge_follow_the_snapshot() {
 
     // The snapshot of node 2 is taken with the view, and still contains port 11.
     cluster.view(&[1, 2, 3]);
-    cluster.close(2, 1);
-    bind(&mut cluster, 2, 2, 12).unwrap();
+    cluster.close(2, CLIENT_1);
+    bind(&mut cluster, 2, CLIENT_2, 12).unwrap();
     cluster.run();
 
     assert_eq!(received(&mut cluster, 1), ["client 1: n2 opened", "client 1: n2 closed"]);
@@ -241,7 +247,7 @@ fn snapshots_repair_a_damaged_state() {
         nodes[0].on_deliver(ids[1], Bytes::copy_from_slice(&bytes));
     }
     let expected = Output::Client {
-        session: Session(1),
+        session: Session(CLIENT_1),
         event: ClientEvent::Port(PortEvent::Closed { node: node_id(2) }),
     };
     assert_eq!(nodes[0].poll(), Some(expected));
@@ -269,14 +275,15 @@ fn snapshots_repair_a_damaged_state() {
     let known = nodes[0].ports(node_id(2)).unwrap();
     assert!(known.iter().eq([0, 11]), "{known:?}");
     let expected = Output::Client {
-        session: Session(1),
+        session: Session(CLIENT_1),
         event: ClientEvent::Port(PortEvent::Opened { node: node_id(2) }),
     };
     assert_eq!(nodes[0].poll(), Some(expected));
     assert!(matches!(nodes[0].poll(), Some(Output::Synced { .. })));
 }
 
-/// Only the incarnation of a node that is a member of the view can have ports (G-03).
+/// An *incarnation* is one run of a node's daemon. Only the one that is in the view can have ports
+/// (G-03).
 #[test]
 fn other_incarnations_bind_no_ports() {
     let mut cluster = two_binders();

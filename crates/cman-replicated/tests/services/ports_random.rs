@@ -48,7 +48,8 @@ impl Run {
     fn step(&mut self) {
         match self.random_nodes.below(1000) {
             0..8 => {
-                for side in self.random_nodes.partition(3) {
+                let sides_max = 3;
+                for side in self.random_nodes.partition(sides_max) {
                     self.view(&side);
                 }
             }
@@ -66,6 +67,7 @@ impl Run {
     /// Installs a view. There are no events for lost nodes, so after the last events of the old
     /// view each binder forgets the nodes that have not come along with its own (G-10).
     fn view(&mut self, side: &[u32]) {
+        // The harness identifies each view by the index of its *stream* of messages.
         let old_streams: BTreeMap<u32, Option<usize>> =
             side.iter().map(|id| (*id, self.random_nodes.cluster.nodes[id].stream)).collect();
         self.random_nodes.cluster.view(side);
@@ -86,6 +88,8 @@ impl Run {
     fn random_client_action(&mut self) {
         let (node, session) = self.random_nodes.pick_client();
         let port = PORTS[self.random_nodes.below(PORTS.len() as u64) as usize];
+
+        // The ranges give the odds in twentieths.
         match self.random_nodes.below(20) {
             0 => {
                 self.binders.remove(&(node, session));
@@ -163,6 +167,7 @@ impl Run {
         self.random_nodes.cluster.run();
         self.receive_all();
 
+        // On which nodes each port is really bound. No node may have two binders for it.
         let mut bound: BTreeMap<u8, BTreeSet<NodeId>> = BTreeMap::new();
         for ((id, _), binder) in &self.binders {
             assert!(bound.entry(binder.port).or_default().insert(node_id(*id)));
@@ -186,7 +191,8 @@ impl Run {
             }
         }
 
-        // One message to each port reaches each binder once.
+        // One message to each port reaches each binder once. The daemon's session sends them,
+        // because it exists even on a node without clients.
         let before = self.received;
         for port in PORTS {
             self.send(ids[0], Session::DAEMON.0, port);

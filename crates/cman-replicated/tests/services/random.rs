@@ -27,6 +27,7 @@ struct Run {
 impl Run {
     fn new(seed: u64) -> Self {
         let mut random_nodes = RandomNodes::new(seed, NODES_MAX, CLIENTS_PER_NODE);
+        // With few groups, clients meet often. With many, each group has few members.
         let groups = [1, 3, GROUPS_MAX][random_nodes.below(3) as usize];
         Self { random_nodes, groups, messages_sent: 0 }
     }
@@ -35,7 +36,8 @@ impl Run {
     fn step(&mut self) {
         match self.random_nodes.below(1000) {
             0..8 => {
-                for side in self.random_nodes.partition(3) {
+                let sides_max = 3;
+                for side in self.random_nodes.partition(sides_max) {
                     self.random_nodes.cluster.view(&side);
                 }
             }
@@ -43,6 +45,7 @@ impl Run {
             10..14 => self.random_nodes.restart_one(),
             14..20 => {
                 let node = self.random_nodes.pick_node();
+                // A mute node sends nothing, so its snapshot may become overdue.
                 let mute = &mut self.random_nodes.cluster.node(node).mute;
                 *mute = !*mute;
             }
@@ -52,8 +55,9 @@ impl Run {
         }
     }
 
-    /// Delivers everything that has been sent, and lets the deadline for snapshots pass. A
-    /// coordinator may then evict only nodes whose snapshot it cannot have received.
+    /// Delivers everything that has been sent, and lets the deadline for snapshots pass. The
+    /// *coordinator* of a view then evicts the members whose snapshot is missing. This checks that
+    /// it evicts no others.
     fn pass_sync_deadline(&mut self) {
         let ids = self.random_nodes.alive();
         let cluster = &mut self.random_nodes.cluster;

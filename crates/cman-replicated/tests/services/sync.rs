@@ -13,6 +13,10 @@
 //! An interrupted sync must leave no trace. In other systems, a node that joined and died during
 //! such a change left group members behind that only a restart of the whole cluster could remove.
 //!
+//! A message waits in its node's queue until it is *sent* into the *stream*, which is the order in
+//! which all members deliver. `cluster.run()` sends and delivers everything, and `check_settled`
+//! asserts that each node then lists exactly the clients that are still in a group.
+//!
 //! The tests observe the sync through process groups. The event
 //! `g: [n1:100 n3:100] +n3:100 NodeUp` gives the new members of `g`, and says that process 100 of
 //! node 3 has joined with its node. `g: n3:100#1 "text"` is the first message of that process.
@@ -23,28 +27,35 @@ use cman_replicated::{GroupEvent, Output};
 use cman_types::Instant;
 use core::time::Duration;
 
+/// The session of the client on each node, and its process id.
+const CLIENT: u64 = 1;
+const PID: u32 = 100;
+
+/// These tests make no random choices, so any seed will do.
+const SEED: u64 = 1;
+
 /// The size of the header of a snapshot: a zero byte, the epoch of the view, and the node id,
 /// incarnation and salt of its coordinator.
 const SNAPSHOT_HEADER_SIZE: usize = 1 + 8 + 4 + 8 + 16;
 
 /// Returns a cluster in which node 3 has just merged with nodes 1 and 2. The snapshots are still in
-/// the queues. On each node, session 1 is in the group `g` as process 100.
+/// the queues. On each node, the client is in the group `g`.
 fn merging_cluster() -> Cluster {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(SEED);
     for id in 1..=3 {
         cluster.start(id);
     }
     cluster.view(&[1, 2]);
     cluster.view(&[3]);
     for id in 1..=3 {
-        cluster.join(id, 1, "g", 100).unwrap();
+        cluster.join(id, CLIENT, "g", PID).unwrap();
         cluster.run();
     }
     cluster.view(&[1, 2, 3]);
 
     // Discard the events of the setup.
     for id in 1..=3 {
-        cluster.received(id, 1);
+        cluster.received(id, CLIENT);
     }
     cluster
 }
@@ -78,7 +89,7 @@ fn member_that_dies_during_a_sync_is_removed() {
     for id in [1, 2] {
         let came_and_went =
             ["g: [n1:100 n2:100 n3:100] +n3:100 NodeUp", "g: [n1:100 n2:100] -n3:100 NodeDown"];
-        assert_eq!(cluster.received(id, 1), came_and_went);
+        assert_eq!(cluster.received(id, CLIENT), came_and_went);
     }
     cluster.check_settled(&[1, 2]);
 }
@@ -96,7 +107,7 @@ fn member_that_dies_before_its_snapshot_never_appears() {
     cluster.run();
 
     for id in [1, 2] {
-        assert!(cluster.received(id, 1).is_empty());
+        assert!(cluster.received(id, CLIENT).is_empty());
         assert_eq!(cluster.members(id, "g"), [process(1, 100), process(2, 100)]);
         assert!(!cluster.node(id).services.is_syncing());
     }
@@ -110,15 +121,15 @@ fn an_interrupted_sync_is_repeated_in_the_next_view() {
 
     // Nodes 2 and 3 still have their first snapshots in their queues when the next view comes.
     send_all(&mut cluster, 1);
-    cluster.join(3, 1, "h", 100).unwrap();
+    cluster.join(3, CLIENT, "h", PID).unwrap();
     cluster.start(4);
     cluster.view(&[1, 2, 3, 4]);
     assert_eq!(cluster.node(3).queue.len(), 3, "two snapshots and a join");
 
     cluster.run();
     let all = "g: [n1:100 n2:100 n3:100]";
-    assert_eq!(cluster.received(1, 1), [format!("{all} +n3:100 NodeUp")]);
-    let received = cluster.received(3, 1);
+    assert_eq!(cluster.received(1, CLIENT), [format!("{all} +n3:100 NodeUp")]);
+    let received = cluster.received(3, CLIENT);
     assert_eq!(received[0], format!("{all} +n1:100 NodeUp +n2:100 NodeUp"));
     assert_eq!(received[1], "h: [n3:100] +n3:100 Join");
     cluster.check_settled(&[1, 2, 3, 4]);
@@ -131,11 +142,11 @@ fn late_snapshot_is_ignored() {
 
     // Node 3's snapshot, which lists its process, is delayed. The process leaves meanwhile.
     let snapshot = cluster.node(3).queue.pop_front().unwrap();
-    cluster.leave(3, 1, "g").unwrap();
+    cluster.leave(3, CLIENT, "g").unwrap();
     send_all(&mut cluster, 3);
     deliver_all(&mut cluster, 3);
     cluster.view(&[1, 2, 3]);
-    assert_eq!(cluster.received(3, 1), ["g: [] -n3:100 Leave"]);
+    assert_eq!(cluster.received(3, CLIENT), ["g: [] -n3:100 Leave"]);
 
     // The old snapshot turns up in the next view, and must not bring the process back.
     cluster.node(3).queue.push_front(snapshot);
@@ -144,11 +155,12 @@ fn late_snapshot_is_ignored() {
     cluster.check_settled(&[1, 2, 3]);
 }
 
-/// A restarted node has lost its state, so nodes are compared by their incarnations (G-20).
+/// A restarted node has lost its state, so each run of its daemon, an *incarnation*, counts as a
+/// different member (G-20).
 #[test]
 fn new_incarnation_needs_a_sync() {
     let mut cluster = Cluster::formed(2);
-    cluster.join(2, 1, "g", 100).unwrap();
+    cluster.join(2, CLIENT, "g", PID).unwrap();
     cluster.run();
 
     // The view even claims that both nodes come from the same previous view.
@@ -166,7 +178,7 @@ fn new_incarnation_needs_a_sync() {
 #[test]
 fn synchronised_members_need_no_sync() {
     let mut cluster = Cluster::formed(3);
-    cluster.join(1, 1, "g", 100).unwrap();
+    cluster.join(1, CLIENT, "g", PID).unwrap();
     cluster.run();
 
     // No snapshots are queued, and the second view is reported as synced at once.
@@ -188,7 +200,7 @@ fn view_that_ended_before_its_sync_needs_another() {
 
     cluster.run();
     assert_eq!(
-        cluster.received(2, 1),
+        cluster.received(2, CLIENT),
         ["g: [n2:100] -n1:100 NodeDown", "g: [n2:100 n3:100] +n3:100 NodeUp"]
     );
     cluster.check_settled(&[2, 3]);
@@ -199,15 +211,15 @@ fn view_that_ended_before_its_sync_needs_another() {
 #[test]
 fn messages_during_a_sync_are_held() {
     let mut cluster = merging_cluster();
-    cluster.send_text(1, 1, "g", "one").unwrap();
-    cluster.leave(1, 1, "g").unwrap();
-    cluster.send_text(3, 1, "g", "three").unwrap();
+    cluster.send_text(1, CLIENT, "g", "one").unwrap();
+    cluster.leave(1, CLIENT, "g").unwrap();
+    cluster.send_text(3, CLIENT, "g", "three").unwrap();
 
     // Only the snapshot of node 2 is missing.
     send_all(&mut cluster, 1);
     send_all(&mut cluster, 3);
     deliver_all(&mut cluster, 3);
-    assert!(cluster.received(3, 1).is_empty());
+    assert!(cluster.received(3, CLIENT).is_empty());
     assert!(cluster.node(3).services.held_bytes() > 0);
 
     cluster.run();
@@ -217,7 +229,7 @@ fn messages_during_a_sync_are_held() {
         "g: [n2:100 n3:100] -n1:100 Leave",
         "g: n3:100#1 \"three\"",
     ];
-    assert_eq!(cluster.received(3, 1), received);
+    assert_eq!(cluster.received(3, CLIENT), received);
     assert_eq!(cluster.node(3).services.held_bytes(), 0);
 }
 
@@ -226,7 +238,7 @@ fn messages_during_a_sync_are_held() {
 #[test]
 fn synced_event_comes_between_the_view_and_messages() {
     let mut cluster = merging_cluster();
-    cluster.send_text(3, 1, "g", "held").unwrap();
+    cluster.send_text(3, CLIENT, "g", "held").unwrap();
     for id in (1..=3).rev() {
         send_all(&mut cluster, id);
     }
@@ -256,7 +268,7 @@ fn nothing_is_held_if_nodes_send_only_snapshots() {
     let mut cluster = merging_cluster();
     cluster.sends_only_snapshots_in_sync = true;
     for id in 1..=3 {
-        cluster.send_text(id, 1, "g", "text").unwrap();
+        cluster.send_text(id, CLIENT, "g", "text").unwrap();
     }
 
     // The main check is in `Cluster::check_invariants`. With the flag above, it asserts after each
@@ -264,7 +276,7 @@ fn nothing_is_held_if_nodes_send_only_snapshots() {
     cluster.run();
 
     // The client gets one membership change and the three messages.
-    assert_eq!(cluster.received(3, 1).len(), 4);
+    assert_eq!(cluster.received(3, CLIENT).len(), 4);
     cluster.check_settled(&[1, 2, 3]);
 }
 
@@ -273,8 +285,8 @@ fn nothing_is_held_if_nodes_send_only_snapshots() {
 #[test]
 fn held_messages_are_delivered_on_the_own_side() {
     let mut cluster = merging_cluster();
-    cluster.send_text(1, 1, "g", "one").unwrap();
-    cluster.send_text(3, 1, "g", "three").unwrap();
+    cluster.send_text(1, CLIENT, "g", "one").unwrap();
+    cluster.send_text(3, CLIENT, "g", "three").unwrap();
     send_all(&mut cluster, 1);
     send_all(&mut cluster, 3);
     cluster.run_without(2);
@@ -282,9 +294,9 @@ fn held_messages_are_delivered_on_the_own_side() {
     // Node 2 has not sent its snapshot when the next view comes.
     cluster.node(2).mute = true;
     cluster.view(&[1, 2, 3]);
-    assert_eq!(cluster.received(1, 1), ["g: n1:100#1 \"one\""]);
-    assert_eq!(cluster.received(2, 1), ["g: n1:100#1 \"one\""]);
-    assert_eq!(cluster.received(3, 1), ["g: n3:100#1 \"three\""]);
+    assert_eq!(cluster.received(1, CLIENT), ["g: n1:100#1 \"one\""]);
+    assert_eq!(cluster.received(2, CLIENT), ["g: n1:100#1 \"one\""]);
+    assert_eq!(cluster.received(3, CLIENT), ["g: n3:100#1 \"three\""]);
 
     cluster.node(2).mute = false;
     cluster.run();
@@ -295,16 +307,19 @@ fn held_messages_are_delivered_on_the_own_side() {
 #[test]
 fn held_messages_of_a_lost_node_precede_its_removal() {
     let mut cluster = merging_cluster();
-    cluster.send_text(2, 1, "g", "last").unwrap();
+    cluster.send_text(2, CLIENT, "g", "last").unwrap();
     send_all(&mut cluster, 2);
 
     cluster.crash(2);
     cluster.view(&[1, 3]);
-    assert_eq!(cluster.received(1, 1), ["g: n2:100#1 \"last\"", "g: [n1:100] -n2:100 NodeDown"]);
-    assert!(cluster.received(3, 1).is_empty());
+    assert_eq!(
+        cluster.received(1, CLIENT),
+        ["g: n2:100#1 \"last\"", "g: [n1:100] -n2:100 NodeDown"]
+    );
+    assert!(cluster.received(3, CLIENT).is_empty());
 }
 
-/// A member has one token timeout for its snapshot. The others then continue without it (G-24).
+/// A member has the time `TOKEN` for its snapshot. The others then continue without it (G-24).
 #[test]
 fn silent_member_is_evicted() {
     let mut cluster = merging_cluster();
@@ -360,8 +375,10 @@ fn an_interrupted_sync_leaves_nothing_behind() {
 
         // Starting from an empty queue, node 3 sends just a join and a message, which are held.
         cluster.node(3).queue.clear();
-        cluster.join(3, 2, "stale_entries", 300).unwrap();
-        cluster.send_text(3, 1, "g", "held").unwrap();
+        let other_client = 2;
+        let other_pid = 300;
+        cluster.join(3, other_client, "stale_entries", other_pid).unwrap();
+        cluster.send_text(3, CLIENT, "g", "held").unwrap();
         send_all(cluster, 3);
         for id in 1..=3 {
             deliver_all(cluster, id);
@@ -390,7 +407,7 @@ fn interrupted_merge(meanwhile: impl Fn(&mut Cluster)) -> Cluster {
     cluster.run();
     cluster.check_settled(&[1, 2]);
     for id in [1, 2] {
-        assert!(cluster.received(id, 1).is_empty(), "clients see nothing of node 3");
+        assert!(cluster.received(id, CLIENT).is_empty(), "clients see nothing of node 3");
     }
     cluster
 }
@@ -421,7 +438,8 @@ fn snapshot_with_members(snapshot: &Bytes, pids: &[u8]) -> Bytes {
 fn member_with_a_malformed_snapshot_is_evicted() {
     let mut cluster = merging_cluster();
 
-    // In place of its snapshot, node 2 sends four malformed ones.
+    // In place of its snapshot, node 2 sends four malformed ones: one that lacks its last byte, one
+    // that claims a huge part, a lone first byte, and an empty message.
     let snapshot = cluster.node(2).queue.front().unwrap().clone();
     let shortened = snapshot.slice(..snapshot.len() - 1);
     let oversized = Bytes::from([&snapshot[..SNAPSHOT_HEADER_SIZE], &[255; 99]].concat());
@@ -443,6 +461,7 @@ fn unknown_parts_of_a_snapshot_are_skipped() {
     let extended = Bytes::from([&snapshot[..], &[200, 0, 0, 0, 2, 1, 2]].concat());
     cluster.node(2).queue.push_front(extended);
 
+    // The sync ends only if the others accept that snapshot.
     cluster.run();
     cluster.check_settled(&[1, 2, 3]);
 }
@@ -458,6 +477,7 @@ fn a_second_snapshot_of_a_node_is_ignored() {
     cluster.send(2);
     cluster.send(2);
 
+    // If the second one counted, the process of node 2 would be missing from `g`.
     cluster.run();
     cluster.check_settled(&[1, 2, 3]);
 }
@@ -473,7 +493,7 @@ fn a_snapshot_replaces_what_others_knew_of_its_sender() {
     cluster.send(2);
     cluster.run_without(2);
 
-    let mut received = cluster.received(1, 1);
+    let mut received = cluster.received(1, CLIENT);
     assert_eq!(received.remove(0), "g: [n1:100] -n2:100 ProcessDown");
     assert_eq!(received, ["g: [n1:100 n2:7 n2:8 n3:100] +n2:7 NodeUp +n2:8 NodeUp +n3:100 NodeUp"]);
     assert_eq!(cluster.members(1, "g"), cluster.members(3, "g"));
@@ -482,13 +502,13 @@ fn a_snapshot_replaces_what_others_knew_of_its_sender() {
 /// Requests that were made before the first view are delivered in it.
 #[test]
 fn a_node_alone_needs_no_sync() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(SEED);
     cluster.start(1);
-    cluster.join(1, 1, "g", 100).unwrap();
-    cluster.send_text(1, 1, "g", "early").unwrap();
+    cluster.join(1, CLIENT, "g", PID).unwrap();
+    cluster.send_text(1, CLIENT, "g", "early").unwrap();
 
     cluster.view(&[1]);
     assert!(!cluster.node(1).services.is_syncing());
     cluster.run();
-    assert_eq!(cluster.received(1, 1), ["g: [n1:100] +n1:100 Join", "g: n1:100#1 \"early\""]);
+    assert_eq!(cluster.received(1, CLIENT), ["g: [n1:100] +n1:100 Join", "g: n1:100#1 \"early\""]);
 }

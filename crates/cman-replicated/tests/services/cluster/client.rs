@@ -145,6 +145,7 @@ impl Clients {
     /// A client that joins or leaves in the course of them receives only a part. All other members
     /// of a group must have received the same events, which are returned.
     pub(crate) fn on_events(&mut self, events: Vec<(Session, GroupEvent)>) -> EventsByGroup {
+        // Only the clients that were members before these events are compared.
         let mut events_by_member: BTreeMap<Key, Vec<GroupEvent>> = self
             .memberships
             .iter()
@@ -160,6 +161,7 @@ impl Clients {
             }
             self.on_event(&key, event);
         }
+        // Those that have left meanwhile are not compared either.
         events_by_member.retain(|key, _| self.memberships.contains_key(key));
 
         let mut events_by_group = EventsByGroup::new();
@@ -247,8 +249,8 @@ impl Membership {
             assert_eq!(joined, [(me, Reason::Join)]);
         }
 
-        // A process numbers its messages from 1. One that comes with a merge may have sent some
-        // before, so its next number is unknown.
+        // A process numbers its messages from 1. A process that appears because its node has joined
+        // the view may have sent some before, so its next number is unknown.
         for (process, _) in left {
             self.next_numbers.remove(&process);
         }

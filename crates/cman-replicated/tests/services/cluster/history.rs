@@ -30,7 +30,8 @@ pub(crate) struct History {
     /// The class of the nodes that have moved on from a given class to a given view.
     class_after_leaving: BTreeMap<(Class, usize), Class>,
     /// The class of the nodes that have finished the sync of a given view. If they did so only on
-    /// their way into another view, that view is the second part of the key.
+    /// their way into another view, that view is the second part of the key, because nodes that
+    /// head for different views may deliver different last messages.
     class_after_sync: BTreeMap<(usize, Option<usize>), Class>,
     last_class: Class,
     expected_events: BTreeMap<(Class, Cause), EventsByGroup>,
@@ -90,6 +91,8 @@ impl History {
         let expected_by_group =
             self.expected_events.entry((self.class_of[&node], cause)).or_default();
         for (group, events) in reported {
+            // A node reports only the groups in which it has clients, so the first node that has
+            // this group sets its expectation.
             let Some(expected) = expected_by_group.get(&group) else {
                 expected_by_group.insert(group, events);
                 continue;

@@ -60,6 +60,7 @@ pub(crate) struct Stream {
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) id: MemberId,
+    /// The state under test. Its parts, such as groups and ports, are called *services*.
     pub(crate) services: ReplicatedState,
     pub(crate) clients: Clients,
     /// The messages that wait to be sent.
@@ -158,7 +159,8 @@ impl Cluster {
     /// Returns a cluster of the nodes 1 to `nodes`, which are in one view and have finished its
     /// sync.
     pub(crate) fn formed(nodes: u32) -> Self {
-        let mut cluster = Self::new(1);
+        let seed = 1;
+        let mut cluster = Self::new(seed);
         for id in 1..=nodes {
             cluster.start(id);
         }
@@ -168,7 +170,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts a new incarnation of a node. It has no view yet.
+    /// Starts a new *incarnation* of a node, which is one run of its daemon. It has no view yet.
     pub(crate) fn start(&mut self, id: u32) {
         self.last_incarnation += 1;
         let incarnation = Incarnation(self.last_incarnation);
@@ -293,8 +295,9 @@ impl Cluster {
 
     /// Returns the messages from position `start` on that the `survivors` of a view still deliver.
     ///
-    /// If messages may be lost, half of the view changes have a gap at a random position. Behind
-    /// the gap only the survivors' own messages remain, and they are ordered by their senders.
+    /// If messages may be lost, half of the view changes have a *gap* at a random position, which
+    /// stands for a message that no survivor has received. Behind the gap only the survivors' own
+    /// messages remain, and they are ordered by their senders.
     fn recover_messages(&mut self, stream: usize, start: usize, survivors: &[u32]) -> Vec<Sent> {
         let mut recovered = self.streams[stream].sequence[start..].to_vec();
         if self.loses_messages && self.prng.chance(HALF) {
@@ -479,7 +482,7 @@ impl Cluster {
                 }
                 Output::Multicast { payload, urgent: true, .. } => node.queue.push_front(payload),
                 Output::Multicast { payload, .. } => node.queue.push_back(payload),
-                // Tests that need this event read it from the services.
+                // No test here needs this event.
                 Output::Announced { .. } => {}
                 Output::Remember { .. } => panic!("these tests keep no memory"),
                 Output::Evict { nodes } => node.evicted.extend(nodes.iter()),

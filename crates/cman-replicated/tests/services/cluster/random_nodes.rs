@@ -91,6 +91,7 @@ impl RandomNodes {
     /// Lets a random node either send one message, or deliver up to six.
     pub(crate) fn pass_messages(&mut self) {
         let node = self.pick_node();
+        // It sends in 5 of 12 cases.
         if self.below(12) < 5 {
             self.cluster.send(node);
         } else {
@@ -107,6 +108,7 @@ impl RandomNodes {
         let slot = self.below(self.clients_per_node);
         let fresh = self.next_session;
         let session = *self.sessions.entry((node, slot)).or_insert(fresh);
+        // The fresh number is used up only if the slot was free.
         self.next_session += u64::from(session == fresh);
         (node, session)
     }
@@ -159,7 +161,8 @@ pub(crate) fn fresh_seeds<Coverage>(run: fn(u64) -> Coverage) {
         return;
     }
 
-    // `cargo xtask test` derives this variable from the commit.
+    // `cargo xtask test` derives this variable from the commit. The default lies far above the
+    // fixed seeds.
     let first = env_number("PROPTEST_RNG_SEED").unwrap_or(1 << 32);
     let count = env_number("SERVICES_SEEDS").unwrap_or(20).max(1);
     run_all((0..count).map(|offset| first.wrapping_add(offset)), run);
