@@ -20,9 +20,9 @@ pub struct Quality {
     pub loss: u64,
     /// How many arrive twice.
     pub duplicate: u64,
-    /// How many take up to `late_max` longer, and are overtaken.
+    /// How many are late, so that other datagrams overtake them.
     pub late: u64,
-    /// How much longer those take at most.
+    /// The longest extra delay of a late datagram.
     pub late_max: Duration,
 }
 
@@ -66,13 +66,12 @@ impl Path {
 /// What is wrong with the path over one link, in one direction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LinkFault {
-    /// Nothing.
     None,
     /// It carries nothing.
     Cut,
     /// It loses so many datagrams, in parts per million.
     Loss(u32),
-    /// It loses larger datagrams.
+    /// It loses datagrams of more than this many bytes.
     Size(usize),
     /// It loses multicasts.
     Multicast,
@@ -92,7 +91,7 @@ pub struct Network {
     links: BTreeMap<(u8, usize, usize), Path>,
     /// For each host, how many faults currently keep multicast from reaching it.
     multicast_cuts: Vec<u16>,
-    /// Firewalls in front of the data ports.
+    /// Firewalls in front of the UDP ports on which the nodes receive messages.
     pub data: DataPorts,
     /// The cables that have a limited rate, by host.
     pub cables: BTreeMap<usize, Cable>,
@@ -245,13 +244,15 @@ mod tests {
 
     const UNICAST: bool = false;
     const MULTICAST: bool = true;
+    const LINK: u8 = 0;
+    const SMALL_BYTES: usize = 100;
 
     fn network() -> Network {
         Network::new(3, Quality::QUIET, Prng::new(1))
     }
 
     fn arrives(network: &mut Network, from: usize, to: usize, multicast: bool) -> bool {
-        network.carry(0, (from, to), multicast, 100)[0].is_some()
+        network.carry(LINK, (from, to), multicast, SMALL_BYTES)[0].is_some()
     }
 
     #[test]
@@ -294,13 +295,15 @@ mod tests {
         let mut twice = 0;
         let mut late = 0;
         for _ in 0..10_000 {
-            let [first, second] = network.carry(0, (0, 1), UNICAST, 100);
+            let [first, second] = network.carry(LINK, (0, 1), UNICAST, SMALL_BYTES);
             lost += u32::from(first.is_none());
             twice += u32::from(second.is_some());
+            // Only a late datagram takes more than a millisecond.
             late += u32::from(first.is_some_and(|delay| delay > 1_000_000));
         }
 
-        // The loss of 30 % also applies to the duplicated and the late datagrams.
+        // The loss of 30 % also applies to the duplicated and the late datagrams. So we expect
+        // 3,000 lost, 70 % of 2,000 duplicated, and 70 % of 5,000 late.
         assert!((2_800..3_200).contains(&lost), "{lost}");
         assert!((1_250..1_550).contains(&twice), "{twice}");
         assert!((3_300..3_700).contains(&late), "{late}");
@@ -310,9 +313,9 @@ mod tests {
     fn a_path_with_a_small_mtu_loses_large_datagrams() {
         let mut network = network();
         network.set_size_limit(0, 1, Some(1272));
-        assert!(network.carry(0, (0, 1), UNICAST, 1273)[0].is_none());
-        assert!(network.carry(0, (0, 1), UNICAST, 1272)[0].is_some());
-        assert!(network.carry(0, (1, 0), UNICAST, 1400)[0].is_some());
+        assert!(network.carry(LINK, (0, 1), UNICAST, 1273)[0].is_none());
+        assert!(network.carry(LINK, (0, 1), UNICAST, 1272)[0].is_some());
+        assert!(network.carry(LINK, (1, 0), UNICAST, 1400)[0].is_some());
     }
 
     #[test]

@@ -41,7 +41,8 @@ pub enum PermanentFault {
     /// A node receives no messages because its data port is closed, or admits only replies. All
     /// nodes send messages.
     NoData,
-    /// A node stalls for 1.2 of every 1.8 token timeouts.
+    /// A node stalls for 1.2 of every 1.8 token timeouts. The token timeout is the time after which
+    /// a silent member counts as dead.
     Stalling,
     /// A node stalls for 1.9 of every 2.8 token timeouts.
     Sleeping,
@@ -56,7 +57,6 @@ pub enum PermanentFault {
 }
 
 impl PermanentFault {
-    /// All of them.
     pub const ALL: [Self; 13] = [
         Self::Loss30,
         Self::OneWay,
@@ -77,16 +77,17 @@ impl PermanentFault {
 /// How long the cluster is observed after the fault has begun.
 pub const WATCH_TIME: Duration = Duration::from_secs(240);
 
-/// View changes in the first minute, at most.
+/// The most views that a node may install in the first minute.
 pub const FIRST_MINUTE_VIEWS_MAX: usize = 4;
 
 /// The limit for the first minute if a node keeps crashing and restarting. It is higher, because
 /// the first three restarts do not delay the node's admission, and the next ones hardly do.
-/// Each of the first five starts costs two views, and the last crash one more.
-/// Users are told of the delay in `docs/manual/alarms.md`, "rejoin-delayed".
+/// Five restarts fit into the minute. Each costs one view for the crash and one for the return, and
+/// a sixth crash costs one more. Users are told of the delay in `docs/manual/alarms.md`,
+/// "rejoin-delayed".
 const RESTARTS_VIEWS_MAX: usize = 11;
 
-/// View changes in each further minute, at most.
+/// The most views that a node may install in each later minute.
 pub const MINUTE_VIEWS_MAX: usize = 2;
 
 /// Runs one seed with a fault that never ends.
@@ -94,6 +95,7 @@ pub const MINUTE_VIEWS_MAX: usize = 2;
 pub fn run(run_options: &RunOptions) -> Outcome {
     let nodes =
         run_options.nodes.unwrap_or_else(|| random_run::draw_nodes(run_options.seed).max(3));
+    // The same seed gives unrelated runs for different numbers of nodes.
     let mut prng = Prng::new(run_options.seed.wrapping_mul(64) + nodes as u64);
     let mut options = Options::quiet(prng.next_u64());
     options.drift = prng.below(2) == 0;
@@ -149,7 +151,8 @@ fn draw_network(world: &mut World, prng: &mut Prng) -> Check {
     world.run_for(world.cluster().token * 2)
 }
 
-/// The coordinator, its deputy, or any node.
+/// Chooses the host that the fault hits: the coordinator, its deputy (the member that would replace
+/// it), or any node.
 fn draw_victim(world: &World, prng: &mut Prng) -> usize {
     match prng.below(3) {
         0 => faults::coordinator(world).unwrap_or(0),
@@ -202,6 +205,7 @@ fn check_others_keep_quorum(world: &mut World, victim: usize, fault: PermanentFa
 /// Starts the fault. Returns true if the cluster must cope with it without any view change.
 fn inject_fault(world: &mut World, prng: &mut Prng, fault: PermanentFault, victim: usize) -> bool {
     let hosts = world.hosts.len();
+    // A random host other than the victim.
     let other = (victim + 1 + prng.index(hosts - 1)) % hosts;
     let both_directions = vec![(victim, other), (other, victim)];
     let all_paths = world.paths_between(&(0..hosts).collect::<Vec<_>>());
@@ -229,6 +233,7 @@ fn inject_fault(world: &mut World, prng: &mut Prng, fault: PermanentFault, victi
             if prng.below(2) == 0 {
                 world.network.data.close(victim);
             } else {
+                // A stateful firewall, which admits only replies.
                 world.network.data.guard(victim);
             }
             world.set_load(Some(MessageLoad::plain()));
@@ -276,7 +281,8 @@ fn inject_fault(world: &mut World, prng: &mut Prng, fault: PermanentFault, victi
     }
 }
 
-/// Cuts paths for good; returns whether every pair still has a path through one other node.
+/// Cuts paths for good. Returns true if no view change is needed, because every pair of nodes is
+/// still connected, directly or through one other node.
 fn cut(world: &mut World, paths: Paths) -> bool {
     world.cut(&paths);
     every_pair_has_a_path(world)

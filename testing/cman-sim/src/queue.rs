@@ -40,10 +40,9 @@ impl<E> Ord for Entry<E> {
     }
 }
 
-/// An entry that is due.
+/// What [`Queue::pop_until`] returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Due<E> {
-    /// An event that was scheduled.
     Event(E),
     /// The alarm of this host.
     Alarm(usize),
@@ -134,6 +133,7 @@ impl Alarms {
         if time < self.get(self.first) {
             self.first = host;
         } else if host == self.first {
+            // The earliest alarm has changed, so that of another host may come first now.
             let all = self.times.iter().enumerate();
             self.first = all.min_by_key(|(_, time)| **time).map_or(0, |(host, _)| host);
         }
@@ -173,12 +173,15 @@ mod tests {
         queue.set_alarm(1, 4);
         queue.push(4, 'a');
         queue.set_alarm(2, 4);
+
+        // Host 1 puts its alarm off, host 3 brings its alarm forward, and host 0 disables its own.
         queue.set_alarm(1, 6);
         queue.set_alarm(3, 5);
         queue.set_alarm(0, 5);
         queue.set_alarm(0, Real::MAX);
 
         assert_eq!((queue.alarm(0), queue.alarm(3), queue.alarm(77)), (Real::MAX, 5, Real::MAX));
+        // The event and the alarm of host 2 are both due at 4, and the event was scheduled first.
         assert_eq!(drain(&mut queue, 5), "a23");
         assert_eq!(drain(&mut queue, Real::MAX), "1");
     }

@@ -58,9 +58,10 @@ struct Program {
 }
 
 impl QuorumDevice {
-    /// A device that has not voted yet. Each program takes its votes from the file of its host.
+    /// A device that has not voted yet.
     #[must_use]
     pub fn new(seed: u64) -> Self {
+        // The constants spell "device" and "dated", and give each generator its own sequence.
         let prng = Prng::new(seed ^ 0x6465_7669_6365);
         let is_dated = Prng::new(seed ^ 0x0064_6174_6564).below(2) == 0;
         Self {
@@ -97,6 +98,7 @@ impl QuorumDevice {
     }
 
     /// Cuts about a quarter of the programs off from the server, for up to a few token timeouts.
+    /// `token` is that timeout, after which a silent member counts as dead.
     pub fn disconnect_some(&mut self, now: Real, token: Duration) {
         let noticed_within = if self.is_dated { PERIOD * 6 + token * 2 } else { NOTICED_WITHIN };
         for node in self.programs.keys().copied().collect::<Vec<_>>() {
@@ -115,8 +117,9 @@ impl QuorumDevice {
         }
     }
 
-    /// The server chooses among the rings of the programs that it reaches. Most decisions last long
-    /// enough for the vote to count.
+    /// The server chooses among the rings of the programs that it reaches. Unless it is patient, it
+    /// chooses at random, and again when its ring is gone or after a random time. That time is
+    /// mostly long enough for the vote to count.
     fn decide(&mut self, now: Real, token: Duration) {
         let connected = self.programs.values().filter(|program| program.lost.is_none());
         let rings: BTreeSet<ViewId> = connected.map(|program| program.ring).collect();
@@ -129,8 +132,8 @@ impl QuorumDevice {
         }
     }
 
-    /// The poll that the program of a node sends now, which is `local` on its clock. It sends none
-    /// while it waits for the server.
+    /// The poll that the program of a node sends now. `local` is the time on its host's clock. The
+    /// program sends no poll until it has an answer for its ring.
     fn next_poll(&mut self, now: Real, local: Instant, node: NodeId) -> Option<Command> {
         let program = self.programs.get_mut(&node)?;
         if program.lost.is_none() {
@@ -143,6 +146,7 @@ impl QuorumDevice {
             None => program.answer = Some(self.chosen == Some(program.ring)),
             // The program has not noticed the loss yet, and repeats its last answer.
             Some((noticed_at, _)) if now < noticed_at => {}
+            // It has noticed the loss, and reports no vote until it is connected again.
             Some((_, back_at)) => {
                 program.answer = Some(false);
                 if now >= back_at {

@@ -46,7 +46,6 @@ use crate::{
 /// The options of a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RunOptions {
-    /// The seed.
     pub seed: u64,
     /// The number of nodes; drawn from the seed if not given.
     pub nodes: Option<usize>,
@@ -54,9 +53,9 @@ pub struct RunOptions {
     pub only: Option<FaultKind>,
     /// Only this schedule, and no other faults.
     pub schedule: Option<Schedule>,
-    /// Keep the column log.
+    /// Keep the log, which has one column for each node.
     pub log: bool,
-    /// Print the column log at once.
+    /// Print that log while the run is in progress.
     pub live: bool,
     /// Include all frames in the log, also heartbeats.
     pub frames: bool,
@@ -69,11 +68,11 @@ pub struct RunOptions {
 pub struct Outcome {
     /// How many nodes there were.
     pub nodes: usize,
-    /// What it covered.
+    /// How often it reached each interesting situation.
     pub coverage: Coverage,
     /// The broken invariant, if any.
     pub check: Check,
-    /// The end of the column log.
+    /// The last lines of the log.
     pub tail: Vec<String>,
     /// How much time was simulated.
     pub simulated: Real,
@@ -119,8 +118,8 @@ const NEW_CLUSTER_TOLERANCE: Duration = Duration::from_secs(5);
 /// The shortest tolerance that `cluster.conf` accepts.
 const TOLERANCE_MIN: Duration = Duration::from_secs(1);
 
-/// How long a healed cluster may take to be fully formed: the longest rejoin delay, plus ten
-/// attempts at a view change of 1.5 token timeouts each.
+/// How long a healed cluster may take to be fully formed: the longest delay before an evicted node
+/// may rejoin, plus ten attempts at a view change of 1.5 token timeouts each.
 #[must_use]
 pub fn liveness_bound(token: Duration) -> Duration {
     on_slow_clock(REJOIN_DELAY_MAX) + token * 15
@@ -210,6 +209,7 @@ fn draw_tolerance(seed: u64, cluster: &mut Cluster) {
         }
         7 => {
             let mut prng = Prng::new(seed ^ 0x746f_6c65_7261_7465);
+            // Without a configured tolerance, a shorter one follows from the token timeout.
             let implicit_tolerance = cluster.timing().tolerance;
             let drawn =
                 implicit_tolerance + up_to(&mut prng, cluster.token * 2 - implicit_tolerance);
@@ -234,8 +234,8 @@ fn draw_vote_options(seed: u64, cluster: &Cluster) -> VoteOptions {
     VoteOptions { tie_breakers, last_man_standing }
 }
 
-/// One cluster in six has a quorum device, unless something else breaks ties. Half of these learn
-/// of it only when a program registers it.
+/// One cluster in six has a quorum device, unless something else breaks ties. In half of these, the
+/// device is not in the configuration, and the nodes learn of it only when a program registers it.
 fn draw_device(seed: u64, cluster: &mut Cluster) {
     let mut prng = Prng::new(seed ^ 0x6465_7669_6365);
     if prng.below(6) != 0 || cluster.two_node || cluster.vote_options.exclude_devices() {
@@ -295,6 +295,7 @@ fn draw_load(prng: &mut Prng, cluster: &Cluster) -> MessageLoad {
     let most = if prng.below(32) == 0 { 7_000 } else { 1_500 };
     let wanted = most - prng.below(MESSAGES_MIN);
     let host_time = SAFETY_PHASE_MIN * u32::try_from(cluster.len()).unwrap_or(1);
+    // `gap` is the time between two bursts of one host, and a burst has `BURST_MEAN` messages.
     load.gap = Duration::from_nanos(nanos(host_time) * BURST_MEAN / wanted);
     // A tolerance makes the whole run longer, which should not multiply its messages.
     load.gap = load.gap.mul_f64(cluster.silence_limit().div_duration_f64(cluster.token));
@@ -369,6 +370,7 @@ pub fn run(run_options: &RunOptions) -> Outcome {
     }
 }
 
+/// Runs the six phases that the head of this file lists.
 fn run_phases(world: &mut World, prng: &mut Prng, run_options: &RunOptions) -> Check {
     let only = run_options.only;
     let token = world.cluster().silence_limit();
@@ -645,7 +647,8 @@ fn fail_as_not_formed(world: &mut World, within: Duration) -> Violation {
     Violation { at: world.now, ..violation }
 }
 
-/// Runs a whole cluster for `span` without faults. No node may install a view or lose quorum.
+/// Runs a fully formed cluster for `span` without faults. No node may install a view or lose
+/// quorum.
 pub fn stay_quiet(world: &mut World, span: Duration) -> Check {
     let cluster = world.cluster();
     if let Some(window) = cluster.vote_options.last_man_standing
@@ -723,7 +726,7 @@ fn crash_in_quiet_cluster(world: &mut World, prng: &mut Prng) -> Check {
     crash_and_time(world, &victims)
 }
 
-/// The member ids of the nodes on these hosts that vote.
+/// The member ids of the nodes on these hosts, except those that abstain.
 fn voters_among(world: &World, hosts: &[usize]) -> Vec<MemberId> {
     let ids = hosts.iter().filter_map(|&host| world.hosts[host].me());
     ids.filter(|id| !world.abstains(id.node)).collect()
@@ -739,6 +742,7 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
     let had_quorum =
         world.running_hosts().iter().any(|&host| world.hosts[host].claims_quorum(world.now));
     if let Some(device) = &mut world.quorum_device {
+        // The device must not vote at random now, but wait until the survivors agree.
         device.is_patient = true;
     }
     world.crash_together(victims);
@@ -753,8 +757,8 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
         on_slow_clock(timing.token + stall_allowance) + world.options.timer_lateness + view_change;
     world.run_for(bound)?;
 
-    // Survivors that need the vote of the quorum device wait for it before they install their view
-    // . See `docs/manual/failover-times.md`, "When a machine dies".
+    // Survivors that need the vote of the quorum device wait for that vote before they install
+    // their view. See `docs/manual/failover-times.md`, "When a machine dies".
     if cluster.device_votes > 0 && !world.is_majority(&cluster, &voters_among(world, &survivors)) {
         world.run_for(timing.token * 3 / 2 + quorum_device::PERIOD * 5 / 2)?;
     }

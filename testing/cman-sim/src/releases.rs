@@ -1,8 +1,8 @@
 //! Simulates rolling upgrades, in which the hosts run different releases of cman.
 //!
-//! All simulated nodes run the same code, but each is told to support only the wire versions of its
-//! release. In a datagram of any other version, it reads only the frames by which nodes greet each
-//! other.
+//! All simulated nodes run the same code, but each is told to support only the wire versions
+//! (formats of datagrams) of its release. In a datagram of any other version, it reads only the
+//! frames by which nodes greet each other.
 
 use cman_node::{Status, WIRE_VERSIONS};
 use cman_types::{MemberId, NodeId, Prng};
@@ -51,6 +51,7 @@ impl Releases {
     /// a separate generator, so that they do not change the faults that a seed draws.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
+        // The constant spells "releases".
         let mut prng = Prng::new(seed ^ 0x7265_6c65_6173_6573);
         let has_upgrades = prng.below(4) == 0;
         Self { upgrade_prng: if has_upgrades { Some(prng) } else { None }, ..Self::default() }
@@ -69,6 +70,7 @@ impl Releases {
         let draw =
             |prng: &mut Prng| if prng.below(4) == 0 { Release::Present } else { Release::Next };
         let before = self.installed.get(&host).copied();
+        // In a run without upgrades, the host keeps what is installed.
         let release = self.upgrade_prng.as_mut().map(draw).or(before).unwrap_or_default();
 
         self.install(host, release);

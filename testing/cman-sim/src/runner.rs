@@ -36,7 +36,8 @@ pub enum RunKind {
     Schedule(Schedule),
     /// A fault that never ends: [`permanent_faults`].
     PermanentFault,
-    /// Whole deployments: services, fencing, a tie-breaker and an operator.
+    /// Deployments, which are clusters with a real `cluster.conf`, services, fencing, a tie-breaker
+    /// and an operator.
     Services,
     /// Deployments whose tie-breaker is a witness on a shared disk.
     DiskWitness,
@@ -49,15 +50,14 @@ pub enum RunKind {
 pub struct Batch {
     /// The first seed.
     pub from: u64,
-    /// How many.
+    /// The number of consecutive seeds.
     pub seeds: u64,
     /// The number of nodes, if it is not to be drawn.
     pub nodes: Option<usize>,
     /// Whether nodes send no messages.
     pub silent: bool,
-    /// The kind of run.
     pub run: RunKind,
-    /// How many threads.
+    /// The number of threads.
     pub jobs: usize,
     /// Whether to go on after a failure.
     pub keep_going: bool,
@@ -68,13 +68,12 @@ pub struct Batch {
 /// A seed that failed.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// The seed.
     pub seed: u64,
     /// How many nodes it has.
     pub nodes: usize,
     /// The broken invariant.
     pub violation: Violation,
-    /// The end of the column log.
+    /// The last lines of its log. Only the lowest failed seed of a batch has them.
     pub tail: Vec<String>,
 }
 
@@ -83,7 +82,7 @@ pub struct Failure {
 pub struct Summary {
     /// Seeds that were run.
     pub seeds: u64,
-    /// Coverage of all runs.
+    /// How often the runs reached each interesting situation.
     pub coverage: Coverage,
     /// Seeds that failed, the lowest first.
     pub failures: Vec<Failure>,
@@ -91,7 +90,7 @@ pub struct Summary {
     pub digests: BTreeMap<u64, Digest>,
     /// Simulated time of all of them.
     pub simulated: Duration,
-    /// How long it took.
+    /// The real time that the batch took.
     pub took: Duration,
 }
 

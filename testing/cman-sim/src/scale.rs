@@ -20,20 +20,17 @@ use crate::{
 /// Traffic of a node in one direction, in a second of an idle cluster.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Rate {
-    /// Datagrams.
     pub datagrams: f64,
-    /// Their bytes.
+    /// The total size of the datagrams.
     pub bytes: f64,
-    /// Frames in them.
+    /// The protocol frames in the datagrams, each of which may hold several.
     pub frames: f64,
 }
 
 /// Traffic of one node in a second of an idle cluster.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Rates {
-    /// Sent traffic.
     pub sent: Rate,
-    /// Received traffic.
     pub read: Rate,
 }
 
@@ -44,7 +41,6 @@ pub struct NodeLoad {
     pub nodes: usize,
     /// For each counter, the highest value among the ordinary members.
     pub member: Rates,
-    /// The coordinator.
     pub coordinator: Rates,
 }
 
@@ -82,7 +78,8 @@ impl Rates {
 }
 
 /// How much the traffic may vary by chance, in bytes a second. A heartbeat lists the members that
-/// have replied in ranges. A member whose reply crosses the next heartbeat needs its own entry.
+/// have replied, as ranges of members. It grows when a reply arrives too late for the next
+/// heartbeat, because that member then needs an entry of its own.
 const HEARTBEAT_BYTES_SLACK: f64 = 500.0;
 
 /// How long the idle cluster is measured.
@@ -90,7 +87,8 @@ const MEASUREMENT_TIME: Duration = Duration::from_secs(10);
 
 /// Forms a cluster, and measures it while it is idle.
 pub fn measure(nodes: usize) -> Result<NodeLoad, Violation> {
-    let mut options = Options::quiet(1);
+    let seed = 1;
+    let mut options = Options::quiet(seed);
     options.check_states = false;
     let mut world = World::new(Cluster::plain(nodes), options);
     permanent_faults::form(&mut world)?;

@@ -25,7 +25,8 @@ const GRANT_BITS: u32 = 20;
 const TOKEN_LIMIT: u64 = 1 << 53;
 
 impl Keepers {
-    /// The hosts that have a part of a service or a job.
+    /// The hosts that have this part (the address, the unit or the job) of the work with this
+    /// index.
     pub(crate) fn hosts_with(&self, part: Part, index: usize) -> impl Iterator<Item = usize> {
         let has_part = move |host: &usize| {
             self.hosts[*host].system.has(part, index, self.machines.has_storage(*host))
@@ -65,6 +66,7 @@ impl Keepers {
             _ => None,
         };
 
+        // The keeper has also missed a loss of quorum if the node has a new tenure by now.
         if programs.keeper.process.runs(world.now) {
             programs.attended_tenure = tenure;
         } else if tenure.is_none() || tenure != programs.attended_tenure {
@@ -103,8 +105,9 @@ impl Keepers {
         is_left_over && part != Part::Job && !is_mounted
     }
 
-    /// Whether the holder of a lock has a lower token than an earlier holder, whose daemon is still
-    /// running and could have told it. A data store would refuse that holder (LK-11).
+    /// Whether the present holder of a lock has a lower token than an earlier holder whose daemon
+    /// is still running, and so could have reported the higher token. A data store that checks
+    /// tokens would refuse the present holder (LK-11).
     pub(crate) fn has_outranked_holder(&self, world: &World) -> bool {
         (0..RESOURCES).any(|index| {
             let remembered = self.hosts.iter().zip(&world.hosts).filter_map(|(programs, host)| {
@@ -160,10 +163,12 @@ impl Keepers {
         let (token, holder) = self.tokens[index];
         let epoch = Epoch(token >> GRANT_BITS);
         let (_, granting_daemon) = self.hosts[holder].tokens[index];
-        // An incarnation is the time of the start, in milliseconds.
+        // An incarnation is the wall-clock time at which a daemon started, in milliseconds.
         let has_restarted_early = world.hosts[holder].me().is_some_and(|daemon| {
             Some(daemon) != granting_daemon && daemon.incarnation.0 / 1000 <= epoch.0
         });
+
+        // Each node stores a ceiling: an upper bound on the epochs that it has used.
         let mut ceilings = world.hosts.iter().filter_map(|host| host.disk.content()?.epoch_ceiling);
         has_restarted_early && ceilings.all(|ceiling| ceiling < epoch)
     }

@@ -17,7 +17,8 @@ use super::{Surroundings, job_name, process::Process};
 const TURN_MAX: Duration = Duration::from_secs(8);
 /// The program has only one request at a time.
 const REQUEST_ID: u64 = 1;
-/// A program that is waiting for the lock gives up in one of this many steps.
+/// A program that is waiting for the lock gives up once in this many steps of the simulation, on
+/// average.
 const GIVES_UP_ONCE_IN: u64 = 2000;
 
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +42,7 @@ enum Phase {
 
 #[derive(Debug)]
 pub(super) struct Job {
+    /// Identifies the job and its lock.
     pub(super) index: usize,
     pub(super) process: Process,
     phase: Phase,
@@ -51,14 +53,17 @@ impl Job {
         Self { index, process: Process::new(host, index), phase: Phase::Waiting }
     }
 
+    /// Runs the program for one step of the simulation.
     pub(super) fn run(&mut self, around: &mut Surroundings<'_>) {
         if self.process.start(around.world.now) {
-            // A restarted program knows nothing of the job that its predecessor has started.
+            // A restarted program knows nothing of the job that its predecessor has started. It
+            // becomes idle below, as soon as it has connected to the daemon.
             self.phase = Phase::Waiting;
         }
 
         if self.process.runs(around.world.now) {
             self.process.notice_end(around.world);
+            // If the daemon has restarted, the job must end before the program connects again.
             let is_working = matches!(self.phase, Phase::Holding { .. } | Phase::Stopping);
             if !is_working && self.process.connect(around.world) {
                 self.phase = Phase::Idle { until: Instant::ZERO };
@@ -78,6 +83,7 @@ impl Job {
                 if self.process.holds(around.world, grant) =>
             {
                 let end = now + around.chance.pause(TURN_MAX);
+                // In the worst case, a job never finishes by itself.
                 let until = if around.chance.is_worst_case { Instant::FAR } else { end };
                 self.phase = Phase::Holding { grant: *grant, held_at: now, until };
                 around.system.jobs[self.index] = Some(now + STOP_TIME);
@@ -113,6 +119,8 @@ impl Job {
             (Phase::Holding { .. } | Phase::Stopping, None) => self.release(),
             (Phase::Idle { until }, _) if *until < now => {
                 let Some(terms) = job_name(self.index).map(LockTerms::new) else { return };
+                // Requests vary in their priority, and some only try instead of waiting for the
+                // lock.
                 let rank = chance.once_in(2).into();
                 let is_try = chance.once_in(8);
                 let terms = LockTerms { kind: LockKind::Process, rank, is_try, ..terms };

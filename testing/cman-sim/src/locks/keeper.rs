@@ -51,7 +51,7 @@ const CHECK_TIME_MAX: Duration = Duration::from_millis(400);
 /// The connection on which the keeper tells the cluster not to rely on this machine's watchdog.
 const WITHDRAWAL_SESSION: Session = Session(999_997);
 
-/// One service, with the state of the I/O that is done for it.
+/// One service, with the state of the I/O that is done for it. Its *units* are systemd units.
 #[derive(Debug)]
 struct Slot {
     service: Service,
@@ -110,6 +110,7 @@ pub(super) struct Keeper {
 impl Keeper {
     pub(super) fn new(host: usize, fixed_services: Vec<(Work, Plan)>) -> Self {
         Self {
+            // The indices below `RESOURCES` belong to the processes of jobs.
             process: Process::new(host, RESOURCES),
             fixed_services,
             reconciler: Reconciler::default(),
@@ -142,12 +143,13 @@ impl Keeper {
         self.slots.is_empty()
     }
 
-    /// SIGTERM.
+    /// Handles SIGTERM: the keeper stops all its services.
     pub(super) fn end(&mut self) {
         self.reconciler.end();
         self.tell_all(self.ran_at, &Input::KeeperEnds);
     }
 
+    /// Runs the keeper for one step of the simulation.
     pub(super) fn run(&mut self, around: &mut Surroundings<'_>) {
         let services = self.slots.iter().map(|slot| &slot.service);
         if self.process.is_frozen(around.world.now)
@@ -187,7 +189,8 @@ impl Keeper {
         }
     }
 
-    /// Whether the keeper would wake up now.
+    /// Whether the keeper would wake up now. After the loss of a lock, it sleeps for a random time
+    /// of up to [`LATENESS_MAX`], even if it has other work.
     fn is_due(&mut self, around: &mut Surroundings<'_>) -> bool {
         let mut grants = self.slots.iter().filter_map(|slot| slot.grant.as_ref());
         if grants.any(|grant| !self.process.holds(around.world, grant)) {
@@ -244,6 +247,7 @@ impl Keeper {
             } else if let Some(mirror) = &mut around.mirror
                 && ended.copy.is_some()
             {
+                // A keeper that exits takes its secondary DRBD resources down.
                 mirror.take_down(self.process.host);
             }
         }
@@ -251,7 +255,8 @@ impl Keeper {
     }
 
     /// If the guard has died, the services must move before the watchdog resets the machine. If
-    /// that reset does not come, the cluster must stop relying on the watchdog.
+    /// that reset does not come, the keeper withdraws the node's promise that the watchdog will
+    /// fence it.
     fn follow_guard(&mut self, around: &mut Surroundings<'_>) {
         let host = self.process.host;
         self.guard.observe(around.now, around.machines.guard_signs(host));
@@ -272,7 +277,7 @@ impl Keeper {
         }
     }
 
-    /// Tells the services that another node has taken over while they were still running here.
+    /// Informs each service that was taken over by another node while it was still running here.
     fn report_replacement(&mut self, around: &Surroundings<'_>) {
         let replaced = around.system.replaced_services();
         let is_reset_expected = self.guard.has_working_watchdog(around.now);
@@ -401,7 +406,7 @@ impl Keeper {
 
     /// Passes the daemon's events on to the services. The reconciler holds a grant back until the
     /// configuration under which it was made has been read.
-    fn pass_on_events(&mut self, now: Instant, real: Real) {
+    fn pass_on_events(&mut self, now: Instant, world_time: Real) {
         self.events.append(&mut self.process.inbox);
         let describe = |event: &LockEvent| match event.outcome {
             LockOutcome::Granted(grant) => (event.id, Some(grant.config_version)),
@@ -421,7 +426,7 @@ impl Keeper {
             let input = match outcome {
                 LockOutcome::Granted(grant) => {
                     slot.grant = Some(grant);
-                    slot.granted_at = real;
+                    slot.granted_at = world_time;
                     Input::Granted
                 }
                 LockOutcome::Revoked => Input::Revoked,
@@ -450,7 +455,8 @@ impl Slot {
             copy.poll(&mut self.service, process, around);
         }
 
-        // A disk that works answers a probe long before the next tick, so the service runs again.
+        // A disk that works answers a probe long before the next tick, so the service is advanced
+        // again as long as probes finish.
         loop {
             for action in self.service.advance(around.now) {
                 let world = &mut *around.world;
@@ -604,7 +610,8 @@ impl Slot {
         match (action, self.grant) {
             (Action::PutAddress, Some(grant)) => {
                 let before = system.addresses[self.index].replace(*now + ADDRESS_LIFETIME);
-                // This action also renews an address. And work with a unit begins when that starts.
+                // A renewal of the address is no beginning of the work. And if the service has a
+                // unit, the start of that unit counts as the beginning.
                 if before.is_none() && work.unit.is_none() {
                     begun.push((self.index, grant.token));
                 }
@@ -684,6 +691,7 @@ impl Slot {
                 let terms = self.service.request_terms(lock, rank, obstacle);
                 process.send(LockRequest::Acquire { id: *self.request.insert(new_id()), terms });
             }
+            // A unit is running here without the lock, so no other node may get the lock (KP-10).
             (Action::Occupy(note), former) => {
                 let terms = reports::occupying_terms(lock, note);
                 process.send(LockRequest::Acquire { id: *self.request.insert(new_id()), terms });

@@ -68,7 +68,7 @@ pub(crate) fn with_stop_time(cluster: Cluster, lock: usize, time: Duration) -> C
     Cluster { feature_level: FeatureLevel::STOP_TIME, stop_times, ..cluster }
 }
 
-/// Decides how long things take.
+/// Draws the durations and the random choices of the simulated programs.
 pub(crate) struct Chance {
     prng: Prng,
     /// Whether all work begins at once, never finishes by itself, and ends as late as it may.
@@ -127,8 +127,8 @@ struct Programs {
     overlaps: OverlapLog,
     /// When the daemon last learnt that the others had continued without it, and from whom.
     told: Option<(Real, Informant)>,
-    /// The last record of the witness that was evaluated: the daemon that did so, and the record's
-    /// epoch.
+    /// The last record that was evaluated in the log of the witness, a tie-breaker on shared
+    /// storage: the daemon that did so, and the record's epoch.
     judged_record: Option<(Option<MemberId>, Epoch)>,
 }
 
@@ -155,7 +155,8 @@ pub(crate) struct Keepers {
     /// When the simulation of power and fencing runs next.
     machines_due: Real,
     pub(crate) chance: Chance,
-    /// Whether an assumption of INV-LOCK is broken on purpose, so that a lock may have two holders.
+    /// Whether an assumption of INV-LOCK is broken on purpose, so that a lock may have two holders,
+    /// called *rivals*.
     pub(crate) expects_rivals: bool,
     /// Whether two holders of one lock have been in the same view since this was last cleared.
     pub(crate) have_rivals_met: bool,
@@ -252,13 +253,14 @@ impl Keepers {
         &mut self.hosts[host].system
     }
 
-    /// Whether exactly the first `count` steps of a service are active on a host, and none is
-    /// starting or stopping.
+    /// Whether exactly the first `count` steps (mounts or units) of a service are active on a host,
+    /// and none is starting or stopping.
     pub(crate) fn has_steps(&self, host: usize, lock: usize, count: usize) -> bool {
         self.hosts[host].system.units[lock].active_steps() == Some(count)
     }
 
-    /// The next keeper on a host has only this service.
+    /// From its next start on, the keeper of a host has only the service of `lock`, with this kind
+    /// of lock.
     pub(crate) fn change_kind(&mut self, host: usize, lock: usize, kind: LockKind) {
         self.hosts[host].keeper.fixed_services = vec![fixed_service(lock, kind, STOP_TIME)];
     }
@@ -311,6 +313,8 @@ impl Keepers {
         Ok(())
     }
 
+    /// Advances the world by [`STEP`], or up to the next event about a lock. Then runs the
+    /// machines, their programs and the checks.
     fn step(&mut self, world: &mut World) -> Check {
         // This makes the world collect what nodes learn when they rejoin.
         world.returns.get_or_insert_default();
@@ -330,6 +334,7 @@ impl Keepers {
         for host in core::mem::take(&mut self.machines.power_cuts) {
             self.system(host).cut_power();
             for process in self.hosts[host].processes() {
+                // The time 0 has passed, so the process starts again as soon as its machine runs.
                 process.kill(0);
             }
             if let Some(mirror) = &mut self.mirror {
@@ -392,6 +397,7 @@ impl Keepers {
             system.advance(now, chance);
         }
 
+        // The simulation of fencing has to know which work could still write to the storage.
         let is_mounted = system.units.iter().any(Chain::is_mounted);
         self.machines.set_fenced_work(
             host,
@@ -433,8 +439,8 @@ fn job_name(lock: usize) -> Option<LockName> {
     LockName::new(format!("job{lock}")).ok()
 }
 
-/// Stops the daemon of a host. It leaves the cluster cleanly, unless the node refuses that because
-/// work may still be running. The daemon then just ends (LK-09).
+/// Stops the daemon of a host. It leaves the cluster cleanly, unless work may still be running. In
+/// that case the daemon ends without leaving (LK-09).
 pub(crate) fn leave(world: &mut World, host: usize) {
     // In a pair that decides by fencing, the leaving node gives up its vote, as the real daemon
     // does.

@@ -21,12 +21,13 @@ pub(super) struct Process {
     /// The daemon to which it is connected.
     daemon: Option<MemberId>,
     /// The daemon that has not noticed yet that the process was killed.
-    unaware: Option<MemberId>,
+    unaware_daemon: Option<MemberId>,
     pub(super) inbox: Vec<LockEvent>,
     outbox: VecDeque<LockRequest>,
 }
 
 impl Process {
+    /// `index` distinguishes the processes of one host. The process starts at once.
     pub(super) const fn new(host: usize, index: usize) -> Self {
         Self {
             host,
@@ -34,7 +35,7 @@ impl Process {
             frozen_until: 0,
             session: Session(SESSIONS * (index as u64 + 1)),
             daemon: None,
-            unaware: None,
+            unaware_daemon: None,
             inbox: Vec::new(),
             outbox: VecDeque::new(),
         }
@@ -42,13 +43,13 @@ impl Process {
 
     /// Kills the process, which starts again at `until`.
     pub(super) fn kill(&mut self, until: Real) {
-        self.unaware = self.daemon.take().or(self.unaware);
+        self.unaware_daemon = self.daemon.take().or(self.unaware_daemon);
         self.starts_at = Some(until);
         self.frozen_until = 0;
         self.inbox.clear();
     }
 
-    /// Starts the process if that is due. Returns whether it was.
+    /// Starts the process if that is due. Returns whether it has started just now.
     pub(super) fn start(&mut self, now: Real) -> bool {
         self.starts_at.take_if(|at| *at <= now).is_some()
     }
@@ -79,9 +80,11 @@ impl Process {
         self.daemon.take_if(|daemon| world.hosts[self.host].me() != Some(*daemon)).is_some()
     }
 
-    /// Connects to the daemon if necessary and possible. Returns whether there is a new connection.
+    /// Connects to the daemon, unless the process is connected, the daemon is stalled, or the
+    /// daemon has yet to notice the end of the previous connection. Returns whether there is a new
+    /// connection.
     pub(super) fn connect(&mut self, world: &World) -> bool {
-        if self.daemon.or(self.unaware).is_some() || world.is_stalled(self.host) {
+        if self.daemon.or(self.unaware_daemon).is_some() || world.is_stalled(self.host) {
             return false;
         }
 
@@ -96,16 +99,16 @@ impl Process {
         self.outbox.push_back(request);
     }
 
-    /// Lets the daemon read the connection: its end if the process was killed, or else the
-    /// requests.
+    /// Lets the daemon read from the connection. It finds the connection closed if the process was
+    /// killed, and otherwise finds the requests.
     pub(super) fn flush(&mut self, world: &mut World) {
-        let has_nothing_to_read = self.outbox.is_empty() && self.unaware.is_none();
+        let has_nothing_to_read = self.outbox.is_empty() && self.unaware_daemon.is_none();
         if has_nothing_to_read || world.is_stalled(self.host) {
             return;
         }
 
         let daemon = world.hosts[self.host].me();
-        if self.unaware.take().is_some_and(|unaware| Some(unaware) == daemon) {
+        if self.unaware_daemon.take().is_some_and(|unaware_daemon| Some(unaware_daemon) == daemon) {
             world.close_client(self.host, self.session);
         }
 
@@ -114,16 +117,17 @@ impl Process {
         {
             // A move that is refused is dropped. Any other request is refused only while the
             // daemon's queue is full, and is sent again later.
-            let is_final = matches!(request, LockRequest::Move { .. });
-            if !world.client_request(self.host, self.session, request.clone()) && !is_final {
+            let is_move = matches!(request, LockRequest::Move { .. });
+            if !world.client_request(self.host, self.session, request.clone()) && !is_move {
                 break;
             }
             self.outbox.pop_front();
         }
     }
 
-    /// Whether a grant is still valid. It is if the same daemon has had quorum without a break
-    /// since then. A real client reads that from memory that it shares with the daemon (LK-03).
+    /// Whether the grant of a lock is still valid. That requires the same daemon, and the same
+    /// *tenure*, or uninterrupted stretch of quorum. A real client reads that from memory that it
+    /// shares with the daemon (LK-03).
     pub(super) fn holds(&self, world: &World, grant: &Grant) -> bool {
         let host = &world.hosts[self.host];
         let running = host.running.as_ref().filter(|daemon| Some(daemon.me) == self.daemon);

@@ -2,9 +2,10 @@
 //! kept running, for example after a pause of the machine (FR-22).
 //!
 //! Other nodes may then have *replaced* its services, so that they ran twice. That is an *overlap*.
-//! The node learns of it when it rejoins, or from a record of the witness. It then publishes a
-//! notice that makes its keeper kill those services, and shares a log of overlaps with the other
-//! nodes (OU-07). The real [`Evidence`] makes the decisions.
+//! The node learns of it when it rejoins, or from a record of the witness, a tie-breaker that keeps
+//! a log on shared storage. It then publishes a notice that makes its keeper (`cman-services`) kill
+//! those services, and shares a log of overlaps with the other nodes (OU-07). The real [`Evidence`]
+//! makes the decisions.
 //!
 //! This module also checks for false alarms. While all assumptions hold, no node may report an
 //! overlap, and no service may be killed as replaced unless its machine is fenced at the storage.
@@ -42,6 +43,7 @@ impl Keepers {
         let system = &self.hosts[host].system;
         let replaced = system.replaced_services();
         let mut works = system.records.iter().filter(|work| replaced.contains(&work.name));
+        // The keeper *holds* the units of such a service, which forbids them to stop.
         works.any(|work| !system.units[index_of(work)].is_held)
     }
 
@@ -98,6 +100,7 @@ impl Keepers {
             runs: &programs.system.runs,
             wall_seconds: world.wall_ms(host) / 1000,
         });
+        // Only a node that is fenced at the storage needs its access restored when it starts.
         let is_fenced_at_storage = parsed.fencing.is_unfenced_at_start(node);
 
         if let Some(notice) = findings.notice {
@@ -113,6 +116,8 @@ impl Keepers {
         }
 
         let replaced = programs.system.replaced_services();
+        // A machine that is fenced at the storage keeps running, so its services may be replaced
+        // although no assumption is broken.
         let is_alarmed = !overlaps.is_empty() || (!replaced.is_empty() && !is_fenced_at_storage);
         if is_alarmed && !self.expects_rivals {
             let what = format!("it reports {overlaps:?}, and kills {replaced:?}");
@@ -120,14 +125,19 @@ impl Keepers {
         }
     }
 
-    /// Each daemon announces a page of its log to the members of its view that it can reach.
+    /// Each daemon announces the next page of its log of overlaps to the members of its view that
+    /// it can reach.
     pub(super) fn share_overlaps(&mut self, world: &World) {
         let view_of = |host: usize| {
             let view = world.hosts[host].view()?;
             if world.is_stalled(host) { None } else { Some(view.id) }
         };
+        // A daemon sends pages only while the digest of some member's log is unknown or different.
+        let unknown_digests = [None];
         for sender in 0..self.hosts.len() {
-            let Some(shared) = self.hosts[sender].overlaps.share(&[None]) else { continue };
+            let Some(shared) = self.hosts[sender].overlaps.share(&unknown_digests) else {
+                continue;
+            };
             let Some(view) = view_of(sender) else { continue };
             for receiver in 0..self.hosts.len() {
                 if view_of(receiver) == Some(view) && world.network.connects(sender, receiver) {

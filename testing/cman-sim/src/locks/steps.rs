@@ -24,7 +24,7 @@ const SLOW_START: Duration = Duration::from_secs(2);
 /// The steps of a service with a file system may take this long to stop.
 const SLOW_STOP: Duration = Duration::from_secs(30);
 
-/// What systemd is asked to do.
+/// A job that systemd has queued for a unit.
 #[derive(Clone, Copy, Debug)]
 enum Order {
     Start { uses_disk: bool },
@@ -35,7 +35,7 @@ enum Order {
 #[derive(Debug, Default)]
 pub(crate) struct Unit {
     activity: Activity,
-    /// A job that waits for other steps.
+    /// The job that has not begun yet, because it waits for other steps.
     order: Option<Order>,
     /// When its start or its stop is complete.
     done_at: Instant,
@@ -92,6 +92,7 @@ impl Unit {
                 self.activity = Activity::Activating;
                 self.done_at = now + chance.pause(SLOW_START);
             }
+            // A start stays queued until the present stop is complete.
             (order @ Some(Order::Start { .. }), Activity::Deactivating) => self.order = order,
             (Some(Order::Stop { within }), Activity::Activating | Activity::Active) => {
                 self.activity = Activity::Deactivating;
@@ -119,9 +120,10 @@ impl Unit {
         let lacks_disk = self.is_mounted && disk_path == DiskPath::Fails;
         match self.activity {
             Activity::Inactive | Activity::Failed => {}
+            // systemd notices that the processes have crashed or were killed.
             _ if !self.has_processes && !self.is_mounted => self.activity = Activity::Failed,
 
-            // The job has to wait. Its duration applies only while the unit has processes.
+            // The job has to wait. `done_at` does not delay a unit whose processes are gone.
             _ if now < self.hangs_until => {}
             _ if now < self.done_at && self.has_processes => {}
             _ if self.is_mounted && disk_path == DiskPath::Hangs => {}
@@ -170,7 +172,8 @@ pub(crate) struct Chain {
 }
 
 impl Chain {
-    /// How its disk treats requests on a machine with this path to the storage.
+    /// Whether requests to the service's disk work, fail or hang. Without DRBD, that is decided by
+    /// `of_machine`, the machine's path to the storage.
     pub(super) fn disk_path(&self, of_machine: DiskPath) -> DiskPath {
         self.drbd_device.unwrap_or(of_machine)
     }
@@ -178,6 +181,7 @@ impl Chain {
     /// `systemctl start` for all steps.
     pub(crate) fn start(&mut self, work: &Work) {
         for unit in &mut self.steps[..work.steps.len()] {
+            // In the simulation, exactly the services with fencing use the shared disk.
             unit.order = Some(Order::Start { uses_disk: work.fencing });
         }
     }

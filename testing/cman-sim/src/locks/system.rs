@@ -22,7 +22,8 @@ use super::{
 };
 use crate::clock::Real;
 
-/// A world has this many addresses, units and jobs. They are known by their index.
+/// Each machine can have this many addresses, this many units and this many jobs. A *job* is a
+/// command that runs under a lock. Each is known by its index.
 pub(crate) const RESOURCES: usize = 4;
 pub(crate) const UNITS: [&str; RESOURCES] = ["a.service", "b.service", "c.service", "d.service"];
 
@@ -61,11 +62,13 @@ pub(crate) struct System {
     pub(super) addresses: [Option<Instant>; RESOURCES],
     /// When the processes of each job end.
     pub(super) jobs: [Option<Instant>; RESOURCES],
+    /// The systemd units of each service.
     pub(crate) units: [Chain; RESOURCES],
     /// The services that the keeper has started and not yet stopped. It records them in the run
     /// directory, so that its successor can stop them (KP-09).
     pub(super) records: Vec<Work>,
-    /// The present and the last finished run of each service with fencing, as the records show.
+    /// For each service with fencing, its present run and its last finished one. A *run* lasts from
+    /// a start of the service here to its stop.
     pub(super) runs: Vec<ServiceRun>,
     /// The daemon's last notice that this node was counted as fenced (FR-22).
     pub(super) notice: Option<FencedNotice>,
@@ -73,7 +76,7 @@ pub(crate) struct System {
     pub(crate) hangs_until: Instant,
     /// Since when its readiness checks fail, on the clock of the world. A boot does not end that.
     pub(crate) unready_since: Option<Real>,
-    /// Whether those checks say that the fault is this machine's.
+    /// Whether the failing readiness checks blame this machine, instead of naming no cause.
     pub(crate) explains_unreadiness: bool,
     pub(crate) defects: Defects,
     /// Whether the keeper has stored that a service has got this machine fenced (KP-44).
@@ -82,7 +85,7 @@ pub(crate) struct System {
     pub(super) failed_starts: [bool; RESOURCES],
     /// How often the keeper has killed the processes of each service.
     pub(crate) kills: [u32; RESOURCES],
-    /// The time of the last step.
+    /// The time of the last call of `advance`.
     now: Instant,
 }
 
@@ -173,8 +176,8 @@ impl System {
     }
 
     /// The result of a readiness check that begins now. An overload makes it fail too, unless it is
-    /// a required check. That tests a role, such as being the primary of a database, which load
-    /// does not change.
+    /// a required check. A required check tests a role, such as being the primary of a database,
+    /// which load does not change.
     pub(super) fn check_readiness(&self, index: usize, is_required: bool) -> CheckResult {
         match self.unready_since {
             Some(_) if self.explains_unreadiness => failure(FailureKind::NodeFault),

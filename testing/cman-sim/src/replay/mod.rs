@@ -37,9 +37,9 @@ const DATAGRAM_BYTES_MAX: usize = 1 << 16;
 pub struct Summary {
     /// The release that wrote the recording.
     pub release: String,
-    /// The cluster.
+    /// The name of the cluster.
     pub cluster: String,
-    /// The node.
+    /// The id of the recorded node.
     pub node: u32,
     /// Whether outputs are recorded.
     pub outputs: bool,
@@ -81,7 +81,7 @@ impl fmt::Display for Difference {
 pub enum Stop {
     /// The recording cannot be read from here on.
     Unreadable(ReadError),
-    /// It does not begin with a setup.
+    /// The first record is not the setup, which has the parameters of the node.
     NoSetup,
     /// Records are missing, so the inputs of the node are incomplete.
     Gap {
@@ -149,11 +149,13 @@ fn replay_into<R: Read>(recording: R, summary: &mut Summary) -> Result<(), Stop>
     let mut replay = Replay::new(begin, *header);
     while let Some(entry) = reader.next().map_err(Stop::Unreadable)? {
         if let Record::Gap { bytes } = entry.record {
+            // Record 0 is the setup, which is always kept.
             return Err(Stop::Gap { bytes, first: entry.number == 1 });
         }
 
         let Entry { number: record, at, .. } = entry;
         let step = catch_unwind(AssertUnwindSafe(|| replay.step(&entry, summary)));
+        // These are the node's reasons for its decisions, if they are being collected.
         for reason in decisions::take() {
             print_line(&format!("{:>16}  {reason}", show::time(Instant::ZERO + at.since(begin))));
         }
@@ -170,6 +172,8 @@ fn replay_into<R: Read>(recording: R, summary: &mut Summary) -> Result<(), Stop>
 /// The replay of one node.
 struct Replay {
     node: Node,
+    /// Shared with the node's cipher, which takes decrypted content from here, and leaves here what
+    /// the node *seals* (encrypts).
     tape: Arc<Mutex<Tape>>,
     /// Whether the recording contains outputs. If not, the node's outputs are discarded.
     outputs: bool,
@@ -185,7 +189,7 @@ struct Pending {
     link: u8,
     source: SocketAddr,
     multicast: bool,
-    /// Its clear header, then zeros.
+    /// Its unencrypted header, followed by zeros in place of the encrypted content.
     bytes: Vec<u8>,
 }
 
@@ -210,6 +214,7 @@ impl Replay {
             let opened = if let Record::Opened(plain) = entry.record { Some(plain) } else { None };
             summary.inputs += 1;
             self.deliver_datagram(pending, opened, entry)?;
+            // An `Opened` record is used up now. Any other record still has to be processed.
             if opened.is_some() {
                 return Ok(());
             }
@@ -254,8 +259,8 @@ impl Replay {
         Err(difference(entry, came))
     }
 
-    /// Passes a recorded input to the node, and returns whether the node has got one. A datagram is
-    /// only held back in `pending`.
+    /// Passes a recorded input to the node, and returns whether it did so. A datagram is not passed
+    /// on yet, but waits in `pending`.
     fn input(&mut self, entry: &Entry<'_>) -> bool {
         let at = entry.at;
         match &entry.record {

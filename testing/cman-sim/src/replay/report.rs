@@ -29,6 +29,7 @@ pub fn report(path: &Path, json: bool, verbose: bool) -> Result<bool, String> {
 }
 
 /// Prints each record of the recording in a file, with its number and its time since the first.
+/// Never returns `Ok(false)`, because nothing is compared.
 pub fn list(path: &Path) -> Result<bool, String> {
     let mut reader = Reader::new(open(path)?).map_err(|error| error.to_string())?;
     let mut first = None;
@@ -48,6 +49,7 @@ fn open(path: &Path) -> Result<impl Read, String> {
 fn as_text(summary: &Summary, equal: bool) -> String {
     let Summary { release, cluster, node, outputs, records, inputs, compared, span_ns, ended } =
         summary;
+    // The release is in the first record, so not even that could be read.
     if release.is_empty() {
         return "nothing was replayed".to_owned();
     }

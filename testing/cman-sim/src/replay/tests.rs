@@ -18,6 +18,10 @@ const STEP: Duration = Duration::from_millis(5);
 const WITH_OUTPUTS: bool = true;
 const WITHOUT_OUTPUTS: bool = false;
 
+/// What the closure of [`altered`] returns for an entry.
+const DROP: bool = true;
+const KEEP: bool = false;
+
 /// The sizes of the parts of a recording, in bytes.
 const FILE_HEADER_SIZE: usize = 8;
 const RECORD_HEADER_SIZE: usize = 12;
@@ -110,6 +114,7 @@ impl Pair {
         for _ in 0..steps {
             self.now += STEP;
             let [first, second] = core::mem::take(&mut inboxes);
+            // The datagrams of node 1 become the inbox of node 0, and the other way round.
             inboxes = [self.run_once(1, &second), self.run_once(0, &first)];
         }
     }
@@ -135,6 +140,7 @@ impl Pair {
 /// Records a node that does everything for which there is a kind of record.
 fn sample_recording(outputs: bool) -> Vec<u8> {
     let mut pair = Pair::new(outputs);
+    // In these 6 s, the nodes form a cluster.
     pair.run(1200);
 
     let group = GroupName::new(b"editors").unwrap();
@@ -152,6 +158,7 @@ fn sample_recording(outputs: bool) -> Vec<u8> {
     }
     pair.run(20);
 
+    // The node learns that its votes are stored on disk, and gets commands. Node 9 does not exist.
     let stored = VoteVersion::default();
     pair.record(&Record::Stored(stored));
     pair.nodes[0].handle_stored(pair.now, stored);
@@ -193,7 +200,8 @@ fn change_votes(pair: &mut Pair) {
 }
 
 /// Copies a recording, and gives the copy a valid checksum. `change` sees each entry first, and may
-/// append other records to the copy. If it returns true, the entry itself is left out.
+/// append other records to the copy. It returns [`DROP`] to leave the entry itself out, or else
+/// [`KEEP`].
 fn altered(recording: &[u8], mut change: impl FnMut(&Entry<'_>, &mut Vec<u8>) -> bool) -> Vec<u8> {
     let mut reader = Reader::new(recording).unwrap();
     let mut bytes = recording[..FILE_HEADER_SIZE].to_vec();
@@ -212,13 +220,14 @@ fn a_recording_replays_to_the_same_outputs() {
     let (summary, result) = replay(&*recording);
 
     assert!(result.is_ok(), "{}", result.unwrap_err());
+    // The exact counts do not matter, as long as the replay is not trivial.
     assert!(summary.compared > 500, "{summary:?}");
     assert!(summary.inputs > 500, "{summary:?}");
     assert!(summary.ended && summary.outputs, "{summary:?}");
     assert_eq!((summary.node, summary.cluster.as_str()), (1, "alpha"));
 
     // The helper with which the other tests alter a recording loses no record.
-    assert_eq!(altered(&recording, |_, _| false).len(), size_with_one_checksum(&recording));
+    assert_eq!(altered(&recording, |_, _| KEEP).len(), size_with_one_checksum(&recording));
 }
 
 /// The size that a recording has with a single checksum at its end.
@@ -260,33 +269,40 @@ fn without_outputs_there_is_nothing_to_compare() {
 
 #[test]
 fn a_missing_or_doubled_output_is_a_difference() {
+    /// This many records at the beginning are taken for the start of the node, and left alone.
+    const STARTUP_RECORDS: u64 = 50;
+    /// The replay may notice a change only at a later record, but not later than this.
+    const RECORDS_LATE_MAX: u64 = 200;
+
     let recording = sample_recording(WITH_OUTPUTS);
     let mut reader = Reader::new(&*recording).unwrap();
 
-    // Find the last record of each kind of output, after the start of the node.
+    // Find the last record of each kind of output, except `Turn`, which ends an iteration of the
+    // daemon's loop.
     let mut last_of = std::collections::BTreeMap::new();
     while let Some(entry) = reader.next().unwrap() {
         let ends_iteration = matches!(entry.record, Record::Turn { .. });
-        if entry.record.is_output() && !ends_iteration && entry.number > 50 {
+        if entry.record.is_output() && !ends_iteration && entry.number > STARTUP_RECORDS {
             last_of.insert(kind(&entry.record), entry.number);
         }
     }
+    // The kinds are `Answer`, `Sealed`, `Transmit`, `Message`, `PortMessage` and `Event`.
     assert_eq!(last_of.len(), 6);
 
     for number in last_of.into_values() {
-        let without = altered(&recording, |entry, _| entry.number == number);
+        let without =
+            altered(&recording, |entry, _| if entry.number == number { DROP } else { KEEP });
         let twice = altered(&recording, |entry, bytes| {
             if entry.number == number {
                 entry.record.append(entry.at, bytes);
             }
-            false
+            KEEP
         });
         for altered_recording in [without, twice] {
             let (summary, result) = replay(&*altered_recording);
             let Err(Stop::Differs(difference)) = result else { panic!("{number}: {result:?}") };
 
-            // The replay may notice the change only at a later record.
-            assert!(difference.record >= number && difference.record <= number + 200);
+            assert!(difference.record >= number && difference.record <= number + RECORDS_LATE_MAX);
             assert_eq!(summary.records, difference.record);
         }
     }
@@ -299,15 +315,15 @@ fn other_client_request_is_a_difference() {
         Record::Request { session, request } => {
             let ClientRequest::Group(GroupRequest::Send { group, safe, .. }) = request.as_ref()
             else {
-                return false;
+                return KEEP;
             };
             let group = group.clone();
             let payload = "something else".into();
             let other = GroupRequest::Send { group, payload, safe: *safe }.into();
             Record::request(session, &other).append(entry.at, bytes);
-            true
+            DROP
         }
-        _ => false,
+        _ => KEEP,
     });
 
     let (_, result) = replay(&*altered_recording);
@@ -317,18 +333,21 @@ fn other_client_request_is_a_difference() {
 
 #[test]
 fn another_lease_is_a_difference() {
+    const UNCHANGED_RECORDS: u64 = 1000;
+
+    // All later records of the lease say that it ends a nanosecond later.
     let recording = sample_recording(WITH_OUTPUTS);
     let altered_recording = altered(&recording, |entry, bytes| match &entry.record {
-        Record::Turn { due, lease } if entry.number > 1000 => {
+        Record::Turn { due, lease } if entry.number > UNCHANGED_RECORDS => {
             let lease = *lease + Duration::from_nanos(1);
             Record::Turn { due: *due, lease }.append(entry.at, bytes);
-            true
+            DROP
         }
-        _ => false,
+        _ => KEEP,
     });
     let (summary, result) = replay(&*altered_recording);
     assert!(matches!(result, Err(Stop::Differs(_))), "{result:?}");
-    assert!(summary.records > 1000);
+    assert!(summary.records > UNCHANGED_RECORDS);
 }
 
 #[test]
@@ -336,7 +355,8 @@ fn a_recording_whose_first_records_were_dropped_is_not_replayed() {
     let mut pair = Pair::new(WITH_OUTPUTS);
     pair.run(400);
 
-    // These requests overflow the recorder's buffer, which then drops its oldest records.
+    // Eight requests of 1 MiB overflow the recorder's buffer of 4 MiB, which then drops its oldest
+    // records.
     let group = GroupName::new(b"g").unwrap();
     let flood = GroupRequest::Send { group, payload: vec![0; 1 << 20].into(), safe: false }.into();
     let flood = Record::request(Session(1), &flood);
@@ -352,6 +372,7 @@ fn a_recording_whose_first_records_were_dropped_is_not_replayed() {
 #[test]
 fn a_recording_that_stops_early_is_replayed_so_far() {
     let recording = sample_recording(WITH_OUTPUTS);
+    // The file is cut off at an arbitrary byte.
     let cut = &recording[..recording.len() * 2 / 3];
     let (summary, result) = replay(cut);
     assert!(matches!(result, Err(Stop::Unreadable(ReadError::Truncated { .. }))), "{result:?}");

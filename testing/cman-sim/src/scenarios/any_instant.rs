@@ -3,8 +3,8 @@
 //!
 //! A ballot is one attempt to agree on a new view. The coordinator exchanges heartbeats with all
 //! members, which renews their leases. While it is silent, the next member in line, its deputy,
-//! does so in its place. Either of them is called a hub. A "token" is the token timeout, after
-//! which a silent member counts as dead.
+//! does so in its place. Either of them is called a hub. A node has quorum only while it has a
+//! lease. A "token" is the token timeout, after which a silent member counts as dead.
 
 use core::time::Duration;
 
@@ -77,6 +77,7 @@ fn run_into_ballot(world: &mut World) -> Result<usize, Violation> {
     }
     heal(world)?;
 
+    // The cluster calms down. The random part varies the time since the last heartbeat.
     let span = token_timeout(world) * 4;
     let phase = Duration::from_nanos(world.prng.below(nanos(span / 4)));
     world.run_for(span + phase)?;
@@ -86,6 +87,7 @@ fn run_into_ballot(world: &mut World) -> Result<usize, Violation> {
         0 => leave(world, host)?,
         1 => world.crash(host),
         _ => {
+            // The node has to be out of the view before it can join.
             world.crash(host);
             world.run_for(span * 2)?;
             world.start(host);
@@ -98,7 +100,7 @@ fn run_into_ballot(world: &mut World) -> Result<usize, Violation> {
         |world: &World| world.hosts.iter().map(|host| host.proposing).eq(before.clone());
     world.run_while(world.now + nanos(span), no_ballot_yet)?;
 
-    // The ballot and the first grants take three round trips.
+    // The ballot and the first renewal of the leases take three round trips, or six one-way delays.
     let Quality { latency, jitter, .. } = world.options.quality;
     let delay = Duration::from_nanos(world.prng.below(nanos(latency + jitter) * 6));
     world.run_for(delay)?;
@@ -107,7 +109,7 @@ fn run_into_ballot(world: &mut World) -> Result<usize, Violation> {
 
 fn loses_any_path(world: &mut World) -> Check {
     for _ in 0..4 {
-        let changing = run_into_ballot(world)?;
+        let changing_host = run_into_ballot(world)?;
 
         let from = world.draw_host();
         let to = world.draw_host();
@@ -117,7 +119,7 @@ fn loses_any_path(world: &mut World) -> Check {
         world.cut(&paths);
 
         world.run_for(token_timeout(world) * 4)?;
-        kept_quorum(world, &others(world, &[changing]))?;
+        kept_quorum(world, &others(world, &[changing_host]))?;
     }
     heal(world)
 }
@@ -131,14 +133,14 @@ fn any_node_fails(world: &mut World) -> Check {
     const CUT_OFF: u64 = 5;
 
     for _ in 0..4 {
-        let changing = run_into_ballot(world)?;
+        let changing_host = run_into_ballot(world)?;
         // If the ballot is due to a crash, the fault below is a second one, and may cost quorum.
-        let is_only_fault = world.hosts[changing].is_alive()
-            || world.hosts[changing].ended == Some(StopReason::Left);
+        let is_only_fault = world.hosts[changing_host].is_alive()
+            || world.hosts[changing_host].ended == Some(StopReason::Left);
 
         let victim = world.draw_host();
         let coordinator_of = |host: usize| Some(world.hosts[host].view()?.id.coordinator.node);
-        let replaces_coordinator = coordinator_of(victim) == Some(world.hosts[changing].node);
+        let replaces_coordinator = coordinator_of(victim) == Some(world.hosts[changing_host].node);
 
         // A stall or a cut lasts between 0.1 and 4.1 tokens.
         let span =
@@ -156,7 +158,7 @@ fn any_node_fails(world: &mut World) -> Check {
 
         // Quorum may pause if a deputy stops receiving while it replaces the coordinator.
         if is_only_fault && !(replaces_coordinator && kind == DEAF) {
-            kept_quorum(world, &others(world, &[changing, victim]))?;
+            kept_quorum(world, &others(world, &[changing_host, victim]))?;
         }
     }
     heal(world)
@@ -191,7 +193,8 @@ fn low_at_install(world: &mut World) -> Check {
     let leaving = member(world);
     let staying = others(world, &[leaving]);
 
-    // Without replies, the leases are not renewed, and the ballot cannot finish.
+    // Without replies to heartbeats, the leases are not renewed. Without `RecoveryStatus`, the
+    // ballot that removes the leaving member cannot finish.
     lose_frames(world, "HeartbeatReply", None);
     lose_frames(world, "RecoveryStatus", None);
     leave(world, leaving)?;

@@ -2,9 +2,10 @@
 //! restarted. The healthy members must keep quorum, and two sides must never have it at the same
 //! time.
 //!
-//! Quorum rests on leases, which a majority renews by grants. A node that has just started gives no
-//! grants for a while, because it may have forgotten earlier ones. So new nodes raise the
-//! number of votes that are needed before they can contribute their own.
+//! Quorum rests on leases, which a majority renews by grants: promises not to support another side
+//! for a while. A node that has just started gives no grants for a while, because it may have
+//! forgotten earlier ones. So new nodes raise the number of votes that are needed before
+//! they can contribute their own.
 //!
 //! A "token" is the token timeout, after which a silent member counts as dead. A node "acts" when
 //! it has quorum.
@@ -179,6 +180,7 @@ fn small_mtu(world: &mut World) -> Check {
     for &host in &rest {
         world.network.set_size_limit(host, victim, Some(DATAGRAM_BYTES_MAX));
     }
+    // Messages of up to 3000 bytes fill whole datagrams.
     world.set_load(load(world, 3000));
 
     wait_together(world, token_timeout(world) * 8, &rest)?;
@@ -197,8 +199,8 @@ fn deaf_for_a_moment(world: &mut World) -> Check {
     let to_hub: Vec<(usize, usize)> =
         others(world, &[hub]).into_iter().map(|host| (host, hub)).collect();
 
-    // The last frame may have arrived an eighth of a token before the cut, so 80 % is near the
-    // limit.
+    // The last frame may have arrived an eighth of a token before the cut, so 80 % of a token is
+    // near the longest deafness that goes unnoticed.
     for percent in [60, 70, 80] {
         let pause = token_timeout(world);
         let deaf_for = token_timeout(world) * percent / 100;
@@ -298,11 +300,13 @@ fn growing_in_one_batch(world: &mut World) -> Check {
         world.hosts[host].promised_until = Instant::FAR;
     }
 
+    // The random wait varies how much is left of the lease of host 0.
     let phase = u32::try_from(world.prng.below(100)).unwrap_or(0);
     world.run_for(token_timeout(world) * phase / 100)?;
     world.lost_quorum.clear();
 
     world.start(1);
+    // This delay ends just before host 1 is admitted.
     world.run_for(token_timeout(world) * 145 / 1000)?;
     for host in 2..5 {
         world.start(host);
@@ -318,6 +322,7 @@ fn dead_coordinator_and_wake_ups(world: &mut World) -> Check {
     world.crash(coordinator(world));
     let survivors = world.running_hosts();
 
+    // The survivors wake up 200 times per token, for 1.5 tokens.
     for _ in 0..300 {
         world.run_for(token_timeout(world) / 200)?;
         for &index in &survivors {
@@ -405,6 +410,9 @@ pub(super) fn without(world: &World, removed: &[usize]) -> Cluster {
     changed
 }
 
+/// Two of five nodes are removed, but all crash when only the coordinator has the new
+/// configuration. All but one start again. The coordinator and one other node are then a majority
+/// of the remaining three, and must get quorum.
 fn removal_interrupted(world: &mut World) -> Check {
     settle(world)?;
     allow_different_configurations(world);
@@ -442,6 +450,7 @@ fn removal_interrupted(world: &mut World) -> Check {
     })
 }
 
+/// A second machine starts with the node id of the coordinator. Its daemon must end each time.
 fn twin_of_the_coordinator(world: &mut World) -> Check {
     settle(world)?;
     let original = coordinator(world);
@@ -451,8 +460,8 @@ fn twin_of_the_coordinator(world: &mut World) -> Check {
     // An operator starts the twin three times, after pauses of so many tokens. Errors are
     // collected, so that its host is removed in any case.
     let mut result = Ok(());
-    for pause in [0, 1, 20] {
-        let pause = token_timeout(world) * pause;
+    for tokens in [0, 1, 20] {
+        let pause = token_timeout(world) * tokens;
         result = result.and(world.run_for(pause));
         world.start(twin);
         let ends =

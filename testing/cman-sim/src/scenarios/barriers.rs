@@ -55,6 +55,9 @@ pub(super) fn all() -> Vec<Scenario> {
     ]
 }
 
+/// The sessions of these clients are numbered upwards from here.
+const SESSION_BASE: u64 = 1000;
+
 /// Each host has one client for each of the [`BARRIERS`].
 struct RandomClients {
     sessions: Vec<[Session; 2]>,
@@ -64,7 +67,7 @@ struct RandomClients {
 
 impl RandomClients {
     fn new() -> Self {
-        let mut clients = Self { sessions: Vec::new(), newest: 1000 };
+        let mut clients = Self { sessions: Vec::new(), newest: SESSION_BASE };
         for _ in 0..NODES {
             let sessions = [clients.new_session(), clients.new_session()];
             clients.sessions.push(sessions);
@@ -165,6 +168,7 @@ fn meet_at_barriers(world: &mut World, prng: &mut Prng) -> Check {
     })?;
 
     // After all faults, the remaining clients pass barriers again.
+    // `ended` counts the waits that were passed, and those that were woken for another reason.
     let (passed_with_faults, _) = world.barriers.ended;
     run_steps(world, prng, &mut clients, QUIET_SPAN, |_, _| {})?;
     let (passed, woken) = world.barriers.ended;

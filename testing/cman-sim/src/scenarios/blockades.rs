@@ -5,7 +5,8 @@
 //! partner. So the broken node leaves the cluster, but only if the others can go on without it.
 //!
 //! In each scenario, two services begin on host 0. A keeper is the program on each node that
-//! requests their locks and runs them.
+//! requests their locks and runs them. Most pairs have a witness, a tie-breaker that keeps a log on
+//! shared storage, its *store*.
 
 use cman_config::combinations::{Arbiter, FenceKind};
 use cman_node::Session;
@@ -100,6 +101,7 @@ fn start_services(world: &mut World) -> Result<Keepers, Violation> {
     // The keepers of the other hosts are down at first, so host 0 gets both locks.
     let mut keepers = Keepers::new(world, &[LockKind::FencedUnit; 2], 1);
     for host in 1..world.hosts.len() {
+        // One keeper runs both services, so naming either lock kills it.
         keepers.kill(world, host, SERVICE_A, LONG / 4);
     }
     keepers.run(world, LONG / 2)?;
@@ -171,6 +173,7 @@ fn hanging_standby(world: &mut World) -> Check {
     kept_quorum(world, &[0])
 }
 
+/// Without a witness, the healthy node gets the services by fencing the broken one.
 fn two_node_pair(world: &mut World) -> Check {
     let mut keepers = start_services(world)?;
     world.set_state_unwritable(0, true);
@@ -178,7 +181,8 @@ fn two_node_pair(world: &mut World) -> Check {
     expect_services_on(&mut keepers, world, 1)
 }
 
-/// A full disk fails each write, but the node can still delete files.
+/// A full disk fails each write, but the node can still delete files. That is enough not to block
+/// the start (FR-18).
 fn full_disk(world: &mut World) -> Check {
     let mut keepers = start_services(world)?;
     world.set_disk_mode(0, DiskMode::Fails);
@@ -187,6 +191,7 @@ fn full_disk(world: &mut World) -> Check {
     expect(world, keepers.holder(SERVICE_A) == Some(1), "the service has moved")
 }
 
+/// Leaving would help nobody, so the service stays down until the disks are repaired.
 fn all_broken(world: &mut World) -> Check {
     let mut keepers = start_services(world)?;
 
@@ -234,6 +239,7 @@ fn majority(world: &mut World) -> Check {
     expect(world, keepers.holder(SERVICE_A).is_some_and(|host| host != 0), "the service has moved")
 }
 
+/// Host 2 has left, so host 1 would have no quorum without the broken host 0.
 fn needed_vote(world: &mut World) -> Check {
     let mut keepers = start_services(world)?;
     crate::locks::leave(world, 2);

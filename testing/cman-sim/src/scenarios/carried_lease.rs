@@ -40,7 +40,7 @@ pub(super) fn all() -> Vec<Scenario> {
     vec![Scenario::plain(("carried-lease", text, 7, carried_lease))]
 }
 
-/// The restarted nodes have no view, but must still report that their earlier promises may be
+/// The restarted nodes have no view yet, but must still report that their earlier promises may be
 /// running.
 fn carried_lease(world: &mut World) -> Check {
     // The node that starts first becomes the coordinator.
@@ -61,6 +61,8 @@ fn carried_lease(world: &mut World) -> Check {
         "the carrier acts in the old view, and the newcomer in the new one",
     )?;
 
+    // All other nodes that know of the newcomer are down now, or crash here. The newcomer is cut
+    // off, and they restart and join the carrier.
     world.crash_together(&LATE);
     world.release();
     split(world, &[NEWCOMER]);
@@ -73,6 +75,7 @@ fn carried_lease(world: &mut World) -> Check {
 /// old view. The carrier stalls again and again, because a node does not count its own stalls as
 /// silence of others. So it keeps waiting for the dead coordinator.
 fn admit_without_the_carrier(world: &mut World) -> Check {
+    // Lets `ms` milliseconds pass, and then stalls the carrier.
     let stall_after = |world: &mut World, ms| {
         world.run_for(Duration::from_millis(ms))?;
         world.stall(CARRIER, Duration::from_millis(700));

@@ -1,10 +1,10 @@
 //! Scenarios with a fault just after the cluster has switched to other timeouts.
 //!
 //! Two settings change. The "token" is the token timeout, after which a silent member counts as
-//! dead. After it was lowered, leases of the old length may still be running, so the nodes stay
-//! patient for that long. The poll period is that of a quorum device, an external server
-//! with a vote. While the nodes may disagree on that period, the vote must not decide anything
-//!
+//! dead. After it was lowered, leases of the old length may still be running, so the nodes wait for
+//! that long before they declare a member dead. The poll period is that of a quorum device,
+//! an external server with a vote. While the nodes may disagree on that period, the vote must not
+//! decide anything.
 
 use super::{
     Scenario,
@@ -68,16 +68,19 @@ fn lower_token(world: &mut World) -> Check {
     until(world, LONG, "all switch", |world| (0..3).all(|host| version(world, host) == Some(2)))?;
 
     world.run_for(SHORT_TOKEN)?;
+    // The switch itself takes one new view.
     few_views(world, 1)
 }
 
 fn outage(world: &mut World) -> Check {
     lower_token(world)?;
 
-    // Each node is cut off from both others, and sends one message.
+    // Each node is cut off from both others, and sends one message. A safe message is delivered
+    // only when all members have it.
     world.start_delivery_log();
     world.cut_for(SHORT_TOKEN * 2, world.paths_between(&[0, 1, 2]));
-    let are_sent = (0..3).all(|host| world.send_message(host, 100, SAFE).is_some());
+    let bytes = 100;
+    let are_sent = (0..3).all(|host| world.send_message(host, bytes, SAFE).is_some());
     expect(world, are_sent, "each node accepts a message")?;
 
     // Each of the three nodes delivers three messages.
@@ -112,6 +115,7 @@ fn missed_poll(world: &mut World, device_poll: Duration) -> Check {
     let switched = coordinator(world);
     let behind = 1 - switched;
     let next = Cluster { config_version: 2, device_poll, ..(*world.cluster()).clone() };
+    // Only the coordinator installs the view that brings the new configuration.
     withhold_installs(world);
     propose(world, switched, &Rc::new(next))?;
     world.run_while(world.now + nanos(LONG), |world| version(world, switched) == Some(1))?;
@@ -124,7 +128,8 @@ fn missed_poll(world: &mut World, device_poll: Duration) -> Check {
     world.run_for(LONG)?;
     expect(world, version(world, behind) == Some(1), "one has missed the switch")?;
 
-    // When the switch is complete, the vote of the device lets one node survive the other.
+    // The other node catches up. When the switch is complete, the vote of the device lets one node
+    // survive the other.
     world.release();
     world.heal();
     wait_together(world, LONG, &[0, 1])?;

@@ -41,7 +41,8 @@ const FRAME_BYTES: u64 = 1442;
 const FRAME_PAYLOAD_BYTES: u64 = 1270;
 const BYTES_PER_MEGABIT: u64 = 125_000;
 
-/// A scenario that takes the length of the queue in front of each cable, as the time to drain it.
+/// The function of a scenario. Its `Duration` is the length of the queue in front of each cable,
+/// given as the time that the cable needs to drain it.
 type QueueSteps = fn(&mut World, Duration) -> Check;
 
 /// Scenarios that run with both a short and a long queue. Senders must adapt to the slowest link,
@@ -96,7 +97,7 @@ pub(super) fn all() -> Vec<Scenario> {
     all
 }
 
-/// Gives these hosts cables with a limited rate.
+/// Gives these hosts cables that carry `megabits` per second.
 pub(super) fn limit(world: &mut World, hosts: &[usize], megabits: u64, queue: Duration) {
     // A switch keeps the order of the datagrams on each path.
     world.network.quality.jitter = Duration::ZERO;
@@ -107,7 +108,7 @@ pub(super) fn limit(world: &mut World, hosts: &[usize], megabits: u64, queue: Du
 
 /// A cable has carried `carried_bytes` within `span` to transport `payload_bytes`. Fails unless the
 /// payload has kept it at least 70 % busy, and the protocol has added at most 30 %. Order records
-/// and acknowledgements alone add up to 15 %, if each unit gets a record of its own.
+/// and acknowledgements alone add up to 15 %, if each unit gets an order record of its own.
 fn expect_efficient(
     world: &mut World,
     megabits: u64,
@@ -157,7 +158,8 @@ fn slow_links(world: &mut World, queue: Duration) -> Check {
     programs.run_for(world, span)?;
     programs.expect_undisturbed(world, RESPONSIVE)?;
 
-    // The senders do not get equal shares, so the busiest direction is the bottleneck.
+    // The senders do not get equal shares, so only the busiest direction of one cable is checked.
+    // Each pair is its payload and the bytes that it has carried.
     let mut busiest = (0, 0);
     for (host, cable) in programs.hosts.iter().zip(world.network.cables.values()) {
         let incoming = (host.delivered_bytes - host.own_bytes, cable.incoming.carried_bytes);
@@ -167,7 +169,7 @@ fn slow_links(world: &mut World, queue: Duration) -> Check {
     expect_efficient(world, 20, span, busiest)
 }
 
-/// How often a sender puts each unit on its own cable.
+/// How many copies of each unit cross the sender's cable: one for all receivers, or one for each.
 fn copies(world: &World) -> u64 {
     if world.hosts[0].cluster.multicast { 1 } else { world.hosts.len() as u64 - 1 }
 }
@@ -225,11 +227,15 @@ fn random_loss(world: &mut World) -> Check {
     programs.flood(&[member(world)], MESSAGE_BYTES);
 
     world.network.quality.loss = 5 * PERCENT;
-    expect_rate(world, &mut programs, 1, 10_000)?;
+    let seconds = 1;
+    let kilobytes_min = 10_000;
+    expect_rate(world, &mut programs, seconds, kilobytes_min)?;
 
     // Under heavy loss, one unlucky repair can take a second, so the average needs more time.
     world.network.quality.loss = 30 * PERCENT;
-    expect_rate(world, &mut programs, 5, 500)
+    let seconds = 5;
+    let kilobytes_min = 500;
+    expect_rate(world, &mut programs, seconds, kilobytes_min)
 }
 
 fn distance(world: &mut World) -> Check {
@@ -239,7 +245,11 @@ fn distance(world: &mut World) -> Check {
 
     programs.flood(&[member(world)], MESSAGE_BYTES);
     programs.run_for(world, 3 * SECOND)?;
-    expect_rate(world, &mut programs, 1, 3_800)?;
+
+    // That is about 70 % of the payload that 50 Mbit/s can carry.
+    let kilobytes_min = 3_800;
+    let seconds = 1;
+    expect_rate(world, &mut programs, seconds, kilobytes_min)?;
     programs.expect_undisturbed(world, RESPONSIVE)
 }
 
@@ -264,6 +274,7 @@ fn blocked_delivery(world: &mut World) -> Check {
 /// link. On a still slower link the grant would take longer than this scenario allows,
 /// which is a known limit (R-55o).
 fn lock_beside_flood(world: &mut World) -> Check {
+    /// The client that requests the locks.
     const KEEPER: Session = Session(103);
     const MEGABITS: u64 = 4;
     /// A queue of 256 KB at that rate.

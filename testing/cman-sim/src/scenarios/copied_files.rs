@@ -283,6 +283,7 @@ fn removed_node_knows_a_member(world: &mut World) -> Check {
     // n1 and n2 stay in a view without quorum for a long time, until n4 completes their majority.
     let newer = unicast_file(world, 2, &[N1, N2, N4, N5]);
     for host in [N1, N2, N4] {
+        // These nodes send with the new key, and can still read the datagrams of n3.
         world.hosts[host].keys = vec![NEW_KEY, OLD_KEY];
         start_with(world, newer.clone(), &[host]);
         if host == N4 {
@@ -298,8 +299,8 @@ fn removed_node_knows_a_member(world: &mut World) -> Check {
     )
 }
 
-/// The lease of n1 rests on a promise of n2. n2 takes over a file that no longer names n1, and
-/// restarts. It must still keep its promise, and give n3 no quorum until that lease has ended.
+/// The lease of n1 rests on a promise of n2. Then n2 takes over a file that no longer names n1, and
+/// restarts. n2 must still keep its promise, and give n3 no quorum until that lease has ended.
 fn file_and_a_promise(world: &mut World) -> Check {
     // n1 and n2 get quorum, while n3 runs with the newer file behind a cut.
     split(world, &[N3]);
@@ -314,8 +315,8 @@ fn file_and_a_promise(world: &mut World) -> Check {
     world.run_for(token_timeout(world) * 2)?;
 
     // n2 restarts on the side of n3, and takes over the newer file. Its disk is slow, so that it
-    // sends a hello meanwhile. The hello tells n3 that n2 hears it, and n3 stops holding back
-    // because of the conflict.
+    // sends a hello meanwhile. The hello tells n3 that n2 hears it, so the conflict no longer keeps
+    // n3 from getting quorum.
     world.heal();
     split(world, &[N1]);
     world.set_disk_mode(N2, DiskMode::Works(token_timeout(world) / 8));
@@ -378,7 +379,8 @@ fn file_after_a_refusal(world: &mut World) -> Check {
     start_with(world, version_1, &[N1]);
     world.run_for(token_timeout(world))?;
 
-    // The quorum is cut off for the rest of the run, which is shorter than a refusal is remembered.
+    // n3 and n4, which have quorum, are cut off for the rest of the run. That is shorter than the
+    // time for which n1 must remember their refusal.
     split(world, &[N1, N2]);
     world.run_for(token_timeout(world) * 3)?;
     let version_2 = multicast_file(world, 2, &[N1, N2]);

@@ -2,8 +2,8 @@
 //!
 //! In a view change, a proposer (usually the coordinator, or else its deputy) collects the state of
 //! the members, lets them recover missing messages, and tells them to install the view. One such
-//! attempt is a ballot. `World::arm` sets up a fault that hits the proposer at a given point of its
-//! ballot.
+//! attempt is a ballot. `World::arm` sets up a fault that hits a given number of proposers in a
+//! row, each at a given point of its ballot.
 //!
 //! A "token" is the token timeout, after which a silent member counts as dead. The descriptions
 //! also call it T. The comments name the rules in `docs/spec` that a scenario tests.
@@ -202,6 +202,7 @@ fn reported_late(world: &mut World, _: &mut Prng) -> Check {
         world.start(host);
         settle(world)?;
 
+        // The will of the former daemon is sent only now.
         world.hosts[host].last_will = will;
         world.send_last_will(host);
         world.run_for(token_timeout(world))?;
@@ -244,10 +245,10 @@ fn hit_proposers(world: &mut World, prng: &mut Prng, faults: ProposerFaults) -> 
     Ok(())
 }
 
-/// Two lone coordinators cannot reach each other, and both propose a view with a third node under
-/// the same epoch (view number). The third node installs the view of the first one, which crashes.
-/// Then the second proposal arrives. The checkers fail the run if the node installs that epoch
-/// again.
+/// Two nodes cannot reach each other. Each coordinates a view of its own, and both propose a view
+/// with a third node under the same epoch (view number). The third node installs the view of the
+/// first one, which crashes. Then the second proposal arrives. The checkers fail the run if the
+/// node installs that epoch again.
 fn twin_epoch(world: &mut World, _: &mut Prng) -> Check {
     let timeout = token_timeout(world);
     let first = 0;
@@ -258,6 +259,7 @@ fn twin_epoch(world: &mut World, _: &mut Prng) -> Check {
     world.start(second);
     world.run_for(timeout * 5)?;
 
+    // The proposal of the second node is held back in the network, until `release` below.
     let kind = Some("Propose".to_owned());
     let mut script = Script::default();
     script.losses.push(Loss { from: Some(second), to: Some(third), kind, held: true });

@@ -2,8 +2,8 @@
 //!
 //! A program marks its node as dirty if it has state, such as locks, that becomes invalid once
 //! other nodes continue without it. A node without the mark is clean. Two dirty partitions never
-//! merge. A dirty node from another partition is "disallowed": it may not join. It ends when the
-//! side with quorum rejects it.
+//! merge. The descriptions of the scenarios say "with state" for dirty. A dirty node from another
+//! partition is "disallowed": it may not join. It ends when the side with quorum rejects it.
 //!
 //! A "token" is the token timeout, after which a silent member counts as dead.
 
@@ -168,6 +168,7 @@ fn merge_even(world: &mut World) -> Check {
     // Neither half has quorum, so no node ends. Nor do they keep trying to merge.
     world.run_for(Duration::from_secs(120))?;
     nothing_changed(world)?;
+    // Each host comes with the node ids of the other half, which are the hosts' indices plus one.
     for (host, other_half) in [(0, [3, 4]), (1, [3, 4]), (2, [1, 2]), (3, [1, 2])] {
         let ids = disallowed_nodes(world, host);
         expect(world, ids == other_half, format!("host {host} shows {ids:?} as disallowed"))?;
@@ -307,6 +308,7 @@ fn late_rejection(world: &mut World, sender: Sender) -> Check {
     hold_frames(world, "Reject", clean);
     world.repair(&paths);
     until(world, token_timeout(world) * 3, "a rejection is on its way", is_holding)?;
+    // That rejection stays in the network until `release` below. Later ones pass.
     world.script.get_or_insert_default().losses.clear();
 
     wait_disallowed(world, dirty)?;
@@ -336,12 +338,14 @@ fn clean_halves(world: &mut World) -> Check {
 /// and its coordinator learns that only during the view change that would merge them.
 fn unreported(world: &mut World) -> Check {
     let paths = separate(world, &[0, 1])?;
-    // For four tokens, members reject a coordinator that they have lost.
+    // For four tokens, members reject a coordinator that they have lost, which would delay
+    // the merge.
     world.run_for(token_timeout(world) * 4)?;
     mark_dirty(world, &[0])?;
 
     let (dirty, its_coordinator) = if world.hosts[2].coordinates() { (3, 2) } else { (2, 3) };
-    // The member cannot report its mark, and the halves meet before it is missed.
+    // The member cannot report its mark, and the halves meet before its coordinator takes it for
+    // dead.
     world.cut(&[(dirty, its_coordinator)]);
     let result = world.command(dirty, Command::SetDirty);
     expect(world, result.is_ok(), format!("it is marked: {result:?}"))?;
@@ -349,6 +353,7 @@ fn unreported(world: &mut World) -> Check {
     world.repair(&paths);
     let rest: Vec<usize> = others(world, &[dirty]);
     wait_together(world, token_timeout(world) * 5, &rest)?;
+    // The dirty member is left out of the merged view itself, and not evicted by a second one.
     let views = world.installed.iter().filter(|(_, host)| *host == its_coordinator).count();
     expect(world, views == 1, format!("{views} views of its coordinator: it came at once"))?;
     wait_disallowed(world, dirty)
@@ -362,8 +367,8 @@ fn long_ago(world: &mut World) -> Check {
     let [.., oldest, a, b] = hosts[..] else { return expect(world, false, "three members") };
     let within = token_timeout(world) * 6;
 
-    // The network splits into the side with quorum, the oldest of the three nodes, and the other
-    // two.
+    // `oldest`, `a` and `b` are the three members that started last. The network splits into three
+    // parts: the side with quorum, `oldest` alone, and `a` with `b`.
     let mut sides = vec![0; world.hosts.len()];
     sides[oldest] = 1;
     sides[a] = 2;
@@ -374,7 +379,8 @@ fn long_ago(world: &mut World) -> Check {
     let (clean, dirty) = if world.hosts[a].coordinates() { (a, b) } else { (b, a) };
     mark_dirty(world, &[dirty])?;
 
-    // The side with quorum receives the hellos of the dirty view, but its rejections are lost.
+    // The side with quorum receives the hellos by which the coordinator of the dirty view looks for
+    // other nodes, but its rejections are lost.
     let quorum_coordinator = coordinator(world);
     let to_quorum = [(clean, quorum_coordinator), (quorum_coordinator, clean)];
     lose_frames(world, "Reject", None);

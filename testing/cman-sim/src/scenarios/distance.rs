@@ -27,6 +27,7 @@ pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(Scenario::plain).collect()
 }
 
+const MESSAGE_BYTES: usize = 64;
 const MESSAGES: u64 = 300;
 
 /// Lets one member send [`MESSAGES`] messages, 100 per second. Returns how many datagrams and how
@@ -41,7 +42,7 @@ fn measure_traffic(world: &mut World) -> Result<(u64, u64), Violation> {
     let sender = member(world);
     let mut keys = Vec::new();
     for _ in 0..MESSAGES {
-        keys.push(send(world, sender, 64)?);
+        keys.push(send(world, sender, MESSAGE_BYTES)?);
         world.run_for(Duration::from_millis(10))?;
     }
     world.run_for(token_timeout(world) / 2)?;
@@ -53,6 +54,7 @@ fn measure_traffic(world: &mut World) -> Result<(u64, u64), Violation> {
 fn quiet_stream(world: &mut World) -> Check {
     settle(world)?;
     let (datagrams, _) = measure_traffic(world)?;
+    // One datagram has the message and one its order record. A third allows for all other traffic.
     expect(world, datagrams <= MESSAGES * 3, format!("{datagrams} datagrams, {MESSAGES} messages"))
 }
 

@@ -32,7 +32,8 @@ use crate::{
 };
 
 /// The name, description, number of nodes and function of each scenario. The comments name the
-/// rules in `docs/spec` that a scenario tests.
+/// rules in `docs/spec` that a scenario tests. A number that a closure passes on is a count of
+/// members, which the function explains.
 const CASES: [(&str, &str, usize, PlainSteps); 18] = [
     //
     (
@@ -302,8 +303,8 @@ pub(crate) fn receive_again_when_given_up(
 }
 
 /// The coordinator gets only two answers to its proposal, and proposes a view with just these two
-/// members. All members still have contact, so only the small size of that view tells the two not
-/// to follow.
+/// members. All members still have contact, so the small size of that view is the only reason for
+/// the two to refuse it.
 fn small_part(world: &mut World) -> Check {
     settle(world)?;
     let hub = coordinator(world);
@@ -337,6 +338,7 @@ fn blames_a_laggard(world: &mut World) -> Check {
     world.set_load(Some(MessageLoad { gap: timeout / 20, ..MessageLoad::plain() }));
     lose_frames(world, "Relay", None);
     lose_frames(world, "Ack", Some((laggard, hub)));
+    // By the end of this time, the coordinator is about to evict the laggard.
     world.run_for(percent_of_token(world, 145))?;
 
     let paths_to_hub = unheard.iter().map(|&host| (host, hub)).collect();
@@ -480,10 +482,10 @@ fn one_echo(world: &mut World) -> Check {
     heal(world)
 }
 
-/// Large datagrams do not reach half of the members, so they lag behind with messages. Quorum needs
-/// these members and not the coordinator, so the coordinator blames itself and gives up its view.
-/// All other nodes must keep quorum, even if `unaware_count` of them do not receive the hellos (the
-/// datagrams of a node without a view) that tell them so.
+/// Large datagrams do not reach half of the members, so they lag behind with messages. Evicting
+/// them would cost quorum, so the coordinator blames itself and gives up its view. All other nodes
+/// must keep quorum, even if `unaware_count` of them do not learn that it has given up, because
+/// they miss its hellos (the datagrams of a node without a view).
 fn without_messages(world: &mut World, unaware_count: usize) -> Check {
     const DATAGRAM_BYTES_MAX: usize = 900;
     const MESSAGE_BYTES_MAX: usize = 1200;
@@ -493,6 +495,7 @@ fn without_messages(world: &mut World, unaware_count: usize) -> Check {
         let hub = coordinator(world);
         let gap = token_timeout(world) / 4;
         let rest = others(world, &[hub]);
+        // These are four of the eight nodes.
         let lagging = &rest[3..];
 
         for (from, to) in between(&others(world, lagging), lagging) {

@@ -72,6 +72,7 @@ pub(super) fn in_rounds(
     method: Method,
     (name, text, nodes, rounds, round): (&str, &'static str, usize, u32, Round),
 ) -> Scenario {
+    // The nodes of a pair must have met before either may have quorum.
     let cluster = Cluster { wait_for_all: nodes == 2, ..Cluster::plain(nodes) };
     Scenario::new(name, text, cluster, move |world, prng| {
         settle(world)?;
@@ -85,7 +86,8 @@ pub(super) fn in_rounds(
     })
 }
 
-/// Waits until an agent runs, and returns its host.
+/// Waits until an agent runs, and returns its host. [`ATTEMPT_MAX`] is enough time for one attempt
+/// at fencing.
 fn wait_for_agent(machines: &mut Machines, world: &mut World) -> Result<usize, Violation> {
     let begun =
         machines.run_until(world, ATTEMPT_MAX, |machines, _| machines.fencer().is_some())?;
@@ -123,6 +125,7 @@ fn failures(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
 /// Waits until all fencing is over, and checks that it has hit each of the `lost` hosts once and no
 /// other host. Then starts all machines again.
 fn expect_fenced_once(machines: &mut Machines, world: &mut World, mut lost: Vec<usize>) -> Check {
+    /// Enough for three failures of the agent and one success.
     const ATTEMPTS: u32 = 4;
     wait_fenced(machines, world, ATTEMPTS)?;
     machines.run(world, ATTEMPT_MAX)?;
@@ -173,6 +176,7 @@ fn late_report(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Chec
 /// Each node of a split pair tries to fence the other. The checkers fail the run if both have
 /// quorum at the same time.
 fn two_nodes(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {
+    // The first zero, one or two agents fail, and the split comes at a random moment.
     machines.failures_left = u32::try_from(prng.below(3)).unwrap_or(0);
     machines.run(world, Duration::from_millis(prng.below(2_000)))?;
     split(world, &[0]);

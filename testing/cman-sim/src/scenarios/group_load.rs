@@ -33,6 +33,9 @@ const STEP: Duration = Duration::from_millis(2);
 const STEPS_PER_PROCESS_CRASH: u64 = 100;
 const STEPS_PER_DEPARTURE: u64 = 1500;
 
+/// The sessions of the processes are numbered upwards from here.
+const SESSION_BASE: u64 = 1000;
+
 /// The checker must have compared at least so many events.
 const COMPARED_MIN: u64 = 100_000;
 
@@ -52,12 +55,13 @@ pub(super) fn all() -> Vec<Scenario> {
 /// session.
 struct RandomClients {
     sessions: Vec<Vec<Session>>,
+    /// The number of the latest session.
     newest: u64,
 }
 
 impl RandomClients {
     fn new() -> Self {
-        let mut clients = Self { sessions: Vec::new(), newest: 1000 };
+        let mut clients = Self { sessions: Vec::new(), newest: SESSION_BASE };
         for _ in 0..NODES {
             let sessions = (0..PROCESSES_PER_NODE).map(|_| clients.new_session()).collect();
             clients.sessions.push(sessions);
@@ -89,6 +93,7 @@ impl RandomClients {
             3 => GroupRequest::Leave { group },
             _ => {
                 let length = prng.index(300);
+                // The content does not matter. It repeats the lowest byte of the group's number.
                 let payload = vec![number.to_be_bytes()[7]; length].into();
                 GroupRequest::Send { group, payload, safe: prng.below(10) == 0 }
             }
@@ -131,11 +136,12 @@ fn random_clients(world: &mut World, prng: &mut Prng) -> Check {
         is_fully_formed(world) && !world.running_hosts().iter().any(is_syncing)
     })?;
     world.run_for(token_timeout(world))?;
+    // No message may still be waiting for its delivery.
     world.check_idle(coordinator(world))?;
 
     let groups = groups_with_members(world);
-    let all = u64::try_from(groups.len()).is_ok_and(|count| count == GROUPS);
-    expect(world, all, format!("only {} groups have members", groups.len()))?;
+    let are_all_used = u64::try_from(groups.len()).is_ok_and(|count| count == GROUPS);
+    expect(world, are_all_used, format!("only {} groups have members", groups.len()))?;
 
     // The checker compares the events of a view when it ends, so a crash ends the last one.
     world.crash(member(world));

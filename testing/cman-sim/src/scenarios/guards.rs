@@ -1,9 +1,9 @@
 //! Scenarios in which machines are fenced by their own guard, without a fence device (FR-09).
 //!
-//! When a node loses quorum, its guard ends the programs that write to shared storage. If it
-//! cannot, a watchdog resets the machine. The other nodes count the node as fenced once they have
-//! had quorum for as long as that may take. The checkers of the simulator fail the run if a machine
-//! still writes by then.
+//! When a node loses quorum, its guard, a program on the same machine, ends the programs that write
+//! to shared storage. If it cannot, a watchdog resets the machine. The other nodes count the node
+//! as fenced once they have had quorum for as long as that may take. The checkers of the simulator
+//! fail the run if a machine still writes by then.
 
 use cman_node::Command;
 use cman_quorum::{Timing, guard::Guard};
@@ -25,6 +25,10 @@ use crate::{
     violation::Check,
     world::World,
 };
+
+/// The states of a network cable, for `Machines::plug`.
+const PLUGGED: bool = true;
+const UNPLUGGED: bool = false;
 
 /// The name, description, number of nodes, number of rounds and function of each scenario.
 const CASES: [(&str, &str, usize, u32, Round); 5] = [
@@ -51,11 +55,12 @@ pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(|case| in_rounds(Method::Guard, case)).collect()
 }
 
-/// Even if no program can be stopped, an outage up to the length that the product calls harmless
-/// must reset no machine.
+/// Even if no program can be stopped, an outage of the network up to the length that the product
+/// calls harmless must reset no machine.
 fn short_outage(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {
     let all = world.running_hosts();
     machines.unstoppable.clone_from(&all);
+    // For this long after a loss of quorum, the guard still feeds the watchdog.
     let patience = machines.stop_time + Guard::gives_up_after(WATCHDOG);
     let longest_harmless = Guard::outage_within(&Timing::new(token_timeout(world)), patience);
 
@@ -65,11 +70,11 @@ fn short_outage(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> 
         machines.run(world, ATTEMPT_MAX * 2 + Duration::from_millis(prng.below(1000)))?;
 
         for &host in &all {
-            machines.plug(world, host, false);
+            machines.plug(world, host, UNPLUGGED);
         }
         machines.run(world, span)?;
         for &host in &all {
-            machines.plug(world, host, true);
+            machines.plug(world, host, PLUGGED);
         }
 
         machines.run(world, WATCHDOG * 2)?;
@@ -83,6 +88,7 @@ fn short_outage(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> 
 /// turns. Host 0 keeps asking for host 3 to be fenced. It must not count the time in which it had
 /// no quorum itself, because host 3 may have had quorum then.
 fn alternating_quorum(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
+    // A long wait for the guard spans several phases, and host 3 writes until it is reset.
     machines.stop_time *= 3;
     machines.unstoppable = vec![3];
     // Nodes are fenced only on request.
@@ -90,9 +96,13 @@ fn alternating_quorum(machines: &mut Machines, world: &mut World, _: &mut Prng) 
 
     // The side of each host, and for how many milliseconds the network is split like that.
     let phases = [
+        // Host 0 has the majority.
         ([0, 0, 0, 1, 1], 2_400),
+        // Host 3 has it.
         ([0, 1, 1, 1, 1], 9_500),
+        // No side has it.
         ([0, 1, 1, 2, 2], 2_200),
+        // Host 0 has it again.
         ([0, 0, 0, 1, 1], 15_000),
     ];
     for (sides, milliseconds) in phases {
@@ -119,6 +129,7 @@ fn new_view(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
     machines.run(world, token_timeout(world) + reset_time / 2)?;
     _ = world.command(3, Command::Leave { remove: false });
 
+    // The old wait would have ended after half of `reset_time`.
     let is_early = machines.run_until(world, reset_time * 9 / 10, is_fenced)?;
     expect(world, !is_early, "the guard gets its whole time in the new view")?;
     let is_done = machines.run_until(world, reset_time / 2, is_fenced)?;

@@ -86,8 +86,8 @@ pub(super) fn all() -> Vec<Scenario> {
 }
 
 /// Applies `fault` to each node of a pair in turn, at different moments of the poll period. The
-/// other node must take over, and may need `extra` time beyond the usual. The victim has the faster
-/// path to the store, so it would win a fair race.
+/// other node must take over, which `one_continues` checks, and may need `extra` time beyond the
+/// usual. The victim has the faster path to the store, so it would win a fair race.
 fn each_victim_loses(
     world: &mut World,
     extra: Duration,
@@ -100,10 +100,13 @@ fn each_victim_loses(
         let slow_path =
             StoreAccess { request_delay: Duration::from_millis(20), ..StoreAccess::default() };
         set_store_access(world, survivor, slow_path);
+        // Each round shifts the fault by a further seventh of the poll period.
         world.run_for(LONG + POLL * round.into() / 7)?;
         wait_for_votes(world)?;
 
         fault(world, victim)?;
+        // `TAKEOVER` applies to the usual token, and grows by twice the amount by which a token is
+        // longer.
         let within = TAKEOVER + (token_timeout(world) - TOKEN) * 2 + extra;
         one_continues(world, within, &[&[survivor]])?;
     }
@@ -134,7 +137,8 @@ fn gateway_down(world: &mut World) -> Check {
     })
 }
 
-/// The carrier returns at once, but the spanning tree blocks the port. No ping notices it.
+/// The carrier returns at once, but the spanning tree blocks the port. The pings to the gateway do
+/// not show that, so the recent loss of the carrier has to decide.
 fn blocked_port(world: &mut World) -> Check {
     each_victim_loses(world, Duration::ZERO, |world, victim| {
         split(world, &[victim]);
@@ -148,6 +152,7 @@ fn blocked_port(world: &mut World) -> Check {
 fn switch_down(world: &mut World) -> Check {
     world.set_cable(0, Cable::Pulled);
     world.set_cable(1, Cable::Pulled);
+    // Either node may win. Each sees two faults: no carrier, and no answer to its pings.
     one_continues(world, TAKEOVER + DELAY * 2, &[&[0], &[1]])
 }
 
@@ -207,6 +212,7 @@ fn unplugged_half(world: &mut World) -> Check {
     one_continues(world, TAKEOVER, &[&others(world, &cut_off)])
 }
 
+/// The store hangs for one node or for both. Afterwards the vote must return, and not lapse again.
 fn long_hang(world: &mut World) -> Check {
     for (seconds, hosts) in [(20, &[0][..]), (150, &[0]), (1000, &[0, 1])] {
         for &host in hosts {
@@ -239,6 +245,8 @@ fn join_survivor_without_store(world: &mut World) -> Check {
     until(world, LONG, "the partner joins", |world| acts_alone(world, &[0, 1]))
 }
 
+/// Host 0 has the vote but no store, so host 1 writes for it. Host 1 must then be able to go on
+/// alone, however host 0 ends.
 fn handover(world: &mut World) -> Check {
     #[derive(PartialEq)]
     enum Ending {

@@ -87,8 +87,8 @@ pub(crate) fn deputy(world: &World) -> usize {
     faults::deputy(world).unwrap_or(0)
 }
 
-/// Drops the frames of this kind on one path `(from, to)`, or on all paths. The loss ends when the
-/// scenario sets `world.script` to `None`.
+/// Drops the frames of this kind on one path `(from, to)`, or on all paths. The loss ends with
+/// [`stop_losing_frames`].
 pub(crate) fn lose_frames(world: &mut World, kind: &str, path: Option<(usize, usize)>) {
     let (from, to) = path.unzip();
     let loss = Loss { from, to, kind: Some(kind.to_owned()), held: false };
@@ -122,7 +122,7 @@ pub(crate) fn leave_remove(world: &mut World, host: usize) -> Check {
     request(world, host, Command::Leave { remove: true })
 }
 
-/// An administrator on the host `by` kills the node of this host.
+/// An administrator on the host `by` kills the node of `host`.
 pub(crate) fn kill(world: &mut World, by: usize, host: usize) -> Check {
     let node = world.hosts[host].node;
     request(world, by, Command::Kill { node, because: String::new() })
@@ -135,6 +135,7 @@ fn request(world: &mut World, host: usize, command: Command) -> Check {
 
 /// An administrator proposes a configuration on this host.
 pub(crate) fn propose(world: &mut World, host: usize, cluster: &Rc<Cluster>) -> Check {
+    // The file names the first of the host's keys, which is the one that it sends with.
     let key = world.hosts[host].keys[0];
     let file = world.config_file(cluster, key);
     let accepted = world.command(host, Command::ProposeConfig(file)).is_ok();
@@ -215,6 +216,7 @@ pub(crate) fn together(world: &World, hosts: &[usize]) -> bool {
 /// That may take longer than `within` only if they have too few votes for quorum. Such nodes first
 /// wait for the silent members to return.
 pub(crate) fn wait_together(world: &mut World, within: Duration, hosts: &[usize]) -> Check {
+    // Messages number the hosts from 1.
     let numbers: Vec<_> = hosts.iter().map(|host| host + 1).collect();
     let what = format!("hosts {numbers:?} in a view of their own");
 
@@ -226,6 +228,8 @@ pub(crate) fn wait_together(world: &mut World, within: Duration, hosts: &[usize]
         return Ok(());
     }
 
+    // They are late. That is allowed only if they were waiting for silent members, and if their
+    // view turns out to lack the votes for quorum.
     let has_waited = hosts.iter().any(|&host| world.hosts[host].has_waited());
     expect(world, has_waited, format!("not within {} ms: {what}", within.as_millis()))?;
     let wait = world.cluster().timing().silence_wait() + token_timeout(world);
@@ -261,24 +265,30 @@ pub(crate) fn split(world: &mut World, side: &[usize]) -> Vec<(usize, usize)> {
     paths
 }
 
-/// All hosts except those in `than`. An empty list gives all hosts.
-pub(crate) fn others(world: &World, than: &[usize]) -> Vec<usize> {
-    (0..world.hosts.len()).filter(|host| !than.contains(host)).collect()
+/// All hosts except those in `excluded`. An empty list gives all hosts.
+pub(crate) fn others(world: &World, excluded: &[usize]) -> Vec<usize> {
+    (0..world.hosts.len()).filter(|host| !excluded.contains(host)).collect()
 }
 
 /// The paths on which a host receives. If they are cut, the host is deaf.
 pub(crate) fn paths_to(world: &World, host: usize) -> Vec<(usize, usize)> {
-    world.paths_of(host, false, true)
+    let outgoing = false;
+    let incoming = true;
+    world.paths_of(host, outgoing, incoming)
 }
 
 /// The paths on which a host sends. If they are cut, the host is mute.
 pub(crate) fn paths_from(world: &World, host: usize) -> Vec<(usize, usize)> {
-    world.paths_of(host, true, false)
+    let outgoing = true;
+    let incoming = false;
+    world.paths_of(host, outgoing, incoming)
 }
 
 /// All paths of a host, in both directions.
 pub(crate) fn paths_to_and_from(world: &World, host: usize) -> Vec<(usize, usize)> {
-    world.paths_of(host, true, true)
+    let outgoing = true;
+    let incoming = true;
+    world.paths_of(host, outgoing, incoming)
 }
 
 /// All hosts, including those whose daemon is not running.

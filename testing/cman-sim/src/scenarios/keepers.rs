@@ -5,6 +5,9 @@
 //! checkers of the simulator watch that throughout, so the scenarios mostly wait for the next
 //! start. Those in the submodules use a [`Deployment`]: a cluster that is installed with services
 //! as an operator would do it.
+//!
+//! The *holder* is the node that has the lock. A service consists of *steps*, such as mounts and
+//! systemd units. `PATIENCE` is longer than the slowest stop or fencing.
 
 mod drbd;
 mod half_broken;
@@ -49,13 +52,15 @@ pub(super) fn all() -> Vec<Scenario> {
         Scenario::new(name, text, cluster(3), move |world, _| steps(world))
     };
 
+    // Three nodes that decide by majority, and have no fencing.
     let layout = Layout::new(3, Arbiter::Majority, FenceKind::Unfenced);
-    let hand_made = layout.cluster(&mut Prng::new(1)).map(|cluster| {
+    let hand_made = layout.cluster(&mut Prng::new(SEED)).map(|cluster| {
         let text = "KP-11: a reinstalled node adopts a lower version than its own";
         Scenario::new("keeper-hand-made-file", text, cluster, move |world, prng| {
             let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
             deployment.install()?;
-            deployment.reinstall(1)
+            let host = 1;
+            deployment.reinstall(host)
         })
     });
 
@@ -82,7 +87,7 @@ fn deployed(
     layout: Layout,
     steps: impl Fn(&mut Deployment<'_>) -> Result<bool, Violation> + Send + Sync + 'static,
 ) -> Option<Scenario> {
-    let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
+    let cluster = layout.cluster(&mut Prng::new(SEED)).ok()?;
     Some(Scenario::new(name, text, cluster, move |world, prng| {
         let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
         deployment.install()?;
@@ -91,8 +96,8 @@ fn deployed(
     }))
 }
 
-/// The holder's keeper is asked to end, but the first step of its service refuses to stop for a
-/// long time. The lock must stay until the step has stopped.
+/// The holder's keeper is asked to end, but the first step of its service, a mount, cannot be
+/// stopped for a long time. The lock must stay until the step has stopped.
 fn busy_mount(world: &mut World) -> Check {
     let mut keepers = first_holder(world, FencedUnit, SEED)?;
     let holder = keepers.holder(LOCK).unwrap_or(0);
@@ -118,6 +123,8 @@ fn stray(world: &mut World) -> Check {
     settle(world)?;
     let mut keepers = Keepers::new(world, &[Unit], SEED);
     keepers.system(1).units[LOCK].steps[0].start_by_hand();
+
+    // The other keepers start a second later, so the keeper of host 1 can first find the unit.
     for host in others(world, &[1]) {
         keepers.kill(world, host, LOCK, Duration::from_secs(1));
     }

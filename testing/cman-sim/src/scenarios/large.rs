@@ -47,6 +47,7 @@ pub(super) fn all() -> Vec<Scenario> {
             Cluster::plain(NODES),
             |world, _| {
                 form(world)?;
+                // Every tenth host.
                 let victims: Vec<usize> = (0..100).map(|host| host * 10).collect();
                 crash_and_time(world, &victims)
             },
@@ -79,7 +80,8 @@ fn heal_halves(world: &mut World) -> Check {
     wait_together(world, within, &left)?;
     wait_together(world, within, &right)?;
 
-    // For four tokens, members reject a coordinator that has fallen silent.
+    // For four tokens, members reject a coordinator that has fallen silent. The halves stay
+    // apart for longer, so that this does not delay the merge.
     let apart = token_timeout(world) * 5;
     world.run_for(apart)?;
     world.repair(&paths);

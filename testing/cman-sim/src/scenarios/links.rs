@@ -26,7 +26,8 @@ const ROUNDS: u32 = 30;
 const ROUND: Duration = Duration::from_secs(3);
 /// No node may wait longer for the next message, although all paths change at the same time.
 const GAP_MAX: Duration = Duration::from_millis(700);
-/// The messages that each node sends.
+/// The messages that each node sends: the average time between bursts, and the size limits of the
+/// usual and the rare large messages.
 const LOAD: MessageLoad =
     MessageLoad { gap: Duration::from_millis(60), small: 400, large: 8000, safe: false };
 
@@ -111,7 +112,7 @@ fn random_faults(world: &mut World) -> Check {
 }
 
 /// Gives random faults to all links between two hosts but one. That link works in both directions,
-/// because probes need an answer.
+/// because nodes test a link with probes, which need an answer.
 fn draw_faults_between(world: &mut World, host: usize, peer: usize) {
     let links = world.cluster().links;
     let good = world.prng.below(u64::from(links));
@@ -132,6 +133,7 @@ fn draw_faults_between(world: &mut World, host: usize, peer: usize) {
 /// Fails if more than [`GAP_MAX`] has passed between two deliveries at any host.
 fn no_long_gap(world: &mut World) -> Check {
     let mut last_delivery_at: BTreeMap<usize, Real> = BTreeMap::new();
+    // The longest gap so far, the host that had it, and when it ended.
     let mut longest = (0, 0, 0);
     for delivery in world.logged_deliveries() {
         let before = last_delivery_at.insert(delivery.host, delivery.at).unwrap_or(delivery.at);
@@ -166,7 +168,7 @@ fn bad_one_is_left(world: &mut World, fault: LinkFault) -> Check {
     }
 
     set_link(world, 0, LinkFault::None);
-    // The size of a path is measured every 16 s.
+    // Nodes measure the largest datagram that a path carries only every 16 s.
     world.run_for(Duration::from_secs(25))?;
     expect_link(world, 0, "after the fault")?;
     nothing_changed(world)
@@ -200,12 +202,13 @@ fn no_multicast(world: &mut World, link: u8) -> Check {
     set_link(world, other, LinkFault::Cut);
     world.run_for(Duration::from_secs(2))?;
 
-    let requests =
+    let count_requests =
         |world: &World| -> u64 { world.hosts.iter().map(|host| host.sent.repair_requests).sum() };
-    let before = requests(world);
+    let before = count_requests(world);
     world.run_for(Duration::from_secs(10))?;
-    let requests = requests(world) - before;
+    let requests = count_requests(world) - before;
     let text = format!("{requests} requests for messages that were sent without multicast");
+    // Without the switch to unicast, each of hundreds of messages would have to be requested.
     expect(world, requests < 20, text)?;
     nothing_changed(world)
 }
@@ -260,6 +263,7 @@ fn one_is_used(world: &mut World) -> Check {
     let active = count_datagrams(world)? - idle;
 
     let text = format!("{passive} datagrams with one path, {active} with all");
+    // Passive mode must save more than a third.
     expect(world, passive * 3 < active * 2, text)?;
     nothing_changed(world)
 }

@@ -180,7 +180,8 @@ fn join_storm(world: &mut World) -> Check {
     stop_load_and_check_delivery(world)
 }
 
-/// The data socket of a member is dead, but its heartbeats still work.
+/// The UDP port on which a member receives messages is blocked. Its heartbeats use another port,
+/// and still work.
 fn laggard(world: &mut World) -> Check {
     settle(world)?;
     let lost = member(world);
@@ -195,6 +196,7 @@ fn laggard(world: &mut World) -> Check {
 
     // A member without progress is evicted after two tokens and a probe of its data port, and not
     // earlier (R-56o, R-207).
+    // The eviction has to come between 90 % and 110 % of this time.
     let limit = token_timeout(world) * 9 / 4;
     world.run_for(limit * 9 / 10)?;
     nothing_changed(world)?;
@@ -205,8 +207,8 @@ fn laggard(world: &mut World) -> Check {
     let evictions = world.coverage.count(CoveragePoint::Laggards) - before;
     expect(world, evictions == 1, format!("evicted for lagging {evictions} times, not once"))?;
 
-    // The member was not silent, so it has a lease, which has to end before the others may have
-    // quorum again (decision 0005).
+    // The member was not silent, so it still has a lease, its time-limited right to quorum. That
+    // has to end before the others may have quorum again (`docs/decisions`, 0005).
     until(world, token_timeout(world), "the others act", |world| all_have_quorum(world, &rest))?;
 
     world.network.data.open(lost);
@@ -229,6 +231,8 @@ fn open_windows(world: &mut World, senders: &[usize]) -> Check {
     world.run_for(Duration::from_millis(60))
 }
 
+/// A member receives no messages, so none becomes stable, and the repair buffer fills up. The
+/// buffer must not outgrow its limit, and the member must be evicted at the usual time.
 fn full_buffer(world: &mut World) -> Check {
     settle(world)?;
     let lost = member(world);
@@ -277,6 +281,7 @@ fn full_buffers_merge(world: &mut World) -> Check {
 
     world.start_delivery_log();
     lose_frames(world, "Ack", None);
+    // Each pair gets one safe message, which holds up all the others.
     let mut sent = PAIRS.iter().filter_map(|pair| world.send_message(pair[0], 20, SAFE)).count();
     for _ in 0..ROUNDS {
         world.run_for(Duration::from_micros(50))?;
@@ -284,6 +289,7 @@ fn full_buffers_merge(world: &mut World) -> Check {
         sent += (0..4).filter_map(|host| world.send_message(host, 20, NOT_SAFE)).count();
     }
     let early = world.logged_deliveries().len();
+    // A few messages may have been ordered before the safe one.
     expect(world, early < 100, format!("{early} messages did not wait for the safe one"))?;
 
     world.repair(&paths);
@@ -296,6 +302,8 @@ fn full_buffers_merge(world: &mut World) -> Check {
     })
 }
 
+/// The coordinator sends as fast as it may, and fills the repair buffer before the crash of a
+/// member is detected. That must cost one view, and no quorum.
 fn death_at_full_speed(world: &mut World) -> Check {
     settle(world)?;
     let crashed = member(world);
@@ -344,6 +352,7 @@ fn full_window(world: &mut World) -> Check {
     until(world, token_timeout(world), "there is room again", |world| {
         stats(world, sender).queued_bytes < 4 * MIB
     })?;
+    // A further message is accepted, and is delivered after all earlier ones.
     keys.push(send(world, sender, 10)?);
     let Some(&last) = keys.last() else { return expect(world, false, "a message was sent") };
     let all = world.running_hosts();
@@ -376,10 +385,10 @@ fn send_for(
     Ok((after - before) as u128 * BYTES_PER_STEP as u128 * 1000 / span.as_millis())
 }
 
-/// A member that has just restarted may not grant leases yet, and then receives a heartbeat from a
-/// deputy that stands in for the coordinator. The unanswered heartbeat must not make it reply to
-/// each datagram of a later flood, which the checkers of the simulator would notice. Seed 614527
-/// found this case.
+/// A member that has just restarted may not promise its support to the coordinator yet, and then
+/// receives a heartbeat from a deputy that stands in for the coordinator. The unanswered heartbeat
+/// must not make it reply to each datagram of a later flood, which the checkers of the simulator
+/// would notice. Seed 614527 found this case.
 fn newcomer_flooded(world: &mut World) -> Check {
     settle(world)?;
     let hub = coordinator(world);
@@ -498,6 +507,7 @@ fn cut_short(world: &mut World) -> Result<(usize, Key), Violation> {
     world.crash(hub);
 
     let key = send(world, sender, HUGE_MESSAGE)?;
+    // The message is still in the queue, although some of its datagrams (units) have left.
     let partly = |world: &World| {
         let stats = stats(world, sender);
         stats.queued_bytes > HUGE_MESSAGE && stats.sent_units > 10

@@ -207,7 +207,7 @@ fn two_holders(world: &mut World, kind: LockKind) -> Result<Keepers, Violation> 
     keepers.until(world, PATIENCE, "a first holder", |keepers| keepers.holder(LOCK) == Some(0))?;
 
     // Fencing tokens follow the wall clock, with a margin. The second holder gets the higher token
-    // only when that margin has passed (LK-14).
+    // only if it starts after that margin has passed (LK-14).
     keepers.run(world, Duration::from_secs(60))?;
     split(world, &[0]);
     for host in [1, 2] {
@@ -218,7 +218,8 @@ fn two_holders(world: &mut World, kind: LockKind) -> Result<Keepers, Violation> 
 }
 
 /// When rivals meet, the one with the higher fencing token keeps the lock. The keeper of the other
-/// learns of its loss only from the lease that its daemon publishes (LK-11).
+/// rival gets no event. It learns of its loss only from the lease, the period of quorum that its
+/// daemon publishes (LK-11).
 fn rivals(world: &mut World) -> Check {
     let mut keepers = two_holders(world, Process)?;
     let later_holder = keepers.holder(LOCK);
@@ -231,6 +232,7 @@ fn rivals(world: &mut World) -> Check {
     let reports = world.lock_conflicts;
     let found = (copies, holder, starts, reports);
     let what = format!("only the later holder continues, and all nodes report it: {found:?}");
+    // There were two starts, one for each rival, and each of the three nodes reports the conflict.
     expect(world, copies == 1 && holder == later_holder && starts == 2 && reports == 3, what)
 }
 
@@ -296,6 +298,7 @@ fn needless_wait(world: &mut World) -> Check {
     let holder = keepers.holder(LOCK).unwrap_or(0);
     let is_revoked = world.command(holder, Command::HandOverLocks).is_ok();
     expect(world, is_revoked, "the holder is asked to release")?;
+    // The node is lost shortly before the stop ends, so a wait for it would outlast `soon`.
     keepers.run(world, LONG_STOP - soon / 2)?;
     world.kill_daemon(others(world, &[holder])[0]);
     keepers.until(world, soon, "an heir starts after a loss", |keepers| keepers.starts[LOCK] == 3)

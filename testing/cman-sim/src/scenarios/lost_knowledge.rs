@@ -1,9 +1,9 @@
 //! Scenarios in which nodes lose their stored state, and with it a change of the votes.
 //!
 //! Such a node could help to form a majority by an outdated count, so it has to abstain. An
-//! administrator can give nodes quorum by a declaration: by lowering the expected votes, they state
-//! that the absent nodes are off. A declaration must not outlive the daemons that know of it
-//!
+//! administrator can give nodes quorum by a declaration: by lowering the expected votes, the
+//! administrator states that the absent nodes are off. A declaration must not outlive the daemons
+//! that know of it.
 //!
 //! Each scenario ends by starting all nodes on two sides of a cut. The checkers of the simulator
 //! fail the run if both sides get quorum (INV-QUORUM). The nodes n1, n2, ... run on the hosts 0, 1,
@@ -62,8 +62,8 @@ fn change_votes(world: &mut World, members: &[usize], change: VoteChange) -> Che
     until(world, timeout * 8, "the members act", |world| all_have_quorum(world, members))
 }
 
-/// While n2 is off, n3 gets enough votes to be a majority alone. Then all are off, and n1 loses its
-/// state, so only n3 knows of the change.
+/// While n2 is off, n3 gets five of seven votes, and so is a majority alone. Then all are off, and
+/// n1 loses its state, so only n3 knows of the change.
 fn lose_the_only_other_copy(world: &mut World) -> Check {
     world.crash(1);
     let node = world.hosts[2].node;
@@ -99,6 +99,7 @@ fn old_configuration(world: &mut World) -> Check {
     // n1, n2 and n3 found the cluster.
     world.configurations_change = true;
     for host in 0..5 {
+        // The checkers then look only for two sides with quorum.
         world.hosts[host].observed = false;
         world.reinstall(host, &original);
     }
@@ -127,7 +128,8 @@ fn old_configuration(world: &mut World) -> Check {
     world.run_for(timeout * 3)?;
     until(world, timeout * 8, "the new nodes act", |world| all_have_quorum(world, &[3, 4]))?;
 
-    // A marked file is one that a cluster has written. It tells a node that it has lost its state.
+    // A marked file is a configuration that a running cluster has written. A node that has one, but
+    // no stored state, knows that it has lost its state.
     for host in [0, 1] {
         world.reinstall(host, &grown);
         world.copy_marked_config(host, &grown);
@@ -147,6 +149,8 @@ fn undecided_return(world: &mut World) -> Check {
     }
     change_votes(world, &[0, 1], VoteChange::Expected { votes: 2 })?;
 
+    // n3 never gets the plan of the ballot, so the ballot cannot be decided. n1 and n2 store the
+    // plan, which erases the declaration from their disks.
     for host in 0..2 {
         lose_frames(world, "RecoveryPlan", Some((host, 2)));
     }
@@ -161,9 +165,9 @@ fn undecided_return(world: &mut World) -> Check {
     start_apart(world, &[0, 1])
 }
 
-/// n1 has lost its state, and makes a declaration. Its wall clock is an hour slow, so the outdated
-/// state of n2 has the higher version when n2 joins. That must not give n1 its vote back for good
-///
+/// n1 has lost its state, and makes a declaration. Its wall clock is an hour slow, and versions of
+/// the state follow that clock. So the outdated state of n2 has the higher version when n2 joins.
+/// That must not give n1 its vote back for good.
 fn outranked_declaration(world: &mut World) -> Check {
     settle(world)?;
     // A change and its reversal give the stored state of n2 a version.

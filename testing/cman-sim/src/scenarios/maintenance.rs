@@ -3,7 +3,7 @@
 //! A "token" is the token timeout, after which a silent member counts as dead. A maintenance begins
 //! and ends with a switch of the configuration, which sets or clears a long token. The leases, on
 //! which quorum rests, grow with the token. Long leases may still be running after the end, so the
-//! nodes stay patient for a while longer.
+//! nodes stay *patient*, which means that they keep the long timeouts for a while.
 //!
 //! A pair of nodes has a witness as its tie-breaker: a log on shared storage (the "store") that
 //! gives its vote to one side. A node "acts" when it has quorum. The checkers of the simulator fail
@@ -35,6 +35,8 @@ use std::rc::Rc;
 
 const MIB: usize = 1 << 20;
 const SECOND: Duration = Duration::from_secs(1);
+/// How often each node reads the log of the witness.
+const WITNESS_POLL: Duration = SECOND;
 /// Enough for anything that the long token does not slow down.
 const SOON: Duration = Duration::from_secs(12);
 /// The long token of most scenarios.
@@ -87,7 +89,7 @@ const CASES_OF_A_PAIR: [Case; 7] = [
 pub(super) fn all() -> Vec<Scenario> {
     let three = Cluster::plain(3);
     let feature_level = FeatureLevel::MAINTENANCE;
-    let pair = Cluster { feature_level, ..witness::cluster(2, three.token, SECOND) };
+    let pair = Cluster { feature_level, ..witness::cluster(2, three.token, WITNESS_POLL) };
     let of_three = CASES.into_iter().chain(CASES_OF_THREE).map(|case| scenario("", &three, case));
     let of_pair =
         CASES.into_iter().chain(CASES_OF_A_PAIR).map(|case| scenario("witness-", &pair, case));
@@ -128,7 +130,7 @@ fn scenario(prefix: &str, cluster: &Cluster, (name, text, steps): Case) -> Scena
             witness::add(world);
         }
         settle(world)?;
-        // The checkers that assume fixed timeouts do not apply.
+        // This turns off the checkers that assume fixed timeouts.
         world.rules_vary = true;
         world.run_for(SOON)?;
         steps(world)
@@ -301,7 +303,7 @@ fn death(world: &mut World, dead: usize) -> Check {
     let timing = world.cluster().timing();
     let rest = others(world, &[dead]);
     let detection_time =
-        if world.witness.is_some() { timing.view_by_witness(SECOND) } else { LONG_TOKEN };
+        if world.witness.is_some() { timing.view_by_witness(WITNESS_POLL) } else { LONG_TOKEN };
 
     world.crash(dead);
     world.run_for(SECOND * 2)?;
@@ -386,10 +388,11 @@ fn expect_second_claim_refused(world: &mut World, other: usize) -> Check {
 }
 
 fn fill_send_queue(world: &mut World, host: usize) {
+    // Ever smaller messages fill the space that the larger ones leave.
     for length in [MIB, 1 << 15, 1 << 10, 1 << 5] {
         while world.send_message(host, length, NOT_SAFE).is_some() {}
     }
-    // Only requests of clients can take the last bytes.
+    // Only requests of clients can take the last bytes. What they request does not matter.
     for _ in 0..3 {
         let request = FenceRequest { node: world.hosts[host].node, step: FenceStep::Unfenced };
         world.client_request(host, Session(2), request);
@@ -495,7 +498,8 @@ fn rolling_reboot(world: &mut World) -> Check {
         wait_for_quorum(world, SECOND, &[partner])?;
         world.run_for(SOON)?;
 
-        // After a boot, a daemon has to assume that it has promised a whole long lease.
+        // After a boot, a daemon has to assume that it has promised a whole long lease, which is
+        // three quarters of the long token.
         world.hosts[host].promised_until =
             world.hosts[host].clock.local(world.now) + LONG_TOKEN * 3;
         world.start(host);
@@ -532,8 +536,8 @@ fn off_at_the_end(world: &mut World) -> Check {
     end_maintenance(world)?;
     world.run_for(LONG_TOKEN)?;
 
-    // The node has stored the long token, so it assumes that a long lease is running from its boot
-    // on.
+    // The node has stored the long token, so it assumes that a long lease, of three quarters of
+    // that token, is running from its boot on.
     world.hosts[1].promised_until = world.hosts[1].clock.local(world.now) + LONG_TOKEN * 3 / 4;
     world.start(1);
     wait_for_quorum(world, SOON, &[0, 1])?;

@@ -19,6 +19,7 @@ use crate::{
 pub(super) fn send(world: &mut World, host: usize, length: usize) -> Result<Key, Violation> {
     let accepted = world.send_message(host, length, NOT_SAFE);
     expect(world, accepted.is_some(), format!("host {host} may send a message"))?;
+    // `expect` has already failed if there is no key.
     accepted.ok_or_else(|| Violation::new("scenario", &[], "no message was accepted".to_owned()))
 }
 
@@ -91,7 +92,8 @@ pub(super) fn send_after_pauses(world: &mut World) -> Check {
     for sender in [coordinator(world), member(world)] {
         world.run_for(token_timeout(world) * 3)?;
         world.start_delivery_log();
-        let key = send(world, sender, 100)?;
+        let length = 100;
+        let key = send(world, sender, length)?;
         wait_delivered(world, token_timeout(world) / 10, &world.running_hosts(), key)?;
     }
 
@@ -106,10 +108,11 @@ pub(super) fn wait_stage(
     hosts: &[usize],
     stage: ProposalStage,
 ) -> Result<usize, Violation> {
+    // A host that is in this stage already must not count until it makes another proposal.
     let before: Vec<_> = world.hosts.iter().map(|host| host.proposing).collect();
     let has_entered = |world: &World, host: usize| {
-        let now = world.hosts[host].proposing;
-        now != before[host] && now.is_some_and(|(_, current)| current == stage)
+        let proposal = world.hosts[host].proposing;
+        proposal != before[host] && proposal.is_some_and(|(_, current)| current == stage)
     };
     let find_proposer =
         |world: &World| hosts.iter().copied().find(|&host| has_entered(world, host));
@@ -133,7 +136,7 @@ pub(super) fn stats(world: &World, host: usize) -> StreamStats {
     running.and_then(|running| running.node.stream_stats()).unwrap_or_default()
 }
 
-/// All paths from some hosts to others.
+/// The network paths from each host in `from` to each host in `to`.
 pub(super) fn paths(from: &[usize], to: &[usize]) -> Vec<(usize, usize)> {
     from.iter().flat_map(|&a| to.iter().map(move |&b| (a, b))).collect()
 }

@@ -5,7 +5,8 @@
 //! removed nodes end. A node that misses the announcement may still need their votes, and must not
 //! be left without quorum for good.
 //!
-//! A node "acts" when it has quorum.
+//! A node "acts" when it has quorum. `hub` is the host of the first coordinator. `act_together`
+//! waits until exactly the given hosts are in one view and have quorum.
 
 use super::{
     Scenario,
@@ -45,7 +46,8 @@ fn hide_end(world: &mut World, removed: &[usize], unaware: &[usize]) -> Check {
     propose_removal(world, removed, hub)?;
     until_exactly(world, "a member switches", |world| version(world, unaware[0]) == Some(2))?;
 
-    // Their replies still reach the coordinator, but its heartbeat with the announcement is lost.
+    // The replies of the unaware hosts still reach the coordinator, so it completes the change. But
+    // its heartbeat with the announcement does not reach them.
     world.cut(&unaware.iter().map(|&host| (hub, host)).collect::<Vec<_>>());
     world.run_for(token_timeout(world) / 10)
 }
@@ -84,15 +86,17 @@ fn removed_deputy(world: &mut World) -> Check {
     act_together(world, &[hub, stays])
 }
 
-/// Two of the four nodes that stay know that the change is complete, and one is down. The last one
-/// is in a view with the two removed nodes, which are most of its members.
+/// Two of six nodes are removed. Of the four that stay, two know that the change is complete, and
+/// one is down. The fourth is in a view with the two removed nodes, which are most of its members.
 fn removed_members(world: &mut World) -> Check {
     let hub = coordinator(world);
     let rest = others(world, &[hub]);
     let unaware = &rest[..3];
     let aware = rest[3];
     let down = rest[4];
-    hide_end(world, &unaware[1..], unaware)?;
+    let unaware_that_stays = unaware[0];
+    let removed = &unaware[1..];
+    hide_end(world, removed, unaware)?;
 
     world.crash(down);
     split(world, unaware);
@@ -100,7 +104,7 @@ fn removed_members(world: &mut World) -> Check {
     wait_together(world, token_timeout(world) * 8, &[hub, aware])?;
 
     world.heal();
-    act_together(world, &[hub, aware, unaware[0]])
+    act_together(world, &[hub, aware, unaware_that_stays])
 }
 
 /// The host that coordinates the view of `host`.

@@ -147,7 +147,8 @@ fn missed_by_the_majority(world: &mut World) -> Check {
     act_together(world, &others(world, &[]))
 }
 
-/// By the proposed configuration, the node would have quorum alone.
+/// A node that is cut off is asked to remove the two others, which would give it quorum alone. It
+/// must not switch.
 fn missed_by_the_absent(world: &mut World) -> Check {
     let alone = member(world);
     let absent = others(world, &[alone]);
@@ -186,6 +187,8 @@ fn missed_by_the_removed(world: &mut World) -> Check {
     world.run_for(token_timeout(world) * 4)
 }
 
+/// One node of a pair is removed, and only that node stores that the change is complete. After a
+/// restart, the coordinator needs the vote of the removed node once more, and then acts alone.
 fn missed_end(world: &mut World) -> Check {
     let hub = coordinator(world);
     let removed = 1 - hub;
@@ -227,6 +230,8 @@ fn missed_departure(world: &mut World) -> Check {
     act_together(world, &stay)
 }
 
+/// A node misses a switch, and returns without a direct path to the coordinator. It must get the
+/// configuration through the third node.
 fn behind_a_relay(world: &mut World) -> Check {
     let hub = coordinator(world);
     let absent = member(world);
@@ -247,6 +252,7 @@ fn behind_a_relay(world: &mut World) -> Check {
 fn refused_too_late(world: &mut World) -> Check {
     let hub = coordinator(world);
     let late = member(world);
+    // The hanging disk delays the node's answer to the proposal.
     world.set_disk_mode(late, DiskMode::Hangs);
     let changed = Cluster { config_version: 2, ..(*world.cluster()).clone() };
     propose(world, hub, &Rc::new(changed))?;
@@ -259,10 +265,13 @@ fn refused_too_late(world: &mut World) -> Check {
     world.repair(&paths);
     world.run_for(token_timeout(world) * 3)?;
 
+    // Only now does its write fail.
     world.set_disk_mode(late, DiskMode::Fails);
     until(world, token_timeout(world) * 4, "it switches", |world| version(world, late) == Some(2))
 }
 
+/// A node that was refused for its old configuration helps no side to get quorum for a while. That
+/// must end once it has caught up, even if the configuration changes again.
 fn refused_long_ago(world: &mut World) -> Check {
     let hub = coordinator(world);
     let absent = member(world);
@@ -293,6 +302,8 @@ fn refused_long_ago(world: &mut World) -> Check {
     until(world, token_timeout(world) * 3, "the two act", |world| all_have_quorum(world, &rest))
 }
 
+/// The coordinator removes itself, and the network splits before the change is complete. The four
+/// nodes that stay must find each other again without multicast.
 fn removed_coordinator(world: &mut World) -> Check {
     let hub = coordinator(world);
     let staying = others(world, &[hub]);
@@ -325,6 +336,7 @@ fn missed_by_the_quorum(world: &mut World) -> Check {
 
     let mut changed = Cluster { config_version: 2, ..(*world.cluster()).clone() };
     changed.hosts = Some(world.hosts.iter().map(|host| host.node).collect());
+    // The new configuration has host 0 with one vote, and hosts 4 and 5 with three each.
     changed.votes =
         [(0, 1), (4, 3), (5, 3)].map(|(host, votes)| (world.hosts[host].node, votes)).into();
     propose(world, 4, &Rc::new(changed))?;

@@ -156,7 +156,7 @@ pub struct ScenarioOutcome {
     pub check: Check,
     /// The last lines of the log of the run.
     pub tail: Vec<String>,
-    /// The digest of everything that happened.
+    /// A hash of everything that happened, to compare runs.
     pub digest: Digest,
     /// Whether a node has waited for silent members.
     has_waited: bool,
@@ -236,7 +236,8 @@ pub fn named(name: &str) -> Option<Scenario> {
 pub fn run(scenario: &Scenario, seed: u64, live: bool) -> ScenarioOutcome {
     let run_with = |quick_views| {
         let options = Options { quick_views, live, ..Options::quiet(seed) };
-        // The log takes most of the time, so only a scenario that failed is run again with it.
+        // The log takes most of the time, so only a scenario that failed is run again with it. That
+        // is left out if the log was printed live, or the cluster is too large to check its states.
         let outcome = run_once(scenario, options.clone());
         if outcome.check.is_ok() || live || !scenario.checks_states {
             return outcome;

@@ -3,6 +3,8 @@
 //! Nodes fall back to unicast for the members that multicast does not reach, so the loss of
 //! multicast must neither change the view nor delay messages. T is the token timeout, after
 //! which a silent member counts as dead.
+//!
+//! `settle` forms the cluster. `heal` ends all faults, and waits until all nodes are in one view.
 
 use core::time::Duration;
 
@@ -49,12 +51,14 @@ const CASES: [(&str, &str, usize, PlainSteps); 7] = [
         "multicast-never-and-deaths",
         "no multicast, and the coordinator crashes soon after a member: no node loses quorum",
         7,
+        // Multicast reaches none of the hosts.
         |world| coordinator_crashes_in_new_view(world, &[0, 1, 2, 3, 4, 5, 6]),
     ),
     (
         "multicast-never-at-one-and-deaths",
         "one node receives no multicast, and the coordinator crashes soon after a member: the same",
         7,
+        // Multicast reaches all hosts but host 5.
         |world| coordinator_crashes_in_new_view(world, &[5]),
     ),
     (
@@ -110,8 +114,8 @@ fn send_without_path_to_coordinator(world: &mut World) -> Check {
 }
 
 /// Multicast does not reach the hosts in `deaf`. A member crashes, and then the coordinator does,
-/// in each round a little later in the first T of the new view. `crash_and_time` checks how the
-/// survivors take over.
+/// in each round a little later in the first T of the new view. `crash_and_time` checks that the
+/// survivors install one view in time, and keep quorum.
 fn coordinator_crashes_in_new_view(world: &mut World, deaf: &[usize]) -> Check {
     const ROUNDS: u32 = 12;
 

@@ -7,7 +7,9 @@
 //!
 //! A *ballot* is a proposed view. Its proposer collects an answer from each member, sends the
 //! *plan* that ends the old view, collects the confirmations, and then tells the members to install
-//! the view. A node that is lost repeatedly has to wait for a *rejoin delay*. T is the token
+//! the view. It collects the answers in the stage `Flush`, and the confirmations in the stage
+//! `Recover`. If it fails in between, the others may *complete* its view, by installing it without
+//! its decision. A node that is lost repeatedly has to wait for a *rejoin delay*. T is the token
 //! timeout, after which a silent member counts as dead.
 
 use core::time::Duration;
@@ -89,7 +91,8 @@ pub(super) fn all() -> Vec<Scenario> {
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// A node proves that it is running during its rejoin delay, but stops receiving just before the
-/// delay ends. It still sends hellos. The others must not start a view change for it.
+/// delay ends. It still sends hellos, the datagrams by which it looks for a view. The others must
+/// not start a view change for it.
 fn deaf_during_rejoin_delay(world: &mut World) -> Check {
     settle(world)?;
     let host = member(world);
@@ -134,6 +137,8 @@ fn deaf_after_restarts(world: &mut World) -> Check {
     let all = world.running_hosts();
     let rest = others(world, &[host]);
 
+    // After these five restarts, the delay is long enough for the others to get a view of their
+    // own.
     for _ in 0..5 {
         world.crash(host);
         world.start(host);
@@ -159,6 +164,8 @@ fn lone_install(world: &mut World) -> Check {
         let rest = others(world, &[coordinator, gone]);
 
         world.crash(gone);
+
+        // Run up to the instant at which all members have confirmed a new ballot.
         let old_ballot = world.hosts[coordinator].proposing.map(|(ballot, _)| ballot);
         let all_confirmed = |world: &World| {
             let ballot = world.hosts[coordinator].proposing.map(|(ballot, _)| ballot);

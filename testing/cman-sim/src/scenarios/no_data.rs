@@ -3,11 +3,12 @@
 //!
 //! Heartbeats and view changes use the control port, so such a node looks healthy. But messages,
 //! their acknowledgements, and the *snapshots* of state that members exchange after a join all use
-//! the data port. The cluster must keep that node out, and must not evict healthy nodes in its
-//! place.
+//! the data port. The coordinator tests data ports by sending *probes*. The cluster must keep a
+//! blocked node out, and must not evict healthy nodes in its place.
 //!
-//! T is the token timeout, after which a silent member counts as dead. `settle` forms the cluster.
-//! `heal` ends all faults, starts all nodes, and waits until they are in one view again.
+//! `DataPorts::close` blocks a port, and `DataPorts::guard` lets it admit only replies. T is the
+//! token timeout, after which a silent member counts as dead. `settle` forms the cluster. `heal`
+//! ends all faults, starts all nodes, and waits until they are in one view again.
 
 use core::time::Duration;
 
@@ -127,16 +128,16 @@ fn eviction_time(world: &World) -> Duration {
 fn blocked_from_the_start(world: &mut World) -> Check {
     settle(world)?;
     let victim = member(world);
-    let left = others(world, &[victim]);
+    let remaining = others(world, &[victim]);
     world.crash(victim);
-    wait_together(world, token_timeout(world) * 2, &left)?;
+    wait_together(world, token_timeout(world) * 2, &remaining)?;
 
     world.installed.clear();
     world.network.data.close(victim);
     world.start(victim);
     world.run_for(token_timeout(world) * 30)?;
 
-    let is_undisturbed = together(world, &left) && all_have_quorum(world, &left);
+    let is_undisturbed = together(world, &remaining) && all_have_quorum(world, &remaining);
     expect(world, is_undisturbed, "the others do not notice it")?;
     // The only new view is the one in which the blocked node is alone.
     few_views(world, 1)?;
@@ -166,54 +167,58 @@ fn blocked_everywhere(world: &mut World, block: fn(&mut DataPorts, usize)) -> Ch
 fn blocked_at_coordinator(world: &mut World) -> Check {
     settle(world)?;
     let coordinator = coordinator(world);
-    let left = others(world, &[coordinator]);
+    let remaining = others(world, &[coordinator]);
 
     world.network.data.close(coordinator);
-    _ = world.send_message(left[0], SMALL, NOT_SAFE);
+    _ = world.send_message(remaining[0], SMALL, NOT_SAFE);
     let almost_two_tokens = token_timeout(world) * 19 / 10;
     world.run_for(almost_two_tokens)?;
     nothing_changed(world)?;
 
-    wait_together(world, token_timeout(world) / 2, &left)?;
-    until(world, token_timeout(world), "the others act", |world| all_have_quorum(world, &left))?;
+    wait_together(world, token_timeout(world) / 2, &remaining)?;
+    until(world, token_timeout(world), "the others act", |world| {
+        all_have_quorum(world, &remaining)
+    })?;
     world.run_for(token_timeout(world) * 30)?;
     few_views(world, 1)?;
     heal(world)
 }
 
-/// The coordinator misses a message that only two of its three members have, and report. All
+/// The coordinator misses a message that two of its three members have, and report to it. All
 /// members answer its probes. There is no quorum without those two, so the coordinator must give up
 /// instead of evicting them.
 fn coordinator_misses_what_half_reports(world: &mut World) -> Check {
     settle(world)?;
     let coordinator = coordinator(world);
     let absent = member(world);
-    let left = others(world, &[coordinator, absent]);
+    let remaining = others(world, &[coordinator, absent]);
     world.crash(absent);
     world.run_for(token_timeout(world) * 5)?;
     world.lost_quorum.clear();
 
-    // The coordinator gets no messages. Nor does the member `left[1]` get this one, because it is
-    // larger than the limit on the paths to that member.
-    for &host in &left {
+    // The first member sends a message, which the coordinator does not get. Nor does the second
+    // member, because the message is larger than the limit on the paths to it.
+    for &host in &remaining {
         lose_frames(world, "Data", Some((host, coordinator)));
     }
 
     let set_size_limit = |world: &mut World, limit| {
-        for &host in &left {
-            world.network.set_size_limit(host, left[1], limit);
+        for &host in &remaining {
+            world.network.set_size_limit(host, remaining[1], limit);
         }
     };
-    set_size_limit(world, Some(900));
-    _ = world.send_message(left[0], 1200, NOT_SAFE);
+    let datagram_bytes_max = 900;
+    let message_bytes = 1200;
+    set_size_limit(world, Some(datagram_bytes_max));
+    _ = world.send_message(remaining[0], message_bytes, NOT_SAFE);
 
     let coordinator_keeps_view = |world: &World| {
         world.hosts[coordinator].running.as_ref().is_some_and(|running| running.node.is_working())
     };
     world.run_while(world.now + nanos(token_timeout(world) * 4), coordinator_keeps_view)?;
     set_size_limit(world, None);
-    wait_together(world, token_timeout(world) * 6, &left)?;
-    kept_quorum(world, &left)?;
+    wait_together(world, token_timeout(world) * 6, &remaining)?;
+    kept_quorum(world, &remaining)?;
     stop_losing_frames(world);
     heal(world)
 }
@@ -230,8 +235,8 @@ fn blocked_between_acks(world: &mut World) -> Check {
 fn withhold_ack(world: &mut World) -> Result<usize, Violation> {
     settle(world)?;
     let coordinator = coordinator(world);
-    let left = others(world, &[coordinator]);
-    lose_frames(world, "Ack", Some((left[1], coordinator)));
+    let remaining = others(world, &[coordinator]);
+    lose_frames(world, "Ack", Some((remaining[1], coordinator)));
     _ = world.send_message(coordinator, SMALL, NOT_SAFE);
     world.run_for(token_timeout(world) / 10)?;
     Ok(coordinator)
@@ -293,11 +298,11 @@ fn blocked_for_two_tokens(world: &mut World) -> Check {
 /// Makes the coordinator's blocked port the only fault. The others must go on without the
 /// coordinator, and keep quorum.
 fn close_for_coordinator(world: &mut World, coordinator: usize) -> Check {
-    let left = others(world, &[coordinator]);
+    let remaining = others(world, &[coordinator]);
     world.network.data.close(coordinator);
     stop_losing_frames(world);
-    wait_together(world, token_timeout(world) * 3, &left)?;
-    kept_quorum(world, &left)?;
+    wait_together(world, token_timeout(world) * 3, &remaining)?;
+    kept_quorum(world, &remaining)?;
     heal(world)
 }
 
@@ -314,18 +319,19 @@ fn blocked_for_multicast(world: &mut World) -> Check {
 fn firewall_switched_on_later(world: &mut World) -> Check {
     settle(world)?;
     let victim = member(world);
-    let left = others(world, &[victim]);
+    let remaining = others(world, &[victim]);
 
     world.network.data.guard(victim);
-    // By then the firewall has forgotten the receivers of the node's datagrams.
+    // After a minute, the firewall has forgotten to whom the node has sent datagrams, and so admits
+    // nothing from them.
     world.run_for(Duration::from_secs(60))?;
     nothing_changed(world)?;
 
-    _ = world.send_message(left[0], SMALL, NOT_SAFE);
-    wait_together(world, eviction_time(world), &left)?;
+    _ = world.send_message(remaining[0], SMALL, NOT_SAFE);
+    wait_together(world, eviction_time(world), &remaining)?;
     world.run_for(token_timeout(world) * 30)?;
     few_views(world, 1)?;
-    let is_undisturbed = together(world, &left) && all_have_quorum(world, &left);
+    let is_undisturbed = together(world, &remaining) && all_have_quorum(world, &remaining);
     expect(world, is_undisturbed, "the others keep quorum")?;
     heal(world)
 }
@@ -336,7 +342,7 @@ fn blocked_at_two_members(world: &mut World) -> Check {
     settle(world)?;
     let restarting = member(world);
     let coordinator = coordinator(world);
-    let left = others(world, &[restarting]);
+    let remaining = others(world, &[restarting]);
     let mut deaf = others(world, &[restarting, coordinator]);
     let healthy_members = deaf.split_off(2);
 
@@ -345,7 +351,7 @@ fn blocked_at_two_members(world: &mut World) -> Check {
     }
 
     world.crash(restarting);
-    wait_together(world, token_timeout(world) * 2, &left)?;
+    wait_together(world, token_timeout(world) * 2, &remaining)?;
     world.start(restarting);
     wait_together(world, token_timeout(world) * 2, &all_hosts(world))?;
 
@@ -363,13 +369,13 @@ fn blocked_while_joining(world: &mut World) -> Check {
     settle(world)?;
     let victim = member(world);
     let sender = deputy(world);
-    let left = others(world, &[victim]);
+    let remaining = others(world, &[victim]);
     world.crash(victim);
-    wait_together(world, token_timeout(world) * 2, &left)?;
+    wait_together(world, token_timeout(world) * 2, &remaining)?;
 
     // The port fails after the node has passed the probes, when the ballot has begun.
     world.start(victim);
-    wait_stage(world, token_timeout(world) * 2, &left, ProposalStage::Flush)?;
+    wait_stage(world, token_timeout(world) * 2, &remaining, ProposalStage::Flush)?;
     world.network.data.close(victim);
 
     let all = all_hosts(world);
@@ -380,7 +386,7 @@ fn blocked_while_joining(world: &mut World) -> Check {
     }
 
     world.installed.clear();
-    wait_together(world, eviction_time(world), &left)?;
+    wait_together(world, eviction_time(world), &remaining)?;
     few_views(world, 1)?;
     heal(world)
 }

@@ -1,9 +1,10 @@
 //! Scenarios in which a delayed frame arrives when what it reports is no longer true.
 //!
 //! The *deputy* is the member that is first in line to replace the coordinator. A *relay* forwards
-//! frames between two nodes that have no direct path. T is the token timeout, after which a silent
-//! member counts as dead. Throughout each run, the simulator's checkers verify that no two
-//! partitions have quorum at the same time.
+//! frames between two nodes that have no direct path. A node has quorum while it has a *lease*, and
+//! a node without a view looks for one by sending *hellos*. The token timeout is the time after
+//! which a silent member counts as dead. Throughout each run, the simulator's checkers verify that
+//! no two partitions have quorum at the same time.
 
 use cman_types::Prng;
 
@@ -19,8 +20,14 @@ use super::{
 use crate::{cluster::Cluster, host::ProposalStage, violation::Check, world::World};
 
 pub(super) fn all() -> Vec<Scenario> {
+    // The last of three nodes has more votes than the other two together.
     let mut heavy_last = Cluster::plain(3);
-    heavy_last.votes[2].1 = 3;
+    let (_, heavy_votes) = &mut heavy_last.votes[2];
+    *heavy_votes = 3;
+
+    // The size of the cluster in the second scenario.
+    let nodes = 7;
+
     vec![
         Scenario::new(
             "overtaken-hello",
@@ -31,7 +38,7 @@ pub(super) fn all() -> Vec<Scenario> {
         Scenario::plain((
             "overtaken-install",
             "a member gives up its lease, and then learns of an earlier view: it gets none there",
-            7,
+            nodes,
             install_after_lease_was_given_up,
         )),
     ]
@@ -60,6 +67,7 @@ fn hello_of_former_incarnation(world: &mut World) -> Check {
     hold_frames(world, "Relay", old_coordinator);
     world.start(heavy);
     until(world, within, "a forwarded hello is on its way", is_holding)?;
+    // That hello stays held back until `release` below. All later frames pass.
     world.script.get_or_insert_default().losses.clear();
     world.crash(heavy);
 
@@ -85,7 +93,8 @@ fn hello_of_former_incarnation(world: &mut World) -> Check {
 
 /// A member misses the install of a view. The deputy then proposes the next view, for which that
 /// member gives up its lease. When the member finally learns of the missed view, it must not get a
-/// new lease there.
+/// new lease there. The scenario has no assertion for that: such a lease would overlap with
+/// the quorum of the deputy's view, and the checkers would fail the run.
 fn install_after_lease_was_given_up(world: &mut World) -> Check {
     settle(world)?;
     let coordinator = coordinator(world);
@@ -95,9 +104,9 @@ fn install_after_lease_was_given_up(world: &mut World) -> Check {
     let leaving = rest[0];
     let staying = &rest[1..];
 
-    // Resets the lost frames to those that keep the deputy from the coordinator, and the member
-    // `behind` from the deputy's heartbeats.
-    let reset_losses = |world: &mut World| {
+    // Replaces all losses of frames by these: the deputy does not hear the coordinator, the member
+    // `behind` does not hear the heartbeats that the deputy sends in its place, and no relay helps.
+    let set_base_losses = |world: &mut World| {
         stop_losing_frames(world);
         lose_frames(world, "Relay", None);
         lose_frames(world, "Heartbeat", Some((coordinator, deputy)));
@@ -105,7 +114,7 @@ fn install_after_lease_was_given_up(world: &mut World) -> Check {
     };
 
     // Keeps the coordinator's heartbeats from the remaining members, and keeps the coordinator from
-    // learning of the deputy's ballot.
+    // learning of the deputy's proposal.
     let silence_coordinator = |world: &mut World| {
         for &host in staying {
             lose_frames(world, "Heartbeat", Some((coordinator, host)));
@@ -115,26 +124,33 @@ fn install_after_lease_was_given_up(world: &mut World) -> Check {
 
     // One member misses the install of the view after a departure. In that view the deputy does not
     // hear the coordinator.
-    reset_losses(world);
+    set_base_losses(world);
     lose_frames(world, "Install", Some((coordinator, behind)));
     lose_frames(world, "Heartbeat", Some((coordinator, behind)));
     leave(world, leaving)?;
     wait_stage(world, token_timeout(world), &[coordinator], ProposalStage::Install)?;
 
     // Because of a stall, the coordinator suspects the deputy later than the deputy suspects it
-    // . So the deputy proposes.
+    // . So the deputy proposes. The stall is too short for other members to suspect the
+    // coordinator.
     world.stall(coordinator, token_timeout(world) / 4);
+
+    // The deputy proposes about one timeout after it last heard the coordinator. From some time
+    // before that, the other members do not hear the coordinator either.
     world.run_for(token_timeout(world) * 6 / 10)?;
     silence_coordinator(world);
     wait_stage(world, token_timeout(world), &[deputy], ProposalStage::Flush)?;
+    // A moment later, the proposal has reached the members.
     world.run_for(token_timeout(world) / 100)?;
 
-    // The member that is behind has given up its lease by now, and may receive the install. The
-    // coordinator gives up its lease last.
-    reset_losses(world);
+    // The member that is behind has given up its lease by now, and the coordinator's frames reach
+    // it again, so it learns of the missed view.
+    set_base_losses(world);
     silence_coordinator(world);
     world.run_for(token_timeout(world) / 10)?;
-    reset_losses(world);
+
+    // The coordinator learns of the proposal, and is the last to give up its lease.
+    set_base_losses(world);
     world.run_for(token_timeout(world))?;
     stop_losing_frames(world);
     heal(world)

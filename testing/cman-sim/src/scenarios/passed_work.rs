@@ -1,9 +1,10 @@
 //! Scenarios in which a new configuration moves a systemd unit from one service to another.
 //!
-//! Each service has a lock of its own. If the unit still ran under the old service's lock, it could
-//! start a second time under the new one. So the members must refuse such a configuration, or
-//! withhold the lock, until the holder has stopped the unit (LK-15). The scenarios request and
-//! release the locks themselves, in place of the program that runs services.
+//! Each service has a lock of its own, and runs on the node that holds it. If the unit still ran
+//! under the old service's lock, it could start a second time under the new one. So the members
+//! must refuse such a configuration, or withhold the lock, until the holder has stopped the unit
+//! (LK-15). The scenarios request and release the locks themselves, in place of the *keeper*, the
+//! program that runs services.
 
 use super::{
     PlainSteps, Scenario,
@@ -27,14 +28,21 @@ const SETTLE_TIME: Duration = Duration::from_secs(20);
 const HOLDER: usize = 1;
 /// The host that proposes configurations, and competes for locks.
 const OTHER: usize = 0;
-/// The `<services>` of the first configuration.
+/// The client that makes the requests on each host, and the id of its only request.
+const SESSION: Session = Session(1);
+const REQUEST_ID: u64 = 1;
+/// The `<services>` of the first configuration, which is version 1.
 const INITIAL_SERVICES: &str = "<service name='old' unit='db'/>";
 
 pub(super) fn all() -> Vec<Scenario> {
     let cases: [(_, _, PlainSteps); 3] = [
         ("work-renamed", "LK-15: the holder is cut off, and returns", renamed),
         ("work-redefined", "LK-15: the keeper has not noticed a change yet", redefined),
-        ("work-of-removed-service", "LK-15: a member holds what no service has", removed),
+        (
+            "work-of-removed-service",
+            "LK-15: a member holds what no service has",
+            lock_of_unknown_service,
+        ),
     ];
     let scenario = |(name, text, steps): (&str, _, PlainSteps)| {
         // If the configuration is invalid, the scenario fails, because a plain cluster grants no
@@ -69,7 +77,7 @@ fn cluster(version: u64, services: &str) -> Option<Cluster> {
 fn request_lock(world: &mut World, host: usize, service: &str) {
     if let Ok(name) = LockName::of_service(service) {
         let terms = LockTerms { kind: LockKind::FencedUnit, ..LockTerms::new(name) };
-        world.client_request(host, Session(1), LockRequest::Acquire { id: 1, terms });
+        world.client_request(host, SESSION, LockRequest::Acquire { id: REQUEST_ID, terms });
     }
 }
 
@@ -100,7 +108,7 @@ fn start_with_lock_of(world: &mut World, service: &str) -> Check {
 }
 
 fn release_lock(world: &mut World) -> Check {
-    world.client_request(HOLDER, Session(1), LockRequest::Release { id: 1 });
+    world.client_request(HOLDER, SESSION, LockRequest::Release { id: REQUEST_ID });
     world.run_for(SETTLE_TIME)
 }
 
@@ -134,7 +142,8 @@ fn renamed(world: &mut World) -> Check {
 
     split(world, &[HOLDER]);
     world.run_for(SETTLE_TIME)?;
-    expect_accepted(world, "", 2)?;
+    let no_services = "";
+    expect_accepted(world, no_services, 2)?;
     expect_refused(world, new, 2)?;
 
     world.heal();
@@ -159,9 +168,10 @@ fn redefined(world: &mut World) -> Check {
     expect_accepted(world, both, 3)
 }
 
-/// A member holds the lock of a service that is not configured, so nobody knows which unit it runs.
-/// The configured service does not get its lock until that one is released.
-fn removed(world: &mut World) -> Check {
+/// A member holds the lock of the service "older", which is not configured, as if it had been
+/// removed. Nobody knows which unit runs under that lock. So the lock of the configured service
+/// "old" is withheld until the holder releases "older".
+fn lock_of_unknown_service(world: &mut World) -> Check {
     start_with_lock_of(world, "older")?;
     request_lock(world, OTHER, "old");
     expect_grant_to_be(world, Grant::Withheld)?;

@@ -33,7 +33,7 @@ const WATCH: Duration = Duration::from_secs(60);
 /// Chooses the paths to cut, once the cluster has formed.
 type Cut = fn(&World) -> Paths;
 
-/// The node that a permanent fault hits, given as the function that picks it.
+/// Picks the host that a permanent fault hits.
 type Victim = fn(&World) -> usize;
 
 pub(super) fn all() -> Vec<Scenario> {
@@ -174,8 +174,8 @@ fn star(world: &mut World) -> Check {
 }
 
 /// Five nodes form a chain with the coordinator in the middle, so it reaches every node through at
-/// most one relay, which is all that cman guarantees. The ends request the messages that they miss
-/// along the chain. The view must hold (R-60r, R-63r).
+/// most one relay, which is all that cman guarantees. The nodes at the ends request the messages
+/// that they miss from their neighbours. The view must hold (R-60r, R-63r).
 fn chain_around_coordinator(world: &mut World) -> Check {
     settle(world)?;
     let middle = coordinator(world);
@@ -266,6 +266,7 @@ fn partition_ten_times(world: &mut World) -> Check {
         let claims_quorum = minority.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
         expect(world, !claims_quorum, "the minority has no quorum")?;
 
+        // A node that is lost repeatedly has to wait for up to a minute before it may rejoin.
         world.run_for(Duration::from_secs(60))?;
         world.repair(&paths);
         wait_together(world, Duration::from_secs(3), &[0, 1, 2, 3, 4])?;

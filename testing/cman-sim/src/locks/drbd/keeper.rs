@@ -41,12 +41,14 @@ pub(in crate::locks) struct KeeperCopy {
 }
 
 impl KeeperCopy {
+    /// Forgets the lock requests, which have ended with the connection to the daemon.
     pub(in crate::locks) fn disconnect(&mut self) {
         self.lock_requests.clear();
         self.report_request = None;
     }
 
-    /// The input for an event, if that concerns one of the copy locks.
+    /// Translates the outcome of the lock request `id` for the service. Returns `None` unless that
+    /// is a request for a copy lock.
     pub(in crate::locks) fn input_for(&self, id: u64, outcome: &LockOutcome) -> Option<DrbdInput> {
         let (&lock, _) = self.lock_requests.iter().find(|(_, request)| **request == id)?;
         Some(match outcome {
@@ -66,6 +68,7 @@ impl KeeperCopy {
         let mut inputs = self.reading.take_if(|(end, _)| now >= *end).unwrap_or_default().1;
 
         if now >= self.polls_at {
+            // A result takes two polls to reach the service, so each gets half of the interval.
             self.polls_at = now + POLL_INTERVAL / 2;
             inputs.extend(self.polled.take().map(DrbdInput::Table));
             let host = &around.world.hosts[process.host];
@@ -86,6 +89,7 @@ impl KeeperCopy {
                     is_primary: !call.is_promotion,
                 });
             }
+            // An operator has agreed to use this copy, and to lose the writes that it lacks.
             if core::mem::take(&mut side.has_new_acceptance) {
                 inputs.push(DrbdInput::AcceptLoss);
             }
@@ -96,6 +100,8 @@ impl KeeperCopy {
         }
     }
 
+    /// Carries out an action of the service. `last_id` is the id of the keeper's latest lock
+    /// request.
     pub(in crate::locks) fn perform(
         &mut self,
         action: DrbdAction,

@@ -1,9 +1,9 @@
 //! The connection between the two copies of a simulated DRBD resource: how it is made and lost, and
 //! how a copy catches up afterwards.
-//!
-//! A side that continues without its peer begins a new *generation* of the data. When the two
-//! connect again, that side is copied to the other one. If both have a generation of their own,
-//! that is a *split brain*, and they refuse to connect.
+//! A *side* is DRBD on one of the two machines, and the *primary* is the side that may write. A
+//! side that continues without its peer begins a new *generation* of the data. When the two connect
+//! again, its data is copied to the other side. If both have a generation of their own, that is a
+//! *split brain*, and they refuse to connect.
 
 use cman_ipc::copies::CopyLink;
 use cman_service::drbd::DiskState;
@@ -82,11 +82,13 @@ impl Mirror {
         let is_given_up = |host: usize| {
             let own = &self.sides[host];
             let peer = &self.sides[self.partner(host)];
+            // Noticing the lost path then takes up to `NOTICE_TIME`.
             let patience = nanos(HANGING_PEER_TIME - NOTICE_TIME);
             peer.is_primary
                 && own.is_hanging()
                 && own.hangs_since.is_some_and(|since| world.now >= since + patience)
         };
+        // Replication has a cable of its own unless it shares the cluster's network.
         !self.is_cut
             && (has_network || !self.shares_network)
             && !self.hosts().into_iter().any(is_given_up)
@@ -98,7 +100,8 @@ impl Mirror {
         if let Some(diskless) = self.hosts().into_iter().find(|host| !has_disk(host)) {
             let (own, peer) = self.pair(diskless);
             // A primary without a disk accepts only the generation that it has been serving. That
-            // changes when it goes on alone, even if it has not written anything since.
+            // generation changes when the primary goes on alone, even if it has not written
+            // anything since.
             if own.is_primary && (own.has_own_generation || peer.lacks_write) {
                 own.link = CopyLink::StandAlone;
                 return;
@@ -122,6 +125,7 @@ impl Mirror {
             }
             return;
         } else {
+            // At most one side has gone on alone. Its peer is inconsistent until it has caught up.
             for host in self.hosts() {
                 let (own, peer) = self.pair(host);
                 if peer.has_own_generation {
@@ -139,6 +143,7 @@ impl Mirror {
         self.is_flowing = true;
     }
 
+    /// Lets an inconsistent copy catch up with an up-to-date one.
     fn advance_resync(&mut self, world: &mut World, chance: &mut Chance) {
         let is_target = |host: &usize| {
             self.is_flowing
@@ -168,6 +173,7 @@ impl Mirror {
         target.set_disk(DiskState::UpToDate);
         target.lacks_write = source.lacks_write;
         source.has_own_generation = false;
+        // An operator's consent to lose the writes that this copy lacked no longer applies.
         self.accepted_copy.take_if(|accepted| *accepted == host);
     }
 
@@ -185,7 +191,8 @@ impl Mirror {
                     own.go_on_alone();
                 }
             }
-            self.pair(host).1.on_disconnected(CopyLink::Connecting);
+            let (_, peer) = self.pair(host);
+            peer.on_disconnected(CopyLink::Connecting);
         }
         let side = &mut self.sides[host];
         if side.link == CopyLink::Connected {
@@ -209,13 +216,15 @@ impl Mirror {
         if !side.is_up {
             return;
         }
-        // A primary takes a disk back only if it can compare that with the data that it is using.
+        // A primary takes a disk back only if it can compare the disk with its peer's, or if the
+        // disk has missed no write.
         let may_attach = is_flowing || !side.is_primary || !side.lacks_write;
         if side.disk == DiskState::Missing && may_attach && side.attach() {
             if is_flowing {
                 self.connect(world);
             } else if side.is_primary && side.disk == DiskState::Consistent {
                 side.set_disk(DiskState::UpToDate);
+                // Now that it has a disk, the primary asks for permission to go on alone.
                 side.on_disconnected(side.link);
             }
         }

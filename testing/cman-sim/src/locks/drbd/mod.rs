@@ -29,9 +29,10 @@ pub(crate) use link::HANGING_PEER_TIME;
 use side::{Promotion, Side};
 use sides::Sides;
 
-/// The index of the work that has its data on the resource.
+/// The index of the service that has its data on the resource.
 pub(crate) const WORK: usize = 1;
-/// The first step of that service makes DRBD primary, and the second one mounts the file system.
+/// That service starts in steps, each of which is a systemd unit. The first step makes DRBD
+/// primary, and the second one mounts the file system.
 const PROMOTION_STEP: usize = 0;
 const MOUNT_STEP: usize = 1;
 
@@ -104,7 +105,8 @@ impl Mirror {
             && !side.lacks_write
     }
 
-    /// Whether both copies are in sync, and no handler from an earlier interruption is running.
+    /// Whether both copies are in sync, and DRBD is not still asking a keeper, because of an
+    /// earlier interruption, whether it may continue alone.
     pub(crate) fn is_calm(&self) -> bool {
         self.is_in_sync() && self.sides.iter().all(|side| side.calls.is_empty())
     }
@@ -217,6 +219,8 @@ impl Mirror {
             world.coverage.count_one(CoveragePoint::AcceptedLosses);
         }
 
+        // From now on this copy is the valid one. The other copy misses the write unless it is
+        // connected and up to date.
         used.lacks_write = false;
         if !is_flowing || other.disk != DiskState::UpToDate {
             used.has_own_generation = true;
@@ -224,7 +228,7 @@ impl Mirror {
         }
     }
 
-    /// A machine that is off gets an empty disk. Any write that only the old one had is gone, by
+    /// A machine that is off gets an empty disk. Any write that only the old disk had is gone, by
     /// the operator's choice.
     pub(crate) fn replace_disk(&mut self, host: usize) {
         if self.hosts().contains(&host) {
@@ -260,8 +264,8 @@ impl Mirror {
         self.accepted_copy = host;
     }
 
-    /// Tells the keeper of a host that the operator has chosen its copy. It learns that at its next
-    /// poll.
+    /// Tells the keeper of a host of the choice made with [`Self::choose_copy`]. The keeper learns
+    /// of it at its next poll.
     pub(crate) fn accept_loss(&mut self, host: usize) {
         self.has_operator_chosen = true;
         self.sides[host].has_new_acceptance = true;

@@ -25,7 +25,7 @@ pub(super) struct HandlerCall {
     pub(super) is_promotion: bool,
     /// Whether the present keeper has received it.
     pub(super) is_delivered: bool,
-    /// False once DRBD has connected again, because it then ignores the answer.
+    /// Whether the answer still has an effect. DRBD ignores it once it has connected again.
     counts: bool,
 }
 
@@ -44,6 +44,8 @@ pub(super) struct Side {
     pub(super) calls: Vec<HandlerCall>,
     /// The number of the last call of the handler.
     last_call: u64,
+    /// Whether the handler has refused a promotion, and `drbdadm primary` has not reported that
+    /// yet.
     is_promotion_refused: bool,
 
     // The metadata on the disk.
@@ -51,10 +53,12 @@ pub(super) struct Side {
     pub(super) stored_disk: DiskState,
     /// Whether the peer is recorded as outdated. That makes this copy usable alone after a reboot.
     has_stored_outdated_peer: bool,
-    /// Whether it has gone on without its peer since the two were last in sync.
+    /// Whether it has gone on without its peer since the two were last in sync, and so has begun a
+    /// new generation of the data.
     pub(super) has_own_generation: bool,
 
     // The machine, and what only the simulator knows.
+    /// Whether requests to the disk work, fail or hang.
     disk_path: DiskPath,
     pub(super) hangs_since: Option<Real>,
     /// Whether the service has acknowledged a write that this copy does not have.
@@ -144,6 +148,8 @@ impl Side {
     pub(super) fn set_disk(&mut self, state: DiskState) {
         if self.disk != DiskState::Missing {
             self.disk = state;
+            // The metadata cannot say `UpToDate`, because the peer may go on while this side is
+            // down.
             self.stored_disk =
                 if state == DiskState::UpToDate { DiskState::Consistent } else { state };
         }
@@ -169,6 +175,8 @@ impl Side {
         }
     }
 
+    /// Handles the loss of the connection, whose state becomes `link`. A primary freezes and calls
+    /// the handler, unless its peer is known to be behind and so cannot take over.
     pub(super) fn on_disconnected(&mut self, link: CopyLink) {
         self.link = link;
         self.notices_loss_at = None;
@@ -237,8 +245,8 @@ impl Side {
         call.counts && may_continue
     }
 
-    /// The keeper has restarted. The handler of a primary asks the new one, and that of a promotion
-    /// gives up.
+    /// The keeper has restarted. A handler that was called for a lost peer asks the new keeper. One
+    /// that was called for a promotion gives up.
     pub(super) fn forget_keeper(&mut self) {
         self.calls.retain(|call| !call.is_promotion);
         for call in &mut self.calls {

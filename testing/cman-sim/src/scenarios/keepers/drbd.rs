@@ -14,7 +14,8 @@ use crate::{
 };
 
 /// In these cases the standby misses a write, and then the primary, which has the only current
-/// copy, goes down. The [`Sequel`] says what happens next.
+/// copy, goes down. The [`Sequel`] says what happens next. The *mark* is DRBD's stored note that
+/// the peer's copy is outdated.
 const STALE_COPY_CASES: [(&str, &str, Sequel); 4] = [
     (
         "stale-copy-waits",
@@ -30,14 +31,17 @@ const STALE_COPY_CASES: [(&str, &str, Sequel); 4] = [
     ("override", "DR-08: a copy that was given up never starts the service", Sequel::Override),
 ];
 
-/// The name and description of each case, whether the power cut hits the primary, and within how
-/// many seconds the survivor must write.
+/// The name and description of each case, whether a power cut hits the primary (`true`) or the
+/// standby, and within how many seconds the survivor must write.
 const POWER_CUTS: [(&str, &str, bool, u64); 2] = [
     ("primary-dies", "DR-06: with default timeouts, the standby writes within 15 s", true, 15),
     ("standby-dies", "DR-07: with default timeouts, writes resume within 12 s", false, 12),
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
+    // A layout gives the number of nodes, what decides a split, and how nodes are fenced.
+    // `deployed` expects the steps to return whether the cluster was healthy enough for them. Steps
+    // that do not check that return `true`.
     let with_drbd = |layout| Layout { has_drbd: true, ..layout };
     let three = with_drbd(Layout::new(3, Arbiter::Majority, FenceKind::Power));
     let stale_copies = STALE_COPY_CASES.into_iter().filter_map(|(name, text, sequel)| {

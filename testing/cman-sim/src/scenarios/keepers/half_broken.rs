@@ -1,8 +1,10 @@
 //! Scenarios in which one part of a machine breaks and stays broken, while the machine keeps
 //! running. The services must come back without an operator (INV-SERVED).
 //!
-//! The holder is the node that runs a service, and a standby is a node that could take it over.
-//! This file only lists the cases. Their steps and checks are methods of `Deployment`.
+//! The holder is the node that runs a service, and a standby is a node that could take it over. The
+//! array is the shared storage of the services, and the store is where the witness, the
+//! tie-breaker, keeps its log. "The check" is the health check of a service. This file only lists
+//! the cases. Their steps and checks are methods of `Deployment`.
 
 use cman_config::combinations::{Arbiter, FenceKind};
 

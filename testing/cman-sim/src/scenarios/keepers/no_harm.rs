@@ -1,8 +1,9 @@
 //! Scenarios with a problem that no failover can cure, because the service would have it on every
 //! node. The cluster must not make things worse by restarts, moves or resets (INV-NO-HARM).
 //!
-//! "The check" is the health check of the service, and the holder is the node that runs it. This
-//! file only lists the cases. Their steps and checks are in `Deployment::suffer_shared`.
+//! "The check" is the health check of the service, and the holder is the node that runs it. The
+//! array is the shared storage. This file only lists the cases. Their steps and checks are in
+//! `Deployment::suffer_shared`.
 
 use cman_config::combinations::{Arbiter, FenceKind};
 use cman_service::check_result::FailureKind::{Busy, NodeFault, Unexplained};

@@ -18,16 +18,20 @@ use crate::{
     scenarios::Scenario,
 };
 
+/// The machine's clock and its watchdog both stand still, and the network works afterwards.
 const PAUSE: Pause = Pause {
     length: Duration::from_secs(40),
     timers: Timers::AllStandStill,
     cut_off_for: Duration::ZERO,
 };
-/// The machine is also cut off, for long enough that its lease ends and any stop finishes.
+/// The machine is also cut off, for long enough that it loses quorum and finishes stopping its
+/// service.
 const PAUSE_AND_CUT: Pause = Pause { cut_off_for: Duration::from_secs(25), ..PAUSE };
 /// Only the watchdog stands still, so the clock of the machine jumps ahead when it resumes.
 const PAUSE_AND_JUMP: Pause = Pause { timers: Timers::WatchdogStandsStill, ..PAUSE };
 
+// All these clusters are fenced by watchdogs (`Guard`). A pair has a witness as its tie-breaker,
+// which keeps a log on a shared disk if `has_disk` is set.
 const THREE: Layout = with_default_times(Layout::new(3, Majority, Guard));
 const PAIR: Layout =
     Layout { has_disk: true, ..with_default_times(Layout::new(2, Witness, Guard)) };

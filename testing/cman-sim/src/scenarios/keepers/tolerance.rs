@@ -21,8 +21,9 @@ use crate::{
 /// storage), plus a moment for the view change.
 const WITNESS_WAIT: Duration = Duration::from_millis(4050);
 
-/// The clusters that go through all kinds of interruptions, and then a death. Each comes with the
-/// time that it needs for a new view after it has detected the death.
+/// The clusters that go through all kinds of interruptions, and then a death. Each has a name, a
+/// layout (the number of nodes, what decides a split, and how nodes are fenced), and the time that
+/// it needs for a new view after it has detected the death.
 const CLUSTERS: &[(&str, Layout, Duration)] = &[
     ("three", Layout::new(3, Majority, Power), Duration::ZERO),
     ("unfenced", Layout::new(5, Majority, Unfenced), Duration::ZERO),
@@ -56,6 +57,8 @@ const CASES: &[Case] = &[
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
+    // `deployed` expects the steps to return whether the cluster was healthy enough for them. These
+    // steps do not check that, and return `true`.
     let text = "outages and pauses of 5 s have no effect, and a death is detected soon after that";
     let general = |&(name, layout, further_wait): &(&str, Layout, Duration)| {
         deployed(format!("tolerance-{name}"), text, tolerant(layout), move |deployment| {

@@ -51,7 +51,12 @@ const fn in_turn(first: (Mishap, Victim), second: (Mishap, Victim)) -> Coinciden
     Coincidence { first, gap: NOTICE_TIME, second }
 }
 
-/// The name, description, cluster and pair of faults of each scenario.
+/// The name, description, cluster and pair of faults of each scenario. A cluster is given by its
+/// number of nodes, what decides a split, and how nodes are fenced.
+///
+/// `Firewall` cuts a node off from the other nodes, but not from the witness. `Store` takes the
+/// witness's storage away. With `HungBackend`, services fail and cannot be stopped. A `BusyStandby`
+/// runs a service of its own.
 const COINCIDENCES: &[(&str, &str, Layout, Coincidence)] = &[
     (
         "dead-watchdog",
@@ -138,6 +143,7 @@ type Steps = fn(&mut Deployment<'_>) -> Check;
 /// Scenarios that need steps of their own, instead of a pair of faults.
 const SEQUENCES: &[(&str, &str, Layout, Steps)] = &[
     (
+        // A streak is a series of records of the witness in which no node returns.
         "stale-departure",
         "FR-19, W-20: a stored departure is out of date within one streak",
         Layout::new(2, Witness, Power),
@@ -180,6 +186,7 @@ const SEQUENCES: &[(&str, &str, Layout, Steps)] = &[
         |deployment| deployment.shut_down_after_reboot_of_partner(),
     ),
     (
+        // This is the fencing token, a number that grows with each new holder of a lock.
         "lower-token",
         "LK-11: the holder that remains gets a new token",
         Layout::new(3, Majority, Unfenced),
@@ -202,6 +209,7 @@ pub(super) fn all() -> Vec<Scenario> {
             format!("two-faults-{name}"),
             text,
             with_default_times(layout),
+            // `true` says that the cluster was healthy enough for the steps to begin.
             move |deployment| steps(deployment).map(|()| true),
         )
     });
