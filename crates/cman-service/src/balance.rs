@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 /// A service that is running.
 #[derive(Clone, Debug)]
 pub struct Running<'a> {
-    /// Its name.
     pub name: &'a str,
     /// The node that runs it.
     pub node: NodeId,
@@ -36,6 +35,7 @@ pub fn balance<'a>(services: &[Running<'a>]) -> BTreeMap<&'a str, NodeId> {
 
 /// The move between the two nodes whose numbers of services differ most. That difference is the
 /// *gap*. If several moves have the same gap, the service that is last in the list moves.
+/// Returns `None` if no move would narrow a gap. `targets` is the placement chosen so far.
 fn best_move<'a>(
     services: &[Running<'a>],
     targets: &BTreeMap<&str, NodeId>,
@@ -51,6 +51,7 @@ fn best_move<'a>(
     let mut widest_gap = 1;
     for service in services.iter().rev().filter(|service| service.named_nodes.is_empty()) {
         let from = targets.get(service.name)?;
+        // An earlier move may have taken the service from its present node, so it can also go back.
         for to in [&service.node].into_iter().chain(&service.standbys) {
             let gap = count(from).saturating_sub(count(to));
             if gap > widest_gap {
@@ -83,6 +84,7 @@ mod tests {
 
     #[test]
     fn no_more_services_move_than_necessary() {
+        // Each list names the nodes that run ten services. An even share is 3, 3 and 4.
         let all_on_one = [1; 10];
         let on_two = [1, 1, 1, 1, 1, 3, 3, 3, 3, 3];
         let balanced = [3, 3, 3, 3, 1, 1, 1, 2, 2, 2];

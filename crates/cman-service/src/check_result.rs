@@ -11,7 +11,7 @@ pub const STATUS_NODE_FAULT: i32 = 198;
 /// recovering, or needs an administrator.
 pub const STATUS_BUSY: i32 = 199;
 
-/// The result of a run that could be started.
+/// The result of one run of a check. If the node cannot even start the command, there is no result.
 pub type CheckResult = Result<(), CheckFailure>;
 
 /// A run that has not passed.
@@ -19,7 +19,7 @@ pub type CheckResult = Result<(), CheckFailure>;
 pub struct CheckFailure {
     /// What the run shows about the cause.
     pub kind: FailureKind,
-    /// A clause for operators.
+    /// The description that operators see, such as `status 127, command not found`.
     pub text: String,
 }
 
@@ -37,7 +37,6 @@ pub enum FailureKind {
 }
 
 impl CheckFailure {
-    /// A failure with this description.
     pub fn new(kind: FailureKind, text: impl Into<String>) -> Self {
         Self { kind, text: text.into() }
     }

@@ -1,5 +1,5 @@
 //! What a node tells the cluster after a service has failed there: when the node will try again,
-//! what the failed unit has logged, and what has [interrupted](Interruption) the service.
+//! what the failed systemd unit has logged, and what has [interrupted](Interruption) the service.
 //!
 //! Each detail is published as a lock request that can never win, because all members can read the
 //! lock table. [`LockMessage`] has the encoding. Earlier releases ignore these requests.
@@ -30,8 +30,9 @@ pub fn pause_terms(service: &str, pause: RetryPause) -> Option<LockTerms> {
     terms(service, FailureDetail::Pause { left: Some(pause.left), had_run: pause.had_run })
 }
 
-/// Why a service has stopped working on its node. The records of outages need this, and the
-/// reported state of the service does not show it.
+/// Why a service has stopped working on its node. The daemons keep a history of outages, which
+/// needs this. The state of the service is not enough: it is "starting" both after a crash and
+/// after a restart by hand.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Interruption {
     /// Something has failed.
@@ -90,7 +91,7 @@ pub fn of_service(service: &str, locks: &[ListedLock]) -> Vec<ServiceFailure> {
             Some(detail) => details.push((request, detail)),
         }
     }
-    // The ranks put the lines of a log in order.
+    // The rank of a request is a number that here encodes the position of a line in the log.
     details.sort_by_key(|(request, _)| request.terms.rank);
 
     let mut failures = BTreeMap::new();
@@ -125,6 +126,7 @@ mod tests {
         let node = NodeId::MIN;
         let listed = |terms| ListedLock { node, terms, token: None, hindrance: None };
         let locks: Vec<_> = requests.into_iter().rev().map(listed).collect();
+        // Only the last five lines are kept, without the empty one, and they are put back in order.
         let log = ["2", "3", "4", "5", "6"].map(String::from).into();
         assert_eq!(of_service("db", &locks), [ServiceFailure { node, pause: Some(pause), log }]);
         assert_eq!(of_service("d", &locks), []);

@@ -38,11 +38,12 @@ pub enum Question {
     Version(u64),
     /// Could the node have this address, on this interface or on that of its subnet?
     Address(IpAddr, Option<String>),
-    /// Could the node run these steps?
+    /// Could the node run these steps, the mounts, units and agents that make up a service?
     Steps(Trial),
     /// Would the shell of a check find the program with this name or path?
     Program(String),
-    /// Does this health check pass? Only the service's holder runs it, unless it names a client.
+    /// Does this health check pass? The node that runs the service answers, unless
+    /// [`CheckTrial::client`] names another one.
     Check(CheckTrial),
     /// Which mounts of the service with this name does a process use?
     MountUse(String),
@@ -58,8 +59,9 @@ pub struct CheckTrial {
     pub command: Option<String>,
     pub port: Option<u16>,
     pub timeout: Duration,
-    /// The node that is to connect to the port, as a client would. It answers with a remark if it
-    /// succeeds, because release 0.6.0 and earlier ones ignore this field and give an empty answer.
+    /// The node that is to connect to the port, as a client would. Release 0.6.0 and earlier ones
+    /// ignore this field and give an empty answer. So that such an answer is not taken for a
+    /// success, a node that has connected says so in a remark.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<u32>,
 }
@@ -131,7 +133,8 @@ impl Question {
             }
         }
 
-        // If a piece has not arrived yet, the JSON is incomplete, and both attempts fail.
+        // Only `Steps` and `Check` travel in pieces, and nothing but their JSON tells them apart.
+        // If a piece has not arrived yet, the JSON is incomplete, and parses as neither.
         let json: String = (0..).map_while(|index| pieces.get(&index).copied()).collect();
         let steps = serde_json::from_str(&json).map(Self::Steps);
         steps.or_else(|_| serde_json::from_str(&json).map(Self::Check)).ok()
@@ -160,7 +163,8 @@ impl Question {
 
 /// The answer to [`Question::Describe`]: the units in the order in which they start, and remarks.
 pub fn describe(composition: &Composition) -> Vec<Line> {
-    // The target that cman generates for a list of steps would mean nothing to an operator.
+    // For a list of steps, the main unit is a systemd target that cman generates. It would mean
+    // nothing to an operator, so it is left out. `units` is in the order of stopping, hence `rev`.
     let is_main_generated = !composition.step_units.is_empty();
     let shown = composition
         .units
@@ -240,7 +244,8 @@ mod tests {
         (Question::from_requests(&[terms]), Line::from_terms(terms))
     }
 
-    /// KP-16
+    /// Both travel as requests under the same lock name. `read` checks that they cannot win
+    /// (KP-16).
     #[test]
     fn questions_and_answers_are_told_apart_and_win_no_lock() {
         let name = name("1.7").unwrap();

@@ -21,9 +21,9 @@ pub struct MountLine {
     pub id: u64,
     /// The number of the mount that contains its mount point.
     pub parent: u64,
-    /// The number of its file system, as `MAJOR:MINOR`.
+    /// The device number of its file system, as `MAJOR:MINOR`.
     pub number: String,
-    /// The directory of the file system that the mount shows.
+    /// Which directory of the file system is mounted: `/`, except for a bind mount or a subvolume.
     pub root: String,
     /// What is mounted, and where.
     pub mount: Mount,
@@ -82,7 +82,8 @@ pub fn parse_fstab(table: &str) -> Vec<FstabLine> {
 /// Decodes the octal escapes in a column of a table in `/proc`.
 #[must_use]
 pub fn unescaped(text: &str) -> String {
-    // Each probe of a disk parses the whole table, and hardly any column has an escape.
+    // This shortcut matters, because the whole table is parsed every few seconds, and hardly any
+    // column has an escape.
     if !text.contains('\\') {
         return text.to_owned();
     }

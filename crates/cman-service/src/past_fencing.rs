@@ -30,7 +30,8 @@ mod tests {
         ListedLock { node: NodeId::MIN, terms, token: None, hindrance: None }
     }
 
-    /// KP-44
+    /// The questions of commands and the reports on services share the lock table with this request
+    /// (KP-44).
     #[test]
     fn a_fencing_is_read_back_and_is_neither_a_question_nor_a_report() {
         let request = listed(terms("db").unwrap());
@@ -40,7 +41,8 @@ mod tests {
         assert!(Reports::of("db", &[request]).is_empty());
     }
 
-    /// Release 0.6.0 publishes the rank 940 under the same name after a failover (KP-44).
+    /// The rank of a request tells which kind of message it is. After a failover, release 0.6.0
+    /// publishes a request with the same name, but with the rank 940 (KP-44).
     #[test]
     fn a_failover_of_an_earlier_release_is_not_taken_for_a_fencing() {
         let request = listed(LockTerms { rank: 940, ..terms("db").unwrap() });

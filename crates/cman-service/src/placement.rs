@@ -19,7 +19,8 @@ pub enum Placement {
     MoveTo(NodeId),
 }
 
-/// Examines the nodes that come before the holder in `preference`, as far as they are available.
+/// Examines the nodes that come before the holder in `preference`, in that order. It skips those
+/// for which `is_available` is false.
 pub fn placement(
     preference: &[NodeId],
     reports: &Reports<'_>,
@@ -28,12 +29,18 @@ pub fn placement(
     let Some(holder) = reports.holder() else { return Placement::Stay };
     let preferred = preference.iter().copied().take_while(|node| *node != holder.node);
     for node in preferred.filter(|node| is_available(*node)) {
+        // A node without a report may not have made its request yet.
         let Some(report) = reports.of_node(node) else { return Placement::WaitFor(node) };
+        // The node cannot run the service. A readiness check that has not passed is a different
+        // role, `NotReady`, which is handled below.
         if matches!(report.role(), Role::Obstacle(_) | Role::ForeignUse(_)) {
             continue;
         }
-        // A node on which the unit runs without the lock *occupies* the lock, so that no node can
-        // get it. A move would then stop the service, and start it nowhere.
+
+        // There are two reasons to wait. The first readiness check of this node may still pass. Or
+        // the service's systemd unit is running on some node without the lock. That node then
+        // *occupies* the lock until the unit has stopped, so a move would stop the service and
+        // start it nowhere.
         if reports.occupier().is_some() || report.awaits_readiness_result() {
             return Placement::WaitFor(node);
         }
@@ -57,27 +64,38 @@ mod tests {
         lock::{LockKind, LockName},
     };
 
-    /// KP-01
+    /// The order of preference is n1, n2, n3 (KP-01).
     #[test]
     fn a_service_goes_to_the_first_node_that_can_run_it() {
         let [n1, n2, n3] = [1, 2, 3].map(|id| NodeId::new(id).unwrap());
         let lock = || LockName::of_service("web").unwrap();
         let candidate = |rank, state| candidate_terms(lock(), LockKind::Unit, rank, &state);
         let obstacle = |note| obstacle_terms(lock(), LockKind::Unit, 0, note);
+        // Only the holder has a fencing token. The lowest rank is the most preferred.
         let listed = |node, terms, token| ListedLock { node, terms, token, hindrance: None };
+        let fencing_token = 1;
+
         // n3 runs the service, and n2 is a healthy standby. The cases differ in what n1 reports.
         for (request_of_n1, expected) in [
+            // n1 can run the service.
             (Some(candidate(0, HolderState::Starting)), Placement::MoveTo(n1)),
+            // n1 has not reported yet.
             (None, Placement::WaitFor(n1)),
+            // Its readiness check is still running. The note gives it the role `NotReady`.
             (Some(obstacle(not_ready_note(NO_RESULT_YET))), Placement::WaitFor(n1)),
+            // It is stopping a unit that was started by hand.
             (Some(occupying_terms(lock(), "stopping: stray".into())), Placement::WaitFor(n1)),
+            // Its readiness check has failed.
             (Some(obstacle(not_ready_note("status 1"))), Placement::MoveTo(n2)),
+            // The operator keeps services away from it.
             (Some(obstacle("drained".into())), Placement::MoveTo(n2)),
+            // Its last start has failed.
             (Some(candidate(0, HolderState::StartFailed("bad".into()))), Placement::MoveTo(n2)),
+            // It is not ready, and would take the service only if no other node did.
             (Some(candidate(LAST_RESORT_RANK, HolderState::Starting)), Placement::MoveTo(n2)),
         ] {
             let mut locks = vec![
-                listed(n3, candidate(2, HolderState::Running), Some(1)),
+                listed(n3, candidate(2, HolderState::Running), Some(fencing_token)),
                 listed(n2, candidate(1, HolderState::Starting), None),
             ];
             locks.extend(request_of_n1.map(|terms| listed(n1, terms, None)));
@@ -86,6 +104,7 @@ mod tests {
             assert_eq!(placement(&[n1, n2, n3], &reports, |_| true), expected);
             // A holder that is not in the list comes after all nodes that are.
             assert_eq!(placement(&[n1, n2], &reports, |_| true), expected);
+            // The service stays if the only preferred node is unavailable, or if there is none.
             assert_eq!(placement(&[n1, n3, n2], &reports, |node| node != n1), Placement::Stay);
             assert_eq!(placement(&[], &reports, |_| true), Placement::Stay);
         }

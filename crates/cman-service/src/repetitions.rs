@@ -48,7 +48,7 @@ impl Repetitions {
 mod tests {
     use super::*;
 
-    /// KP-03
+    /// All addresses are queued again every 10 ms, but each is announced once, in order (KP-03).
     #[test]
     fn many_addresses_take_turns_at_a_fixed_rate() {
         let address =

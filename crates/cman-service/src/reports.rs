@@ -42,7 +42,6 @@ pub(crate) const NO_RESULT_YET: &str = "no result yet";
 /// A node that was granted the lock of a service, and has not released it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Holder {
-    /// The node.
     pub node: NodeId,
     /// The fencing token of its grant. A later grant has a greater one.
     pub token: u64,
@@ -68,14 +67,15 @@ impl Holder {
 
     /// Whether the service runs, and only its `ready` command fails.
     pub fn is_not_ready(&self) -> bool {
-        // The keeper nests that note in this one (KP-21).
+        // The problem is then itself a note of the form `not ready: PROBLEM` (KP-21).
         let HolderState::Unhealthy(problem) = &self.state else { return false };
         matches!(HolderState::from_note(problem), HolderState::NotReady(_))
     }
 }
 
-/// The obstacle of a node that lacks another service, whose unit this one needs (KP-14). This type
-/// is the only writer and reader of that note, which released keepers write too.
+/// Suppose that a systemd unit of the service `web` needs a unit of the service `db`. A node that
+/// is not running `db` then reports this obstacle for `web` (KP-14). This type is the only writer
+/// and reader of that note, which released keepers write too.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MissingService<'a> {
     /// Which unit needs which, as a clause.
@@ -214,10 +214,11 @@ impl<'a> Report<'a> {
         self.role() == Role::NotReady(not_ready_note(NO_RESULT_YET))
     }
 
-    /// Whether the only obstacle of this node is that it lacks another service, for which it is a
-    /// candidate. If that service fails over to the node, this service follows. So the node is in
-    /// effect a standby (KP-14).
+    /// Whether the obstacle of this node is a [`MissingService`] for which the node is a candidate.
+    /// If that service fails over to the node, this service follows. So the node is in effect a
+    /// standby (KP-14).
     pub fn would_follow(self, locks: &'a [ListedLock]) -> bool {
+        // Finds this node's report on the service that `report` names as missing.
         let needed = |report: &Self| {
             let missing = MissingService::parse(&report.request.terms.note)?;
             all(locks).find(|other| (other.service, other.node()) == (missing.service, self.node()))
@@ -265,8 +266,9 @@ impl<'a> Reports<'a> {
     /// After a split has healed, the table can list several holders until all but one have stopped.
     /// This function names the one that will remain, in the order by which the lock table settles
     /// the conflict (LK-11): a holder that has not lost the lock, then one that is not stopping,
-    /// then the latest grant, then the lowest node id. The table also counts a revocation against a
-    /// holder. The list shows that only a moment later, when the holder reports its stop.
+    /// then the latest grant, then the lowest node id. The table also ranks a holder lower once it
+    /// has been asked to hand the lock over. The requests do not show that, so this function sees
+    /// it only a moment later, when the holder reports its stop.
     pub fn holder(&self) -> Option<Holder> {
         let holder = self.iter().filter_map(Report::as_holder).max_by_key(|holder| {
             (holder.is_eligible, !holder.state.is_ending(), holder.token, Reverse(holder.node))
@@ -307,12 +309,12 @@ impl<'a> Reports<'a> {
     /// Whether the service runs on this node with fencing, and the keeper has given up stopping it.
     /// Another node may have taken it over in the meantime.
     pub fn awaits_fencing_of(&self, node: NodeId) -> bool {
-        let is_fenced = |report: Report<'_>| report.kind() == LockKind::FencedUnit;
+        let has_fencing = |report: Report<'_>| report.kind() == LockKind::FencedUnit;
         let is_stuck = |holder: Holder| {
             holder.node == node
                 && matches!(self.with_current_state(holder).state, HolderState::Stuck(_))
         };
-        self.of_node(node).is_some_and(is_fenced)
+        self.of_node(node).is_some_and(has_fencing)
             && self.iter().filter_map(Report::as_holder).any(is_stuck)
     }
 }
@@ -349,7 +351,7 @@ pub(crate) fn foreign_use_note(how: &str) -> String {
 mod tests {
     use super::*;
 
-    /// KP-01
+    /// Each case is a request, and the role that it encodes (KP-01).
     #[test]
     fn each_role_is_read_as_it_was_written() {
         let lock = || LockName::of_service("web").unwrap();

@@ -25,9 +25,11 @@ pub fn runs_fewer(parsed: &Parsed, locks: &[ListedLock], side: &NodeSet) -> bool
         // If the table dates from a time with both sides, a node without a report cannot run the
         // service. But after a boot, the table has nothing from the other side, and the nodes here
         // may not have reported yet. A missing report then proves nothing.
-        let is_shared = reports.iter().any(|report| !side.contains(report.node()));
+        let has_both_sides = reports.iter().any(|report| !side.contains(report.node()));
 
         // A DRBD primary whose own disk has failed looks healthy, but only thanks to its partner.
+        // So a node counts only if its own copy of the data is current, or nothing is known about
+        // it.
         let copies = drbd::copies(service, locks).into_iter();
         let needs_partner: NodeSet = copies
             .filter(|copy| !matches!(copy.state, CopyState::Current | CopyState::Unknown))
@@ -38,7 +40,7 @@ pub fn runs_fewer(parsed: &Parsed, locks: &[ListedLock], side: &NodeSet) -> bool
             service.is_meant_for(node)
                 && !needs_partner.contains(node.id)
                 && service.obstacle(node, &parsed.fencing).is_none()
-                && reports.of_node(node.id).map_or(!is_shared, can_serve)
+                && reports.of_node(node.id).map_or(!has_both_sides, can_serve)
         };
         let able = || config.nodes.iter().filter(is_able);
         own_count += usize::from(able().any(|node| side.contains(node.id)));
@@ -47,6 +49,7 @@ pub fn runs_fewer(parsed: &Parsed, locks: &[ListedLock], side: &NodeSet) -> bool
     own_count < other_count
 }
 
+/// Whether the node could win or keep the lock, and the service is not known to fail there.
 fn can_serve(report: Report<'_>) -> bool {
     let is_failing =
         report.as_holder().is_some_and(|holder| holder.state.is_down() || holder.is_unusable());

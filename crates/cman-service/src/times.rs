@@ -18,16 +18,19 @@ const HEAD_START: Duration = Duration::from_millis(500);
 /// Only this many nodes get a head start, so that a long list of absent nodes causes little delay.
 const HEAD_STARTS_MAX: u32 = 3;
 
-/// How long a node with this rank lets the preferred nodes go first.
+/// How long a node lets the preferred nodes go first. `rank` is its place in the order of
+/// preference, counted from 0.
 pub(crate) fn head_start_over(rank: u32) -> Duration {
     HEAD_START * rank.min(HEAD_STARTS_MAX)
 }
 
-/// All nodes wait this much longer if the new service has a unit. A node on which that unit is
-/// already running uses the time to block the lock (KP-10).
+/// If a new service has a systemd unit, all nodes wait this much longer with their requests. The
+/// unit may already be running on some node, as a *stray* that cman has not started. That node uses
+/// the time to report the stray, which keeps all nodes from getting the lock until it has stopped
+/// (KP-10).
 pub(crate) const STRAY_REPORT_TIME: Duration = Duration::from_secs(1);
 
-/// The longest time by which a keeper delays a request on purpose.
+/// The longest time by which a keeper delays its first request for a service on purpose.
 const REQUEST_DELAY_MAX: Duration =
     STRAY_REPORT_TIME.saturating_add(HEAD_START.saturating_mul(HEAD_STARTS_MAX));
 
@@ -36,8 +39,9 @@ const REQUEST_DELAY_MAX: Duration =
 pub(crate) const FIRST_READY_RESULT_WAIT: Duration = Duration::from_secs(2);
 const _: () = assert!(FIRST_READY_RESULT_WAIT.as_millis() <= REQUEST_DELAY_MAX.as_millis());
 
-/// A node that fails its readiness check offers to run a new service only as a last resort, after
-/// this further delay. By then even the last of the ready nodes has made its request (KP-22).
+/// A node that fails its readiness check first requests the lock only to report that, so
+/// [`REQUEST_DELAY_MAX`] holds for it too. After this further delay, it may offer to run the
+/// service as a last resort. By then even the last of the ready nodes has made its request (KP-22).
 pub(crate) const LAST_RESORT_DELAY: Duration = HEAD_START.saturating_mul(HEAD_STARTS_MAX + 1);
 
 /// How often a keeper looks for questions, and reads the reports of other nodes (KP-16).

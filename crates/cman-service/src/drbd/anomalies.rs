@@ -1,5 +1,6 @@
-//! Warns about states of DRBD that need an operator, but do not show in the reported state of a
-//! copy, such as frozen writes (DR-09).
+//! Warns about states of DRBD that need an operator, such as frozen writes (DR-09). DRBD
+//! keeps a copy of a disk on each of two nodes. These states need a warning of their own, because
+//! the usual report on a copy does not show them.
 //!
 //! The keeper, the program that runs the services of a node, reads the state of each resource once
 //! a second. When DRBD loses its peer, it freezes all writes and calls its *fence-peer handler*,
@@ -17,6 +18,7 @@ enum Anomaly {
     HandlerSilent,
     SuspendedByOperator,
     ResyncPaused,
+    /// `drbdadm verify` has found blocks that differ between the two copies.
     Differences,
 }
 

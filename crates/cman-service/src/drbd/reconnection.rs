@@ -29,6 +29,7 @@ impl Reconnection {
 
     /// `state` is `None` if the resource is down, or could not be read.
     pub(super) fn on_reading(&mut self, now: Instant, state: Option<&ResourceState>) {
+        // A secondary without a disk is disconnected on purpose, and has to stay so (DR-02).
         let Some(state) =
             state.filter(|state| state.is_primary || state.disk != DiskState::Missing)
         else {

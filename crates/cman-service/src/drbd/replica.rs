@@ -46,7 +46,7 @@ pub struct Pair {
     pub own: NodeId,
     /// The other one.
     pub partner: NodeId,
-    /// Its name, for messages.
+    /// The name of the partner, for messages.
     pub partner_name: String,
     /// The node whose copy an operator has discarded.
     pub discarded: Option<NodeId>,
@@ -115,10 +115,11 @@ pub(crate) struct ServiceStanding {
     pub(crate) is_connected: bool,
     /// Whether the configuration assigns the service to this node, even if it is stopped.
     pub(crate) is_assigned: bool,
+    /// Whether this node holds the lock of the service itself, which is not a copy lock.
     pub(crate) holds_lock: bool,
     /// Whether the keeper has started the service, and it has not completely stopped yet.
     pub(crate) has_started: bool,
-    /// Whether, in addition, their stop has not begun.
+    /// Whether the keeper has started the service, and has not begun to stop it.
     pub(crate) is_active: bool,
     pub(crate) is_in_maintenance: bool,
 }
@@ -184,7 +185,8 @@ pub(crate) struct Replica {
     state: Option<Result<ResourceState, String>>,
     /// Whether the next start still has to wait for a fresh reading.
     is_reading_awaited: bool,
-    /// How many readings in a row have shown the peer, counting only those for the next start.
+    /// How many readings in a row have shown that the copies have met. The count begins anew with
+    /// [`Self::read_before_start`].
     connected_readings: u32,
     /// Whether the service has been primary with an up-to-date disk since it was last started.
     has_run_on_own_disk: bool,
@@ -213,8 +215,9 @@ pub(crate) struct Replica {
     published: Option<Report>,
 
     // The handler.
-    /// Why the service was last started.
+    /// The evidence with which the service was last started.
     started_by: Option<Evidence>,
+    /// Whether an operator has allowed the next start although this copy may be out of date.
     is_loss_accepted: bool,
     /// The calls of the handler for which the partner's copy lock has yet to be requested.
     new_calls: Vec<Call>,
@@ -275,6 +278,7 @@ impl Replica {
         self.own_lock = OwnLock::None;
         self.partner = PartnerView::default();
         self.published = None;
+        // The handler is still waiting, so its calls need a new request on the next connection.
         self.new_calls.append(&mut self.calls_awaiting_grant);
     }
 
@@ -290,7 +294,9 @@ impl Replica {
         }
     }
 
-    /// Whether a start has to wait, for a reading or for the partner's confirmation.
+    /// Whether a start has to wait for a fresh reading. A node whose only evidence is its
+    /// connection also waits, until the partner confirms its token or enough readings have shown
+    /// the connection.
     pub(crate) fn is_start_undecided(&self) -> bool {
         let is_merely_connected = self.evidence() == Some(Evidence::Connected);
         self.is_reading_awaited
@@ -351,6 +357,7 @@ impl Replica {
             && !is_discarded
     }
 
+    /// The strongest evidence that lets this node start the service with its copy, if there is any.
     fn evidence(&self) -> Option<Evidence> {
         let state = self.resource()?;
         let pair = self.pair.as_ref()?;
@@ -383,6 +390,7 @@ impl Replica {
             DrbdInput::Table(view) => {
                 self.partner = view;
                 self.was_left_behind |= view.runs_alone;
+                // If the partner stops reporting, that proves nothing, so the doubt remains.
                 if let Some(has_mark) = view.has_mark {
                     self.is_mark_contested = has_mark && self.has_credible_mark();
                 }
@@ -442,9 +450,9 @@ impl Replica {
         }
 
         let result = result.and_then(|state| state.ok_or_else(|| "DRBD is down".to_owned()));
-        let counts = is_fresh && result.as_ref().is_ok_and(ResourceState::has_met_peer);
+        let shows_peer = is_fresh && result.as_ref().is_ok_and(ResourceState::has_met_peer);
         self.connected_readings =
-            if counts { self.connected_readings.saturating_add(1) } else { 0 };
+            if shows_peer { self.connected_readings.saturating_add(1) } else { 0 };
 
         if let Ok(state) = &result {
             let is_up_to_date = state.disk == DiskState::UpToDate;
@@ -584,6 +592,8 @@ impl Replica {
 
     /// Requests the partner's copy lock for the calls of the handler (DR-07).
     fn advance_calls(&mut self, now: Instant, service: ServiceStanding) {
+        // A call may have to be refused because the service is stopping. Withdrawing the request
+        // moves all its calls back to `new_calls`, where that call is refused below.
         if !self.calls_awaiting_grant.iter().all(|call| call.may_be_allowed(service)) {
             self.withdraw_partner_request();
         }
@@ -594,8 +604,9 @@ impl Replica {
             self.answer(call, false);
         }
 
-        // A request that is on its way may have been granted before a new call, so that call needs
-        // a request of its own.
+        // A new call cannot share a pending request. That request may have been granted before the
+        // call was made, and the partner may have got its lock back since. So the call waits for a
+        // request of its own.
         if !self.new_calls.is_empty()
             && self.calls_awaiting_grant.is_empty()
             && service.is_connected
@@ -649,6 +660,7 @@ impl Replica {
         let copy = DataCopy {
             node,
             state: match copy_state(state, self.evidence()) {
+                // The service is writing to this copy, so it is current without further evidence.
                 CopyState::Unconfirmed | CopyState::OutOfDate if is_in_use => CopyState::Current,
                 other => other,
             },
@@ -656,6 +668,7 @@ impl Replica {
             synced_percent: state.synced_percent,
             interrupted_at: if state.has_met_peer() { None } else { self.in_sync_at },
         };
+        // While the copies are connected, `peer_disk` is the peer's present state, not the mark.
         let has_mark = self.has_credible_mark() && !state.has_met_peer();
         Some(Report { copy, confirms: self.confirms, has_mark })
     }
@@ -665,6 +678,7 @@ impl Replica {
     }
 }
 
+/// The state of this node's copy as operators see it.
 fn copy_state(state: &ResourceState, evidence: Option<Evidence>) -> CopyState {
     match (state.disk, evidence) {
         (_, Some(Evidence::Confirmed | Evidence::PeerOutdated)) => CopyState::Current,

@@ -8,6 +8,7 @@ use super::replica::CONNECTED_READINGS_MIN;
 use cman_types::text::one_line;
 use roxmltree::{Document, Node};
 
+/// The command that DRBD must call when it loses its peer. It asks cman whether writes may go on.
 const HANDLER: &str = "cman-services fence-peer";
 
 /// A setting that has only one safe value.
@@ -94,16 +95,18 @@ impl ConfiguredResource {
             .ok_or_else(|| {
                 format!("/etc/drbd.d does not define the resource {name} for this node")
             })?;
+        // This attribute has the form `FILE:LINE`.
         let place = resource.attribute("conf-file-line").and_then(|place| place.rsplit_once(':'));
         let file = one_line(place.map_or("its file in /etc/drbd.d", |(file, _line)| file));
 
         let mut problems = Vec::new();
         for requirement in &REQUIREMENTS {
-            let own = values(resource, requirement.name);
-            let common = elements(root, "common").flat_map(|all| values(all, requirement.name));
+            let own_values = values(resource, requirement.name);
+            let common =
+                elements(root, "common").flat_map(|section| values(section, requirement.name));
             let inherited: Vec<_> = common.collect();
             let wanted = requirement.line(requirement.value);
-            if let Some(found) = own.iter().find(|value| !requirement.accepts(value)) {
+            if let Some(found) = own_values.iter().find(|value| !requirement.accepts(value)) {
                 problems.push(format!("change {} to {wanted} in {file}", requirement.line(found)));
                 continue;
             }
@@ -112,7 +115,7 @@ impl ConfiguredResource {
                 Some(value) => requirement.accepts(value),
                 None => requirement.is_default,
             };
-            if own.is_empty() && !is_safe_without_line {
+            if own_values.is_empty() && !is_safe_without_line {
                 let section = requirement.section;
                 problems.push(format!("add {wanted} to the section `{section}` in {file}"));
             }
@@ -168,8 +171,9 @@ pub fn unsafe_running_settings(output: &str, resource: &str) -> Vec<String> {
     running_settings(output).filter_map(problem).collect()
 }
 
-/// Describes the settings in the same output that do harm only together with a further fault. They
-/// cause mere warnings, because a service that runs with them must not lose its standby.
+/// Describes the settings in the output of `drbdsetup show --show-defaults` that do harm only
+/// together with a further fault. They cause mere warnings. An unsafe setting, in contrast, keeps
+/// the node from taking the service over, which would be the greater risk here.
 pub fn risky_running_settings(output: &str) -> Vec<String> {
     let number = |wanted| {
         let (_, value) = running_settings(output).find(|(name, _)| *name == wanted)?;
@@ -201,6 +205,7 @@ pub fn risky_running_settings(output: &str) -> Vec<String> {
 /// passes through other states when it loses its peer, so cman could not tell which copy is
 /// current.
 pub fn check_version(output: &str) -> Result<(), String> {
+    // The code is 0x08040b for version 8.4.11, and 0 while no driver is loaded.
     let code = output.lines().find_map(|line| line.strip_prefix("DRBD_KERNEL_VERSION_CODE=0x"));
     match code.and_then(|code| u32::from_str_radix(code.trim(), 16).ok()).map(u32::to_be_bytes) {
         Some([_, major, minor, patch]) if major >= 9 => Err(format!(

@@ -127,7 +127,8 @@ impl ResourceState {
             line.and_then(|line| line.field(name)).map_or(Ok(default), DiskState::from_word)
         };
 
-        // The connection is shown as established while the nodes are still comparing their data.
+        // DRBD already prints `Connected` while the nodes are still comparing their data. The link
+        // counts as connected only once replication has begun.
         let replication = peer.and_then(|line| line.field("replication")).unwrap_or("Off");
         let link = match Line::find(output, "connection").and_then(|line| line.field("connection"))
         {
@@ -135,6 +136,7 @@ impl ResourceState {
             Some("Connected") if replication != "Off" => CopyLink::Connected,
             Some(_) => CopyLink::Connecting,
         };
+        // The endings S and T stand for the source and the target of an operation.
         let is_sync_target = matches!(replication, "SyncTarget" | "PausedSyncT");
         let is_mirroring = matches!(replication, "Established" | "VerifyS" | "VerifyT");
 
@@ -150,6 +152,7 @@ impl ResourceState {
             synced_percent: if is_sync_target { synced_percent(device, peer) } else { None },
             suspension: resource.field("suspended").and_then(Suspension::from_list),
             is_resync_paused: matches!(replication, "PausedSyncS" | "PausedSyncT"),
+            // Blocks are also out of sync during a resynchronization, which is normal.
             has_differences: is_mirroring
                 && [disk, peer_disk] == [DiskState::UpToDate; 2]
                 && out_of_sync > 0,

@@ -27,7 +27,9 @@ pub fn copies(service: &ServiceConfig, locks: &[ListedLock]) -> Vec<DataCopy> {
         None => DataCopy::unknown(node),
     };
     let mut copies: Vec<_> = service.nodes.iter().map(copy).collect();
-    // A standby can take seconds to notice that its partner has gone on without it.
+
+    // A standby can take seconds to notice that its partner has gone on without it, and reports an
+    // unconfirmed copy until then. The partner's report shows that this copy is really out of date.
     let is_alone =
         |copy: &DataCopy| copy.state == CopyState::Current && copy.link != CopyLink::Connected;
     if copies.iter().any(is_alone) {
@@ -38,8 +40,9 @@ pub fn copies(service: &ServiceConfig, locks: &[ListedLock]) -> Vec<DataCopy> {
     copies
 }
 
-/// Removes the nodes that could not run the service without their partner from its candidates.
-/// Examples are a standby that is not confirmed yet, and a holder whose own disk has failed.
+/// Removes from `places.candidates`, the nodes that could run the service, those that depend on
+/// their partner's copy. Examples are a standby that is not confirmed yet, and a holder whose own
+/// disk has failed.
 pub fn narrow_places(places: &mut ServicePlaces, service: &ServiceConfig, locks: &[ListedLock]) {
     for copy in copies(service, locks) {
         if copy.state != CopyState::Current {
@@ -48,7 +51,7 @@ pub fn narrow_places(places: &mut ServicePlaces, service: &ServiceConfig, locks:
     }
 }
 
-/// The command that starts a service with the copy on this node, whatever that lacks.
+/// The command that starts a service with the copy on `node`, even if that copy lacks writes.
 pub fn override_command(service: &str, node: &str) -> String {
     format!("cman service start {service} --accept-data-loss {node}")
 }
@@ -85,12 +88,15 @@ struct Subject<'a> {
     resource: &'a str,
     copy: DataCopy,
     other: DataCopy,
+    /// The names of the nodes that have `copy` and `other`.
     node: String,
     partner: String,
     holder: Option<NodeId>,
 }
 
 impl Subject<'_> {
+    /// The alarm about the state of this copy. In `advising(a, b)`, `b` is the command that the
+    /// operator should run, and `a` is the text that leads to it.
     fn alarm(&self) -> Option<Problem> {
         let Self { resource, node, partner, .. } = self;
         let name = &self.service.name;
@@ -106,6 +112,8 @@ impl Subject<'_> {
             CopyState::Current if self.copy.link == CopyLink::Connected || !is_other_current => {
                 return None;
             }
+            // Both copies are still current, but this one is disconnected. That is reported only
+            // for the standby.
             CopyState::Current if self.holder == Some(self.copy.node) => return None,
             CopyState::Current => self.with_repair(problem("is not connected to the other one")),
             // If the partner reports too, it will confirm this copy in a moment.

@@ -4,8 +4,9 @@
 //! token of that grant after it has seen the copies in sync. A node that wants to write without its
 //! partner first takes the partner's copy lock away, which makes the confirmation void.
 //!
-//! Each node also publishes a [`Report`] about its copy, in a request that never wins a lock. All
-//! these locks have internal names, so users neither see nor request them.
+//! The *keeper*, the program that runs the services of a node, also publishes a [`Report`] about
+//! its copy, in a request that never wins a lock. All these locks have internal names, so users
+//! neither see nor request them.
 
 use crate::{inquiry, reports::Reports};
 use cman_ipc::{
@@ -34,8 +35,9 @@ pub enum CopyLock {
 /// The request for the copy lock of the node `owner`.
 pub(super) fn lock_terms(service: &str, owner: NodeId) -> Result<LockTerms, BadLockName> {
     let name = inquiry::name(&format!("{LOCK_PREFIX}{service}/{owner}"))?;
-    // No work runs under this lock, so it has the kind whose successor waits least. In particular,
-    // frozen writes do not have to wait until a dead standby has been fenced.
+    // The kind of a lock decides how long the next holder waits for a former one that was lost. No
+    // work runs under this lock, so it has the kind with the shortest wait, `Address`. In
+    // particular, frozen writes do not have to wait until a dead standby has been fenced.
     Ok(LockTerms { kind: LockKind::Address, rank: rank::DRBD, ..LockTerms::new(name) })
 }
 
@@ -114,6 +116,8 @@ impl PartnerView {
         for lock in locks {
             let parts = service_and_owner(lock);
             let Some((_, owner)) = parts.filter(|(name, _)| *name == service) else { continue };
+            // `owner` is the node whose copy the lock stands for, and `lock.node` has made the
+            // request. They differ if a node wants to take its partner's lock away.
             let is_from_owner = owner == lock.node.to_string();
             let is_from_this_node = lock.node == own;
             if is_from_owner && is_from_this_node {

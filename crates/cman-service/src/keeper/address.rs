@@ -5,8 +5,8 @@ use super::Action;
 use cman_types::Instant;
 use core::time::Duration;
 
-/// An address is added with a lifetime of 2 s, so that the kernel removes it if the keeper dies.
-/// The keeper therefore has to renew it continually (KP-02).
+/// An address is added with a lifetime of 2 s, so that the kernel removes it if the *keeper*, the
+/// program that runs the services, dies. The keeper therefore has to renew it continually (KP-02).
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
 /// The times at which a new address is announced. The neighbours may miss a single announcement
 /// (KP-03).
@@ -53,7 +53,7 @@ impl AddressTimers {
 mod tests {
     use super::*;
 
-    /// KP-03
+    /// The periodic announcements count from the last one of the burst (KP-03).
     #[test]
     fn an_address_is_announced_in_a_burst_and_then_every_five_seconds() {
         let mut timers = AddressTimers::new(Instant::ZERO);

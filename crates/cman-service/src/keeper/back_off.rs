@@ -1,9 +1,9 @@
 //! What a node does after a service has failed on it, so that the service neither stays down nor
 //! moves in circles (KP-17).
 //!
-//! The node *backs off*: for a *pause*, it is not a candidate for the service's lock. The pause
-//! doubles with each failure. That limits how often a service moves if each failover helps, but
-//! only for a while.
+//! A service runs on the *holder* of its lock. After a failure, that node *backs off*: for a
+//! *pause*, it does not compete for the lock. The pause doubles with each failure. So a service
+//! that works for a while on each node, and then fails again, moves less and less often.
 //!
 //! If the service did not even come up, the node also counts as *tried*, until the service works on
 //! some node again. (The specification says that it has "had its turn".) A holder on which the
@@ -64,7 +64,8 @@ pub(super) struct BackOff {
     /// mistaken for a repair.
     is_failed_start_stored: bool,
     /// Whether only another start could show that the cause of the last failure is gone. Until
-    /// then the node ranks behind the others (KP-17), and does not fail back (KP-08).
+    /// then the node ranks behind the others (KP-17), and does not take the service back from a
+    /// less preferred node (KP-08).
     pub(super) is_repair_unproven: bool,
 }
 
@@ -72,6 +73,7 @@ pub(super) struct BackOff {
 struct Pause {
     ends_at: Instant,
     severity: Severity,
+    /// The reason that this node reports for not competing for the lock.
     obstacle: String,
 }
 
@@ -189,17 +191,20 @@ impl BackOff {
     /// Follows how the service is doing on the other nodes.
     pub(super) fn on_peers(&mut self, peers: &Peers) {
         match &peers.holder {
+            // The state is this node's own, and says nothing about the others.
             _ if peers.is_held_here => {}
             Some(HolderState::Running) => self.failed_try = None,
-            // The check fails on every node, as it does while a backend is down. Its failure here
-            // then says nothing about this node, which stays a standby.
+            // The health check fails on the holder too, and no untried node is left. So it fails
+            // everywhere, as it does while a backend is down. That says nothing about this node,
+            // which counts as a standby again. It still counts as tried.
             Some(HolderState::Unhealthy(_))
                 if !peers.has_untried_candidate
                     && self.failed_try == Some(Severity::Unexplained) =>
             {
                 self.failed_start = None;
             }
-            // No other node takes the service, and an impaired service is better than none.
+            // No node holds the service or would take it. If it could have carried on here, the
+            // pause ends, because a service that works badly is better than none.
             None if !peers.has_candidate => {
                 self.pause.take_if(|pause| pause.severity != Severity::Ended);
             }

@@ -70,6 +70,7 @@ impl Checks {
                 return;
             }
             // A program may need a while after its start before it can answer.
+            // Failures are therefore ignored during the grace time, until the first pass.
             Err(_) if !self.has_passed && uptime < check.grace => return,
             Err(failure) => failure,
         };

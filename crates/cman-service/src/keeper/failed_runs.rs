@@ -37,6 +37,7 @@ impl FailedRuns {
         began_at: Instant,
         ended_at: Instant,
     ) -> Self {
+        // A `Streak` counts failures in a row, and remembers when they began and ended.
         let mut earlier = runs.map(|runs| runs.all);
         let all = Streak::extend(&mut earlier, began_at, ended_at);
 
@@ -60,8 +61,8 @@ impl FailedRuns {
     }
 
     /// Returns `None` while the failures may still be a glitch, or an interruption of the network
-    /// that is no longer than `tolerance`. If only the busy runs make the failure last, it counts
-    /// as busy.
+    /// that is no longer than `tolerance`. If the suspicious runs alone would not count as lasting,
+    /// the result has the kind `Busy`, which raises an alarm but moves nothing.
     pub(super) fn lasting(self, tolerance: Duration) -> Option<LastingFailure> {
         if !self.all.is_lasting(tolerance) {
             return None;

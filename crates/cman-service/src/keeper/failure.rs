@@ -29,8 +29,10 @@ const SUCCESSOR_AGE_WITHOUT_STORAGE: Duration = Duration::from_secs(8);
 /// Whether another node could take the service over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Successor {
-    /// The reports of the other nodes are not being read, or the first reading is still to come.
+    /// This is not known. The reports of the other nodes are polled only while a decision depends
+    /// on them, and there has been no such *reading* yet.
     Unknown,
+    /// The latest reading has shown no other candidate.
     None,
     /// Each reading from `first` to `last` has shown a candidate.
     Seen {
@@ -78,17 +80,22 @@ enum Recovery {
 }
 
 impl Service {
-    /// Whether another node has been a candidate for long enough to be given the service.
+    /// Whether another node has been a candidate for long enough to be given the service. How long
+    /// that is depends on this node's disks. A disk is `Doubtful` when its reads have just begun to
+    /// fail or hang, and `Unreadable` when that has lasted. `is_responsible` says that the service
+    /// may still be running here, and so may be using the disk.
     pub(super) fn has_successor(&self) -> bool {
         match self.storage.condition() {
             // The disk may come back, which is worth waiting for while the service is using it.
             Condition::Doubtful(_) if self.is_responsible() => false,
+            // If all nodes had lost the disk, the holder gets time to see it come back too.
             Condition::Unreadable(_) if self.is_responsible() => {
                 self.successor.has_lasted(SUCCESSOR_AGE_WITHOUT_STORAGE)
                     && self
                         .successor
                         .has_outlasted(self.storage.patience(self.limits.storage_timeout))
             }
+            // Nothing runs here, so there is no reason to wait for the disk.
             Condition::Doubtful(_) | Condition::Unreadable(_) => {
                 self.successor.has_lasted(SUCCESSOR_AGE_WITHOUT_STORAGE)
             }
@@ -109,13 +116,15 @@ impl Service {
     /// Records a failure, so that the next call of [`Self::advance`] stops the service. The first
     /// failure is kept, because later ones are probably its consequences.
     pub(super) fn fail(&mut self, problem: String, severity: Severity) {
+        // A service that is stopping anyway, or is left to the operator during a maintenance, has
+        // no failure to react to.
         if self.is_active() && self.holds_lock() && !self.maintenance.is_hands_off() {
             let is_unready = severity != Severity::Ended && self.readiness.problem().is_some();
             self.failure.get_or_insert(Failure {
                 problem,
                 severity,
-                // A node that is not ready never reports the service as running, even if its start
-                // has succeeded. That must not count as a failed start.
+                // A node whose readiness check fails never reports the service as running, even if
+                // its start has succeeded. That must not count as a failed start.
                 had_run: self.has_run_since_start() || is_unready,
                 is_visible_on_standby: self.network_problem.is_some() || is_unready,
             });
@@ -175,7 +184,8 @@ impl Service {
 
     /// The disks explain why checks have failed meanwhile, so those failures must not move the
     /// service just when it is recovering. But if a disk keeps failing on this node alone, the
-    /// failures are not discarded a second time until a check has passed.
+    /// failures are not discarded a second time until a check has passed. Otherwise such a disk
+    /// would keep the service here for ever.
     fn on_disks_readable(&mut self, now: Instant) {
         self.log("its disks can be read again");
         if let Phase::Active(health) = &mut self.phase
@@ -241,6 +251,7 @@ impl Service {
         if self.awaits_storage() {
             return Recovery::Undecided;
         }
+        // The disk is unreadable. As the holder is not waiting for it, there is a successor.
         if self.storage.read_problem().is_some() {
             return Recovery::BackOff;
         }
@@ -253,6 +264,8 @@ impl Service {
         if !failure.had_run || self.back_off.has_failed_recently(now) {
             return Recovery::BackOff;
         }
+        // This is the first failure for a while. The service restarts here only if no other node
+        // would take it.
         match self.successor {
             Successor::Unknown => Recovery::Undecided,
             Successor::None => Recovery::RestartHere,

@@ -4,7 +4,7 @@
 //! - What has *interrupted* the service, and when. The daemons keep a record of each outage, and
 //!   need this to tell a failure from a planned restart, and to date its beginning.
 //! - How long this node's *back-off* will last, during which it does not try the service again.
-//! - Which unit's log may explain the failure.
+//! - Which systemd unit's log may explain the failure.
 
 use super::{Action, Service, health::Health, phase::Phase, streak::Streak};
 use crate::failures::Interruption;
@@ -53,11 +53,13 @@ impl Service {
             // A restart by hand is not a failure even if a check has failed, because the check may
             // notice the restart before systemd reports it.
             _ if is_restart && is_unit_restarting && !has_crashed => Interruption::Requested,
+            // A test was failing while the service still counted as running.
             Some(since) => Interruption::Failure { unnoticed: now.since(since) },
             // A crash must not replace a published failure, whose beginning may be earlier.
             None if has_crashed && !self.shows_failure() => {
                 Interruption::Failure { unnoticed: Duration::ZERO }
             }
+            // The service is starting again without a sign of a new failure.
             None if is_restart => Interruption::Requested,
             None => return,
         };
@@ -96,10 +98,12 @@ impl Service {
         if self.interruption.is_some_and(|(_, until)| now >= until || !may_publish) {
             self.withdraw_interruption();
         }
+
+        // A failed start is recorded on disk, so that a reboot is not mistaken for a repair.
         self.back_off.store(&mut self.actions);
 
         // The countdown is shown only if the back-off is what keeps the service from this node.
-        // With another obstacle, the end of the back-off would change nothing.
+        // If there is another reason too, the end of the back-off would change nothing.
         let mut pause = self.back_off.countdown(now);
         if pause.is_some()
             && (!may_publish || self.obstacle(now).as_deref() != self.back_off.obstacle())
@@ -131,6 +135,8 @@ impl Service {
             return Some(LogSource { unit: unit.to_owned(), crashes: health.crashes });
         }
 
+        // The service is not active here. The log stays of interest during the back-off, and for as
+        // long as the last start counts as failed.
         if self.back_off.obstacle().is_none() && self.back_off.failed_start.is_none() {
             return None;
         }

@@ -39,7 +39,7 @@ impl FencingMemory {
         actions.push(Action::StoreFencing(true));
     }
 
-    /// Remembers a fencing that is stored on this machine, for example by an earlier keeper.
+    /// Remembers a fencing that is stored on this machine, for example from before its reboot.
     pub(super) const fn restore(&mut self) {
         self.is_remembered = true;
         self.is_stored = true;
@@ -68,6 +68,7 @@ impl FencingMemory {
         }
     }
 
+    /// The connection to the daemon has closed, and this node's notice has disappeared with it.
     pub(super) const fn disconnect(&mut self) {
         self.is_published = false;
         self.healthy_since = None;

@@ -100,11 +100,13 @@ impl GuardWatch {
     /// Whether the guard has stopped feeding the watchdog, so that the keeper should kill the
     /// services to avoid a reset (KP-45).
     ///
-    /// This is true once a quarter of the watchdog's timeout has passed. The guard can cancel the
-    /// reset until three quarters have passed, which leaves half of the timeout for a kill and an
+    /// The guard stops feeding when the node has lost quorum while services are running, and
+    /// resumes if they end before three quarters of the watchdog's timeout have passed. This
+    /// function returns true after one quarter, which leaves half of the timeout for a kill and an
     /// unmount.
     pub fn is_reset_impending(&self, now: Instant) -> bool {
         let Some(Renewal { seen_at, reset_due_at }) = self.renewal else { return false };
+        // The keeper sees a renewal just after it happens, so this is about the watchdog's timeout.
         let timeout = reset_due_at.since(seen_at);
         let gap_max = (timeout / 4).max(RENEWAL_GAP_MAX);
         now >= seen_at + gap_max && now < reset_due_at
@@ -168,6 +170,7 @@ mod tests {
     fn the_promise_of_a_frozen_guard_is_withdrawn() {
         let attempts = withdrawals(&mut GuardWatch::default(), |_| living_guard(5));
 
+        // The reset was due in second 5, and the keeper waits for `CONFIRMATION_TIME`.
         assert_eq!(attempts[0], 15);
     }
 
@@ -177,6 +180,7 @@ mod tests {
     fn a_paused_machine_keeps_its_promise() {
         let mut watch = GuardWatch::default();
 
+        // In each second, the files show that very second as the deadline.
         assert!(withdrawals(&mut watch, living_guard).is_empty());
         assert!(!watch.awaits_reset());
     }

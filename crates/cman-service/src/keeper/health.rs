@@ -1,8 +1,9 @@
 //! Whether an active service has come up, and stays up (KP-07).
 //!
-//! A service is *up* when all the units that start with it are active. It is *running* once its
-//! health check has passed or, if it has none, once it has been up for a second. It can go wrong in
-//! two ways:
+//! The *keeper* is the program that runs a service while its node holds the service's lock. A
+//! service is *up* when all the systemd units that start with it, its *wanted* units, are active.
+//! It is *running* once its health check has passed or, if it has none, once it has been up for a
+//! second. It can go wrong in two ways:
 //!
 //! - It has *ended* if a unit has failed, or has stopped although it should stay active. The keeper
 //!   then stops the rest, and releases the lock.
@@ -76,6 +77,7 @@ pub(super) struct Health {
 
 #[derive(Debug)]
 struct AwaitedUnit {
+    /// The name under which operators know the unit.
     title: String,
     since: Instant,
     /// Whether systemd or an agent's timeout will end the wait, so that the keeper need not.
@@ -85,7 +87,8 @@ struct AwaitedUnit {
 impl AwaitedUnit {
     /// The wait continues the `previous` one, unless the unit or its timeout has changed.
     fn new(now: Instant, unit: &ServiceUnit, state: &UnitState, previous: Option<Self>) -> Self {
-        // The unit that cman generates for a mount or an agent applies the timeout of that step.
+        // Only the units that cman generates for mounts and OCF agents have a `title`. They enforce
+        // a timeout themselves.
         let is_generated = unit.title.is_some();
         let has_timeout =
             state.activity == Activity::Activating && (state.has_start_timeout || is_generated);
@@ -107,6 +110,8 @@ enum UnitEnd {
 }
 
 impl Health {
+    /// `unit` is the unit that the keeper has just started; `None` if the service has only
+    /// addresses.
     pub(super) fn new(now: Instant, unit: Option<String>) -> Self {
         Self {
             started_at: now,
@@ -149,6 +154,7 @@ impl Health {
         // number also changes while a unit is merely stopping, as after a crash.
         self.is_restarting |= (has_restarted && is_up) || observation.wanted().any(is_starting);
 
+        // The service has come up, has gone down, or was restarted between two observations.
         if was_up != is_up || (was_up && has_restarted) {
             // The earlier checks were about other processes. The new ones get their own grace time.
             self.changed_at = now;
@@ -272,12 +278,15 @@ impl Health {
         if self.dead_daemons.contains_key(name) {
             return Some(UnitEnd::Failed(format!("the processes of {name} have ended")));
         }
+        // A unit that starts on demand, for example through a socket, need not be running.
         if !state.is_down() || unit.is_on_demand {
             return None;
         }
         if state.activity == Activity::Failed {
             return Some(UnitEnd::Failed(format!("{unit} has failed: {}", state.result)));
         }
+        // A one-shot unit is meant to end. A unit without a last state was added to the running
+        // service, and has not started yet.
         if !unit.must_stay || !self.last_states.contains_key(name) {
             return None;
         }

@@ -29,7 +29,8 @@ use std::collections::BTreeSet;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
     /// A configuration has been read. The plan is `None` if that configuration no longer gives this
-    /// node the service with the same addresses and steps.
+    /// node the service with the same addresses and *steps*: its mounts, systemd units, OCF agents
+    /// and DRBD resources.
     Planned(Option<Plan>),
     /// The wall clock shows these seconds since 1970. It decides only when a maintenance ends.
     WallClock(u64),
@@ -56,9 +57,11 @@ pub enum Input {
     Peers(Peers),
     /// Whether another node publishes an [`Action::ShowFencing`]. The caller reports each change.
     FencingShownElsewhere(bool),
-    /// At startup, the keeper has found what an earlier [`Action::StoreFencing`] has stored.
+    /// At startup, the keeper has found on disk that a failed stop of the service got this machine
+    /// fenced. See [`Action::StoreFencing`].
     FencingWasStored,
-    /// At startup, the keeper has found what an earlier [`Action::StoreFailedStart`] has stored.
+    /// At startup, the keeper has found on disk that the last start of the service here had failed.
+    /// See [`Action::StoreFailedStart`].
     FailedStartWasStored,
     /// Whether the watchdog is running down, and will soon reset this machine.
     ResetImpending(bool),
@@ -83,7 +86,7 @@ pub enum Input {
     Failed(String),
     /// The result of an [`Action::ProbeDisk`].
     DiskProbed {
-        /// The directory of the disk.
+        /// Where the service mounts the disk.
         directory: String,
         /// The error says why its device cannot be read.
         result: Result<DiskState, String>,
@@ -107,7 +110,7 @@ pub enum ProbeKind {
     Readiness,
     /// The probe of a disk.
     Disk {
-        /// The directory of that disk.
+        /// Where the service mounts that disk.
         directory: String,
     },
 }
@@ -131,8 +134,9 @@ impl Peers {
     pub fn of(reports: &Reports<'_>, own: NodeId) -> Self {
         let holder = reports.holder();
 
-        // A node that *occupies* the lock keeps all nodes from winning it. This node's own
-        // occupation does not count, because it ends when the service has stopped here.
+        // A node *occupies* the lock if the service may be running there without it, which keeps
+        // all nodes from winning. This node's own occupation does not count, because it ends when
+        // the service has stopped here.
         let is_blocked = reports.occupiers().any(|report| report.node() != own);
         let could_take_over = |report: Report<'_>| report.node() != own && !is_blocked;
 
@@ -240,7 +244,6 @@ pub enum Action {
     ForgetUnits,
     /// Tests a disk in the background. [`Input::DiskProbed`] follows, unless the disk hangs.
     ProbeDisk {
-        /// The disk.
         disk: Disk,
         /// Whether the service may have mounted it on this node.
         is_in_use: bool,

@@ -1,5 +1,6 @@
-//! What the keeper has learnt about the systemd units of a service from all observations so far.
-//! This decides which processes it may kill, and whether a stop has left anything behind.
+//! What the *keeper*, the program that runs the services of a node, has learnt about the systemd
+//! units of a service from all observations so far. This decides which processes it may kill, and
+//! whether a stop has left anything behind.
 //!
 //! The work of most units is the processes in their control groups, so the kernel shows whether it
 //! has ended. An *external* unit has its work somewhere else: it has mounted a disk, loaded a
@@ -54,6 +55,7 @@ impl KnownUnits {
     /// which case a process may be just a stop command.
     pub(super) fn observe(&mut self, observation: Observation, is_stopping: bool) {
         for (unit, state) in &observation.units {
+            // A unit that is active, and is not about to change, shows whether it has a daemon.
             if state.is_steady() {
                 if state.has_processes && !unit.is_engine_client && !is_stopping {
                     self.daemons.insert(unit.name.clone(), state.start);
@@ -130,9 +132,10 @@ impl KnownUnits {
     /// The units that need a stop job after a kill, so that systemd does not restart them, at a
     /// time when nothing may be unmounted.
     ///
-    /// The stop of a unit spreads to all later steps of the service, so units that start before a
-    /// mount are left out. External units are left out because the kill has spared them. Containers
-    /// are an exception: they have been killed as users of the mounts.
+    /// A service is a list of *steps*, such as mounts and units, which start in order. systemd
+    /// spreads the stop of a unit to all later steps, so units that start before a mount are left
+    /// out: their stop would unmount it. External units are left out because the kill has spared
+    /// them. Containers are an exception: they have been killed as users of the mounts.
     pub(super) fn killed_programs(&self) -> Vec<String> {
         let units = self.last.as_ref().map_or(&[][..], |observation| &observation.units);
         let mounts = units.iter().filter(|(unit, _)| unit.directory.is_some());

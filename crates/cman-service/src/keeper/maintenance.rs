@@ -80,8 +80,11 @@ impl Service {
             return;
         }
 
-        // A failback would take the service away in the middle of the operator's work.
+        // A failback, the move to a more preferred node, would take the service away in the middle
+        // of the operator's work.
         self.postpone_failback(now);
+        // The maintenance has just begun. Failures from before it do not count, and no longer keep
+        // this node from taking the service.
         if previous == Mode::Off {
             self.maintenance.has_failed_here = false;
             self.back_off.forget_pauses();
@@ -90,9 +93,9 @@ impl Service {
         let may_leave_alone = match previous {
             // The service was started before the maintenance began.
             Mode::Off => self.is_active(),
-            // The service has to come up first, unless it has already failed here. A service that
-            // returns to such a node evidently starts nowhere. It stays here, because the operator
-            // needs its disk to be mounted for the repair.
+            // The service was started during the maintenance, and has to come up first. But suppose
+            // that it has already failed here, and has come back. It then evidently starts nowhere.
+            // It stays here, because the operator needs its disk to be mounted for the repair.
             Mode::Monitored => {
                 self.is_active() && (self.has_run || self.maintenance.has_failed_here)
             }
@@ -114,6 +117,7 @@ impl Service {
         if let Some(problem) = &mut self.network_problem {
             problem.readings = None;
         }
+        // A service that is about to be stopped needs no start.
         if self.reason_to_stop().is_some() {
             return;
         }
@@ -143,6 +147,7 @@ pub(super) fn shown_state(health: &Health, storage: &Condition, state: HolderSta
         return HolderState::NotUp(format!("{problem}; there is no failover during a maintenance"));
     }
     match state {
+        // `Unattended` reports the problem as one that may be due to the maintenance.
         HolderState::NotUp(problem) | HolderState::Unhealthy(problem) => {
             HolderState::Unattended(problem)
         }

@@ -190,7 +190,8 @@ pub struct Service {
     thaw_at: Instant,
     /// Whether the watchdog is about to reset this machine.
     is_reset_impending: bool,
-    /// Set if the work has outlived a fencing of this node.
+    /// Set if the work is still running although the other nodes have counted this node as fenced,
+    /// as after a pause of a virtual machine.
     replacement: Option<Replacement>,
     /// Whether the service has come up since it was last started.
     has_run: bool,
@@ -319,11 +320,15 @@ impl Service {
     /// polling, so the service asks for it only while a decision depends on the other nodes.
     pub fn needs_peers(&self) -> bool {
         match &self.phase {
-            // A fencing is forgotten when the service has been healthy on some node.
+            // A failed stop has got a node fenced. That is forgotten when the service has been
+            // healthy on some node for a while, which only the reports show.
             _ if self.fencing_memory.has_caused_fencing() => true,
             // The time limits of a stop depend on whether another node is waiting.
             Phase::Stopping(_) if self.is_responsible() => true,
+            // During a maintenance, the holder does not react to failures.
             _ if self.maintenance.is_hands_off() => false,
+            // In the remaining cases, a problem of this node may lead to a handover, or the node is
+            // waiting to become a candidate again.
             _ if self.readiness.needs_peers() || self.failure.is_some() => true,
             _ if self.holds_lock() && self.storage.read_problem().is_some() => true,
             Phase::Active(health) => health.shows_symptoms() || self.network_problem.is_some(),
@@ -390,6 +395,7 @@ impl Service {
             }
 
             Input::Network(problem) => {
+                // The count of bad readings is dropped along with the problem if all is well.
                 let mut readings = self.network_problem.take().and_then(|last| last.readings);
                 Streak::extend(&mut readings, now, now);
                 self.network_problem = problem.map(|text| NetworkProblem { text, readings });
@@ -527,6 +533,7 @@ impl Service {
             && self.is_connected
         {
             self.request_from = now + times::head_start_over(plan.rank);
+            // The unit may already be running on some node, which needs time to report that.
             if self.work.unit.is_some() {
                 self.request_from += times::STRAY_REPORT_TIME;
             }
@@ -581,8 +588,9 @@ impl Service {
     fn on_grant(&mut self, now: Instant) {
         self.request = RequestState::Held { since: now };
         self.postpone_kill(now);
-        // If this node has won as a last resort, the other candidates are not ready either. They
-        // need a moment to withdraw, and must not be mistaken for successors until then (KP-22).
+        // This node may have won as a *last resort*: its readiness check fails, but so does that of
+        // every other node. The others need a moment to withdraw, and must not be mistaken for
+        // successors until then (KP-22).
         self.successor = Successor::Unknown;
         self.storage.was_outage_shared = false;
         self.probe_before_start();
@@ -659,9 +667,11 @@ impl Service {
     /// The problem that the readiness check has found, if it keeps the service from this node.
     fn readiness_obstacle(&self) -> Option<&str> {
         let is_obstacle = if !self.holds_lock() {
+            // A standby that is not ready is a candidate only if no node is ready.
             !self.readiness.is_last_resort()
         } else if self.maintenance.is_hands_off() || !self.readiness.is_required() {
-            // The holder carries on until a node that is ready can take over (KP-22).
+            // The holder carries on during a maintenance. Unless the service requires readiness, it
+            // also does so until a node that is ready can take over (KP-22).
             false
         } else if self.is_active() {
             // Readiness is required, so the service stops even without a successor (KP-23). The

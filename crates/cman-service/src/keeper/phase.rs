@@ -2,7 +2,8 @@
 //!
 //! The work may run only while this node holds the service's cluster-wide lock. If the node loses
 //! the lock, the next holder waits until this node has been fenced. For a service without fencing,
-//! it waits only for a fixed *stop time*, so the keeper has to end the work within that time.
+//! it waits only for a fixed *stop time*, so the *keeper*, the program that runs the services of
+//! this node, has to end the work within that time.
 
 use super::{
     Action, Service,
@@ -176,8 +177,9 @@ impl Service {
 
     /// Stops a unit that runs without the lock, because it could run on two nodes at once (KP-10).
     fn stop_stray(&mut self, now: Instant, unit: &str) {
-        // Without a daemon, this node may have been removed from the cluster. Its units would then
-        // belong to the operator again, like those of a service that is not assigned to it.
+        // The unit is left alone if the service is not assigned to this node, because it then
+        // belongs to the operator. It is also left alone while there is no connection to the
+        // daemon, because this node may have been removed from the cluster.
         if self.is_connected && self.assignment.plan().is_some() {
             self.log(format!("{unit} was started outside of cman, and is being stopped"));
             let stop = Stop::new(now, STRAY_REASON.to_owned(), OnFailure::StayInCluster);
@@ -200,6 +202,7 @@ impl Service {
             self.finish_stop();
             return;
         }
+        // Addresses that were added last are removed first.
         if self.work.address_last {
             self.remove_addresses();
         }
@@ -207,7 +210,8 @@ impl Service {
         // From here on, no timer, socket or operator must be able to start the units (KP-15).
         self.actions.push(Action::WithdrawPermits);
 
-        // A backup may have frozen a file system since the last probe (KP-45).
+        // A backup may have frozen a file system since the disks were last tested. It must not be
+        // unmounted then, so they are tested again now (KP-45).
         self.storage.probe_now();
         let is_in_use = true;
         self.storage.start_due_probes(now, is_in_use, &mut self.actions);

@@ -11,9 +11,11 @@ use cman_config::{
 use cman_types::{NodeId, lock::LockKind};
 use core::time::Duration;
 
-/// If no new configuration ends a maintenance, the keeper ends it by itself. It first waits this
-/// many times the network outage that the operator has announced, because such an outage may be
-/// delaying that configuration (KP-25).
+/// During a maintenance, failures cause no failover. Normally a new configuration ends it. If none
+/// arrives by the deadline, the *keeper*, the program that runs the services, ends it by itself.
+/// But the operator may have announced a network outage, which could be delaying that
+/// configuration. So the keeper first waits for the announced length of the outage times this
+/// factor (KP-25).
 const MAINTENANCE_OVERRUN_FACTOR: u32 = 5;
 
 /// What runs on the node that holds the lock of a service. If this changes in the configuration,
@@ -92,11 +94,11 @@ impl Work {
 pub struct Plan {
     /// Whether the service is to run.
     pub is_enabled: bool,
-    /// The place of this node in the order of preference.
+    /// The place of this node in the order of preference. The lowest rank is the most preferred.
     pub rank: u32,
     /// Why the configuration keeps the service from this node.
     pub obstacle: Option<&'static str>,
-    /// The health check.
+    /// The health check, which runs only where the service runs.
     pub check: Option<ServiceCheck>,
     /// Whether this node takes the service back from a less preferred one.
     pub failback: bool,
@@ -147,6 +149,7 @@ impl Plan {
             rank: u32::try_from(service.rank(node)?).unwrap_or(u32::MAX),
             obstacle: service.obstacle(node, &parsed.fencing),
             check: service.check.clone(),
+            // Only a node that the operator has listed for the service takes it back.
             failback: service.failback && service.nodes.contains(&own),
             ready: service.ready.clone(),
             maintenance_until,

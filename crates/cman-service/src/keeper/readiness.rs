@@ -10,8 +10,9 @@
 //!   candidates as a *last resort*, because a check that fails everywhere may itself be broken
 //!   (KP-22).
 //!
-//! A standby withdraws after two failed runs, which costs nothing. A holder waits for as many
-//! failures as with its health check, because stopping the service cuts all sessions.
+//! A standby stops being a candidate after two failed runs, because that costs nothing. A holder
+//! waits for as many failures as with its health check, because stopping the service cuts all
+//! sessions.
 
 use super::{
     Action, Peers,
@@ -104,7 +105,8 @@ impl Readiness {
         };
         if let Some(since) = self.running_since {
             // A standby makes its lock request only once it has a result. If it waited too long for
-            // a slow first run, the other nodes would report its keeper as missing.
+            // a slow first run, the missing request would be reported as `cman-services` not
+            // running. So it counts as not ready until the result arrives.
             if !is_holder && self.is_pending() && now >= since + FIRST_READY_RESULT_WAIT {
                 self.state = ReadyState::without_result();
             }
@@ -143,6 +145,7 @@ impl Readiness {
             _ => now + check.interval,
         };
 
+        // The node has become ready or unready. Any vacancy has to be observed anew.
         if had_problem != self.problem().is_some() {
             self.is_service_vacant = false;
             let state = self.problem().unwrap_or("ready");
@@ -190,7 +193,8 @@ impl Readiness {
         }
     }
 
-    /// Whether this node is not ready, but may still run the service if no other node does.
+    /// Whether the reports of the other nodes are needed. That is so if this node is not ready, but
+    /// may still run the service if no other node does.
     pub(super) fn needs_peers(&self) -> bool {
         self.problem().is_some() && !self.is_required()
     }

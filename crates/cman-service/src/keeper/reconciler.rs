@@ -39,7 +39,7 @@ const NODE_WAS_REPLACED: &str =
 pub struct KeeperConfig {
     /// The version of the configuration.
     pub version: u64,
-    /// Its feature level.
+    /// Which features the cluster may use. Old levels have no locks.
     pub level: FeatureLevel,
     /// The timeouts for the detection of failures.
     pub timeouts: Timeouts,
@@ -211,6 +211,7 @@ impl Reconciler {
         }
 
         let configured = self.configured_services();
+        // A configured service is added only unless it exists already, or overlaps one that exists.
         let mut missing: Vec<_> = configured.iter().collect();
         for service in existing {
             // A service whose work has changed gets no plan, so it stops by its old definition.
@@ -311,8 +312,9 @@ impl Reconciler {
         let timeouts = self.config().map(|config| config.timeouts).unwrap_or_default();
         let longest = longest_keeper_pause(timeouts, has_unfenced_unit);
 
-        // The next holder of a unit without fencing waits only for the end of the lease and the
-        // stop time.
+        // If this node loses the lock of a unit without fencing, the next holder waits only until
+        // the lease has ended and `STOP_TIME` has passed. A frozen keeper must have been killed by
+        // then.
         if has_unfenced_unit { longest.min(lease_left + STOP_TIME) } else { longest }
     }
 }
@@ -322,8 +324,9 @@ impl Reconciler {
 pub fn longest_keeper_pause(timeouts: Timeouts, has_unfenced_unit: bool) -> Duration {
     // A pause that the cluster tolerates should not restart any service.
     let usual = (timeouts.tolerance_of_services() + PAUSE_MARGIN).max(STOP_TIME);
-    // A maintenance can raise the timeouts to minutes. A unit without fencing must not be left for
-    // that long, because only a working keeper can end it.
+    // The keeper may also be frozen for as long as the cluster waits for a silent node, which is
+    // the *token timeout*. A maintenance can raise that to minutes. A unit without fencing must not
+    // be left for so long, because only a working keeper can end it.
     if has_unfenced_unit {
         return usual;
     }
@@ -405,6 +408,8 @@ mod tests {
     #[test]
     fn a_grant_waits_for_a_configuration_of_the_cluster_with_its_version() {
         let mut reconciler = Reconciler::default();
+        // Request 1 is granted under version 2, and has a later event. Request 2 has only an event
+        // that is no grant. Request 3 is granted under version 3.
         let mut queue = vec![(1, Some(2)), (1, None), (2, None), (3, Some(3))];
 
         // Before the first quorum no version counts, so only the request without a grant proceeds.

@@ -54,7 +54,7 @@ enum SymptomKind {
     /// The monitor of an OCF agent has been timing out for this long.
     HangingMonitor(Duration),
     OverdueStart,
-    /// The node has been too short of processes to test the service.
+    /// For a long time, the node has lacked the processes or file descriptors to run its checks.
     Untested,
 }
 
@@ -121,8 +121,9 @@ impl Service {
     pub(super) fn impairment(&self, now: Instant) -> Option<HolderState> {
         let Phase::Active(health) = &self.phase else { return None };
         let is_shown = |symptom: &Symptom| match symptom.kind {
-            // `Health::state` already reports a start that is slow or still in progress.
+            // `Health::state` already reports a start that is slow.
             SymptomKind::OverdueStart => false,
+            // Until the units are up, the state says that the service is starting.
             SymptomKind::Failing(Command::ReadinessCheck, _) => health.is_up(),
             _ => true,
         };
@@ -136,6 +137,7 @@ impl Service {
             SymptomKind::LostDisk | SymptomKind::LostInterface => Cause::Local,
             // A full or frozen file system can cause any of the remaining symptoms.
             _ if self.storage.write_problem().is_some() => Cause::TravelsAlong,
+            // The service may well be working, or would be just as busy elsewhere.
             SymptomKind::Untested
             | SymptomKind::Failing(_, LastingFailure { kind: FailureKind::Busy, .. }) => {
                 Cause::TravelsAlong
@@ -158,6 +160,7 @@ impl Service {
         match kind {
             SymptomKind::LostDisk => self.storage.patience(self.limits.storage_timeout),
             SymptomKind::LostInterface => tolerance,
+            // A check or a monitor is timing out, and may be waiting for a disk.
             _ if self.remaining_storage_timeout(kind).is_some() => self.limits.storage_timeout,
             SymptomKind::Failing(command, _) => {
                 let interval = self.interval_of(command).unwrap_or_default();
@@ -211,7 +214,8 @@ impl Service {
     /// If the service has worked since its start here, then a start has helped, and another one may
     /// help again. Otherwise the cause may be a wrong setting, or a recovery that needs an hour.
     /// These are the same on all nodes, so each node tries only once, and the service stays on the
-    /// last one (KP-17).
+    /// last one (KP-17). The exception is a symptom that standbys test too: a node that offers to
+    /// take over does not have it.
     const fn may_move_help(&self, kind: SymptomKind, peers: &Peers) -> bool {
         self.has_run_since_start() || peers.has_untried_candidate || kind.is_tested_on_standby()
     }
@@ -232,6 +236,8 @@ impl Service {
             Some(Cause::TravelsAlong) | None => return,
         };
 
+        // Only a symptom of the deciding cause can trigger the move. If one is due but a move would
+        // not help, the service stays, and the operator is warned.
         symptoms.retain(|symptom| {
             Some(self.cause_of(symptom.kind)) == cause && self.is_move_due(symptom.kind)
         });

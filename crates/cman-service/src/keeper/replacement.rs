@@ -6,9 +6,10 @@
 //! worst thing to do: it flushes all that is in memory, and marks the data as cleanly closed, so
 //! that the damage can go unnoticed.
 //!
-//! So the keeper kills the processes, and unmounts nothing. The program that feeds the watchdog
-//! learns of the fencing too, and lets it reset the machine. Only if there is no working watchdog
-//! does the keeper finish the stop, because nothing else would end the mounts.
+//! So the *keeper*, the program that runs the services, kills the processes, and unmounts nothing.
+//! The program that feeds the watchdog learns of the fencing too, and lets it reset the machine.
+//! Only if there is no working watchdog does the keeper finish the stop, because nothing else would
+//! end the mounts.
 
 use super::{Action, Service, phase::Phase, request::RequestState};
 use cman_types::Instant;
@@ -24,6 +25,7 @@ pub(super) enum Replacement {
 
 impl Service {
     pub(super) fn on_replaced(&mut self, now: Instant, is_reset_expected: bool) {
+        // This concerns only a service with fencing whose units may still be running here.
         if !self.is_responsible() || !self.work.fencing {
             return;
         }

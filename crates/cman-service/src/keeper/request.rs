@@ -5,8 +5,8 @@
 //! cannot run the service has a request too, whose note tells the cluster the *obstacle*. Such a
 //! request can also *occupy* the lock, which keeps all other nodes from winning it.
 //!
-//! When a waiting request is out of date, the keeper releases it and makes a new one. The note of
-//! the holder says how the service is doing.
+//! When a waiting request is out of date, the *keeper*, the program that runs the services of this
+//! node, releases it and makes a new one. The note of the holder says how the service is doing.
 
 use super::{
     Action, Service, health::START_TIME_MAX, maintenance, phase::Phase, shortage,
@@ -38,6 +38,8 @@ pub(super) enum RequestState {
     /// There is no request.
     None,
     /// The request was sent, and has not been granted.
+    /// At `failback_at`, the node considers a *failback*: taking the service from a less preferred
+    /// holder.
     Waiting { offer: Offer, failback_at: Instant },
     /// This node holds the lock.
     Held { since: Instant },
@@ -148,9 +150,10 @@ impl Service {
         }
     }
 
-    /// The note that reports a delayed or failed stop of units which were started on an earlier
-    /// connection. The daemon keeps their lock with a fixed note, so a second request has to show
-    /// the state (KP-09).
+    /// The note that reports a delayed or failed stop of left-over units; `None` if there is no
+    /// such stop. Units are *left over* if they were started under an earlier connection to the
+    /// daemon. The daemon keeps their lock with a note that the keeper cannot change, so a second
+    /// request has to show the state (KP-09).
     fn left_over_note(&self, now: Instant) -> Option<String> {
         let Phase::Stopping(stop) = &self.phase else { return None };
         let state = stop.state(now);
@@ -161,9 +164,12 @@ impl Service {
     fn is_request_needed(&self, now: Instant) -> bool {
         match &self.request {
             RequestState::None => false,
-            // The node must not compete for the lock while its earlier units may be running.
+            // The node must not compete for the lock while units that it has started may still be
+            // running, which is what `is_responsible` means.
             RequestState::Waiting { .. } if self.is_responsible() => false,
             RequestState::Waiting { offer, .. } => {
+                // The note of a candidate is not part of its offer, so it is compared separately.
+                // `reported` is the note that was sent.
                 let is_note_current =
                     offer.obstacle.is_some() || self.reported == self.candidate_state();
                 is_note_current && self.current_offer(now).as_ref() == Some(offer)
@@ -212,6 +218,8 @@ impl Service {
         } else if obstacle.is_none() && self.back_off.is_repair_unproven {
             rank = rank.saturating_add(UNPROVEN_RANK);
         }
+        // A node whose readiness check fails is a candidate only as a last resort, behind all
+        // others.
         if self.readiness.is_last_resort() {
             rank = rank.saturating_add(LAST_RESORT_RANK);
         }
@@ -315,6 +323,7 @@ impl Service {
             HolderState::Starting | HolderState::Stopping(_) => {}
             alarm => self.log(alarm.reason()),
         }
+        // A node that has lost the lock stays in the lock table until it releases it.
         if self.holds_lock() || self.request == RequestState::Lost {
             self.actions.push(Action::Describe(state.clone()));
         }
@@ -369,7 +378,7 @@ pub fn should_fail_back(
     reports: &Reports<'_>,
     own: NodeId,
 ) -> bool {
-    // With an occupied lock, the service would stop and then start nowhere (KP-37).
+    // While some node occupies the lock, the service would stop and then start nowhere (KP-37).
     if reports.occupier().is_some() {
         return false;
     }

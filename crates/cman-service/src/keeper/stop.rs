@@ -1,4 +1,6 @@
-//! Stops the units of a service, and decides when that has succeeded or failed (KP-06).
+//! Stops the systemd units of a service, and decides when that has succeeded or failed (KP-06).
+//! This is a part of the *keeper*, the program that runs a service while its node holds the
+//! service's lock.
 //!
 //! systemd can consider a unit stopped while its processes still run or its disk is still mounted.
 //! So the keeper looks at what is left, and each observation has one of three results:
@@ -105,8 +107,13 @@ pub(super) struct Stop {
 enum Stage {
     NotRequested,
     FirstAttempt,
-    Retrying { since: Duration },
-    LastAttempts { since: Duration },
+    /// Here and below, `since` is the value of [`Stop::elapsed`] at which the stage began.
+    Retrying {
+        since: Duration,
+    },
+    LastAttempts {
+        since: Duration,
+    },
     Failed,
 }
 
@@ -224,6 +231,7 @@ impl Stop {
     ) {
         let passed = now.since(self.advanced_at);
         self.advanced_at = now;
+        // The time since the last call is judged by the urgency that applied during it.
         if self.urgency.excuse.is_none() {
             self.elapsed += passed;
         }
@@ -316,6 +324,7 @@ impl Stop {
             self.stage = Stage::Failed;
         }
         actions.push(Action::Kill(units.groups_to_kill()));
+        // Other users of the mounts are killed only to avoid the fencing of this node.
         if self.on_failure == OnFailure::FenceNode && !has_failed {
             actions.push(Action::KillUsers);
         }

@@ -1,9 +1,9 @@
 //! Tests the disks of a service on every node, whether it runs there or not (KP-26).
 //!
-//! A disk can fail while its device file and its mount stay in place. So the keeper *probes* each
-//! disk every two seconds: it reads from the device, and on the *holder*, the node that runs the
-//! service, it also examines the file system. The caller does that in the background, because a
-//! read may never return.
+//! A disk can fail while its device file and its mount stay in place. So the *keeper*, the program
+//! that runs the services, *probes* each disk every two seconds: it reads from the device, and on
+//! the *holder*, the node that runs the service, it also examines the file system. The caller does
+//! that in the background, because a read may never return.
 //!
 //! A standby stops offering to take over after the first failed or slow read, whereas the holder
 //! waits longer before it gives the service up. That difference keeps a service in place when the
@@ -38,8 +38,9 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// The disks of a service: the mounts among its configured steps, and then those that systemd
-    /// has found among its units.
+    /// The disks of a service. `steps` is the configured list of what the service starts, in order,
+    /// and its mounts come first. They are followed by the mounts among the systemd units in
+    /// `observation`.
     pub(super) fn all(steps: &[Step], observation: Option<&Observation>) -> Vec<Self> {
         let mut disks = Vec::new();
         let mut follows_activating_step = false;
@@ -140,8 +141,9 @@ struct TrackedDisk {
     probe: Probe,
     /// Whether a start has to wait for the next result.
     is_result_awaited: bool,
-    /// Since when reads have been slow or failing, without a good one in between.
+    /// Since when reads have been slow, without a prompt one in between.
     slow_since: Option<Instant>,
+    /// The reads that have failed in a row.
     errors: Option<ReadErrors>,
     /// Whether a read has ever succeeded while the service was not running here.
     needs_no_activation: bool,
@@ -151,6 +153,7 @@ struct TrackedDisk {
     was_writable: bool,
     /// The state of the file system at the last probe.
     file_system: FileSystemState,
+    /// Whether the last probe has found the file system marked as having errors.
     needs_repair: bool,
 }
 
@@ -295,7 +298,8 @@ impl Storage {
         !self.disks.is_empty()
     }
 
-    /// For how long the holder waits for a disk that cannot be read.
+    /// For how long the holder waits for a disk that cannot be read. `timeout` is the time for
+    /// reads that hang rather than fail.
     pub(super) fn patience(&self, timeout: Duration) -> Duration {
         match self.read_problem() {
             None => Duration::ZERO,

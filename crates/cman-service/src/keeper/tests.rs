@@ -6,6 +6,9 @@
 //! request can win the lock. To change a waiting request, the node releases it and makes a new one.
 //!
 //! This file tests the lock and the order of starting and stopping. The submodules test the rest.
+//! In the expected actions, `ForgetUnits` shows that a stop is complete. A *failback* is the return
+//! of a service to a more preferred node. After a failure, a node *backs off*: it is no candidate
+//! for a while.
 
 mod back_off;
 mod health;
@@ -230,6 +233,7 @@ impl Bench {
         self.service.reported.clone()
     }
 
+    /// Lets time pass. If the node holds the lock, `Input::Holds` confirms that it still does.
     fn wait_ms(&mut self, ms: u64) -> Vec<Action> {
         self.now += Duration::from_millis(ms);
         self.send(Input::Holds)
@@ -302,6 +306,7 @@ fn a_lost_lock_removes_the_address_at_once_and_stops_the_unit() {
 
         // Even with a connection, the node makes no new request before the unit has stopped.
         assert_eq!(bench.send(Input::Connected), []);
+        // For 10 s, the unit does not stop.
         for _ in 0..100 {
             assert_eq!(bench.wait_ms(100), []);
         }
@@ -317,7 +322,7 @@ fn a_service_without_a_unit_releases_a_lost_lock_at_once() {
     assert_eq!(bench.send(Input::Lost), [RemoveAddress, Release, candidate()]);
 }
 
-/// KP-04
+/// The lock no longer protects a start (KP-04).
 #[test]
 fn a_grant_that_is_lost_on_arrival_starts_nothing() {
     let mut bench = Bench::standby(address_and_unit(), default_plan());
@@ -327,7 +332,7 @@ fn a_grant_that_is_lost_on_arrival_starts_nothing() {
     assert_eq!(bench.send(Input::Lost), [Release, candidate()]);
 }
 
-/// KP-20
+/// This setting reverses the usual order, in which the address comes first (KP-20).
 #[test]
 fn with_address_last_the_address_exists_only_while_the_unit_is_up() {
     let work = Work { address_last: true, ..address_and_unit() };
@@ -367,6 +372,7 @@ fn a_service_with_ipsrcaddr_runs_with_a_warning() {
 #[test]
 fn an_address_is_renewed_and_announced_again_after_a_merge() {
     let mut bench = Bench::holder(address_only(), default_plan());
+    // A new address is announced in a burst, and is renewed every 0.5 s.
     assert_eq!(bench.times_of(&Announce, 5000), [100, 200, 1000, 2500]);
     assert_eq!(bench.times_of(&PutAddress, 1500), [500, 1000, 1500]);
 
@@ -401,12 +407,14 @@ fn the_last_node_restarts_at_once_and_backs_off_only_after_a_second_crash() {
 fn a_service_does_not_fail_back_to_a_node_on_which_it_did_not_start() {
     let mut bench = Bench::standby(fenced_unit(), Plan { failback: true, ..default_plan() });
     bench.send(Input::Granted);
+    // The start fails, and the unit is then stopped.
     bench.unit_is(UnitState { activity: Activity::Failed, ..inactive() });
     bench.unit_is(inactive());
 
     assert_eq!(bench.times_of(&Failback, 600_000), NEVER);
 
     bench.send(Input::Retry);
+    // A failback is attempted once a minute.
     assert_eq!(bench.times_of(&Failback, 61_000).len(), 1);
 }
 
@@ -424,7 +432,7 @@ fn a_stop_cancels_the_check_and_ignores_a_late_failure_of_the_start() {
     assert_eq!(bench.unit_is(inactive()), [ForgetUnits, Release, candidate()]);
 }
 
-/// KP-01
+/// A unit that is missing on this node must leave the service to another one (KP-01).
 #[test]
 fn a_holder_starts_nothing_before_it_knows_that_its_unit_exists() {
     let mut bench = Bench::new(fenced_unit());
@@ -466,7 +474,7 @@ fn failback_needs_a_minute_as_a_candidate_in_the_cluster() {
     assert_eq!(bench.times_of(&Failback, 130_000), [60_000, 120_000]);
 }
 
-/// KP-08
+/// Each move is a short outage, so the operator has to ask for it (KP-08).
 #[test]
 fn there_is_no_failback_by_default() {
     let mut bench = Bench::standby(address_only(), default_plan());
@@ -486,7 +494,7 @@ fn a_holder_that_finds_its_unit_running_stops_it_before_the_start() {
     assert_eq!(bench.unit_is(inactive()), [StartUnits]);
 }
 
-/// KP-11
+/// A change of the rank or of the failback setting does not interrupt the service (KP-11).
 #[test]
 fn a_new_plan_stops_a_holder_only_if_it_excludes_the_node() {
     let mut bench = Bench::holder(fenced_unit(), default_plan());
@@ -501,7 +509,7 @@ fn a_new_plan_stops_a_holder_only_if_it_excludes_the_node() {
     assert_eq!(bench.unit_is(inactive()), [ForgetUnits, Release, no_candidate("drained")]);
 }
 
-/// KP-11
+/// The caller drops a service that has ended, so nothing may be left of it by then (KP-11).
 #[test]
 fn a_removed_service_has_ended_only_when_its_unit_has_stopped() {
     let mut bench = Bench::holder(fenced_unit(), default_plan());
@@ -512,7 +520,7 @@ fn a_removed_service_has_ended_only_when_its_unit_has_stopped() {
     assert!(bench.service.has_ended());
 }
 
-/// KP-18
+/// An operator's restart must not move the service (KP-18).
 #[test]
 fn a_restart_keeps_the_lock_and_starts_nothing_without_it() {
     let mut bench = Bench::holder(fenced_unit(), default_plan());

@@ -1,4 +1,5 @@
-//! How long the stop of a service may take before the keeper uses force (KP-28).
+//! How long the stop of a service may take before the *keeper*, the program that runs the services
+//! of a node, uses force (KP-28).
 //!
 //! Units may ask for any time to stop, and some never do: Redis refuses to exit while it cannot
 //! save its data. Waiting is right when the time is used to save data. It is wrong when clients are
@@ -49,7 +50,8 @@ pub(super) struct Urgency {
 impl Service {
     pub(super) fn urgency(&self, now: Instant) -> Urgency {
         let Phase::Stopping(stop) = &self.phase else { return Urgency::default() };
-        // The keeper does not kill a unit that somebody has started by hand.
+        // The keeper is *responsible* only for units that it has started under the service's lock.
+        // It does not kill a unit that somebody has started by hand.
         if !self.is_responsible() {
             return Urgency::default();
         }
@@ -71,6 +73,7 @@ impl Service {
             Condition::Unreadable(_) if has_successor || self.storage.has_errors() => {
                 (Some(STOP_WITHOUT_STORAGE), CLEANUP_WITHOUT_STORAGE)
             }
+            // The file system has shut down or turned read-only, so nothing can be saved.
             Condition::Damaged(_) => (Some(STOP_WITHOUT_STORAGE), CLEANUP),
             _ if self.is_failover_waiting() => (Some(STOP_AFTER_FAILURE), CLEANUP),
             _ => (None, CLEANUP),
@@ -97,7 +100,8 @@ impl Service {
             fail_after: if has_successor { Some(cleanup) } else { None },
             excuse: excuse.map(str::to_owned),
             is_on_hold: awaits_probe,
-            // A disk that only this node has lost is the fault of the node, not of the service.
+            // A service may get only one node fenced. But a lost disk is the fault of this node,
+            // not of the service, so the node is not spared then.
             spares_node: self.fencing_memory.has_caused_fencing() && !has_lost_disk,
         }
     }
@@ -115,6 +119,7 @@ impl Service {
     fn awaited_thaw(&self, now: Instant) -> Option<&str> {
         let Phase::Stopping(stop) = &self.phase else { return None };
         let Condition::Frozen(problem) = self.storage.condition() else { return None };
+        // Without the lock, the service has to end at once.
         if !self.holds_lock() {
             return None;
         }

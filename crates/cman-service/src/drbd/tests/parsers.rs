@@ -19,6 +19,7 @@ fn problems(xml: &str) -> Vec<String> {
 
 #[test]
 fn each_recorded_state_is_read() {
+    // Each tuple is: whether the node is primary, its disk, the link, and the disk of its peer.
     for (output, expected) in [
         (events!("connected-primary"), (true, UpToDate, Connected, UpToDate)),
         (events!("connected-secondary"), (false, UpToDate, Connected, UpToDate)),
@@ -59,12 +60,13 @@ fn output_that_is_cut_short_or_unknown_is_an_error() {
     }
 }
 
-/// DR-02
+/// The resource r0 in the sample relies on the section `common` for its settings (DR-02).
 #[test]
 fn settings_are_inherited_from_the_common_section() {
     // This is the only setting that the sample lacks.
     let suspend = "add `on-no-data-accessible suspend-io;` to the section `options` in /tmp/c";
     assert_eq!(problems(COMMON_SETTINGS), [suspend]);
+    // Both nodes use the minor device number 0.
     assert_eq!(ConfiguredResource::parse(COMMON_SETTINGS, "r0").unwrap().minors, [0, 0]);
 
     // An unsafe value is inherited too.
@@ -84,7 +86,7 @@ fn settings_are_inherited_from_the_common_section() {
     assert_eq!(missing, "/etc/drbd.d does not define the resource r1 for this node");
 }
 
-/// DR-02
+/// The operator should be able to copy each correction into the file (DR-02).
 #[test]
 fn each_unsafe_setting_comes_with_the_line_to_write() {
     let expected = [
@@ -104,7 +106,8 @@ fn each_unsafe_setting_comes_with_the_line_to_write() {
     );
 }
 
-/// DR-02
+/// The exit status of the fence-peer handler tells DRBD whether it may write without its peer
+/// (DR-02).
 #[test]
 fn a_handler_is_accepted_only_if_cman_decides_its_exit_status() {
     let accepts =
@@ -116,7 +119,7 @@ fn a_handler_is_accepted_only_if_cman_decides_its_exit_status() {
     assert!(!accepts("cman-services fence-peer; exit 4 # fence-peer"));
 }
 
-/// DR-02
+/// The kernel keeps its settings until somebody runs `drbdadm adjust` (DR-02).
 #[test]
 fn a_corrected_file_is_not_enough_while_the_kernel_has_the_old_setting() {
     // The sample itself has one unsafe setting, `on-no-data-accessible io-error`.
@@ -131,7 +134,8 @@ fn a_corrected_file_is_not_enough_while_the_kernel_has_the_old_setting() {
     );
 }
 
-/// DR-02
+/// With `ko-count 0`, a hanging standby blocks all writes. With a long `ping-int`, DRBD notices a
+/// dead peer too late (DR-02).
 #[test]
 fn settings_that_make_a_fault_worse_are_warnings() {
     // In the sample, `ko-count` is 7, and `ping-int` is 1 s.
@@ -142,7 +146,7 @@ fn settings_that_make_a_fault_worse_are_warnings() {
     assert!(with("\t1; # seconds", "\t20;").contains("needs 21 s to notice a dead peer"));
 }
 
-/// DR-02
+/// cman supports only the driver of DRBD 8.4, which works with the tools of version 9 (DR-02).
 #[test]
 fn only_the_version_of_the_driver_counts() {
     let with_driver = |code| {
@@ -150,6 +154,7 @@ fn only_the_version_of_the_driver_counts() {
             "DRBD_KERNEL_VERSION_CODE=0x{code}\nDRBDADM_VERSION_CODE=0x091600\n"
         ))
     };
+    // The code has one hexadecimal byte for each part of the version, so this is 8.4.11.
     assert_eq!(with_driver("08040b"), Ok(()));
     assert_eq!(with_driver("000000"), Ok(()), "no driver is loaded yet");
     assert!(with_driver("090208").unwrap_err().contains("has DRBD 9.2.8, but cman supports only"));

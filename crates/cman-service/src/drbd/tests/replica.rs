@@ -9,7 +9,7 @@
 //!
 //! When DRBD loses its peer, it calls a *handler*. The handler lets DRBD go on alone only after
 //! this node has taken the partner's copy lock away. A copy is *discarded* if an operator has given
-//! it up.
+//! it up. `events!(NAME)` is the output of `drbdsetup events2` that was recorded in that situation.
 
 use super::{events, state};
 use crate::{
@@ -19,10 +19,13 @@ use crate::{
 use cman_types::{Instant, NodeId};
 use core::time::Duration;
 
+/// The tokens with which this node and its partner hold their copy locks. The values are arbitrary.
 const TOKEN: u64 = 7;
 const PARTNER_TOKEN: u64 = 8;
 /// The token of any later grant of a copy lock.
 const LATER_TOKEN: u64 = 9;
+/// Tells `Replica::warnings` that the service is active on this node.
+const IS_ACTIVE: bool = true;
 
 /// Why DRBD calls the handler.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,6 +67,7 @@ fn confirms_partner(actions: &[DrbdAction]) -> bool {
 }
 
 impl Fixture {
+    /// An idle node with safe settings, whose first reading has had this output.
     fn showing(output: &str) -> Self {
         let mut replica = Replica::new("db");
         replica.set_pair(&pair(None));
@@ -133,7 +137,8 @@ impl Fixture {
     }
 }
 
-/// DR-06, INV-COPY
+/// Each case is a state of DRBD, and the reason, if any, why the node is then no candidate (DR-06,
+/// INV-COPY).
 #[test]
 fn without_a_confirmation_only_the_mark_or_a_peer_with_a_disk_makes_a_candidate() {
     let may_lack_writes = Some("its copy may lack writes that n1 has acknowledged");
@@ -151,12 +156,14 @@ fn without_a_confirmation_only_the_mark_or_a_peer_with_a_disk_makes_a_candidate(
     }
 }
 
-/// DR-04, DR-05
+/// A partner that wants to write alone must first take the copy lock away. Until then this copy has
+/// every write (DR-04, DR-05).
 #[test]
 fn a_confirmation_outlasts_the_partner_but_not_the_copy_lock() {
     let wanted = PartnerView { wanted_token: Some(TOKEN), ..PartnerView::default() };
     for end in [DrbdInput::Ended(CopyLock::Own), DrbdInput::Table(wanted)] {
         let mut fixture = Fixture::confirmed_standby();
+        // The partner dies: its report disappears, and DRBD loses the connection.
         fixture.on(DrbdInput::Table(PartnerView::default()));
         fixture.read(events!("secondary-peer-lost"));
         assert!(fixture.is_candidate());
@@ -169,7 +176,7 @@ fn a_confirmation_outlasts_the_partner_but_not_the_copy_lock() {
     }
 }
 
-/// DR-04
+/// DRBD calls a stale disk up to date again when it connects to a peer without a disk (DR-04).
 #[test]
 fn a_disk_that_was_outdated_does_not_get_its_confirmation_back() {
     let mut fixture = Fixture::confirmed_standby();
@@ -178,7 +185,7 @@ fn a_disk_that_was_outdated_does_not_get_its_confirmation_back() {
     assert!(!fixture.is_candidate());
 }
 
-/// DR-04
+/// A partner that asks for the lock now has been replaced, and its writes must stay frozen (DR-04).
 #[test]
 fn the_node_that_runs_the_service_keeps_its_copy_lock() {
     let mut fixture = Fixture::confirmed_standby();
@@ -187,19 +194,20 @@ fn the_node_that_runs_the_service_keeps_its_copy_lock() {
     assert!(!fixture.on(DrbdInput::Table(wanted)).contains(&DrbdAction::Release(CopyLock::Own)));
 }
 
-/// DR-05
+/// Otherwise the token may have been granted after the connection was lost (DR-05).
 #[test]
 fn only_a_reading_that_began_after_the_token_was_seen_confirms_it() {
     let mut fixture = Fixture::showing(events!("connected-primary"));
     fixture.begin_reading();
     fixture
         .on(DrbdInput::Table(PartnerView { token: Some(PARTNER_TOKEN), ..PartnerView::default() }));
+    // The first reading is too old, and the second one shows that the partner is not in sync.
     assert!(!confirms_partner(&fixture.finish_reading(events!("connected-primary"))));
     assert!(!confirms_partner(&fixture.read(events!("sync-source"))));
     assert!(confirms_partner(&fixture.read(events!("connected-primary"))));
 }
 
-/// DR-05
+/// Only then does the primary know which data is current (DR-05).
 #[test]
 fn a_diskless_primary_confirms_only_if_it_has_started_on_its_own_disk() {
     for has_run_on_own_disk in [false, true] {
@@ -215,7 +223,7 @@ fn a_diskless_primary_confirms_only_if_it_has_started_on_its_own_disk() {
     }
 }
 
-/// DR-05
+/// A discarded copy keeps its copy lock, so an old report may still confirm its token (DR-05).
 #[test]
 fn the_confirmation_of_a_diskless_peer_counts_unless_this_copy_was_discarded() {
     for discarded in [None, Some(node(2))] {
@@ -228,7 +236,7 @@ fn the_confirmation_of_a_diskless_peer_counts_unless_this_copy_was_discarded() {
     }
 }
 
-/// DR-06
+/// The mark says that this node wrote last, but the partner has written since (DR-06).
 #[test]
 fn a_mark_is_false_after_the_partner_has_run_alone_until_the_copies_meet() {
     let mut fixture = Fixture::showing(events!("mark-after-boot"));
@@ -239,12 +247,13 @@ fn a_mark_is_false_after_the_partner_has_run_alone_until_the_copies_meet() {
     fixture.read(events!("mark-after-boot"));
     assert!(!fixture.is_candidate());
 
+    // The copies meet, after which a new mark counts again.
     fixture.read(events!("connected-secondary"));
     fixture.read(events!("mark-after-boot"));
     assert!(fixture.is_candidate());
 }
 
-/// DR-06, DR-08
+/// Only one node can have written last, so one of the marks is false (DR-06, DR-08).
 #[test]
 fn of_two_marks_only_the_one_that_the_operator_has_chosen_counts() {
     let mut fixture = Fixture::showing(events!("mark-after-boot"));
@@ -253,16 +262,19 @@ fn of_two_marks_only_the_one_that_the_operator_has_chosen_counts() {
     fixture.on(DrbdInput::Table(PartnerView::default()));
     assert!(!fixture.is_candidate(), "the partner's death proves nothing");
 
+    // The operator discards the partner's copy.
     fixture.replica.set_pair(&pair(Some(node(1))));
     assert!(fixture.is_candidate());
 }
 
-/// DR-06
+/// `read_before_start` is called when the lock of the service is granted. The copy may have fallen
+/// behind since the last reading (DR-06).
 #[test]
 fn a_start_waits_for_a_reading_that_began_after_the_grant() {
     let mut fixture = Fixture::confirmed_standby();
     fixture.begin_reading();
     fixture.replica.read_before_start();
+    // The reading that was in progress is too old, so a second one begins at once.
     assert!(
         fixture.finish_reading(events!("connected-secondary")).contains(&DrbdAction::Read(None))
     );
@@ -271,7 +283,7 @@ fn a_start_waits_for_a_reading_that_began_after_the_grant() {
     assert!(!fixture.replica.is_start_undecided());
 }
 
-/// DR-06, DR-07
+/// The node has neither a confirmation nor the mark (DR-06, DR-07).
 #[test]
 fn a_node_that_is_merely_connected_starts_late_and_only_with_its_peer() {
     let mut fixture = Fixture::showing(events!("connected-secondary"));
@@ -290,7 +302,7 @@ fn a_node_that_is_merely_connected_starts_late_and_only_with_its_peer() {
     assert!(requests(&fixture.call_handler(Caller::Primary), CopyLock::Partner));
 }
 
-/// DR-07
+/// That grant ends the partner's confirmation, so it cannot take over with a stale copy (DR-07).
 #[test]
 fn the_handler_agrees_only_after_the_copy_lock_of_the_partner_was_granted() {
     let mut fixture = Fixture::confirmed_standby();
@@ -307,7 +319,7 @@ fn the_handler_agrees_only_after_the_copy_lock_of_the_partner_was_granted() {
     assert!(requests(&actions, CopyLock::Partner) && actions.len() == 3);
 }
 
-/// DR-07
+/// A primary whose writes stay frozen could not unmount its file system (DR-07).
 #[test]
 fn a_stop_ends_a_promotion_but_a_frozen_primary_still_gets_its_answer() {
     for caller in [Caller::Promotion, Caller::Primary] {
@@ -324,7 +336,7 @@ fn a_stop_ends_a_promotion_but_a_frozen_primary_still_gets_its_answer() {
     }
 }
 
-/// DR-08
+/// The partner may have gone on without this copy, so the node has to connect first (DR-08).
 #[test]
 fn the_mark_of_a_discarded_copy_does_not_count() {
     let mut fixture = Fixture::showing(events!("mark-after-boot"));
@@ -334,7 +346,7 @@ fn the_mark_of_a_discarded_copy_does_not_count() {
     assert!(fixture.is_candidate());
 }
 
-/// DR-08
+/// The operator allows one start with a copy that may lack writes (DR-08).
 #[test]
 fn an_accepted_loss_needs_the_partner_discarded_and_counts_only_once() {
     let mut fixture = Fixture::showing(events!("outdated"));
@@ -348,7 +360,7 @@ fn an_accepted_loss_needs_the_partner_discarded_and_counts_only_once() {
     assert!(!fixture.is_candidate());
 }
 
-/// DR-02
+/// While such a secondary is connected, its partner does not get the mark (DR-02).
 #[test]
 fn a_secondary_without_a_disk_is_disconnected_but_a_primary_is_not() {
     let disconnects = |output: &str| {
@@ -379,15 +391,16 @@ impl Fixture {
     /// The warnings after ten readings with this output.
     fn lasting_warnings(&mut self, output: &str) -> String {
         self.attempts(10, output, output);
-        self.replica.warnings("r0", true).collect()
+        self.replica.warnings("r0", IS_ACTIVE).collect()
     }
 }
 
-/// DR-10
+/// DRBD never reconnects by itself from the state `StandAlone` (DR-10).
 #[test]
 fn a_connection_is_restored_except_in_a_maintenance() {
     let alone = events!("outdated");
     let mut fixture = Fixture::showing(alone);
+    // The first attempt and each further one follow a pause of 5 s.
     assert_eq!(fixture.attempts(16, alone, alone), [5, 10, 15]);
 
     fixture.service.is_in_maintenance = true;
@@ -401,7 +414,7 @@ fn a_connection_is_restored_except_in_a_maintenance() {
     assert_eq!(Fixture::showing(diskless).attempts(60, diskless, diskless), [0_u32; 0]);
 }
 
-/// DR-10
+/// After a split brain, DRBD tries to connect and gives up again (DR-10).
 #[test]
 fn attempts_that_drbd_refuses_become_rare() {
     let alone = events!("split-brain-n1");
@@ -412,7 +425,7 @@ fn attempts_that_drbd_refuses_become_rare() {
     assert!((30..40).contains(&attempts.len()), "{attempts:?}");
 }
 
-/// DR-09
+/// These states are normal for a moment, so one reading is not enough (DR-09).
 #[test]
 fn each_lasting_anomaly_causes_a_warning() {
     let healthy = events!("connected-primary");
@@ -423,14 +436,14 @@ fn each_lasting_anomaly_causes_a_warning() {
         (events!("sync-source").replace("SyncSource", "PausedSyncS"), "is paused"),
     ] {
         let mut fixture = Fixture::showing(&output);
-        assert_eq!(fixture.replica.warnings("r0", true).count(), 0, "after one reading");
+        assert_eq!(fixture.replica.warnings("r0", IS_ACTIVE).count(), 0, "after one reading");
         assert!(fixture.lasting_warnings(&output).contains(words), "{words}");
         assert_eq!(fixture.lasting_warnings(healthy), "");
     }
     assert_eq!(Fixture::showing(healthy).lasting_warnings(events!("sync-source")), "");
 }
 
-/// DR-09
+/// DRBD is meant to freeze the writes until the handler returns (DR-09).
 #[test]
 fn frozen_writes_cause_no_warning_while_the_handler_is_waiting_for_its_answer() {
     let mut fixture = Fixture::showing(events!("connected-primary"));

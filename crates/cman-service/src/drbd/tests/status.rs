@@ -10,6 +10,7 @@ use cman_ipc::{
 };
 use cman_types::{NodeId, lock::NOTE_BYTES_MAX};
 
+/// A cluster with the DRBD service `db`. `attributes` are added to its `<service>` element.
 fn config(attributes: &str) -> Config {
     let node = |id| {
         format!(
@@ -41,7 +42,7 @@ fn texts(config: &Config, copies: [(CopyState, CopyLink); 2]) -> Vec<String> {
     alarms(config, &listed.collect::<Vec<_>>()).into_iter().map(|alarm| alarm.text).collect()
 }
 
-/// DR-09
+/// Each case has the reports of n1 and n2, and a part of the only alarm (DR-09).
 #[test]
 fn each_copy_that_is_not_current_has_one_alarm_that_says_what_to_do() {
     let config = config("");
@@ -65,7 +66,7 @@ fn each_copy_that_is_not_current_has_one_alarm_that_says_what_to_do() {
     }
 }
 
-/// DR-09
+/// Both nodes are up, so DRBD finds the newer copy as soon as they connect (DR-09).
 #[test]
 fn data_loss_is_not_suggested_while_the_copies_only_lack_a_connection() {
     let texts = texts(&config(""), [(OutOfDate, Connecting); 2]);
@@ -74,14 +75,15 @@ fn data_loss_is_not_suggested_while_the_copies_only_lack_a_connection() {
     );
 }
 
-/// DR-09
+/// The disk of n1 has failed, and the copy on n2 may lack writes (DR-09).
 #[test]
 fn the_alarm_warns_against_replacing_a_disk_that_may_have_the_only_current_copy() {
     let texts = texts(&config(""), [(DiskFailed, StandAlone), (OutOfDate, Connecting)]);
     assert!(texts[0].contains("a new disk would give those up for good"), "{texts:?}");
 }
 
-/// DR-08
+/// The copy on n1 was discarded. First n1 is alone, then n2 is back with newer data, and finally
+/// the copies are in sync (DR-08).
 #[test]
 fn the_alarms_lead_from_a_discarded_copy_back_to_two_current_ones() {
     let config = config("discarded_copy='n1'");

@@ -22,11 +22,12 @@ fn tried_node() -> Bench {
     bench
 }
 
+/// The input which shows that another node holds the service, in this state.
 fn holder_elsewhere(state: HolderState) -> Input {
     Input::Peers(Peers { holder: Some(state), ..Peers::default() })
 }
 
-/// KP-17
+/// The pause begins at 10 s, and grows to at most 300 s (KP-17).
 #[test]
 fn the_pause_doubles_with_each_failure_until_the_service_has_recovered() {
     let mut bench = Bench::standby(fenced_unit(), default_plan());
@@ -34,6 +35,8 @@ fn the_pause_doubles_with_each_failure_until_the_service_has_recovered() {
     let mut fail_after = |healthy_seconds: u64, pause_seconds: u64| {
         bench.send(Input::Granted);
         bench.unit_is(active());
+        // This only lets time pass, in small steps. A unit counts as running after its first
+        // second.
         bench.times_of(&stop_unit(), (healthy_seconds + 1) * 1000);
         assert_eq!(bench.unit_is(inactive()), [stop_unit()]);
 
@@ -76,7 +79,8 @@ fn the_time_in_which_a_service_hangs_does_not_count_as_recovery() {
     }
 }
 
-/// KP-17
+/// The service has then shown that it can work, so a later failover may try this node again
+/// (KP-17).
 #[test]
 fn a_node_counts_as_tried_until_the_service_works_elsewhere() {
     let mut bench = tried_node();
@@ -89,7 +93,7 @@ fn a_node_counts_as_tried_until_the_service_works_elsewhere() {
     assert!(bench.service.back_off.failed_start.is_some(), "it is still no standby");
 }
 
-/// KP-17
+/// The operator may have repaired the cause (KP-17).
 #[test]
 fn a_retry_by_the_operator_restores_the_rank_of_a_tried_node() {
     let mut bench = tried_node();
@@ -97,7 +101,7 @@ fn a_retry_by_the_operator_restores_the_rank_of_a_tried_node() {
     assert_eq!(bench.send(Input::Retry), [Release, candidate()]);
 }
 
-/// KP-17
+/// A reboot is no repair, so the failed start is read back from the disk (KP-17).
 #[test]
 fn a_node_still_counts_as_tried_after_a_reboot() {
     let mut bench = Bench::standby(fenced_unit(), default_plan());

@@ -27,7 +27,7 @@ fn pass_check(bench: &mut Bench) {
     bench.wait_ms(CHECK_INTERVAL_MS);
 }
 
-/// KP-07
+/// A program may need a while after its start before it can answer (KP-07).
 #[test]
 fn failed_checks_count_only_after_the_grace_time() {
     let mut bench = holder_with_check();
@@ -46,6 +46,7 @@ fn after_a_pass_it_takes_three_failed_checks_in_a_row() {
     let mut bench = holder_with_check();
     let unhealthy = Unhealthy("the check failed 3 times in 4 s: status 1".into());
 
+    // The last two rounds have four failures together, but a pass lies between them.
     for (failures, state) in [(3, unhealthy), (2, Running), (2, Running)] {
         pass_check(&mut bench);
         fail_checks(&mut bench, failures);
@@ -72,7 +73,7 @@ fn checks_have_to_fail_for_longer_than_the_tolerance() {
     }
 }
 
-/// KP-07, R-262
+/// A short interruption of the network must have no effect (KP-07, R-262).
 #[test]
 fn a_carrier_has_to_be_missing_for_longer_than_the_tolerance() {
     let mut bench = Bench::holder(address_only(), tolerant(default_plan()));
@@ -88,7 +89,7 @@ fn a_carrier_has_to_be_missing_for_longer_than_the_tolerance() {
     assert_eq!(bench.state(), Unhealthy("no carrier".into()));
 }
 
-/// KP-07
+/// A program that is being restarted cannot answer (KP-07).
 #[test]
 fn checks_are_suspended_during_a_restart_and_get_a_new_grace_time() {
     let mut bench = holder_with_check();
@@ -98,7 +99,7 @@ fn checks_are_suspended_during_a_restart_and_get_a_new_grace_time() {
     assert_eq!(bench.unit_is(UnitState { job: Some(Job::Other), ..active() }), [CancelCheck]);
     assert_eq!(bench.wait_ms(30_000), []);
 
-    // The unit has been started anew, so five failures are ignored.
+    // A different `start` shows that the unit has been started anew, so five failures are ignored.
     assert_eq!(bench.unit_is(UnitState { start: 2, ..active() }), [RunCheck(health_check())]);
     fail_checks(&mut bench, 5);
     assert_eq!(bench.watch_peers(Some(Starting), Standby::Available), []);
@@ -110,6 +111,7 @@ fn checks_are_suspended_during_a_restart_and_get_a_new_grace_time() {
 #[test]
 fn crashes_in_a_row_are_a_failure_and_rare_ones_are_not() {
     let mut bench = Bench::holder(fenced_unit(), default_plan());
+    // systemd restarts the unit after each of these uptimes, in milliseconds.
     for (restarts, uptime) in (1..).zip([61_000, 61_000, 61_000, 61_000, 5000, 5000]) {
         bench.wait_ms(uptime);
         assert_eq!(bench.state(), Running);
@@ -120,7 +122,7 @@ fn crashes_in_a_row_are_a_failure_and_rare_ones_are_not() {
     assert_eq!(bench.watch_peers(Some(Starting), Standby::Available), [stop_unit()]);
 }
 
-/// KP-07
+/// The start goes on, and only the reported state changes (KP-07).
 #[test]
 fn a_start_that_takes_a_minute_raises_an_alarm() {
     let mut bench = Bench::standby(fenced_unit(), default_plan());
@@ -134,7 +136,7 @@ fn a_start_that_takes_a_minute_raises_an_alarm() {
     assert_eq!(bench.state(), alarm);
 }
 
-/// KP-07
+/// Until its first start, the new unit is inactive without having failed (KP-07).
 #[test]
 fn a_unit_that_is_added_to_a_running_service_counts_once_it_has_started() {
     let mut bench = Bench::holder(fenced_unit(), default_plan());
@@ -153,6 +155,7 @@ fn a_unit_that_is_added_to_a_running_service_counts_once_it_has_started() {
 /// have been just a part of the script (KP-07).
 #[test]
 fn the_daemon_of_an_init_script_has_ended_when_its_control_group_is_empty() {
+    // The last process exits after this many milliseconds. Only from 10 s on is that a crash.
     for (uptime, actions) in [(1000, vec![]), (10_000, vec![stop_unit()])] {
         let mut bench = Bench::holder(fenced_unit(), default_plan());
         bench.wait_ms(uptime);
@@ -163,7 +166,7 @@ fn the_daemon_of_an_init_script_has_ended_when_its_control_group_is_empty() {
     }
 }
 
-/// KP-17
+/// If no node has a carrier, a move would not help (KP-17).
 #[test]
 fn a_missing_carrier_moves_the_service_only_if_a_standby_is_available() {
     let no_carrier = || Input::Network(Some("no carrier".to_owned()));
@@ -234,7 +237,8 @@ fn a_service_fails_back_to_a_node_whose_check_has_failed_only_on_request() {
     assert_eq!(bench.times_of(&Failback, 60_000).len(), 1);
 }
 
-/// KP-08
+/// A *failback* returns a service to a preferred node. Nothing shows that the cause of the crash is
+/// gone (KP-08).
 #[test]
 fn a_service_does_not_fail_back_to_a_node_on_which_it_has_crashed() {
     let mut bench = Bench::holder(fenced_unit(), Plan { failback: true, ..default_plan() });
@@ -268,7 +272,7 @@ fn running_holder() -> Bench {
     bench
 }
 
-/// KP-17
+/// The service has not come up since systemd last started it (KP-17).
 #[test]
 fn a_failed_restart_by_systemd_counts_as_a_failed_start() {
     let mut bench = running_holder();
@@ -311,7 +315,7 @@ fn a_restart_by_hand_is_told_from_a_crash() {
     assert!(bench.send_unfiltered(restarting(None)).contains(&crash), "that start has failed");
 }
 
-/// OU-01
+/// A check can fail before systemd reports the restart (OU-01).
 #[test]
 fn a_restart_by_hand_is_not_a_crash_although_a_check_has_noticed_it_first() {
     let mut bench = holder_with_check();
@@ -324,7 +328,7 @@ fn a_restart_by_hand_is_not_a_crash_although_a_check_has_noticed_it_first() {
     assert!(actions.contains(&ShowInterruption(Some(Interruption::Requested))), "{actions:?}");
 }
 
-/// KP-17
+/// Neither a reboot nor an operator's retry shows that a start would succeed (KP-17).
 #[test]
 fn a_stored_failed_start_is_forgotten_only_when_a_start_succeeds() {
     let mut bench = Bench::standby(fenced_unit(), default_plan());

@@ -21,7 +21,7 @@ fn holder_in_maintenance() -> Bench {
     bench
 }
 
-/// KP-24, KP-25
+/// Each of the two ways to end a maintenance is tried (KP-24, KP-25).
 #[test]
 fn a_stopped_unit_stays_stopped_and_is_started_once_at_the_end() {
     for end in [Input::Planned(Some(default_plan())), Input::WallClock(DEADLINE)] {
@@ -45,12 +45,13 @@ fn a_jump_of_the_wall_clock_starts_nothing() {
     bench.send(Input::Planned(Some(Plan { maintenance_until: Some(1800), ..default_plan() })));
     bench.unit_is(inactive());
 
+    // The wall clock jumps past the deadline, but the unit starts only after 1,800 s.
     assert_eq!(bench.send(Input::WallClock(3600)), []);
     assert_eq!(bench.wait_ms(1_790_000), []);
     assert_eq!(bench.wait_ms(10_000), [StartUnits]);
 }
 
-/// KP-25
+/// The unit is an init script, whose daemon can die without systemd noticing (KP-25).
 #[test]
 fn the_end_starts_or_restarts_only_a_unit_that_needs_it() {
     let stopping = UnitState { activity: Activity::Deactivating, job: Some(Job::Stop), ..active() };
@@ -76,7 +77,8 @@ fn the_end_starts_or_restarts_only_a_unit_that_needs_it() {
     }
 }
 
-/// KP-24, KP-25
+/// Failures during the maintenance were expected, and must not cause a failover afterwards (KP-24,
+/// KP-25).
 #[test]
 fn failures_are_only_reported_and_are_counted_from_zero_after_the_end() {
     let mut bench = Bench::holder(address_only(), default_plan());
@@ -109,7 +111,7 @@ fn failures_are_only_reported_and_are_counted_from_zero_after_the_end() {
     assert_eq!(bench.fail_ready_check()[..2], [RemoveAddress, Release]);
 }
 
-/// KP-24
+/// A maintenance suspends only the reaction to failures (KP-24).
 #[test]
 fn the_lock_and_the_operator_still_stop_a_service() {
     let disabled = Input::Planned(Some(Plan { is_enabled: false, ..default_plan() }));
@@ -133,7 +135,7 @@ fn a_new_holder_is_left_alone_once_the_service_has_come_up() {
     }
 }
 
-/// KP-24
+/// A failback, the move to a preferred node, would interrupt the operator's work (KP-24).
 #[test]
 fn failback_waits_for_a_minute_after_the_end() {
     let plan = in_maintenance(Plan { failback: true, ..default_plan() });

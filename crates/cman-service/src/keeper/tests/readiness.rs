@@ -66,6 +66,7 @@ fn runs_until_move(bench: &mut Bench, status: i32, runs_max: u64) -> Option<u64>
 #[test]
 fn only_a_run_that_began_after_the_grant_lets_a_required_service_start() {
     let mut bench = node_awaiting_first_result(IfNoneReady::Stop);
+    // After 2 s without a result, the node reports that it is not ready.
     assert_eq!(bench.wait_ms(2000), [no_candidate("not ready: no result yet")]);
 
     let after_failure = vec![Release, no_candidate(NOT_READY)];
@@ -84,7 +85,8 @@ fn only_a_run_that_began_after_the_grant_lets_a_required_service_start() {
     }
 }
 
-/// KP-21, KP-23
+/// A *back-off* is the pause in which a node is no candidate after a failure. Here the check itself
+/// shows when the node can serve again (KP-21, KP-23).
 #[test]
 fn three_failures_in_a_row_end_a_required_service_without_a_back_off() {
     let mut bench = holder(IfNoneReady::Stop);
@@ -103,7 +105,7 @@ fn three_failures_in_a_row_end_a_required_service_without_a_back_off() {
     assert_eq!(bench.pass_ready_check(), [Release, candidate()]);
 }
 
-/// KP-22
+/// With `IfNoneReady::Stay`, an unready holder is better than none (KP-22).
 #[test]
 fn a_service_stays_with_an_alarm_until_another_node_is_ready() {
     let mut bench = holder(IfNoneReady::Stay);
@@ -121,7 +123,8 @@ fn a_service_stays_with_an_alarm_until_another_node_is_ready() {
     assert_eq!(bench.watch_peers(Some(Running), Standby::Available), moved);
 }
 
-/// KP-22
+/// A check that fails on every node may itself be broken, so the service should still run somewhere
+/// (KP-22).
 #[test]
 fn a_node_that_is_not_ready_is_a_candidate_only_as_a_last_resort() {
     let mut bench = node_awaiting_first_result(IfNoneReady::Stay);
@@ -160,7 +163,7 @@ fn a_node_that_is_not_ready_is_a_candidate_only_as_a_last_resort() {
     assert_eq!(bench.send(Input::Revoked), [RemoveAddress, Release, no_candidate(NOT_READY)]);
 }
 
-/// KP-21
+/// The check shows that the node can serve again (KP-21).
 #[test]
 fn a_node_that_becomes_ready_ends_its_back_off() {
     let mut bench = holder(IfNoneReady::Stop);
@@ -173,7 +176,7 @@ fn a_node_that_becomes_ready_ends_its_back_off() {
     assert_eq!(bench.pass_ready_check(), [Release, candidate()]);
 }
 
-/// KP-07, KP-21
+/// A short interruption of the network must have no effect (KP-07, KP-21).
 #[test]
 fn failures_within_the_tolerance_stop_nothing() {
     for if_none_ready in [IfNoneReady::Stay, IfNoneReady::Stop] {
@@ -211,6 +214,7 @@ fn a_node_that_is_ready_again_at_once_backs_off_for_longer_each_time() {
         let pausing = no_candidate("its ready command has failed: status 1");
         assert_eq!(bench.pass_ready_check(), [Release, pausing]);
 
+        // A part of the pause has passed already, so it ends within the last 5 s of `pause_ms`.
         assert_eq!(bench.times_of(&candidate(), pause_ms - 5000), NEVER);
         assert_eq!(bench.times_of(&candidate(), 5000).len(), 1);
         bench.send(Input::Granted);
@@ -223,6 +227,7 @@ fn the_back_off_does_not_grow_on_a_node_that_stays_unready_throughout() {
     let mut bench = holder(IfNoneReady::Stay);
     for _ in 0..5 {
         runs_until_move(&mut bench, STATUS_FAILED, RUNS_MAX).unwrap();
+        // The node becomes ready only after the shortest pause, 10 s, which is enough each time.
         bench.wait_ms(10_000);
 
         assert_eq!(bench.pass_ready_check(), [Release, candidate()]);

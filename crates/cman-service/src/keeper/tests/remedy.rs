@@ -54,7 +54,7 @@ const fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
-/// KP-43
+/// A busy program would be just as busy on another node (KP-43).
 #[test]
 fn a_failing_check_moves_the_service_unless_it_says_busy() {
     for (status, is_moved) in
@@ -90,6 +90,7 @@ fn a_service_that_has_not_worked_here_moves_only_to_a_node_that_has_not_tried() 
         );
         assert!(bench.service.warnings.concat().contains("`cman service start db`"));
 
+        // Once an untried standby appears, the service moves in the first second.
         assert_eq!(
             run_checks_beside(&mut bench, Standby::Available, status, seconds(1000)),
             Some(1)
@@ -135,12 +136,14 @@ fn a_program_that_looks_busy_now_and_then_does_not_hide_its_hang() {
 #[test]
 fn a_holder_waits_three_check_intervals_after_a_standby_returns() {
     let mut bench = holder();
+    // For a long time, the check fails and no other node could take over.
     for _ in 0..100 {
         bench.wait_ms(CHECK_INTERVAL_MS);
         bench.send(Input::Checked(of_status(STATUS_FAILED)));
         bench.send(standby_is(Standby::Missing));
     }
 
+    // The standby is first seen in second 1, and three intervals take 6 s more.
     assert_eq!(run_checks(&mut bench, STATUS_FAILED, seconds(20)), Some(7));
 }
 

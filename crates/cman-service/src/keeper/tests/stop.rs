@@ -26,6 +26,7 @@ fn failed_stop() -> UnitState {
 /// the actions other than these attempts, without consecutive duplicates.
 fn fail_to_stop_for_seconds(bench: &mut Bench, seconds: u64, result: &Input) -> Vec<Action> {
     let mut actions = bench.send(result.clone());
+    // The clock advances in ticks of 100 ms.
     for _ in 0..seconds * 10 {
         actions.extend(bench.wait_ms(100));
         if actions.pop_if(|last| matches!(last, StopUnits(_))).is_some() {
@@ -104,7 +105,7 @@ fn processes_that_outlive_their_unit_end_before_the_release() {
     assert_eq!(bench.unit_is(inactive()), [ForgetUnits, Release, candidate()]);
 }
 
-/// KP-06
+/// Fencing ends everything on the machine, so milder remedies come first (KP-06).
 #[test]
 fn fencing_is_the_last_resort_against_a_busy_mount() {
     let obstacle = "/srv is still mounted, and used by sh (pid 7)".to_owned();
@@ -125,7 +126,7 @@ fn fencing_is_the_last_resort_against_a_busy_mount() {
     }
 }
 
-/// KP-06
+/// A planned stop has no time limit, because the unit may be saving data (KP-06).
 #[test]
 fn a_silent_or_slow_systemd_raises_an_alarm_but_does_not_fail_the_stop() {
     let mut bench = Bench::holder(fenced_unit(), default_plan());
@@ -274,7 +275,7 @@ fn hang_in_stop(bench: &mut Bench, standby: Standby) -> Escalation {
     escalation
 }
 
-/// KP-28
+/// Force is worth its risk only if clients would get the service from another node (KP-28).
 #[test]
 fn the_stop_after_a_failure_has_a_limit_only_while_another_node_is_ready() {
     for (work, standby, expected) in [
@@ -289,10 +290,11 @@ fn the_stop_after_a_failure_has_a_limit_only_while_another_node_is_ready() {
     }
 }
 
-/// KP-28
+/// The operator's limit is `stop_timeout` (KP-28).
 #[test]
 fn a_planned_stop_has_only_the_limit_that_the_operator_sets() {
     let five_minutes = Some(Duration::from_secs(300));
+    // The seconds are numbered from 0, so a limit of 300 s ends in second 299.
     for (stop_timeout, standby, expected) in [
         (None, Standby::Available, NO_ESCALATION),
         (
@@ -328,7 +330,7 @@ fn a_delayed_stop_after_a_reconnection_is_reported_and_ended_by_a_kill() {
     assert_eq!(bench.unit_is(inactive()), [ForgetUnits, Release, candidate()]);
 }
 
-/// KP-28
+/// This stop is not planned, so it has the same limit as the stop after a failure (KP-28).
 #[test]
 fn the_stop_on_a_node_that_is_no_longer_ready_has_a_limit() {
     let mut bench = Bench::new(fenced_unit());

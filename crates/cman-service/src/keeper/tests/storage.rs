@@ -85,6 +85,7 @@ impl DiskBench {
     /// the second in which it was first taken.
     fn timeline(&mut self, seconds: u64, answer: &Answer) -> Vec<(u64, Action)> {
         let mut timeline = Vec::<(u64, Action)>::new();
+        // The clock advances in ticks of 100 ms.
         for tick in 1..=seconds * 10 {
             self.bench.now += Duration::from_millis(100);
             let mut actions = self.send(Input::Holds);
@@ -117,11 +118,12 @@ fn warning(text: &str) -> Action {
     Warn(vec![text.to_owned()])
 }
 
-/// KP-26
+/// Withdrawing costs nothing, so a standby does not wait (KP-26).
 #[test]
 fn a_standby_withdraws_at_the_first_error_or_slow_read_and_returns_by_itself() {
     for (answer, note) in [(fails(), UNREADABLE), (HANGS, "reads from /dev/db are hanging")] {
         let mut node = DiskBench::standby(default_plan());
+        // Within 2 s a probe begins, and after 5 s more it counts as hanging.
         assert_eq!(node.run_seconds(7, &answer), [Release, no_candidate(note)]);
 
         node.run_seconds(3600, &answer);
@@ -129,10 +131,12 @@ fn a_standby_withdraws_at_the_first_error_or_slow_read_and_returns_by_itself() {
     }
 }
 
-/// KP-26, KP-28
+/// The unit never stops in this test (KP-26, KP-28).
 #[test]
 fn a_holder_stops_after_ten_seconds_of_errors_and_is_fenced_if_it_cannot() {
     let mut node = DiskBench::holder(default_plan());
+    // The warning comes at once, the stop after 10 s of errors, and the kill 5 s later.
+    // `Warn(Vec::new())` withdraws the warning, because the state now shows the problem.
     let expected = [
         (0, warning(UNREADABLE)),
         (10, stop_unit()),
@@ -150,13 +154,14 @@ fn a_holder_stops_after_ten_seconds_of_errors_and_is_fenced_if_it_cannot() {
     }
     assert_eq!(timeline.len(), expected.len());
 
-    // The stop has failed 10 s after the kill.
+    // The stop has failed 10 s after the kill, which is `began + 25` s into this test. Of those, 24
+    // s have passed.
     assert!(!node.bench.service.is_stuck());
     node.timeline(began + 2, &fails());
     assert!(matches!(node.bench.state(), HolderState::Stuck(_)));
 }
 
-/// KP-26
+/// A disk that hangs may come back, for example when multipath switches to another path (KP-26).
 #[test]
 fn a_hang_counts_only_after_the_storage_timeout() {
     let limits = TimeLimits { storage_timeout: Duration::from_secs(200), ..TimeLimits::default() };
@@ -166,10 +171,11 @@ fn a_hang_counts_only_after_the_storage_timeout() {
     assert_eq!(node.run_seconds(5, &works()), [Warn(Vec::new())]);
     assert_eq!(node.bench.state(), HolderState::Running);
 
+    // This hang outlasts the timeout, even if the next probe begins only after 2 s.
     assert!(node.run_seconds(203, &HANGS).contains(&stop_unit()));
 }
 
-/// KP-26
+/// Such a file system works again only after it has been mounted anew (KP-26).
 #[test]
 fn a_file_system_that_dies_or_turns_read_only_ends_the_service() {
     use FileSystemState::{ForcedReadOnly, ReadOnly, ShutDown};
@@ -192,7 +198,7 @@ fn a_file_system_that_is_read_only_from_the_start_is_healthy() {
     assert_eq!(node.run_seconds(60, &readable(FileSystemState::ReadOnly)), []);
 }
 
-/// KP-27
+/// No standby could read the disk either, so this node is not to blame (KP-27).
 #[test]
 fn an_outage_of_the_whole_array_ends_with_a_restart_on_the_same_node() {
     let mut node = DiskBench::holder(default_plan());
@@ -287,14 +293,14 @@ fn a_replaced_holder_without_a_watchdog_is_fenced_if_its_stop_fails() {
     }
 }
 
-/// KP-47
+/// A standby runs nothing that would have to be killed (KP-47).
 #[test]
 fn a_standby_ignores_that_it_was_counted_as_fenced() {
     let mut node = DiskBench::standby(default_plan());
     assert_eq!(node.send(Input::Replaced { is_reset_expected: true }), []);
 }
 
-/// KP-27
+/// The hanging disk explains the failed health checks, and it comes back in time (KP-27).
 #[test]
 fn checks_that_fail_for_lack_of_the_disk_move_nothing() {
     let mut node = DiskBench::holder(Plan { check: Some(health_check()), ..default_plan() });
@@ -312,7 +318,7 @@ fn checks_that_fail_for_lack_of_the_disk_move_nothing() {
     assert_eq!(node.bench.state(), HolderState::Running);
 }
 
-/// KP-26, KP-29
+/// The node stays a candidate (KP-26, KP-29).
 #[test]
 fn a_file_system_that_needs_repair_is_only_a_warning() {
     let mut node = DiskBench::standby(default_plan());
@@ -356,7 +362,7 @@ fn a_stop_on_a_failed_disk_is_ended_by_force_even_without_a_standby() {
     assert_eq!(node.run_seconds(600, &fails()), [stop_unit(), Kill(control_groups()), KillUsers]);
 }
 
-/// KP-27, KP-28
+/// Each return of the disk must not restart the counts and deadlines (KP-27, KP-28).
 #[test]
 fn a_disk_that_fails_now_and_then_prevents_neither_the_failover_nor_the_kill() {
     let mut node = DiskBench::holder(Plan { check: Some(health_check()), ..default_plan() });
@@ -373,7 +379,8 @@ fn a_disk_that_fails_now_and_then_prevents_neither_the_failover_nor_the_kill() {
     assert!(actions.contains(&stop_unit()) && actions.contains(&Kill(control_groups())));
 }
 
-/// KP-27
+/// The node has been granted the lock, but has not started the service, so it can pass the lock on
+/// at no cost (KP-27).
 #[test]
 fn a_node_that_has_mounted_nothing_does_not_wait_for_its_hanging_disk() {
     let mut node = DiskBench::standby(default_plan());
@@ -382,7 +389,8 @@ fn a_node_that_has_mounted_nothing_does_not_wait_for_its_hanging_disk() {
     assert!(node.run_seconds(14, &HANGS).contains(&Release));
 }
 
-/// KP-24
+/// During a maintenance, the holder does not stop the service, but must not hide the outage
+/// (KP-24).
 #[test]
 fn a_dead_file_system_is_reported_as_down_during_a_maintenance() {
     let mut node = DiskBench::holder(Plan { maintenance_until: Some(3600), ..default_plan() });
