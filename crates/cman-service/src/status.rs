@@ -34,13 +34,13 @@ pub type Place = (String, NodeId);
 /// A fencing that is expected to succeed without an operator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PendingFencing {
-    /// What it is waiting for, if the fence service of this node has reported that.
+    /// What the fencing is waiting for, if this node's `cman-fence` has reported that.
     pub wait: Option<FenceWait>,
-    /// When it is complete.
+    /// How soon it is expected to be complete.
     pub outlook: Outlook,
 }
 
-/// Those fencings, by the node that is to be fenced.
+/// The fencings that need no operator, by the node that is to be fenced.
 pub type PendingFencings = BTreeMap<NodeId, PendingFencing>;
 
 /// The state of a service, why it has that state, and for how long.
@@ -66,11 +66,11 @@ impl Condition {
 pub struct ClusterFacts<'a> {
     /// The configuration in force.
     pub config: &'a Config,
-    /// Its fence methods.
+    /// The fence methods in that configuration.
     pub fencing: &'a Fencing,
     /// The requests for the locks of all services.
     pub locks: &'a [ListedLock],
-    /// The nodes in the view.
+    /// The present members of the cluster.
     pub members: &'a NodeSet,
     /// Whether this node has quorum.
     pub is_quorate: bool,
@@ -104,6 +104,7 @@ impl ClusterFacts<'_> {
             Vec::new()
         };
         let is_responsive = |node: &NodeId| !self.unresponsive.contains(*node);
+        // No node can take over without quorum, or while another program uses the service's disk.
         let standby = if self.is_quorate && self.foreign_use(&reports).is_none() {
             reports.waiting().map(Report::node).filter(is_responsive).collect()
         } else {
@@ -144,6 +145,8 @@ impl ClusterFacts<'_> {
         node: NodeId,
         standby: &[NodeId],
     ) -> Condition {
+        // In a `two_node` cluster, the survivor has to fence its partner before it takes over any
+        // service.
         let needs_fencing = service.fencing || self.config.two_node;
         let fails_over =
             !standby.is_empty() && (!needs_fencing || self.fencings.contains_key(&node));
@@ -228,10 +231,13 @@ impl ClusterFacts<'_> {
             None if is_leaving => "it is shutting down".to_owned(),
             // This is not a problem. It is listed so that commands can wait for the request.
             None if is_expected => "it is not ready at the moment".to_owned(),
-            // The daemon of a node without a fence method refuses the request of its keeper.
+            // The request is missing. The configuration may explain that: for example, the daemon
+            // of a node without a fence method refuses it. Otherwise the keeper is not running.
             None => service.obstacle(node, self.fencing).unwrap_or(NO_KEEPER).to_owned(),
         };
 
+        // Two obstacles are normal, and need no alarm: the node is a database replica, or it lacks
+        // only another service that would move there together with this one.
         let is_normal = report
             .is_some_and(|report| report.is_replica(service) || report.would_follow(self.locks));
         Some(ServiceObstacle {
@@ -258,10 +264,13 @@ impl ClusterFacts<'_> {
             return Condition::lasting(ServiceState::Down, FORMER_MACHINE);
         }
         let name = |node| self.name(node);
+        // The watchdog of a guarded node stops its work, so only the others need a fence device.
         let unfenced: Vec<_> =
             nodes.iter().copied().filter(|node| !self.guarded.contains(*node)).collect();
 
-        // A wrong `confirm-off` can destroy data, so it is advised only where waiting is useless.
+        // The advice is to run `cman node confirm-off`, which declares a node to be off. That
+        // destroys data if it is wrong, so it is advised only for nodes whose fencing will not
+        // succeed by itself.
         let stuck: Vec<_> =
             unfenced.iter().copied().filter(|node| !self.fencings.contains_key(node)).collect();
         if !stuck.is_empty() {
@@ -271,6 +280,7 @@ impl ClusterFacts<'_> {
             );
         }
 
+        // The service waits for the slowest fencing, or for `stop_wait` if that is longer.
         let without_deadline = PendingFencing { wait: None, outlook: Outlook::Ends };
         let fencings =
             nodes.iter().map(|node| *self.fencings.get(node).unwrap_or(&without_deadline));
@@ -281,13 +291,13 @@ impl ClusterFacts<'_> {
             let nodes = nodes.iter().copied().map(name).collect::<Vec<_>>().join(" and ");
             return Condition::waiting(format!("waiting for the watchdog of {nodes}"), outlook);
         }
-        let step = match slowest.wait {
+        let detail = match slowest.wait {
             Some(FenceWait::Join { .. }) => " (there is still time to rejoin)",
             Some(FenceWait::Agent) => " (waiting for the fence device)",
             Some(FenceWait::Watchdog) => " (waiting for the watchdog)",
             _ => "",
         };
-        let reason = Hindrance::Fencing(unfenced).describe(name) + step;
+        let reason = Hindrance::Fencing(unfenced).describe(name) + detail;
         Condition { state: ServiceState::Down, reason, outlook }
     }
 
@@ -314,6 +324,7 @@ impl ClusterFacts<'_> {
     }
 }
 
+/// The state of a service whose holder is responding.
 fn with_holder(holder: &Holder, reports: &Reports<'_>, failures: &[ServiceFailure]) -> Condition {
     // A service that has just failed on another node may well fail here for the same reason.
     let has_failed = reports.iter().any(|report| report.failed_start().is_some())
@@ -346,8 +357,8 @@ fn shown_state(holder: &Holder) -> ServiceState {
     }
 }
 
-/// The alarms for services that count as down although their holders keep them running. Clients
-/// cannot tell this case from the state alone.
+/// The alarms for services that fail their health check or have a broken interface. Their state is
+/// `down`, which does not show that their holders keep them running.
 pub fn unhealthy_alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
     let services: BTreeSet<_> = reports::all(locks).map(Report::service).collect();
     let alarm = |service: &str| {
@@ -392,8 +403,10 @@ pub fn narrow_places(
     may_start: impl Fn(NodeId) -> bool,
 ) {
     let reports = Reports::of(&service.name, locks);
-    // Another program decides whether a database replica is promoted. So the service counts as
-    // pinned: cman neither promises a failover, nor complains about the lack of a standby (KP-23).
+    // A service can require a readiness check that only the primary of a database passes. The other
+    // nodes are then *replicas*, and another program decides whether one is promoted. So the
+    // service counts as *pinned*: cman neither promises a failover, nor complains about the lack of
+    // a standby (KP-23).
     places.is_pinned |= reports.iter().any(|report| report.is_replica(service));
 
     let holder = reports.holder().filter(|holder| holder.is_eligible);
@@ -407,6 +420,8 @@ pub fn narrow_places(
     // A holder that fails its readiness check runs the service only as a last resort. It is not
     // counted, because its failure would make nothing worse: another node would take its place.
     let last_resort = holder.filter(Holder::is_not_ready).map(|holder| holder.node);
+    // A node counts if it could get the lock, now or together with a service that this one needs,
+    // and if its last start has not failed. A standby must also be allowed to start.
     let dependable: NodeSet = reports
         .iter()
         .filter(|report| report.is_eligible() || report.would_follow(locks))

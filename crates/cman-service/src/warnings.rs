@@ -18,8 +18,8 @@ use cman_types::{
 };
 use std::collections::BTreeSet;
 
-/// The request that publishes a warning, which is a clause for operators. Fails if `service` is not
-/// a valid name.
+/// The request that publishes a warning, whose text is shown to operators. Fails if `service` is
+/// not a valid name.
 pub fn terms(service: &str, warning: String) -> Result<LockTerms, BadLockName> {
     LockMessage::Warning { service, text: &warning }.encode()
 }
@@ -49,7 +49,8 @@ mod tests {
     use crate::{inquiry::Question, reports::Reports};
     use cman_types::NodeId;
 
-    /// KP-29
+    /// Two nodes publish the same warning. The questions of commands and the reports on services
+    /// share the lock table with it (KP-29).
     #[test]
     fn a_warning_is_one_alarm_and_neither_a_question_nor_a_report() {
         let text = r#"<cluster name="a" config_version="1"><clusternodes>

@@ -121,7 +121,8 @@ pub fn failed_watchdog(failure: &str, config: &Config) -> Option<Problem> {
     Some(Problem::new(ProblemCode::GuardMissing, text).with_command("cman-guard --test-result"))
 }
 
-/// The alarms about the nodes that still have to be fenced.
+/// The alarms about the nodes that still have to be fenced. A node without quorum reports only that
+/// it is cut off, except in a `two_node` cluster.
 fn open_fencing_alarms(seen: &Observations<'_>) -> Vec<Problem> {
     let Observations { config, status, .. } = *seen;
     let pending = seen.pending_fencings();
@@ -135,8 +136,8 @@ fn open_fencing_alarms(seen: &Observations<'_>) -> Vec<Problem> {
     if alarms.next().is_none() {
         return Vec::new();
     }
-    // The nodes that a part without quorum has lost are probably the healthy ones, so nobody should
-    // be advised to switch them off.
+    // This node has no quorum. The nodes that it has lost are probably the healthy ones, so nobody
+    // should be advised to switch them off.
     let own = status.me.node;
     let name = config.node_name(own);
     let text = format!("{name} is cut off, and cannot tell whether other nodes are still working");
@@ -150,11 +151,13 @@ fn open_fencing_alarm(
     pending: Option<&PendingFencing>,
 ) -> Option<Problem> {
     let Observations { config, fencing, .. } = *seen;
-    // An earlier failure is shown even during the next attempt, unless success is expected.
+    // `fencing_failure` is the last attempt that has failed. It is shown even while the next one is
+    // running, unless that one is expected to succeed.
     let progress = match &node.fencing_failure {
         Some(failure) if pending.is_none() => failure,
         _ => node.fencing.as_ref()?,
     };
+    // cman does not fence this node by itself, so an open request alone raises no alarm.
     if *progress == FenceProgress::Requested && !is_automatic(fencing, node.id) {
         return None;
     }
@@ -248,6 +251,7 @@ fn unguarded(
     config: &Config,
     fencing: &Fencing,
 ) -> Option<Problem> {
+    // The guard of this node has made a promise that counts.
     if guard_ms(node, config).is_some() {
         return None;
     }
@@ -255,12 +259,13 @@ fn unguarded(
     let problem =
         |text: String, command| Problem::new(ProblemCode::GuardMissing, text).with_command(command);
 
-    let has_agent = fencing.devices(node.id).any(|device| device.agent() == GUARD_AGENT);
+    let is_fenced_by_guard = fencing.devices(node.id).any(|device| device.agent() == GUARD_AGENT);
     if config.guard.is_none() {
         let text = format!("{name} relies on a guard, but cluster.conf has no `<guard/>`");
-        return has_agent.then(|| problem(text, "cman fence watchdog"));
+        return is_fenced_by_guard.then(|| problem(text, "cman fence watchdog"));
     }
 
+    // A guard is running there, but its promise does not count.
     if node.presence.guard.is_some() {
         let text = format!(
             "the guard of {name} is not using the current configuration, so it does not count \
@@ -274,16 +279,17 @@ fn unguarded(
     }
 
     // Another member needs its guard if a fence method uses the guard, or if it has no method at
-    // all, because Pacemaker may then rely on the guard.
+    // all, because Pacemaker may then rely on the guard. A node that only votes runs no work.
     let has_nothing_else = fencing.methods(node.id).is_empty() && !config.node(node.id)?.votes_only;
     let text =
         format!("{name} has no guard, so it cannot be fenced: start cman-guard.service there");
-    (has_agent || has_nothing_else).then(|| problem(text, START_GUARD))
+    (is_fenced_by_guard || has_nothing_else).then(|| problem(text, START_GUARD))
 }
 
 /// The alarm about a member whose fence service is missing, or reports a problem.
 fn failing_fence_service(node: &NodeStatus, config: &Config, is_needed: bool) -> Option<Problem> {
     let name = || config.node_name(node.id);
+    // The value is `None` if the fence service is not running, and empty if it has no problem.
     let (text, command) = match node.presence.service.as_deref() {
         None if is_needed => (
             format!("{} cannot fence other nodes: start cman-fence.service there", name()),

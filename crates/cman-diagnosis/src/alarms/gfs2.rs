@@ -1,5 +1,6 @@
-//! The GFS2 file systems that this node should have, and cannot use. They are not services, so no
-//! keeper watches them.
+//! The alarms about GFS2 file systems that this node should have, and cannot use. GFS2 is mounted
+//! on all nodes at once, from `/etc/fstab`. So it is not a service of cman, and is not tested like
+//! the disks of services.
 
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_service::mount_table::{FstabLine, has_option, parse_fstab};
@@ -9,9 +10,11 @@ use cman_service::mount_table::{FstabLine, has_option, parse_fstab};
 pub struct Gfs2State {
     /// The directories that `/etc/fstab` mounts at boot, and that are not mounted.
     pub missing: Vec<String>,
-    /// The names of the file systems that have withdrawn from the cluster.
+    /// The names of the file systems that have *withdrawn*: they have shut down on this node after
+    /// an error.
     pub withdrawn: Vec<String>,
-    /// The DLM lockspaces that the kernel still has, although `dlm_controld` has left their group.
+    /// The lockspaces that the kernel's lock manager (DLM) still has, although its daemon
+    /// `dlm_controld` no longer manages them. GFS2 has one lockspace for each file system.
     pub abandoned_lockspaces: Vec<String>,
 }
 

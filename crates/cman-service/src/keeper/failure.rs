@@ -251,7 +251,7 @@ impl Service {
         if self.awaits_storage() {
             return Recovery::Undecided;
         }
-        // The disk is unreadable. As the holder is not waiting for it, there is a successor.
+        // The disk cannot be read, and there is a successor, or the holder would be waiting.
         if self.storage.read_problem().is_some() {
             return Recovery::BackOff;
         }

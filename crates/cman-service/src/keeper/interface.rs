@@ -134,9 +134,9 @@ impl Peers {
     pub fn of(reports: &Reports<'_>, own: NodeId) -> Self {
         let holder = reports.holder();
 
-        // A node *occupies* the lock if the service may be running there without it, which keeps
-        // all nodes from winning. This node's own occupation does not count, because it ends when
-        // the service has stopped here.
+        // A node can *occupy* the lock, which keeps all nodes from winning it, for example while a
+        // unit that was started by hand is stopping there. This node's own occupation does not
+        // count, because it ends when the service has stopped here.
         let is_blocked = reports.occupiers().any(|report| report.node() != own);
         let could_take_over = |report: Report<'_>| report.node() != own && !is_blocked;
 

@@ -211,7 +211,7 @@ impl Reconciler {
         }
 
         let configured = self.configured_services();
-        // A configured service is added only unless it exists already, or overlaps one that exists.
+        // A configured service is added unless it exists already, or overlaps one that exists.
         let mut missing: Vec<_> = configured.iter().collect();
         for service in existing {
             // A service whose work has changed gets no plan, so it stops by its old definition.

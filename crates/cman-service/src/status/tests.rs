@@ -1,8 +1,9 @@
 //! Tests the state of the service `web` as users see it, given the requests for its lock.
 //!
-//! Each node reports through its request. The *holder* has a fencing token, a *candidate* waits for
-//! the lock because of some `Hindrance`, and any other node gives its obstacle in the request's
-//! note. Unless a test says otherwise, n1 and n2 are members, and n3 is absent.
+//! Each node reports through its request. The *holder* has a fencing token, which is greater for
+//! each later grant. A *candidate* waits for the lock because of some `Hindrance`, and any other
+//! node gives its obstacle in the request's note. Unless a test says otherwise, n1 and n2 are
+//! members, and n3 is absent.
 
 use super::*;
 use crate::keeper::{Peers, should_fail_back};
@@ -39,6 +40,9 @@ fn candidate(id: u32, hindrance: Hindrance) -> ListedLock {
     request.terms.is_candidate = true;
     ListedLock { hindrance: Some(hindrance), ..request }
 }
+
+/// The fencing token of a holder, where its value does not matter.
+const TOKEN: u64 = 4;
 
 /// The state of the service, the id of its node, and the reason for the state.
 type Shown = (&'static str, Option<u32>, String);
@@ -94,6 +98,7 @@ fn a_service_that_runs_nowhere_has_a_reason() {
     let reason = format!("no node can run it (n1: the check failed; n2: {NO_KEEPER})");
     assert_eq!(shown(&[obstacle(1, "the check failed")]).2, reason);
 
+    // A unit runs on n1 without the lock, so n1 keeps all nodes from getting it.
     let mut stray = obstacle(1, "its unit ran here without the lock");
     stray.terms.is_occupied = true;
     assert_eq!(shown(&[stray]), ("waiting", None, "its unit is still stopping on n1".into()));
@@ -155,9 +160,11 @@ fn confirm_off_is_advised_only_for_nodes_that_will_not_be_fenced() {
     let awaiting = |nodes| [candidate(1, Hindrance::Fencing(nodes))];
     let (status, outlook) = during_failover(&awaiting(vec![node(3)]), None, Some(within(2)));
     assert_eq!(status.reason, "n3 must be fenced first (waiting for the watchdog)");
+    // The outlook is the longer of the two waits, for the fencing and for the former holder.
     assert_eq!(outlook, within(7));
     assert_eq!(during_failover(&awaiting(vec![node(3)]), None, Some(within(9))).1, within(9));
 
+    // Nothing is going to fence n2.
     let (status, outlook) = during_failover(&awaiting(vec![node(2), node(3)]), None, None);
     assert!(status.reason.ends_with("`cman node confirm-off n2`"), "{}", status.reason);
     assert_eq!(outlook, Outlook::NeedsAttention);
@@ -166,13 +173,14 @@ fn confirm_off_is_advised_only_for_nodes_that_will_not_be_fenced() {
 #[test]
 fn a_service_is_not_running_on_a_member_that_is_being_removed() {
     let standby = candidate(1, Hindrance::Held(node(3)));
-    let locks = [holding(3, 4, ""), standby];
+    let locks = [holding(3, TOKEN, ""), standby];
     let (status, outlook) = during_failover(&locks, Some(3), None);
     assert_eq!((status.state, status.node, outlook), (ServiceState::Waiting, None, Outlook::Ends));
+    // Without the standby, no node is going to take over.
     assert_eq!(during_failover(&locks[..1], Some(3), None).1, Outlook::NeedsAttention);
 }
 
-/// FR-14
+/// The watchdog of n3 stops its work, so waiting is enough (FR-14).
 #[test]
 fn the_wait_for_a_watchdog_does_not_ask_the_operator_to_fence() {
     let fencing = candidate(1, Hindrance::Fencing(vec![node(3)]));
@@ -190,10 +198,10 @@ fn a_node_that_is_starting_or_shutting_down_is_not_reported_as_broken() {
     assert!(shown_in(ending, &[]).2.contains("n1: it is shutting down"));
 }
 
-/// KP-01
+/// The service has a holder, but does not serve its clients (KP-01).
 #[test]
 fn a_service_whose_start_or_stop_hangs_is_down() {
-    let of = |state: HolderState| shown(&[holding(1, 4, &state.to_string())]);
+    let of = |state: HolderState| shown(&[holding(1, TOKEN, &state.to_string())]);
     assert_eq!(
         of(HolderState::Stuck("busy".into())),
         ("down", Some(1), "cannot stop: busy".into())
@@ -201,17 +209,19 @@ fn a_service_whose_start_or_stop_hangs_is_down() {
     assert_eq!(of(HolderState::NotUp("slow".into())), ("down", Some(1), "slow".into()));
 }
 
-/// KP-01
+/// During a maintenance, the operator's work may explain the failure (KP-01).
 #[test]
 fn a_failing_check_counts_as_down_unless_a_maintenance_covers_it() {
     let not_ready = HolderState::NotReady("status 1".into()).to_string();
+    // Each case has what the holder reports, the state that users see, and the number of alarms.
+    // `Unattended` is a problem during a maintenance. A holder that is merely not ready is running.
     for (holder, state, alarms) in [
         (HolderState::Unhealthy("the check failed".into()), "down", 1),
         (HolderState::Unattended("the check failed".into()), "running", 0),
         (HolderState::Unhealthy(not_ready), "running", 0),
         (HolderState::NotUp("slow".into()), "down", 0),
     ] {
-        let locks = [holding(1, 4, &holder.to_string())];
+        let locks = [holding(1, TOKEN, &holder.to_string())];
         assert_eq!(unhealthy_alarms(&config(), &locks).len(), alarms, "{holder}");
         assert_eq!(shown(&locks), (state, Some(1), holder.reason()));
     }
@@ -262,8 +272,11 @@ fn all_readers_name_the_same_one_of_two_holders() {
     let mut lost = running(2, 6);
     lost.terms.is_candidate = false;
     for (winner, loser) in [
+        // The arguments are the node and its token. The later grant wins.
         (running(2, 6), running(1, 5)),
+        // With equal tokens, the lower node id wins.
         (running(1, 5), running(2, 5)),
+        // A holder that is stopping, cannot stop, or has lost the lock loses despite its token.
         (running(1, 5), holding(2, 6, "stopping: drained")),
         (running(2, 5), holding(1, 6, "cannot stop: busy")),
         (running(1, 5), lost),
@@ -290,7 +303,7 @@ fn dependable(locks: &[ListedLock]) -> Vec<u32> {
     places.candidates.into_iter().map(NodeId::get).collect()
 }
 
-/// KP-14
+/// If `db` fails over to n2, `web` follows (KP-14).
 #[test]
 fn a_node_is_a_standby_if_it_is_one_for_the_service_that_is_required() {
     let of = |service, mut request: ListedLock| {
@@ -304,17 +317,17 @@ fn a_node_is_a_standby_if_it_is_one_for_the_service_that_is_required() {
     assert_eq!(missing.to_string(), note);
 
     // n1 runs `web`, and n2 lacks `db`. The cases differ in what n2 reports about `db`.
-    let with = |db| dependable(&[holding(1, 5, ""), obstacle(2, note), db]);
+    let with = |db| dependable(&[holding(1, TOKEN, ""), obstacle(2, note), db]);
 
     assert_eq!(with(of("db", candidate(2, Hindrance::Held(node(1))))), [1, 2]);
     assert_eq!(with(of("db", obstacle(2, "no carrier"))), [1]);
     assert_eq!(with(of("db", obstacle(2, note))), [1], "a circle ends");
 }
 
-/// KP-22
+/// n1 fails its readiness check, and runs the service only because n2 fails that check too (KP-22).
 #[test]
 fn no_node_is_counted_on_while_none_is_ready() {
     let not_ready = HolderState::NotReady("status 1".to_owned()).to_string();
-    let holder = holding(1, 5, &HolderState::Unhealthy(not_ready.clone()).to_string());
+    let holder = holding(1, TOKEN, &HolderState::Unhealthy(not_ready.clone()).to_string());
     assert_eq!(dependable(&[holder, obstacle(2, &not_ready)]), [0_u32; 0]);
 }

@@ -21,8 +21,9 @@ impl Composition {
     ) -> Result<Self, C::Error> {
         let catalog = &mut WithoutStepMounts { inner: catalog, list };
 
-        // `former.running` is left out here, or each step would claim those units. They are added
-        // once, with the target below.
+        // `former.running` lists earlier units of the service that may still be running. `read`
+        // adds them to whatever it reads, so each step would claim them. They are therefore left
+        // out here, and added once, with the target below.
         let former_units = Former { units: former.units.clone(), ..Former::default() };
         let read = |index| Self::read(catalog, boot, &list.unit(index), &former_units);
         let parts: Vec<_> = (0..list.steps.len()).map(read).collect::<Result<_, _>>()?;
@@ -65,9 +66,9 @@ impl Composition {
             unit.step = Some(index);
             if unit.name == part.main && is_generated {
                 unit.title = Some(list.title(index));
-                // `has_lasting_work` is for units whose work only systemd can stop. The keeper
-                // tracks the work of a generated unit in a file, and stops it itself if necessary,
-                // even after an interrupted start (KP-31).
+                // `has_lasting_work` is for units whose work only systemd can stop. The keeper, the
+                // program that runs the services, tracks the work of a generated unit in a file,
+                // and stops it itself if necessary, even after an interrupted start (KP-31).
                 unit.has_lasting_work = false;
             }
         }
@@ -91,11 +92,14 @@ impl Composition {
         let is_on_earlier_mount =
             |file: &str| list.mounts_before(index).any(|mount| is_within(file, &mount.directory));
         let may_appear = |file: &str| {
+            // An earlier step may activate a device, or mount software in /opt.
             let can_be_created = is_within(file, "/dev") || is_within(file, "/opt");
             is_on_earlier_mount(file) || (can_be_created && is_prepared)
         };
         let files = part.needed_files.into_iter();
         self.needed_files.extend(files.filter(|(file, _)| !may_appear(file)));
+        // These are environment files and working directories, which any earlier program may
+        // create.
         if !is_prepared {
             let files = part.preparable_files.into_iter();
             self.preparable_files.extend(files.filter(|(file, _)| !is_on_earlier_mount(file)));
@@ -109,8 +113,9 @@ impl Composition {
 
 /// A catalog of units that hides the mounts which the steps have made.
 ///
-/// systemd shows a mount unit without a file for each mounted directory. If a unit depends on the
-/// directory of a step, that would look like a mount which does not move with the service.
+/// For each mounted directory, systemd shows a mount unit that has no unit file. Suppose that a
+/// step mounts /srv/db, and a later unit depends on that directory. It would then seem to depend on
+/// a mount that does not belong to the service, and so does not move with it.
 struct WithoutStepMounts<'a, C> {
     inner: &'a mut C,
     list: &'a StepList,

@@ -20,7 +20,8 @@ pub struct StepList {
 }
 
 impl StepList {
-    /// `None` if the service needs no generated unit.
+    /// `None` if the service needs no generated unit, because it has no step, or only one systemd
+    /// unit.
     pub fn new(service: &str, steps: &[Step]) -> Option<Self> {
         let is_plain = matches!(steps, [] | [Step::Unit(_)]);
         (!is_plain).then(|| Self { service: service.to_owned(), steps: steps.to_vec() })
@@ -31,8 +32,8 @@ impl StepList {
         ServiceConfig::target_of(&self.service)
     }
 
-    /// The name of a step in messages. If two steps would have the same title, the instance name or
-    /// the number of the step is added.
+    /// The name of a step in messages. If two steps would have the same title, the agent's
+    /// parameter `cman_name` or else the number of the step is added.
     pub fn title(&self, index: usize) -> String {
         let step = &self.steps[index];
         let title = step.to_string();
@@ -55,12 +56,10 @@ impl StepList {
         self.steps.iter().enumerate().filter(|(_, step)| step.unit().is_none())
     }
 
-    /// Its agents.
     pub fn agents(&self) -> impl Iterator<Item = &Agent> {
         self.steps.iter().filter_map(Step::agent)
     }
 
-    /// Its mounts.
     pub fn mounts(&self) -> impl Iterator<Item = &Mount> {
         self.mounts_before(self.steps.len())
     }
@@ -79,23 +78,24 @@ impl StepList {
     /// Whether a unit, an agent or a DRBD resource starts before this step. Any of them may create
     /// a device or a file that the step needs.
     pub fn is_prepared(&self, index: usize) -> bool {
+        // Not all of the earlier steps are mounts.
         self.mounts_before(index).count() < index
     }
 }
 
 /// New steps that the nodes are asked to examine before the steps are written into the
-/// configuration (KP-36). The question travels in the lock table and ends up in logs, so it has no
-/// secrets.
+/// configuration (KP-36). The question is sent to all nodes and ends up in logs, so its secrets are
+/// removed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Trial {
     /// The new steps.
     pub list: StepList,
     /// The mounts of the other services, with which the new steps must not conflict.
     pub others: Vec<StepList>,
-    /// Whether the service has addresses that come before its steps.
+    /// Whether the service has IP addresses that are added before its steps start.
     pub has_addresses_first: bool,
-    /// Whether its DRBD resource or one of its nodes is new, so that nothing is known about the
-    /// two copies unless they are connected (DR-02).
+    /// Whether its DRBD resource or one of its nodes is new to the service. cman then cannot tell
+    /// which of the two copies of the data is current, unless they are connected (DR-02).
     #[serde(default, skip_serializing_if = "Not::not")]
     pub has_new_copy: bool,
 }

@@ -10,6 +10,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 /// A shorter value is too likely to occur in a message by chance.
 const VALUE_BYTES_MIN: usize = 4;
+/// These values are never hidden, because they are no secrets and occur in many messages.
 const SWITCHES: [&str; 9] = ["0", "1", "auto", "false", "no", "off", "on", "true", "yes"];
 
 /// Whether a value has to be hidden in the output of an agent. A known secret is hidden however
@@ -29,11 +30,14 @@ impl Mask {
     pub fn of<'a>(agents: impl IntoIterator<Item = &'a Agent>) -> Self {
         let mut mask = Self::default();
         for agent in agents {
+            // Parameters such as `cman_name` are settings for cman, and are not hidden.
             for (name, value) in agent.parameters.iter().filter(|(name, _)| !is_for_cman(name)) {
                 let is_secret = agent.is_secret(name);
                 let replacement =
                     if is_secret { HIDDEN.to_owned() } else { format!("${{{name}}}") };
-                // An agent may split a value, and a shell changes its blanks and quotes.
+                // An agent may split a value, and a shell changes its blanks and quotes. So each
+                // word is hidden on its own too, and so is any password that is embedded in the
+                // value.
                 let words = value.split(|c: char| c.is_whitespace() || ",\"'".contains(c));
                 for text in words.chain([value.as_str()]).chain(secrets_within(value)) {
                     if is_worth_hiding(text, is_secret) {
@@ -81,13 +85,15 @@ impl Mask {
 mod tests {
     use super::*;
 
-    /// KP-39
+    /// The mask leaves the switch `1` and the value of `cman_name` alone (KP-39).
     #[test]
     fn a_message_loses_the_values_and_stays_readable() {
         let parameters = [
             ("options", "-u  root -pHUSH"),
             ("config", "/etc/é.conf"),
+            // This value also occurs in the replacement `${config}`, which must stay as it is.
             ("user", "config"),
+            // This short value is hidden only because `cman_secret` declares it a secret.
             ("pin", "42"),
             ("use_auth", "1"),
             ("cman_secret", "pin"),

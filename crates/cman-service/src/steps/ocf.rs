@@ -40,8 +40,9 @@ pub const REASON_PREFIX: &str = "ocf-exit-reason:";
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Agents that serve nothing until they are promoted. Most others that list the action `promote`
-/// also have a plain mode, and their metadata do not tell the two kinds apart.
+/// Agents that serve nothing until they are promoted to the primary role, which cman cannot do.
+/// Most others that list the action `promote` also have a plain mode, and their metadata do not
+/// tell the two kinds apart.
 const ONLY_PROMOTED: [&str; 13] = [
     "SAPHana",
     "SAPHanaController",
@@ -83,8 +84,8 @@ pub const fn needs_stop_after_probe(status: i32) -> bool {
 }
 
 /// Whether nothing is running although both `start` and `stop` have failed. `probe` is the status
-/// of a probe after that stop. A wrong parameter makes both actions fail on every node, which must
-/// not get one node after the other fenced (KP-33).
+/// of a probe after that stop. A failed stop normally gets the node fenced. But a wrong parameter
+/// makes both actions fail on every node, and must not get one node after the other fenced (KP-33).
 pub const fn has_never_started(probe: i32, was_start_rejected: bool) -> bool {
     probe == NOT_RUNNING || (was_start_rejected && is_rejection(probe))
 }
@@ -109,15 +110,15 @@ impl Timeouts {
 /// cman, such as `cman_stop_timeout`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Metadata {
-    /// Its time limits.
     pub timeouts: Timeouts,
-    /// Whether a trial runs `validate-all`.
+    /// Whether a trial runs the agent's action `validate-all`, which checks the parameters.
     pub validates: bool,
-    /// How the parameters contradict the metadata, as a clause. Only a trial treats that as an
-    /// error. An upgrade of the agent may change its metadata, and must not leave a service without
-    /// standbys (KP-35).
+    /// Describes how the parameters contradict the metadata. Only a trial treats that as an error.
+    /// For a configured service it is tolerated: an upgrade of the agent may change its metadata,
+    /// and that must not keep all standbys from taking the service over (KP-35).
     pub mismatch: Option<String>,
-    /// The parameters that tell its resources apart.
+    /// The parameters that the metadata mark as unique. Two steps with the same values for all of
+    /// them manage the same resource.
     unique: Vec<String>,
 }
 
@@ -222,6 +223,7 @@ fn is_required(parameter: Node<'_, '_>) -> bool {
         && !parameter.children().any(excuses)
 }
 
+/// Parses a timeout, and caps it at [`TIMEOUT_MAX`]. Zero counts as invalid.
 fn duration(text: &str) -> Option<Duration> {
     Some(parse_duration(text).filter(|time| !time.is_zero())?.min(TIMEOUT_MAX))
 }

@@ -1,14 +1,16 @@
 //! Finds a list of steps whose order contradicts the units' own files (KP-30).
 //!
-//! cman orders each step after the one before it. If a unit also has to start after a later step,
-//! that is a cycle. systemd breaks a cycle by leaving out some unit, so the service would run on
-//! one day and fail on the next.
+//! A service is a list of *steps*, each of which has a systemd unit. cman orders each step after
+//! the one before it. If a unit also has to start after a later step, that is a cycle. systemd
+//! breaks a cycle by leaving out some unit, so the service would run on one day and fail on the
+//! next.
 
 use super::StepList;
 use crate::units::{Boot, Catalog, Composition, Definition, ServiceUnit};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Why systemd could not start the steps in their order, as a clause.
+/// Describes why systemd could not start the steps in their order; `None` if it can. `composition`
+/// lists the units of the service, and `catalog` reads their definitions.
 pub(super) fn conflict<C: Catalog>(
     catalog: &mut C,
     boot: &Boot,
@@ -19,7 +21,8 @@ pub(super) fn conflict<C: Catalog>(
     for (unit, step) in &order.step_of {
         let Some(definition) = order.starting.get(*unit) else { continue };
 
-        // systemd lists dependencies in no fixed order, and the text must not change with that.
+        // systemd lists dependencies in no fixed order. They are sorted, so that the same conflict
+        // is reported each time.
         for awaited in BTreeSet::from_iter(&definition.after) {
             let Some((later, later_step)) = order.find_later_step(awaited, *step) else {
                 continue;
@@ -63,6 +66,7 @@ impl<'a> Order<'a> {
         let mut visited = BTreeSet::new();
         let mut starting = BTreeMap::new();
         while let Some(name) = to_visit.pop() {
+            // The units that the machine needs to boot are running already.
             if boot.needs(&name) || !visited.insert(name.clone()) {
                 continue;
             }
@@ -87,7 +91,8 @@ impl<'a> Order<'a> {
             let Some(unit) = self.starting.get(name) else { continue };
             match self.step_of.get(name) {
                 Some(&found) if found > step => return Some((name, found)),
-                // The caller starts a search of its own from each unit of the service.
+                // This unit belongs to the same or an earlier step. Its own dependencies need not
+                // be followed here, because the caller searches from each unit of the service.
                 Some(_) => {}
                 None if visited.insert(name) => {
                     to_visit.extend(unit.after.iter().map(String::as_str))

@@ -44,7 +44,6 @@ pub enum Operation {
 pub struct Task {
     /// The index of the step.
     pub index: usize,
-    /// What to do.
     pub operation: Operation,
 }
 
@@ -59,7 +58,7 @@ pub enum Finding {
     Unclean(String),
     /// The monitor of an agent has not answered in time. The step may only be slow.
     TimedOut(String),
-    /// Anything else, as a clause.
+    /// The task has failed in any other way, which the text describes.
     Problem(String),
     /// The node lacks the processes or file descriptors for the task (KP-46).
     NoResult,
@@ -68,7 +67,7 @@ pub enum Finding {
 /// What the keeper has stored on disk about a step.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Progress {
-    /// Whether the step may be running.
+    /// Whether its trace exists, so that the step may be running.
     pub has_trace: bool,
     /// Why its last start has failed.
     pub start_problem: Option<String>,
@@ -87,7 +86,7 @@ struct Entry {
     /// When its next task is due.
     due_at: Instant,
 
-    /// Whether a probe has given a result that counts.
+    /// Whether a probe has given a result that counts. One that leads to a cleanup does not.
     is_probed: bool,
     /// Why the last probe has failed.
     obstacle: Option<String>,
@@ -139,7 +138,8 @@ impl Schedule {
     }
 
     /// Notes that the keeper starts the service. Returns the units that systemd still regards as
-    /// active although their steps have ended.
+    /// active although a monitor has found that their steps have ended. A mere start would have no
+    /// effect on those.
     pub fn start(&mut self, now: Instant) -> Vec<String> {
         let ended = self.entries.iter().filter(|entry| entry.end.is_some());
         let ended = ended.map(|entry| entry.unit.clone()).collect();
@@ -219,6 +219,8 @@ impl Schedule {
     /// order, and a probe that finds a step running leads to its stop.
     fn due(&self, now: Instant) -> Option<&Entry> {
         let mut entries = self.entries.iter().rev();
+        // A step without a result is probed at once, because the node cannot start the service
+        // before that.
         let due_at = |entry: &&Entry| match self.operation {
             Operation::Probe if !entry.is_probed => Instant::ZERO,
             _ => entry.due_at,
@@ -230,6 +232,8 @@ impl Schedule {
             Operation::Monitor => {
                 entries.filter(|entry| entry.state.is_steady()).min_by_key(due_at)
             }
+            // Only the last step with a trace may stop, and only when systemd has finished with its
+            // unit.
             Operation::Stop => {
                 entries.find(|entry| entry.progress.has_trace).filter(|entry| entry.state.is_down())
             }
@@ -274,7 +278,8 @@ impl Schedule {
         self.entries.iter().find_map(text)
     }
 
-    /// Adds what systemd does not know to the observation of [`Self::observe`].
+    /// Adds what only the schedule knows about the steps to the `observation` that was passed to
+    /// [`Self::observe`].
     pub fn complete(&self, observation: &mut Observation) {
         let hang = |entry: &Entry| Some(format!("{}: {}", entry.title, entry.hang.as_ref()?));
         observation.hanging_monitor = self.entries.iter().find_map(hang);
@@ -337,6 +342,8 @@ impl Entry {
             _ => {}
         }
 
+        // A running step is no obstacle. The keeper has to observe the service again, and then
+        // stops it.
         let is_running = finding == Finding::Running;
         let obstacle = match finding {
             Finding::Unclean(problem) | Finding::TimedOut(problem) | Finding::Problem(problem) => {
@@ -373,7 +380,8 @@ impl Entry {
             Finding::TimedOut(problem) if is_last_failure => self.hang = Some(problem),
             _ => {}
         }
-        // An error in the next monitor must not make a step that has ended look alive again.
+        // Each monitor decides anew whether the step has ended. With the count at its limit, a mere
+        // error in the next one keeps it ended, instead of counting as a first failure.
         if self.end.is_some() {
             self.failures = FAILURES_MAX;
         }

@@ -1,8 +1,9 @@
 //! Tests the schedule of a service's steps, the reading of an OCF agent's metadata, and the
 //! encoding of new steps for a *trial* on the other nodes.
 //!
-//! The node that runs a service *monitors* each step, and a standby *probes* it. A step that may be
-//! running has a file called its *trace*, which only a verified stop removes.
+//! A *step* is a part of a service; here each one is an agent. The node that runs a service
+//! *monitors* each step, and a standby *probes* it. A step that may be running has a file called
+//! its *trace*, which only a verified stop removes.
 
 use super::*;
 use crate::{
@@ -76,7 +77,7 @@ impl Node {
         self.schedule.advance(self.now).map(|task| (task.index, task.operation))
     }
 
-    /// Asserts that this task is due after this time, and finishes it with this result.
+    /// Lets `seconds` pass, asserts that `task` is due then, and finishes it with `finding`.
     fn run_task(&mut self, seconds: u64, task: (usize, Operation), finding: Finding) {
         assert_eq!(self.task_after(seconds), Some(task));
         self.schedule.finish(self.now, finding);
@@ -95,10 +96,11 @@ fn problem() -> Finding {
     Finding::Problem("broken".into())
 }
 
-/// KP-35
+/// An *obstacle* is a reason why the node cannot take the service over (KP-35).
 #[test]
 fn a_failed_probe_is_an_obstacle_until_one_passes() {
     let mut node = Node::standby();
+    // Later steps are probed first.
     node.run_task(0, (B, Operation::Probe), problem());
     assert!(!node.schedule.is_probed());
     node.run_task(0, (A, Operation::Probe), Finding::Stopped);
@@ -121,6 +123,7 @@ fn an_unclean_step_is_stopped_once_and_probed_again() {
         node.run_task(0, (A, Operation::Probe), unclean());
         assert!(!node.schedule.is_probed() && node.schedule.obstacle().is_none());
 
+        // The keeper gives the step a trace and stops it. The second unclean probe then counts.
         node.progress[A].has_trace = true;
         node.schedule.stop(node.now);
         node.run_task(0, (A, Operation::Stop), stop);
@@ -128,13 +131,14 @@ fn an_unclean_step_is_stopped_once_and_probed_again() {
         node.run_task(0, (A, Operation::Probe), unclean());
         assert_eq!(node.schedule.obstacle().unwrap(), "agent a: stale");
 
+        // A minute later, another cleanup is due only if that stop has failed.
         node.run_task(60, (B, Operation::Probe), Finding::Stopped);
         assert_eq!(node.task_after(0), Some((A, Operation::Probe)));
         assert_eq!(node.schedule.is_cleanup_due(node.now), is_repeated);
     }
 }
 
-/// KP-34
+/// A monitor that passes restarts the count (KP-34).
 #[test]
 fn three_failed_monitors_in_a_row_end_a_step() {
     let mut node = Node::holder();
@@ -144,10 +148,11 @@ fn three_failed_monitors_in_a_row_end_a_step() {
     }
 
     assert_eq!((node.state(A).activity, &*node.state(A).result), (Activity::Failed, "broken"));
+    // systemd still shows the unit of this step as active, so the next start names it.
     assert_eq!(node.schedule.start(node.now), ["cman-service-db-1.service"]);
 }
 
-/// KP-34
+/// The result of a monitor means nothing while systemd restarts the unit (KP-34).
 #[test]
 fn a_restart_cancels_the_monitor() {
     let mut node = Node::holder();
@@ -156,7 +161,7 @@ fn a_restart_cancels_the_monitor() {
     assert_eq!(node.task_after(60), None);
 }
 
-/// KP-31
+/// Steps stop in reverse order, because b may still be using a (KP-31).
 #[test]
 fn a_failed_stop_is_repeated_before_the_earlier_step_stops() {
     let mut node = Node::standby();
@@ -181,11 +186,13 @@ fn a_failed_stop_is_repeated_before_the_earlier_step_stops() {
     assert!(!node.state(A).is_down() && node.state(B).remainder.is_none());
 }
 
-/// KP-33
+/// A failed stop normally gets the node fenced, which a mere wrong parameter must not (KP-33).
 #[test]
 fn a_failed_stop_is_harmless_only_if_the_agent_has_never_started_anything() {
     const GENERIC_ERROR: i32 = 1;
     const WRONG_PARAMETERS: i32 = 6;
+    // The second argument says whether the agent has rejected the start as misconfigured. `probe`
+    // is the exit status of a probe after the failed stop.
     let after_failed_start = |probe| ocf::has_never_started(probe, false);
     let after_rejected_start = |probe| ocf::has_never_started(probe, true);
 
@@ -195,7 +202,7 @@ fn a_failed_stop_is_harmless_only_if_the_agent_has_never_started_anything() {
     assert!(!after_rejected_start(GENERIC_ERROR));
 }
 
-/// KP-36
+/// An agent describes itself in XML, which is its *metadata* (KP-36).
 #[test]
 fn parameters_and_time_limits_come_from_the_metadata() {
     let text = r#"<?xml version="1.0"?><!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd">
@@ -204,6 +211,7 @@ fn parameters_and_time_limits_come_from_the_metadata() {
         <action name="start" timeout="2m"/><action name="stop" timeout="7"/></resource-agent>"#;
     let check = |parameters, text| ocf::check_metadata(&agent("a", parameters), text);
 
+    // `monitor` is not listed, and gets the default of 20 s.
     let timeouts = check(&["path"], text).unwrap().timeouts;
     assert_eq!(
         ["start", "stop", "monitor"].map(|action| timeouts.of(action).as_secs()),
@@ -211,13 +219,15 @@ fn parameters_and_time_limits_come_from_the_metadata() {
     );
 
     let mismatch = |parameters| check(parameters, text).unwrap().mismatch.unwrap_or_default();
+    // Every agent accepts these further parameters, and `port` has a default.
     assert_eq!(mismatch(&["path", "trace_ra", "cman_env_HTTPS_PROXY", "cman_name"]), "");
     assert_eq!(mismatch(&["port"]), "it needs the parameter path");
     assert_eq!(mismatch(&["pat"]), "it has no parameter pat; it has path, port");
     assert!(check(&["path"], "usage").unwrap_err().contains("not valid XML"));
 }
 
-/// KP-36
+/// A trial is sent in the notes of lock requests, whose length is limited. The long value of the
+/// parameter `b` needs several notes (KP-36).
 #[test]
 fn a_trial_travels_in_pieces_without_its_secrets() {
     let text = format!(
@@ -244,7 +254,7 @@ fn a_trial_travels_in_pieces_without_its_secrets() {
     assert_eq!(Question::from_requests(&requests), Some(question));
 }
 
-/// KP-33
+/// `cman_stop_timeout` can raise the limit of the metadata, but cannot lower it (KP-33).
 #[test]
 fn a_parameter_extends_a_time_limit() {
     let limits = |time: &str| {
@@ -253,6 +263,7 @@ fn a_parameter_extends_a_time_limit() {
         let ocf::Metadata { timeouts, mismatch, .. } = metadata?;
         mismatch.map_or(Ok(["start", "stop"].map(|action| timeouts.of(action).as_secs())), Err)
     };
+    // The results are the limits of `start`, which keeps its default, and of `stop`, in seconds.
     assert_eq!(limits("5m"), Ok([20, 300]));
     assert_eq!(limits("1m40s"), Ok([20, 100]));
     for wrong in ["5ms", "5", "0", "", "long"] {
@@ -263,6 +274,7 @@ fn a_parameter_extends_a_time_limit() {
 #[test]
 fn an_agent_that_works_only_when_promoted_is_refused() {
     let passes = |name| ocf::check_metadata(&agent(name, &[]), "<action name='promote'/>").is_ok();
+    // All of them list the action `promote`, but only the last two have no plain mode.
     assert_eq!(
         ["pgsql", "portblock", "db2", "other:app", "linbit:drbd", "Stateful"].map(passes),
         [true, true, true, true, false, false]

@@ -25,7 +25,8 @@ pub struct Paths<'a> {
     pub permits: &'a str,
 }
 
-/// The content of each file, by its path below the directory of units.
+/// The content of each file, by its path below the directory of units. `composition` lists the
+/// systemd units that belong to each step.
 pub fn unit_files(
     list: &StepList,
     composition: &Composition,
@@ -61,8 +62,8 @@ pub fn unit_files(
             }
         }
 
-        // The step's unit is not in the list if it belongs to the boot or to another service. It is
-        // then left alone.
+        // The step's unit is missing from `names` if the boot needs it, or if it belongs to another
+        // service. The target then does not start it, and the next step does not depend on it.
         if names.contains(&unit.as_str()) {
             wants += &format!("Wants={unit}\n");
             order = format!("Requires={unit}\nAfter={}\n", names.join(" "));
@@ -81,7 +82,8 @@ pub fn unit_files(
     files
 }
 
-/// The sorted names of the units that belong to a step, without those that come and go at run time.
+/// The sorted names of the units of a step that get a drop-in. These are the ones that cman
+/// *blocks* on nodes without the lock, which leaves out units that come and go at run time.
 fn managed_units(composition: &Composition, index: usize) -> Vec<&str> {
     let is_managed = |unit: &&ServiceUnit| unit.step == Some(index) && unit.is_blocked;
     let units = composition.units.iter().filter(is_managed);
@@ -99,6 +101,7 @@ pub fn mount_link(place: usize) -> String {
 /// The lines that keep a unit from starting unless all earlier mounts are in place. Requiring their
 /// units is not enough, because those stay active after a manual `umount`.
 fn assertions(list: &StepList, index: usize, paths: Paths<'_>) -> String {
+    // systemd would expand a single `%`.
     let store = paths.store.replace('%', "%%");
     let line = |place| format!("AssertPathIsMountPoint={store}/{}\n", mount_link(place));
     (0..list.mounts_before(index).count()).map(line).collect()
@@ -111,6 +114,7 @@ fn runner(list: &StepList, index: usize, paths: Paths<'_>) -> String {
     let number = index + 1;
     let kind = list.steps[index].kind();
     let permits = paths.permits;
+    // In a command line, systemd would expand a single `$`.
     let store = quoted(&paths.store.replace('$', "$$"));
     let command = format!("{} step {store} {number}", quoted(paths.program));
     format!(

@@ -6,8 +6,9 @@
 use cman_types::Instant;
 use core::time::Duration;
 
-/// After this time the wall clock alone decides. Otherwise a machine that has booted with a date
-/// far in the past would wait for years, even after its clock has been corrected.
+/// The monotonic clock delays a deadline by at most this time, counted from when the deadline
+/// became known. Otherwise a machine that has booted with a date far in the past would wait for
+/// years, even after its clock has been corrected.
 const DISTRUST_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// The end of a maintenance, on both clocks (KP-25, MT-03).

@@ -10,12 +10,14 @@ use super::{
     definition::{Definition, file_name, has_type, is_within},
 };
 
-/// Something about a unit that will not work as an operator expects, as a clause.
+/// Something about a unit that will not work as an operator expects. The text is shown to
+/// operators.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Remark {
-    /// The remark applies to every service.
+    /// The remark applies whatever the settings of the service are.
     General(String),
-    /// The remark can be ignored if the service has fencing, or a longer stop time.
+    /// The remark can be ignored if the service has fencing, or a longer *stop time*, which is how
+    /// long the next node waits for the service to end.
     NeedsTime(String),
     /// The remark can be ignored if the service has a health check.
     NeedsCheck(String),
@@ -40,7 +42,7 @@ const LAUNCHERS: [&str; 12] = [
 /// Files in these directories come from packages. A file elsewhere may be created during the start.
 const PACKAGE_DIRECTORIES: [&str; 5] = ["/bin", "/etc", "/lib", "/sbin", "/usr"];
 
-/// The units without which the service's own unit does not start.
+/// The service's main unit, and those of its other units without which that one does not start.
 fn required(family: &Family) -> impl Iterator<Item = &Definition> {
     let names = family.reached(|unit| unit.dependencies.requires.iter().collect());
     names.into_iter().filter_map(|name| family.units.get(name))
@@ -71,10 +73,13 @@ fn must_be_installed(family: &Family, unit: &Definition, path: &str) -> bool {
     let is_packaged = PACKAGE_DIRECTORIES.iter().any(|directory| is_within(path, directory));
     let mut mounts = known_units(family).filter_map(|known| known.mount.as_ref());
     let is_mounted = mounts.any(|mount| is_within(path, &mount.directory));
+    // A file on one of the mounts appears with that mount. A file in /opt is expected to be
+    // installed only if no earlier command could provide it.
     !is_mounted && (is_packaged || (is_within(path, "/opt") && !is_prepared(family, unit)))
 }
 
-/// The files that must exist before the start, because no step of it can bring them.
+/// The files and devices that must exist before the start, because the start itself cannot bring
+/// them. Each comes with the unit that needs it.
 pub(super) fn needed_files(family: &Family) -> Vec<(String, String)> {
     let mut needed = Vec::new();
     for unit in required(family) {
@@ -119,12 +124,15 @@ pub(super) fn remarks(family: &Family) -> Vec<Remark> {
 fn about_own_unit(family: &Family, unit: &Definition) -> Vec<Remark> {
     let remark = |text| vec![Remark::General(format!("{} {text}", unit.name))];
 
+    // An *engine client* only asks Docker to run a container. `remains` is `RemainAfterExit=yes`,
+    // so such a unit stays active without a process.
     if unit.is_engine_client() && unit.stop.is_empty() {
         remark("cannot end its container; give it `docker stop` as ExecStop=")
     } else if let Some(by) = launcher(unit) {
         let text = format!("runs work outside of its control group ({by}), which cman cannot kill");
         about_outside_work(unit, &text)
     } else if unit.name != family.main {
+        // The remaining remarks concern only the unit that the configuration names.
         Vec::new()
     } else if unit.remains && unit.start.iter().all(|command| command.program() == "true") {
         remark("is only a wrapper: each of its parts moves, and has to run")
@@ -167,7 +175,8 @@ fn about_outside_work(unit: &Definition, text: &str) -> Vec<Remark> {
     remarks
 }
 
-/// Whether a command runs a container within the control group of its unit, as a quadlet does.
+/// Whether a command runs a container within the control group of its unit, as the units that
+/// Podman generates do.
 fn keeps_container_in_unit(words: &[&str]) -> bool {
     let is_podman = words.first().is_some_and(|program| file_name(program) == "podman");
     let has_mode = |mode: &str| {
@@ -192,6 +201,8 @@ fn about_other(family: &Family, unit: &Definition) -> Option<String> {
         ));
     }
 
+    // A program that the service pulls in, through one of its targets or as a *helper* that nothing
+    // else needs, keeps running after the service has moved.
     let mut targets = family.units.values().filter(|own| own.has_type("target"));
     let is_in_target =
         targets.any(|target| target.dependencies.pulled_in().any(|pulled_in| pulled_in == name));

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 /// The unit of `cmand`.
 pub const DAEMON_UNIT: &str = "cman.service";
 
-/// The machine needs everything that these units require or want.
+/// The machine needs these units, and everything that they require or want.
 const EARLY: [&str; 7] = [
     "sysinit.target",
     "local-fs.target",
@@ -55,12 +55,14 @@ impl Boot {
                     to_visit.push(wanted);
                 }
             }
+            // Requirements are followed from every unit, and so is what a socket or timer triggers.
             to_visit.extend(dependencies.requires);
             to_visit.extend(dependencies.triggers);
         }
 
         // The boot continues if a mount that is only wanted fails. So the units that such a mount
-        // requires are not followed, and may belong to a service.
+        // requires are not followed, and may belong to a service. An automount still needs the
+        // mount that it triggers.
         for mount in wanted_mounts {
             needed.extend(catalog.dependencies(&mount)?.triggers);
             needed.insert(mount);

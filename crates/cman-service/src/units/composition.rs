@@ -60,9 +60,10 @@ pub struct ServiceUnit {
     pub control_groups: Vec<String>,
     /// The directory of a mount.
     pub directory: Option<String>,
-    /// The index of the step to which it belongs.
+    /// If the service is a list of *steps*, such as mounts, OCF agents and units: the index of the
+    /// step to which this unit belongs.
     pub step: Option<usize>,
-    /// What operators call the step of a generated unit.
+    /// Set only for a unit that cman generates for a step: the name of that step in messages.
     pub title: Option<String>,
 }
 
@@ -76,9 +77,9 @@ impl fmt::Display for ServiceUnit {
 /// forgets aliases, and unloads the units to which nothing refers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Former {
-    /// The real name of its unit.
+    /// The real name of its main unit, which is not an alias.
     pub main: Option<String>,
-    /// Units that may belong to it.
+    /// Units that belonged to it. They still do only if their files say so.
     pub units: BTreeSet<String>,
     /// Units that belong to it whatever their files say now, because they may run.
     pub running: BTreeSet<String>,
@@ -90,7 +91,7 @@ pub struct Former {
 pub struct Requirement {
     /// The unit that is required, directly or through further ones.
     pub unit: String,
-    /// The unit of the service.
+    /// The unit of the service that depends on it.
     pub required_by: String,
     /// The units of which it is a part, and to whose service it therefore belongs.
     pub part_of: Vec<String>,
@@ -101,13 +102,13 @@ pub struct Requirement {
 /// What a service consists of on this node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Composition {
-    /// The real name of its unit.
+    /// The real name of its main unit, which is not an alias.
     pub main: String,
     /// Its units, in the order in which they stop.
     pub units: Vec<ServiceUnit>,
     /// For a service with several steps, the real name of the unit of each step. Otherwise empty.
     pub step_units: Vec<String>,
-    /// Why it cannot start, as a clause.
+    /// Why it cannot start, in words for operators.
     pub obstacle: Option<String>,
     /// The files without which it cannot start, each with the unit that needs it.
     pub needed_files: Vec<(String, String)>,
@@ -120,7 +121,7 @@ pub struct Composition {
     pub requirements: Vec<Requirement>,
     /// The directories of the mounts that it uses, but that stay on the node when it moves.
     pub used_mounts: Vec<String>,
-    /// What will not work as an operator expects, as clauses.
+    /// What will not work as an operator expects.
     pub remarks: Vec<Remark>,
 }
 
@@ -141,6 +142,7 @@ impl Composition {
 
         let mut family = Family { main: main.name, ..Family::default() };
         let refusal = family.collect_units(catalog, boot, former)?;
+        // A refused service claims no units, except for those that may still be running.
         if refusal.is_some() {
             family.units.clear();
         }
@@ -170,6 +172,7 @@ impl Composition {
         let is_shared =
             |own: &mut ServiceUnit| other.units.iter().any(|unit| unit.name == own.name);
         let shared: Vec<_> = self.units.extract_if(.., is_shared).collect();
+        // The service can do without a unit that is merely an enabled part of both.
         let is_needed =
             |unit: &&ServiceUnit| unit.is_wanted || unit.is_on_demand || unit.directory.is_some();
         if let Some(ServiceUnit { name, .. }) = shared.iter().rfind(is_needed) {
@@ -251,8 +254,10 @@ impl Family {
         }
     }
 
-    /// Takes the next unit to visit. When the list is empty, it is refilled with mounts. They come
-    /// last, because a unit is known to be a helper only when all its users are known.
+    /// Takes the next unit to visit. When the list is empty, it is refilled with the mounts that
+    /// the units and their helpers pull in. Mounts come last, because a unit is known to be a
+    /// helper only when all its users are known. A new helper may pull in further helpers and
+    /// mounts, so the search is repeated until it finds a mount, or no new helper.
     fn next_unit<C: Catalog>(
         &mut self,
         to_visit: &mut Vec<String>,
@@ -282,8 +287,9 @@ impl Family {
         let users = self.units.values().chain(helpers);
         let pulled_in: BTreeSet<_> =
             users.clone().flat_map(|user| user.dependencies.pulled_in()).cloned().collect();
-        let earlier = users.flat_map(|user| &user.after).filter(|name| is_mount_point(name));
-        let mut named: BTreeSet<_> = earlier.chain(&pulled_in).cloned().collect();
+        let earlier_mounts = users.flat_map(|user| &user.after).filter(|name| is_mount_point(name));
+        let mut named: BTreeSet<_> = earlier_mounts.chain(&pulled_in).cloned().collect();
+        // The units of the boot are of no interest, except for its mounts, which get a remark.
         named.retain(|name| {
             !self.units.contains_key(name) && (is_mount_point(name) || !boot.needs(name))
         });
@@ -329,7 +335,8 @@ impl Family {
             }
 
             while let Some((unit, is_optional)) = to_visit.pop() {
-                // An entry as optional does not cover a unit that now turns out to be required.
+                // A unit that is listed already is skipped, unless it was listed as optional and
+                // now turns out to be required.
                 let covers =
                     |known: &Requirement| known.unit == unit && (is_optional || !known.is_optional);
                 let is_known = self.units.contains_key(&unit) || found.iter().any(covers);
@@ -377,6 +384,7 @@ impl Family {
         let mut rest = Vec::from_iter(self.units.values());
         let mut order = Vec::new();
         while !rest.is_empty() {
+            // A unit can stop when none of the remaining ones starts after it.
             let used: BTreeSet<_> = rest.iter().flat_map(|unit| &unit.after).collect();
             let unused = rest.iter().position(|unit| !used.contains(&unit.name));
             // In a cycle no unit is unused, and any of them has to go first.

@@ -69,9 +69,9 @@ impl Dependencies {
 /// units that systemd has loaded.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Definition {
-    /// Its real name.
+    /// Its real name, which is not an alias.
     pub name: String,
-    /// Why it cannot be started, as a clause.
+    /// Why systemd cannot load it, in words for operators.
     pub load_problem: Option<String>,
     /// Whether it has a permanent unit file, unlike a transient unit or a mount that was made by
     /// hand.
@@ -135,6 +135,7 @@ impl Definition {
     }
 }
 
+/// Whether the name of a unit has this suffix, such as `service` or `mount`.
 pub(super) fn has_type(unit: &str, suffix: &str) -> bool {
     unit.rsplit_once('.').is_some_and(|(_, found)| found == suffix)
 }
@@ -155,7 +156,8 @@ pub struct Mount {
 }
 
 impl Mount {
-    /// Whether it could belong to one service on one node.
+    /// Whether it could move from node to node with a service. A part of the operating system
+    /// cannot, and a shared file system is mounted on all nodes anyway.
     pub fn can_move(&self) -> bool {
         !is_system_directory(&self.directory)
             && !SHARED_FILE_SYSTEMS.contains(&self.file_system.as_str())
@@ -164,6 +166,8 @@ impl Mount {
 
 /// Whether a mount in this directory is a part of the operating system.
 pub fn is_system_directory(directory: &str) -> bool {
+    /// Only these directories themselves count. One below them, such as /var/lib/mysql, may hold
+    /// data.
     const DIRECTORIES: [&str; 9] = [
         "/",
         "/etc",
@@ -175,6 +179,7 @@ pub fn is_system_directory(directory: &str) -> bool {
         "/var/tmp",
         "/var/lib/nfs/rpc_pipefs",
     ];
+    /// Everything below these directories counts too.
     const TREES: [&str; 6] = ["/boot", "/dev", "/efi", "/proc", "/run", "/sys"];
     DIRECTORIES.contains(&directory) || TREES.iter().any(|tree| is_within(directory, tree))
 }

@@ -5,7 +5,7 @@
 
 use super::ServiceUnit;
 
-/// The active state of a unit.
+/// What systemd calls the `ActiveState` of a unit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Activity {
     /// It has not started, or has ended without an error.
@@ -13,18 +13,17 @@ pub enum Activity {
     Inactive,
     /// It has ended with an error.
     Failed,
-    /// It starts, or waits for its automatic restart.
+    /// It is starting, or is waiting for its automatic restart.
     Activating,
     /// It has started.
     Active,
-    /// It stops.
+    /// It is stopping.
     Deactivating,
 }
 
 /// What systemd is about to do with a unit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Job {
-    /// A stop.
     Stop,
     /// A start, a restart or a reload.
     Other,
@@ -33,9 +32,7 @@ pub enum Job {
 /// The state of one unit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct UnitState {
-    /// Its active state.
     pub activity: Activity,
-    /// Its job.
     pub job: Option<Job>,
     /// The word of systemd for its failure, such as `signal`.
     pub result: String,
@@ -54,7 +51,8 @@ pub struct UnitState {
     pub has_failed_stop: bool,
     /// Whether systemd has left out its stop commands, as it does after a failed start.
     pub has_skipped_stop: bool,
-    /// Whether a stop command has failed that only unmounts.
+    /// Whether a stop command that does nothing but unmount has failed. This does not count as
+    /// `has_failed_stop`, because the kernel shows whether the mount is gone.
     pub has_failed_unmount: bool,
     /// Whether its control groups have a process.
     pub has_processes: bool,
@@ -62,8 +60,9 @@ pub struct UnitState {
     pub is_mounted: bool,
     /// The processes that keep it mounted after a stop, for operators.
     pub users: Vec<String>,
-    /// Set while a mount or an OCF agent behind this unit has not been verified as stopped. The
-    /// text is reported if that lasts after the unit has ended.
+    /// Only for a unit that cman generates to run a mount or an OCF agent: set until cman has
+    /// verified that this mount or agent has stopped. If the unit ends before that, the text is
+    /// reported as what is left of the service.
     pub remainder: Option<String>,
 }
 
@@ -98,15 +97,15 @@ impl UnitState {
 pub struct Observation {
     /// The units, in the order in which they stop.
     pub units: Vec<(ServiceUnit, UnitState)>,
-    /// Why this node cannot start them, as a clause.
+    /// Why this node cannot start them. This text and those below are for operators.
     pub obstacle: Option<String>,
-    /// How something else on this node uses one of the service's devices, as a clause (KP-37).
+    /// How something else on this node uses one of the service's devices (KP-37).
     pub foreign_use: Option<String>,
     /// Other directories that were mounted during the start, and still are.
     pub further_mounts: Vec<String>,
-    /// Describes an OCF agent whose monitor keeps timing out, as a clause (KP-34).
+    /// Describes an OCF agent whose monitor keeps timing out (KP-34).
     pub hanging_monitor: Option<String>,
-    /// What an operator should correct although the service can run, as clauses (KP-29).
+    /// What an operator should correct although the service can run (KP-29).
     pub warnings: Vec<String>,
 }
 

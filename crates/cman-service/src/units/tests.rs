@@ -10,8 +10,9 @@ use crate::steps::{Paths, StepList, unit_files};
 use cman_config::{Agent, Step};
 use std::{collections::BTreeMap, convert::Infallible};
 
-/// A stand-in for systemd. It adds the reverse dependencies of `PartOf=`, `Wants=` and `Requires=`,
-/// but not those of triggers, as if systemd had not loaded any timer.
+/// A stand-in for systemd, with the definitions of all units. It adds the reverse dependencies of
+/// `PartOf=`, `Wants=` and `Requires=`, but not those of triggers, as if systemd had not loaded any
+/// timer.
 struct Files(Vec<Definition>);
 
 impl Catalog for Files {
@@ -86,7 +87,8 @@ fn names(composition: &Composition, has: fn(&ServiceUnit) -> bool) -> Vec<&str> 
     composition.units.iter().filter(|unit| has(unit)).map(|unit| unit.name.as_str()).collect()
 }
 
-/// KP-14
+/// A mount belongs to the service if the service pulls it in, directly or through a unit that
+/// nothing else needs (KP-14).
 #[test]
 fn only_the_mounts_that_exist_for_a_service_belong_to_it() {
     let found = read(&[
@@ -103,22 +105,25 @@ fn only_the_mounts_that_exist_for_a_service_belong_to_it() {
 
     // The boot wants /home, /tmp belongs to the operating system, and GFS2 is shared.
     assert_eq!(names(&found, |_| true), ["db.service", "a-own.mount", "keys.mount"]);
+    // The operator is warned that neither /home nor `keys.service` moves with the service.
     let [Remark::General(mount), Remark::General(helper)] = &found.remarks[..] else {
         panic!("{found:?}")
     };
     assert!(
         mount.starts_with("/home is mounted regardless") && helper.contains("PartOf=db.service")
     );
+    // All mounts of these tests have the device /dev/sdb.
     assert_eq!(found.needed_files, [("/dev/sdb".to_owned(), "a-own.mount".to_owned())]);
 }
 
-/// KP-14
+/// Otherwise a timer or a socket could start the unit on a node without the lock (KP-14).
 #[test]
 fn a_trigger_and_its_unit_belong_together() {
     let [timer, job] = ["job.timer, Triggers=job.service, enabled", "job.service"];
     let found = read(&[timer, job]);
     assert_eq!(names(&found, |unit| unit.is_on_demand), ["job.service"]);
     assert_eq!(names(&found, |unit| unit.must_stay), ["job.timer"]);
+    // If the service is configured with the job instead, cman starts the enabled timer too.
     assert_eq!(names(&read(&[job, timer]), |unit| unit.is_started), ["job.service", "job.timer"]);
 
     // The unit of a single connection comes and goes, so no drop-in blocks it.
@@ -126,7 +131,7 @@ fn a_trigger_and_its_unit_belong_together() {
     assert_eq!(names(&found, |unit| !unit.is_blocked), ["a@7.service"]);
 }
 
-/// KP-14
+/// A wrapper runs nothing itself. It wants `pg@a`, but not `pg@b` (KP-14).
 #[test]
 fn the_wanted_parts_of_a_wrapper_have_to_run() {
     let wrapper = "pg.service, Start=/bin/true, remains, Wants=pg@a.service";
@@ -138,7 +143,7 @@ fn the_wanted_parts_of_a_wrapper_have_to_run() {
     );
 }
 
-/// KP-14
+/// cman cannot kill the container, and has to wait for `docker stop` (KP-14).
 #[test]
 fn a_docker_container_needs_time_to_stop_because_it_is_outside_of_its_unit() {
     let found = read(&["c.service, Start=/usr/bin/docker run c, Stop=docker stop c"]);
@@ -146,7 +151,8 @@ fn a_docker_container_needs_time_to_stop_because_it_is_outside_of_its_unit() {
     assert!(matches!(&found.remarks[..], [Remark::NeedsTime(text)] if text.contains("(docker)")));
 }
 
-/// KP-14
+/// A quadlet is a unit that Podman generates. Its option `--cgroups` keeps the container in the
+/// unit's control group (KP-14).
 #[test]
 fn the_container_of_a_quadlet_is_in_its_unit() {
     let remarks =
@@ -156,7 +162,7 @@ fn the_container_of_a_quadlet_is_in_its_unit() {
     assert!(matches!(&remarks("-d")[..], [Remark::NeedsTime(text)] if text.contains("(podman)")));
 }
 
-/// KP-14
+/// Only a literal directory counts: neither a device, nor a path with a variable (KP-14).
 #[test]
 fn a_directory_that_a_stop_command_unmounts_belongs_to_the_service() {
     let found = read(&["a.service, Stop=sync /a && /bin/umount -f /srv/my-data/ /dev/sdb /srv/$X"]);
@@ -164,7 +170,8 @@ fn a_directory_that_a_stop_command_unmounts_belongs_to_the_service() {
     assert_eq!(found.units[1].directory.as_deref(), Some("/srv/my-data"));
 }
 
-/// KP-14
+/// A *helper* is a unit that only this service pulls in, like `prepare.service`. The boot only
+/// wants `export.mount`, so it can do without `data.mount` (KP-14).
 #[test]
 fn a_mount_behind_helpers_or_below_an_optional_mount_of_the_boot_belongs_to_the_service() {
     let found = read(&[
@@ -180,7 +187,7 @@ fn a_mount_behind_helpers_or_below_an_optional_mount_of_the_boot_belongs_to_the_
     assert_eq!(names(&found, |unit| unit.directory.is_some()), ["data.mount"]);
 }
 
-/// KP-15
+/// cman blocks the units of a service on all nodes but one, which would break their boot (KP-15).
 #[test]
 fn a_unit_that_the_boot_needs_cannot_be_a_service() {
     for need in ["network-online.target, Wants=a.service", "multi-user.target, Requires=a.service"]
@@ -191,7 +198,8 @@ fn a_unit_that_the_boot_needs_cannot_be_a_service() {
     assert_eq!(read(&["a.service", "multi-user.target, Wants=a.service"]).obstacle, None);
 }
 
-/// KP-14
+/// The configuration names `alias.service`, which no longer exists. `Former` is what cman remembers
+/// of the service (KP-14).
 #[test]
 fn a_service_keeps_its_main_unit_and_its_running_units_after_its_alias_has_vanished() {
     let former = Former {
@@ -206,7 +214,7 @@ fn a_service_keeps_its_main_unit_and_its_running_units_after_its_alias_has_vanis
     );
 }
 
-/// KP-14
+/// A mount is foreign if it belongs to another service (KP-14).
 #[test]
 fn a_missing_or_foreign_mount_is_an_obstacle() {
     let [a, b] = ["a.service, Requires=d.mount", "b.service, Requires=d.mount"];
@@ -219,7 +227,7 @@ fn a_missing_or_foreign_mount_is_an_obstacle() {
     assert!(second.obstacle.unwrap().starts_with("d.mount belongs to the service a"));
 }
 
-/// KP-14
+/// The second service gives the part up, and can still start without it (KP-14).
 #[test]
 fn an_enabled_part_of_two_services_runs_with_the_first() {
     let part = "logs.service, PartOf=a.service b.service, enabled";
@@ -230,7 +238,8 @@ fn an_enabled_part_of_two_services_runs_with_the_first() {
     assert!(second.cede_to(&first, "a") && second.obstacle.is_none());
 }
 
-/// The composition and the files of a service with an agent, and then these units.
+/// The units and the generated files of a service whose first step is an OCF agent. `steps` names
+/// the units that follow it, and `units` defines all units.
 fn after_an_agent(steps: &[&str], units: &[&str]) -> (Composition, BTreeMap<String, String>) {
     let agent = Step::Agent(Agent::new("lvm", vec![("password".into(), "hush".into())]));
     let steps = [agent].into_iter().chain(steps.iter().map(|&name| Step::Unit(name.into())));
@@ -243,13 +252,14 @@ fn after_an_agent(steps: &[&str], units: &[&str]) -> (Composition, BTreeMap<Stri
     (composition, files)
 }
 
-/// KP-30
+/// The steps are an agent, `pg.service` with its part `pg@1.service`, and `web.service` (KP-30).
 #[test]
 fn the_parts_of_a_step_keep_its_place_in_the_order() {
     let units =
         ["pg.service, Wants=pg@1.service", "pg@1.service, PartOf=pg.service", "web.service"];
     let (composition, files) = after_an_agent(&["pg.service", "web.service"], &units);
     let blocked = names(&composition, |unit| unit.is_blocked);
+    // The order of stopping is the target, `web`, the two units of `pg`, and the agent.
     let agent_unit = blocked[4];
     assert_eq!(blocked[..2], ["cman-service-db.target", "web.service"]);
     assert_eq!((agent_unit, &composition.obstacle), ("cman-service-db-1.service", &None));
@@ -266,7 +276,7 @@ fn the_parts_of_a_step_keep_its_place_in_the_order() {
     assert!(!files.values().any(|text| text.contains("hush")));
 }
 
-/// KP-30
+/// Such a unit must keep starting at boot, even if a step names it (KP-30).
 #[test]
 fn a_unit_of_the_boot_gets_no_drop_in() {
     let units = ["sysinit.target, Wants=udev.service", "udev.service"];
@@ -281,7 +291,7 @@ fn obstacle_of_a_and_b(units: &[&str]) -> Option<String> {
     after_an_agent(&["a.service", "b.service"], units).0.obstacle
 }
 
-/// KP-30
+/// The steps say a before b, but the unit files say the opposite, which would be a cycle (KP-30).
 #[test]
 fn a_unit_that_starts_after_a_later_step_is_an_obstacle() {
     let direct = obstacle_of_a_and_b(&["a.service, After=b.service", "b.service"]);
@@ -299,7 +309,8 @@ fn a_unit_that_starts_after_a_later_step_is_an_obstacle() {
     assert_eq!(indirect.unwrap(), expected);
 }
 
-/// KP-30
+/// `x.service` would close a cycle, but systemd does not start it: either nothing pulls it in, or
+/// it has been running since the boot (KP-30).
 #[test]
 fn an_order_among_units_that_do_not_start_is_no_obstacle() {
     assert_eq!(obstacle_of_a_and_b(&["a.service", "b.service, After=a.service"]), None);
