@@ -2,8 +2,9 @@
 //! faults would rarely do that, because a view change takes only milliseconds.
 //!
 //! A trigger is armed in advance, and fires when a proposer sends or receives a certain frame. The
-//! proposer first sends its proposal and collects flush replies. Then it sends a recovery plan and
-//! collects confirmations. Finally it sends the decision to install the view.
+//! proposer first sends its proposal and collects the answers, which are called flush replies. Then
+//! it sends a recovery plan and collects confirmations. Finally it sends the decision to install
+//! the view.
 
 use cman_types::ViewId;
 use core::time::Duration;
@@ -31,7 +32,6 @@ pub enum TriggerPoint {
 }
 
 impl TriggerPoint {
-    /// All points.
     pub const ALL: [Self; 6] = [
         Self::Proposes,
         Self::FirstFlush,
@@ -82,7 +82,6 @@ pub enum TriggeredFault {
 /// A trigger that fires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FiredTrigger {
-    /// The fault.
     pub fault: TriggeredFault,
     /// Whether only half of the receivers get the datagram that fired the trigger.
     pub half: bool,
@@ -94,7 +93,8 @@ pub struct FiredTrigger {
 struct Trigger {
     point: TriggerPoint,
     fault: TriggeredFault,
-    /// How often it still fires, each time at another host.
+    /// How often it still fires. It never fires twice in a row at the same host, which would only
+    /// be repeating its frame.
     times: u8,
     /// The host at which it fired last.
     last: Option<usize>,
@@ -195,7 +195,8 @@ mod tests {
     #[test]
     fn a_repeated_trigger_fires_at_different_hosts() {
         let mut triggers = Triggers::default();
-        triggers.arm(TriggerPoint::Recovers, TriggeredFault::Stall(Duration::from_secs(1)), 2);
+        let times = 2;
+        triggers.arm(TriggerPoint::Recovers, TriggeredFault::Stall(Duration::from_secs(1)), times);
 
         assert_eq!(triggers.sent(0, &sending(FrameKind::Propose)), None);
         assert!(triggers.sent(0, &sending(FrameKind::RecoveryPlan)).is_some());
@@ -213,11 +214,17 @@ mod tests {
     #[test]
     fn datagrams_are_halved_only_for_the_proposer_and_until_its_batch_ends() {
         let mut triggers = Triggers::default();
-        triggers.arm(TriggerPoint::InstallsHalf, TriggeredFault::Crash { back_after: None }, 1);
-        assert!(triggers.sent(3, &sending(FrameKind::Install)).is_some_and(|fired| fired.half));
-        assert!(triggers.halves(3) && !triggers.halves(2));
+        let times = 1;
+        let proposer = 3;
+        let other = 2;
+        triggers.arm(TriggerPoint::InstallsHalf, TriggeredFault::Crash { back_after: None }, times);
+
+        assert!(
+            triggers.sent(proposer, &sending(FrameKind::Install)).is_some_and(|fired| fired.half)
+        );
+        assert!(triggers.halves(proposer) && !triggers.halves(other));
 
         triggers.batch_over();
-        assert!(!triggers.halves(3));
+        assert!(!triggers.halves(proposer));
     }
 }

@@ -30,10 +30,11 @@ impl ViewEnds {
     /// The proposer's own reply is never sent, so a hole that only this reply shows is not found.
     pub fn end(&mut self, ballot: ViewId, lineages: &[ViewEnd]) -> u64 {
         let replies = self.replies.remove(&ballot).unwrap_or_default();
-        // Replies to failed ballots are not needed either.
+        // Ballots with the same or a lower epoch have failed, so their replies are dropped too.
         self.replies.retain(|other, _| other.epoch > ballot.epoch);
 
         let mut holes = 0;
+        // Members that come from no view have no origin, and no sequence.
         for lineage in lineages.iter().filter(|lineage| lineage.origin.is_some()) {
             let holdings: Vec<_> = replies
                 .values()
@@ -50,11 +51,13 @@ impl ViewEnds {
 
 /// Whether the planned rest of a sequence skips a sequence number that was assigned.
 fn has_hole(holdings: &[&Holdings], plan: &[OrderRecord]) -> bool {
-    let end_of = |record: &OrderRecord| record.first.saturating_add(record.run.count.into());
+    // A record numbers `run.count` units from `first` on. This is the number after its last one.
+    let number_after = |record: &OrderRecord| record.first.saturating_add(record.run.count.into());
     // `first` is 0 for units that never got a sequence number.
     let numbered = plan.iter().filter(|record| record.first > 0);
     let reported = holdings.iter().flat_map(|held| &held.records);
-    let end = reported.chain(numbered.clone()).map(end_of).max().unwrap_or(0);
+    let after_highest_assigned =
+        reported.chain(numbered.clone()).map(number_after).max().unwrap_or(0);
 
     // The plan must cover everything from the first number that some member has not delivered.
     let delivered_by_all = holdings.iter().map(|held| held.delivered).min();
@@ -63,9 +66,9 @@ fn has_hole(holdings: &[&Holdings], plan: &[OrderRecord]) -> bool {
         if record.first > next {
             return true;
         }
-        next = next.max(end_of(record));
+        next = next.max(number_after(record));
     }
-    next < end
+    next < after_highest_assigned
 }
 
 #[cfg(test)]
@@ -74,6 +77,7 @@ mod tests {
     use cman_types::{Epoch, NodeSet, VoteState};
     use cman_wire::frame::Run;
 
+    /// In these tests, the view with epoch 5 ends, and the ballot with epoch 7 follows it.
     fn view(epoch: u64) -> ViewId {
         crate::testing::view(epoch, &[1]).id
     }
@@ -105,6 +109,7 @@ mod tests {
         }
     }
 
+    /// The number of holes, if the members give these replies and the plan has this sequence.
     fn holes(flushes: &[FlushReply], sequence: &[OrderRecord]) -> u64 {
         let mut view_ends = ViewEnds::default();
         for (id, flush) in (1..).zip(flushes) {
@@ -123,14 +128,18 @@ mod tests {
 
     #[test]
     fn record_of_lost_unit_is_a_hole() {
-        let replies = flush(3, &[record(2, 0, 1, 2), record(4, 1, 1, 1)]);
-        assert_eq!(holes(core::slice::from_ref(&replies), &[record(4, 1, 1, 1)]), 0);
-        assert_eq!(holes(core::slice::from_ref(&replies), &[]), 1, "at the end");
-        assert_eq!(holes(&[replies], &[record(0, 1, 1, 1)]), 1, "unnumbered units fill no hole");
+        // The member has delivered up to 3, and knows that number 4 was assigned. Only the first
+        // plan contains that number.
+        let reply = flush(3, &[record(2, 0, 1, 2), record(4, 1, 1, 1)]);
+        assert_eq!(holes(core::slice::from_ref(&reply), &[record(4, 1, 1, 1)]), 0);
+        assert_eq!(holes(core::slice::from_ref(&reply), &[]), 1, "at the end");
+        assert_eq!(holes(&[reply], &[record(0, 1, 1, 1)]), 1, "unnumbered units fill no hole");
     }
 
     #[test]
     fn a_skipped_number_in_the_middle_of_the_plan_is_a_hole() {
+        // One member still needs the numbers 4 to 6. The first plan has 4 and 6, and the second one
+        // has 4, 5 and 6.
         let replies = [flush(5, &[]), flush(3, &[record(6, 2, 1, 1)])];
         assert_eq!(holes(&replies, &[record(4, 0, 1, 1), record(6, 2, 1, 1)]), 1);
         assert_eq!(holes(&replies, &[record(4, 0, 1, 2), record(6, 2, 1, 1)]), 0);

@@ -6,7 +6,8 @@
 //! never come together again once one has installed a view without the others (R-80m).
 //!
 //! T is the token timeout, after which a silent member counts as dead. A *ballot* is a view change
-//! in progress.
+//! in progress. A node has quorum only while its *lease* is valid, which a majority has to keep
+//! renewing.
 
 use cman_node::{Command, Timing};
 use cman_types::VoteChange;
@@ -88,10 +89,10 @@ fn set_all_dirty(world: &mut World) -> Check {
 /// the survivors.
 fn bare_majority(world: &mut World) -> Result<Vec<usize>, Violation> {
     restart_cluster(world)?;
-    let rest: Vec<usize> = (0..=world.hosts.len() / 2).collect();
-    world.crash_together(&others(world, &rest));
-    wait_for_quorum_of(world, &rest)?;
-    Ok(rest)
+    let survivors: Vec<usize> = (0..=world.hosts.len() / 2).collect();
+    world.crash_together(&others(world, &survivors));
+    wait_for_quorum_of(world, &survivors)?;
+    Ok(survivors)
 }
 
 /// Waits until exactly these hosts share a view that has quorum and is not being changed.
@@ -117,8 +118,8 @@ fn draw_silence(world: &mut World) -> Duration {
     token_timeout(world) + draw_time(world, token_timeout(world) * extra_tokens_max)
 }
 
-/// Runs until the silence is over. Waiting must not prolong any lease, so all nodes must have lost
-/// quorum after 0.9 T.
+/// Runs until the silence is over. A lease is shorter than 0.9 T, and waiting must not prolong it,
+/// so all nodes must have lost quorum by then.
 fn lose_quorum_during(world: &mut World, silence: Duration) -> Check {
     let leases_ended_after = token_timeout(world) * 9 / 10;
     world.run_for(leases_ended_after)?;
@@ -132,13 +133,15 @@ fn stalls(world: &mut World) -> Check {
     let rest = bare_majority(world)?;
     set_all_dirty(world)?;
 
-    for &host in rest.iter().cycle().take(24) {
+    let rounds = 24;
+    for &host in rest.iter().cycle().take(rounds) {
         let silence = draw_silence(world);
         world.installed.clear();
         world.stall(host, silence);
         lose_quorum_during(world, silence)?;
         wait_for_quorum_of(world, &rest)?;
-        few_views(world, 2)?;
+        let views_max = 2;
+        few_views(world, views_max)?;
     }
     Ok(())
 }
@@ -196,7 +199,9 @@ fn never_returns(world: &mut World) -> Check {
     rest.retain(|&host| host != dead);
     world.installed.clear();
     world.crash(dead);
-    lose_quorum_during(world, Timing::new(token_timeout(world)).silence_wait())?;
+
+    let whole_wait = Timing::new(token_timeout(world)).silence_wait();
+    lose_quorum_during(world, whole_wait)?;
     expect(world, world.installed.is_empty(), "the view stays")?;
     wait_together(world, token_timeout(world) * 3, &rest)
 }
@@ -213,7 +218,8 @@ fn begin_to_wait(world: &mut World) -> Check {
 /// A node stops waiting as soon as it can have quorum without the silent member, or knows that
 /// this member has ended.
 fn wait_ends_early(world: &mut World) -> Check {
-    // Either of the other nodes starts.
+    // If the silent node restarts, its old daemon has ended. If the evicted node starts, the two
+    // have quorum without the silent one.
     for returning in [SILENT, EVICTED] {
         begin_to_wait(world)?;
         world.start(returning);
@@ -234,6 +240,7 @@ fn wait_ends_early(world: &mut World) -> Check {
     })
 }
 
+/// The wait must not hold up a node that is told to leave.
 fn leaves_while_waiting(world: &mut World) -> Check {
     begin_to_wait(world)?;
     leave(world, WAITING)?;

@@ -4,7 +4,10 @@
 //! A *port* is a number to which cman's clients address messages, and a *binder* is the client that
 //! has bound it on a node. The simulator compares the events that the binders receive, and fails
 //! the run if they differ (PT-07 to PT-09, G-02). The scenario itself checks that the nodes agree
-//! on who has bound the port.
+//! on how many of them have bound the port.
+//!
+//! `settle` forms the cluster. `heal` ends all faults, starts all nodes, and waits until they are
+//! in one view again.
 
 use cman_node::Session;
 use cman_types::Prng;
@@ -115,16 +118,18 @@ fn port_clients(world: &mut World, prng: &mut Prng) -> Check {
     wait_bound(world, &all, NODES)?;
 
     // Two nodes are partitioned off for a while, and then know only their own bindings.
-    let side = [restarting, others(world, &[restarting, coordinator(world)])[0]];
+    let another_member = others(world, &[restarting, coordinator(world)])[0];
+    let side = [restarting, another_member];
     let paths = split(world, &side);
     send_for(world, prng, token_timeout(world) * 3)?;
     wait_together(world, token_timeout(world) * 4, &side)?;
-    wait_bound(world, &side, 2)?;
+    wait_bound(world, &side, side.len())?;
     world.repair(&paths);
     heal(world)?;
     wait_bound(world, &all, NODES)?;
 
-    // When the senders have stopped, every accepted message must have been delivered.
+    // When the senders have stopped, every accepted message must have been delivered, which
+    // `check_idle` verifies.
     send_for(world, prng, Duration::from_secs(2))?;
     world.run_for(token_timeout(world))?;
     world.check_idle(coordinator(world))?;

@@ -17,7 +17,7 @@ use crate::{
 const BULK: Session = Session(101);
 const BYSTANDER: Session = Session(102);
 
-/// How often the programs run.
+/// The programs run once in each step of this length.
 const STEP: Duration = Duration::from_millis(1);
 
 /// The size of a bystander's messages.
@@ -46,6 +46,7 @@ pub(super) struct HostPrograms {
     pub(super) own_bytes: u64,
     /// How fast the bulk program reads. With `None` it keeps up, and reading is not simulated.
     pub(super) read_bytes_per_ms: Option<u64>,
+    /// How many of the delivered bytes the bulk program has read so far.
     pub(super) read_bytes: u64,
     /// The largest backlog that the bulk program has had.
     pub(super) unread_bytes_max: usize,
@@ -67,6 +68,7 @@ impl Programs {
 
         let idle = |_| HostPrograms { bystander_due: world.now, ..HostPrograms::default() };
         let hosts = world.hosts.iter().map(idle).collect();
+        // From now on the world collects the delivered messages for `receive`.
         world.group_messages = Some(Vec::new());
         Ok(Self { flooded, quiet, hosts, longest_wait: Duration::ZERO })
     }
@@ -110,6 +112,8 @@ impl Programs {
             while world.client_request(host, BULK, message.clone()) {}
         }
 
+        // The bystander pauses until its message is due. From then on it counts as waiting, whether
+        // for room in the send queue or for the delivery.
         let Some(waited) = world.now.checked_sub(programs.bystander_due) else { return };
         self.longest_wait = self.longest_wait.max(Duration::from_nanos(waited));
         if !programs.bystander_has_sent {

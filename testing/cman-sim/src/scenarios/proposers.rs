@@ -5,7 +5,8 @@
 //! *plan* that ends the old view, collects the confirmations, and then tells the members to install
 //! the view. The *deputy* is the member that is first in line to replace the coordinator. A *relay*
 //! forwards frames between nodes that have no direct path. T is the token timeout, after which a
-//! silent member counts as dead.
+//! silent member counts as dead. A *hello* is a datagram by which a node makes itself known to
+//! nodes outside its view. A *deaf* node receives nothing, and a *mute* one can send nothing.
 //!
 //! `world.arm` sets up a fault that hits the proposer at a given step of its next ballot. `settle`
 //! forms the cluster. `heal` ends all faults, starts all nodes, and waits until they are in one
@@ -143,6 +144,8 @@ fn leaves_without_answer(world: &mut World) -> Check {
         settle(world)?;
         let coordinator = coordinator(world);
         let rest = others(world, &[coordinator]);
+
+        // The proposal must not reach the coordinator through a relay either.
         lose_frames(world, "Relay", None);
         for &host in &rest {
             lose_frames(world, "Propose", Some((host, coordinator)));
@@ -172,7 +175,7 @@ fn replayed_hellos_during_ballot(world: &mut World) -> Check {
     }
 
     let running = others(world, absent);
-    let staying = others(world, &members[..3]);
+    let staying = others(world, &[absent, &[joining]].concat());
     let within = token_timeout(world) * 4;
 
     // The simulator records only some datagrams for replaying, so it takes several ballots to catch
@@ -189,13 +192,15 @@ fn replayed_hellos_during_ballot(world: &mut World) -> Check {
         wait_stage(world, within, &staying, ProposalStage::Recover)?;
         for _ in 0..8 {
             world.run_for(token_timeout(world) / 10)?;
-            world.replay(1000);
+            let old_datagrams = 1000;
+            world.replay(old_datagrams);
         }
 
         stop_losing_frames(world);
         wait_together(world, within, &running)?;
         kept_quorum(world, &staying)?;
-        few_views(world, 1)?;
+        let views_max = 1;
+        few_views(world, views_max)?;
     }
 
     heal(world)
@@ -206,12 +211,12 @@ fn replayed_hellos_during_ballot(world: &mut World) -> Check {
 fn cut_off_while_proposing(world: &mut World) -> Check {
     settle(world)?;
     let joining = member(world);
-    let left = others(world, &[joining]);
+    let staying = others(world, &[joining]);
 
     for percent_of_token in [46, 47, 48, 49] {
         world.crash(joining);
         let span = token_timeout(world) * 4;
-        wait_together(world, span, &left)?;
+        wait_together(world, span, &staying)?;
         world.run_for(span + REJOIN_DELAY_MAX)?;
 
         let outage = token_timeout(world) * percent_of_token / 100;
@@ -219,15 +224,17 @@ fn cut_off_while_proposing(world: &mut World) -> Check {
         world.arm(TriggerPoint::FirstFlush, TriggeredFault::CutOff(outage), ONCE);
         world.start(joining);
         world.run_for(span)?;
-        kept_quorum(world, &left)?;
-        few_views(world, 1)?;
+        kept_quorum(world, &staying)?;
+        let views_max = 1;
+        few_views(world, views_max)?;
     }
 
     heal(world)
 }
 
 /// Waits until `proposer` begins a ballot, and arranges that it crashes right after sending the
-/// plan. The plan reaches all members except `lacking`.
+/// plan. The plan reaches all members except `lacking`. `slow` is any third member, whose answer is
+/// held up for a moment.
 pub(crate) fn crash_with_plan(
     world: &mut World,
     proposer: usize,
@@ -295,7 +302,8 @@ fn mute_after_the_plan(world: &mut World) -> Check {
     world.run_for(Duration::from_secs(1))?;
     let sent = world.hosts[coordinator].sent.datagrams - before;
 
-    // Each remaining member may get each kind of answer on each route once per resend interval.
+    // Each remaining member may get each kind of answer on each route (directly, or through a
+    // relay) once per resend interval.
     const ANSWER_KINDS: u64 = 2;
     const ROUTES: u64 = 3;
     const RESEND_MS: u64 = 60;
@@ -346,7 +354,7 @@ fn installs_late(world: &mut World) -> Check {
     let coordinator = coordinator(world);
     let deputy = deputy(world);
     let leaving = member(world);
-    let early = others(world, &[coordinator, deputy, leaving]);
+    let first_installers = others(world, &[coordinator, deputy, leaving]);
     let token = token_timeout(world);
 
     let mute_for = token * 13 / 10;
@@ -360,7 +368,9 @@ fn installs_late(world: &mut World) -> Check {
     paths.retain(|&(from, _)| from == coordinator);
     world.cut(&paths);
     let has_installed = |world: &World| {
-        early.iter().all(|&host| world.installed.iter().any(|(_, installer)| *installer == host))
+        first_installers
+            .iter()
+            .all(|&host| world.installed.iter().any(|(_, installer)| *installer == host))
     };
     world.run_while(world.now + nanos(token), |world| !has_installed(world))?;
     world.crash(coordinator);
@@ -387,7 +397,8 @@ fn loses_a_path(world: &mut World) -> Check {
     world.cut(&[(coordinator, victim)]);
     world.run_for(token_timeout(world) * 4)?;
     kept_quorum(world, &others(world, &[leaving]))?;
-    few_views(world, 1)?;
+    let views_max = 1;
+    few_views(world, views_max)?;
     heal(world)
 }
 
@@ -397,8 +408,9 @@ fn cut_off_with_some_answers(world: &mut World) -> Check {
     settle(world)?;
     let coordinator = coordinator(world);
     let leaving = member(world);
-    let left = others(world, &[leaving]);
-    let lost_answers: Vec<_> = others(world, &[coordinator, leaving])[..3]
+    let staying = others(world, &[leaving]);
+    let unheard_count = 3;
+    let lost_answers: Vec<_> = others(world, &[coordinator, leaving])[..unheard_count]
         .iter()
         .map(|&host| (host, coordinator))
         .collect();
@@ -413,8 +425,9 @@ fn cut_off_with_some_answers(world: &mut World) -> Check {
 
     world.run_for(token * 4)?;
     kept_quorum(world, &others(world, &[coordinator, leaving]))?;
-    wait_together(world, token, &left)?;
-    few_views(world, 1)?;
+    wait_together(world, token, &staying)?;
+    let views_max = 1;
+    few_views(world, views_max)?;
     heal(world)
 }
 
@@ -429,22 +442,24 @@ fn competing_proposers(world: &mut World) -> Check {
     world.crash(joining);
     world.run_for(token_timeout(world) * 4)?;
     let follower = others(world, &[coordinator, deputy, joining])[0];
-    let left = others(world, &[deputy, follower, joining]);
+    let staying = others(world, &[deputy, follower, joining]);
 
     world.lost_quorum.clear();
+    // A node does not count as `working` while it takes part in a ballot.
     lose_frames(world, "Relay", None);
     world.cut(&[(coordinator, deputy), (coordinator, follower)]);
     let proposes = |world: &World| status(world, deputy).is_some_and(|status| !status.working);
     wait_for_moment(world, token_timeout(world) * 2, "the deputy proposes", proposes)?;
     world.run_for(token_timeout(world) / 50)?;
 
+    // The network recovers, and the join makes the coordinator propose its own ballot.
     world.heal();
     stop_losing_frames(world);
     world.start(joining);
     world.run_for(token_timeout(world) / 2)?;
     let works = |world: &World| status(world, coordinator).is_some_and(|status| status.working);
     until(world, token_timeout(world) * 3, "the coordinator installs a view", works)?;
-    kept_quorum(world, &left)?;
+    kept_quorum(world, &staying)?;
     heal(world)
 }
 
@@ -459,8 +474,9 @@ fn large_messages_of_one_sender_are_lost(world: &mut World) -> Check {
     Ok(())
 }
 
-/// The coordinator cannot fetch the deputy's messages, and gives its ballot up. Only its first
-/// hello after that reaches the members in time. It must keep quorum all the same.
+/// The coordinator cannot fetch the deputy's messages, and gives its ballot up. The members learn
+/// that from its hellos, but only the first one reaches them in time. It must keep quorum all the
+/// same.
 fn only_first_hello(world: &mut World) -> Check {
     settle(world)?;
     let coordinator = coordinator(world);
@@ -496,7 +512,7 @@ fn join_and_lose_messages(
 ) -> Check {
     let joining = member(world);
     let usual_load = world.load();
-    let left = others(world, &[joining, sender]);
+    let staying = others(world, &[joining, sender]);
     world.crash(joining);
     world.run_for(token_timeout(world) * 4)?;
 
@@ -514,7 +530,7 @@ fn join_and_lose_messages(
     meanwhile(world)?;
 
     world.run_for(token_timeout(world) * 4)?;
-    kept_quorum(world, &left)?;
+    kept_quorum(world, &staying)?;
     world.set_load(usual_load);
     heal(world)
 }
@@ -538,10 +554,12 @@ fn changes_at_once(world: &mut World) -> Check {
     let late_token = Duration::from_millis(800);
     let late_proposal =
         Cluster { config_version: 2, token: late_token, ..(*world.cluster()).clone() };
-    let late_proposal = world.config_file(&Rc::new(late_proposal), world.hosts[1].keys[0]);
+    let current_key = world.hosts[1].keys[0];
+    let late_proposal = world.config_file(&Rc::new(late_proposal), current_key);
     let version = |world: &World| world.hosts[0].cluster.config_version;
 
-    for _ in 0..10_000 {
+    let attempts_max = 10_000;
+    for _ in 0..attempts_max {
         if version(world) == 2 {
             break;
         }

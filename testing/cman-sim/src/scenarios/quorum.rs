@@ -116,7 +116,9 @@ fn start_and_two_nodes() -> Vec<Scenario> {
     ]
 }
 
-/// The steps of a ballot, which is a view change, at which a proposer is made to crash.
+/// The steps of a view change at which its proposer is made to crash: when the first confirmation
+/// of its plan arrives, when it has just sent that plan, and when half of the members have got the
+/// decision.
 const CRASH_POINTS: [TriggerPoint; 3] =
     [TriggerPoint::FirstRecovered, TriggerPoint::Recovers, TriggerPoint::InstallsHalf];
 
@@ -157,6 +159,7 @@ fn forgotten_promise(world: &mut World, prng: &mut Prng) -> Check {
     for _ in 0..12 {
         heal(world)?;
 
+        // At first `lone` is cut off, and the lease of `holder` rests on the grant of `voter`.
         let lone = 0;
         let voter = 1;
         let holder = 2;
@@ -190,6 +193,8 @@ fn lease_of_former_hub(world: &mut World) -> Check {
     let holder = member(world);
     let dying = others(world, &[coordinator, deputy, holder])[0];
     let moment = token_timeout(world) / 10;
+
+    // The faults begin right after a renewal, so that the old lease lasts as long as possible.
     let lease_end = |world: &World| world.hosts[holder].lease_page.deadline;
     let before = lease_end(world);
     until(world, moment * 2, "its lease is renewed", |world| lease_end(world) != before)?;
@@ -202,6 +207,8 @@ fn lease_of_former_hub(world: &mut World) -> Check {
     world.start(coordinator);
     wait_together(world, moment, &all_hosts(world))?;
 
+    // Neither loss has to wait for the token timeout: the others are told that the daemon of
+    // `dying` has ended, and an administrator on the deputy evicts `holder`.
     world.kill_daemon(dying);
     wait_together(world, moment, &others(world, &[dying]))?;
     split(world, &[holder]);
@@ -272,6 +279,9 @@ fn confirm_and_partition(world: &mut World, prng: &mut Prng) -> Check {
         let times = 1;
         world.arm(point, TriggeredFault::Crash { back_after }, times);
         let coordinator = coordinator(world);
+
+        // The crash of a member starts the view change in which the armed fault hits the
+        // coordinator.
         let gone = member(world);
         world.crash(gone);
         let end = world.now + nanos(token_timeout(world) * 2);
@@ -314,7 +324,8 @@ fn two_hubs(world: &mut World, prng: &mut Prng) -> Check {
         world.cut(&paths);
         world.run_for(draw_percent_of_token(world, prng, 40..240))?;
 
-        // Each other host is put on either side of the split at random.
+        // One side of the split has the coordinator, and each other host is put on either side at
+        // random.
         let side: Vec<usize> =
             (0..7).filter(|&host| host == coordinator || prng.below(2) == 0).collect();
         let split_paths = split(world, &side);
@@ -391,8 +402,9 @@ fn two_node(world: &mut World) -> Check {
     expect(world, claims_quorum, "one of two goes on alone")
 }
 
-/// Two nodes that are split repeatedly would delay each other's rejoin. They must still merge soon
-/// each time.
+/// A node that is lost repeatedly has to wait before it may rejoin. Two nodes that are split
+/// repeatedly both impose that delay on the other, but they must still merge soon each time
+///
 fn two_node_apart(world: &mut World) -> Check {
     settle(world)?;
     let within = token_timeout(world) * 6;

@@ -8,6 +8,10 @@
 //! A node *acts* while it has quorum and an unexpired lease. Throughout each run, the simulator's
 //! checkers verify that no two partitions have quorum at the same time. T is the token timeout,
 //! after which a silent member counts as dead.
+//!
+//! The server changes its choice at random, so a scenario may have to wait long until it votes for
+//! a certain partition. `settle` forms the cluster. `heal` ends all faults, starts all nodes, and
+//! waits until they are in one view again.
 
 use super::{
     Scenario,
@@ -28,6 +32,9 @@ use cman_node::Command;
 use cman_types::VoteChange;
 use core::time::Duration;
 use std::rc::Rc;
+
+/// For [`settle_and_disconnect`]: all programs keep their connection to the server.
+const NO_HOSTS: &[usize] = &[];
 
 pub(super) fn all() -> Vec<Scenario> {
     with_faults().into_iter().chain(with_departures()).collect()
@@ -127,7 +134,8 @@ fn with_departures() -> Vec<Scenario> {
     ]
 }
 
-/// A cluster whose configuration names the device, so the nodes expect its votes from the start.
+/// A cluster with `nodes` nodes, whose configuration names the device, so the nodes expect its
+/// votes from the start.
 fn with_device(nodes: usize, device_votes: u32) -> Cluster {
     Cluster { device_votes, device_configured: true, device_poll: PERIOD, ..Cluster::plain(nodes) }
 }
@@ -237,7 +245,7 @@ fn two_quorums_meet(world: &mut World) -> Check {
 fn pulled_cable(world: &mut World) -> Check {
     settle(world)?;
     let within = token_timeout(world) * 8;
-    let noticed_after = world.cluster().device_poll * 8 / 5;
+    let noticed_after = world.cluster().device_poll * 16 / 10;
 
     for (successor, unplugged) in [(0, 1), (1, 0)] {
         world.run_for(within)?;
@@ -262,7 +270,7 @@ fn hanging_program(world: &mut World) -> Check {
     }
 
     let within = token_timeout(world) * 8;
-    settle_and_disconnect(world, &[], Duration::ZERO)?;
+    settle_and_disconnect(world, NO_HOSTS, Duration::ZERO)?;
 
     split(world, &[0]);
     let acts_alone =
@@ -272,7 +280,8 @@ fn hanging_program(world: &mut World) -> Check {
     })?;
 
     let hanging = if acts_alone(world, 1) { 1 } else { 0 };
-    lose_server(world, hanging, within * 2);
+    let noticed_after = within * 2;
+    lose_server(world, hanging, noticed_after);
 
     until(world, within, "the other part acts", |world| acts_alone(world, 1 - hanging))?;
     heal(world)
@@ -287,9 +296,10 @@ fn shorter_poll(world: &mut World) -> Check {
     }
 
     let within = token_timeout(world) * 8;
-    settle_and_disconnect(world, &[0], within * 2)?;
+    let noticed_after = within * 2;
+    settle_and_disconnect(world, &[0], noticed_after)?;
 
-    // After this time the date of the repeated vote is too old for the new period.
+    // The new poll period is `PERIOD`. After two of them, the date of the repeated vote is too old.
     world.run_for(PERIOD * 2)?;
     let next = Cluster { config_version: 2, device_poll: PERIOD, ..(*world.cluster()).clone() };
     propose(world, 0, &Rc::new(next))?;
@@ -343,8 +353,8 @@ fn short_stall(world: &mut World) -> Check {
 /// The node without the vote becomes reachable again while the winner is still waiting for its vote
 /// to count. The winner must keep quorum.
 ///
-/// Each node wins twice, the second time as the coordinator, because only then does the loser
-/// answer the winner's heartbeats with a newer view.
+/// Each node wins twice, so that it is the coordinator the second time. That is the harder case:
+/// the loser answers the heartbeats of a coordinator with the newer view that it has formed alone.
 fn returning_loser(world: &mut World) -> Check {
     for (loser, winner) in [(0, 1), (0, 1), (1, 0), (1, 0)] {
         settle_and_disconnect(world, &[loser], Duration::ZERO)?;
@@ -361,7 +371,7 @@ fn returning_loser(world: &mut World) -> Check {
 /// Two of four nodes crash in quick succession. The server is *patient*, which means that it
 /// answers only when all programs report the same members. The survivors must keep quorum.
 fn two_losses(world: &mut World) -> Check {
-    settle_and_disconnect(world, &[], Duration::ZERO)?;
+    settle_and_disconnect(world, NO_HOSTS, Duration::ZERO)?;
     if let Some(device) = &mut world.quorum_device {
         device.is_patient = true;
     }
@@ -391,9 +401,10 @@ fn departure(world: &mut World) -> Check {
     kept_quorum(world, &[0])
 }
 
-/// The deputy is cut off, and renews its own lease with the device's votes. It then asks to leave,
-/// and loses the device. Its view would have enough votes without the device, but no member answers
-/// its heartbeats, so its lease must not be extended any more.
+/// The deputy, which stands in for a silent coordinator, is cut off, and renews its own lease with
+/// the device's votes. It then asks to leave, and loses the device. Its view would have enough
+/// votes without the device, but no member answers its heartbeats, so its lease must not be
+/// extended any more.
 fn lost_while_leaving(world: &mut World) -> Check {
     settle(world)?;
     world.run_for(token_timeout(world) * 8)?;
@@ -420,14 +431,15 @@ fn lost_after_giving_up(world: &mut World) -> Check {
     world.run_for(token_timeout(world) * 8)?;
     let leaving = coordinator(world);
 
-    // Without the plan, the view change cannot end.
+    // The view change cannot end while its `RecoveryPlan` is lost.
     lose_frames(world, "RecoveryPlan", None);
     leave(world, leaving)?;
     let end = world.now + nanos(token_timeout(world));
     let has_given_up = world.run_while(end, |world| all_have_quorum(world, &[leaving]))?;
     expect(world, has_given_up, "it gives up its lease")?;
 
-    // The poll has to come at once, because the node stops handing out leases at its next timer.
+    // The program reports the loss at once. At its next timer the node would stop handing out
+    // leases anyway, and the check would prove nothing.
     lose_server(world, leaving, Duration::ZERO);
     poll(world, leaving);
     expect(world, !all_have_quorum(world, &[leaving]), "it has no lease again")

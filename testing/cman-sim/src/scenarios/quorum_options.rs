@@ -3,6 +3,9 @@
 //! With a *tie-breaker*, the half that contains a preferred node wins an even split. With *last man
 //! standing*, members with quorum stop expecting the votes of absent nodes after a while. A node
 //! *acts* while it has quorum and an unexpired lease.
+//!
+//! `settle` forms the cluster. `heal` ends all faults, starts all nodes, and waits until they are
+//! in one view again.
 
 use super::{
     Scenario,
@@ -30,7 +33,8 @@ pub(super) fn all() -> Vec<Scenario> {
     ]
 }
 
-/// The node with the lowest id breaks ties.
+/// All nodes are listed as tie-breakers, in the order of their ids. The first one whose votes are
+/// still expected decides.
 fn with_tie_breaker(nodes: usize) -> Cluster {
     let mut cluster = Cluster::plain(nodes);
     cluster.vote_options.tie_breakers = cluster.votes.iter().map(|(node, _)| *node).collect();
@@ -47,6 +51,8 @@ fn last_man_cluster(nodes: usize) -> Cluster {
 /// When four nodes split evenly, only the half with the tie-breaker has quorum.
 fn tie_breaker(world: &mut World) -> Check {
     settle(world)?;
+
+    // Host 0 is the tie-breaker.
     let winners = [0, 1];
     let losers = [2, 3];
 
@@ -83,6 +89,8 @@ fn tie_breaker(world: &mut World) -> Check {
 /// quorum down to the last node.
 fn last_man_standing(world: &mut World) -> Check {
     settle(world)?;
+
+    // This is long enough to evict a node, and then to stop expecting its votes.
     let window = token_timeout(world) * 8;
 
     // Host 0 is the tie-breaker. Once its votes are no longer expected, host 1 takes that role.
@@ -95,8 +103,8 @@ fn last_man_standing(world: &mut World) -> Check {
         expect(world, world.lost_quorum.is_empty(), "no node loses quorum")?;
     }
 
-    // The crashed nodes restart, but cannot reach the last one. They must not get quorum, although
-    // they are four of five.
+    // The crashed nodes restart, but cannot reach the last one. They are four of five, but must not
+    // get quorum, because the last one still acts.
     let last = 1;
     let away = paths_to_and_from(world, last);
     world.cut(&away);

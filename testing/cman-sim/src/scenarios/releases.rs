@@ -26,6 +26,7 @@ use crate::{
 };
 
 pub(super) fn all() -> Vec<Scenario> {
+    // The name, description, number of nodes and body of each scenario.
     let plain: [(&str, &'static str, usize, PlainSteps); 7] = [
         ("rolling-upgrade", "node by node and one step back, under messages", 5, rolling_upgrade),
         ("older-leaves", "the version rises when the last older member leaves", 3, older_leaves),
@@ -56,6 +57,7 @@ pub(super) fn all() -> Vec<Scenario> {
     plain.into_iter().map(Scenario::plain).chain([pair]).collect()
 }
 
+/// These hosts run `release` from their next start on. The default is `Release::Present`.
 fn install(world: &mut World, hosts: &[usize], release: Release) {
     for &host in hosts {
         world.releases.install(host, release);
@@ -88,7 +90,8 @@ fn switch_release(world: &mut World, host: usize, release: Release) -> Check {
 
     world.run_for(token_timeout(world))?;
     kept_quorum(world, &others(world, &[host]))?;
-    few_views(world, 2)
+    let views_max = 2;
+    few_views(world, views_max)
 }
 
 /// The version rises only when the last node is upgraded, and falls when one node is downgraded.
@@ -104,6 +107,7 @@ fn rolling_upgrade(world: &mut World) -> Check {
     expect_wire_version(world, WIRE_VERSION)
 }
 
+/// Only host 2 runs the older release, so the version rises when it leaves.
 fn older_leaves(world: &mut World) -> Check {
     install(world, &[0, 1], Release::Next);
     settle(world)?;
@@ -113,7 +117,8 @@ fn older_leaves(world: &mut World) -> Check {
 }
 
 /// The coordinator is the only node of the older release. When it crashes, its successor must raise
-/// the version, although it has never received a hello from the other members.
+/// the version, although it has never received a hello from the other members. A hello is the
+/// datagram in which a joining node announces its versions.
 fn older_coordinator_dies(world: &mut World) -> Check {
     // The nodes join one by one, so that none receives the hellos of those before it. Each round
     // installs the newer release on the host that starts next.
@@ -153,12 +158,14 @@ fn merge(world: &mut World) -> Check {
         wait_fully_formed(world, liveness_bound(token_timeout(world)))?;
         expect_wire_version(world, WIRE_VERSION)?;
         kept_quorum(world, &majority)?;
-        few_views(world, 1)?;
+        let views_max = 1;
+        few_views(world, views_max)?;
         world.run_for(token_timeout(world) * 20)?;
     }
     Ok(())
 }
 
+/// One member restarts with the newer release. It must be admitted with the older version.
 fn newer_joins(world: &mut World) -> Check {
     settle(world)?;
     switch_release(world, member(world), Release::Next)?;
@@ -180,6 +187,7 @@ fn start_refusable(world: &mut World, host: usize) {
     }
 }
 
+/// A member restarts with the unsupported release. It must end, and the others must keep quorum.
 fn unsupported_node_joins(world: &mut World) -> Check {
     settle(world)?;
     stop(world, 2)?;
@@ -189,6 +197,8 @@ fn unsupported_node_joins(world: &mut World) -> Check {
     kept_quorum(world, &[0, 1])
 }
 
+/// The node with the unsupported release already has a view when the two others start. They must
+/// get quorum all the same, and that node must end.
 fn unsupported_node_starts_first(world: &mut World) -> Check {
     world.releases.install(2, Release::Unsupported);
     start_refusable(world, 2);
@@ -207,10 +217,13 @@ fn unsupported_pair(world: &mut World) -> Check {
     world.releases.install(1, Release::Unsupported);
     start_refusable(world, 0);
     start_refusable(world, 1);
+
+    // For ten token timeouts, the two must never have quorum together.
     for _ in 0..200 {
         world.run_for(token_timeout(world) / 20)?;
         expect(world, !all_have_quorum(world, &[0, 1]), "both nodes have quorum")?;
     }
+
     world.crash(1);
     until(world, token_timeout(world) * 5, "the other node has quorum", |world| {
         all_have_quorum(world, &[0])

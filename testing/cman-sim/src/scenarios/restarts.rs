@@ -21,7 +21,8 @@ use super::{
 };
 use crate::{cluster::Cluster, host::StopReason, violation::Check, world::World};
 
-/// After this time, a restart no longer counts towards the delay of the next one.
+/// A node that restarts more than three times in a row has to wait before it may rejoin. Restarts
+/// that are this far apart do not count as in a row.
 const RESTARTS_FORGOTTEN: Duration = Duration::from_secs(130);
 
 /// In the scenarios about configurations, this host joins when the three others have formed a view.
@@ -65,7 +66,7 @@ pub(super) fn all() -> Vec<Scenario> {
         "duplicate-node-id",
         "a second node with the same id: refused, the cluster undisturbed",
         Cluster::plain(4),
-        |world, _| duplicate_node_id(world, |_| {}),
+        |world, _| duplicate_node_id(world, NO_EDIT),
     ));
     // The reason for the refusal must be the node id, although the configuration differs too.
     all.push(Scenario::new(
@@ -99,6 +100,8 @@ pub(super) fn all() -> Vec<Scenario> {
 /// Changes a configuration.
 type Edit = fn(&mut Cluster);
 
+const NO_EDIT: Edit = |_| {};
+
 fn add_votes(cluster: &mut Cluster) {
     for (_, votes) in &mut cluster.votes {
         *votes += 1;
@@ -122,6 +125,7 @@ fn other_configs() -> Vec<Scenario> {
         Scenario::new(name, text, cluster, move |world, _| other_config(world, edit))
     };
 
+    // The last field is the version of the joining node.
     let versions: [(&str, &'static str, u64); 2] = [
         ("old-config", "a node with an older configuration gets the newer one", 1),
         ("new-config", "a node with a newer configuration brings it to the cluster", 3),
@@ -142,10 +146,13 @@ fn lose_state_and_clock(world: &mut World, host: usize) {
 /// Changes a host while its daemon is down.
 type WhileDown = fn(&mut World, usize);
 
+/// The host keeps its state and its clock.
+const KEEP_STATE: WhileDown = |_, _| {};
+
 /// Restarts with different downtimes. The B in a name is the interval between two heartbeats.
 fn restarts() -> Vec<Scenario> {
     let cases: [(&str, &'static str, Duration, WhileDown); 4] = [
-        ("restart-with-state", "a node crashes and restarts", Duration::from_secs(10), |_, _| {}),
+        ("restart-with-state", "a node crashes and restarts", Duration::from_secs(10), KEEP_STATE),
         (
             "restart-without-state",
             "a node crashes, loses its state, its clock steps back, and it restarts",
@@ -156,7 +163,7 @@ fn restarts() -> Vec<Scenario> {
             "restart-faster-than-B",
             "a daemon is killed and restarted before others detect it",
             Duration::from_millis(20),
-            |_, _| {},
+            KEEP_STATE,
         ),
         (
             "restart-faster-than-B-without-state",
@@ -214,7 +221,7 @@ fn repeated_power_cuts(world: &mut World) -> Check {
     settle(world)?;
     let host = member(world);
     for _ in 0..3 {
-        restart_one(world, host, Duration::from_secs(10), |_, _| {})?;
+        restart_one(world, host, Duration::from_secs(10), KEEP_STATE)?;
         world.run_for(Duration::from_secs(5))?;
     }
     Ok(())
@@ -244,6 +251,7 @@ fn rolled_back(world: &mut World, prng: &mut Prng) -> Check {
 /// Nodes restart without their state, while the network repeats datagrams of their earlier
 /// incarnations. Those datagrams must have no effect.
 fn replayed(world: &mut World) -> Check {
+    const DATAGRAMS_PER_BURST: u64 = 20;
     settle(world)?;
 
     for round in 0..10 {
@@ -252,27 +260,28 @@ fn replayed(world: &mut World) -> Check {
         world.hosts[host].disk.lose();
         world.hosts[host].wall_behind_ms = HOUR_MS * round;
         for _ in 0..20 {
-            world.replay(20);
+            world.replay(DATAGRAMS_PER_BURST);
             world.run_for(Duration::from_millis(150))?;
         }
 
         world.start(host);
         for _ in 0..20 {
-            world.replay(20);
+            world.replay(DATAGRAMS_PER_BURST);
             world.run_for(Duration::from_millis(150))?;
         }
     }
 
+    // A large burst must not disturb the healed cluster either.
     heal(world)?;
     world.installed.clear();
     world.lost_quorum.clear();
-    world.replay(200);
+    world.replay(DATAGRAMS_PER_BURST * 10);
     world.run_for(Duration::from_secs(10))?;
     nothing_changed(world)
 }
 
 /// Host 0 restarts in isolation, each time with its clock another hour behind. Its epochs must
-/// still grow.
+/// still grow, which the simulator's checkers verify.
 fn restarts_in_isolation(world: &mut World) -> Check {
     settle(world)?;
     let paths = paths_to_and_from(world, 0);
@@ -310,7 +319,8 @@ fn duplicate_node_id(world: &mut World, edit: Edit) -> Check {
     world.installed.clear();
     world.lost_quorum.clear();
 
-    // The twin is kept away from the original, so that only the coordinator can refuse it.
+    // The twin is kept away from the original, so that the coordinator has to refuse it, and not
+    // the original itself.
     if coordinator(world) != original {
         world.cut(&[(original, twin), (twin, original)]);
     }
@@ -373,7 +383,8 @@ fn other_version(world: &mut World, version: u64) -> Check {
     wait_fully_formed(world, token_timeout(world) * 5)?;
 
     let mut daemons = world.hosts.iter().filter_map(|host| host.running.as_ref());
-    let newest = version.max(2);
+    let cluster_version = 2;
+    let newest = version.max(cluster_version);
     let agree = daemons.all(|running| running.node.config_id().version == newest);
     expect(world, agree, format!("all run on version {newest}"))?;
     expect(world, world.lost_quorum.is_empty(), "no node lost quorum")
@@ -392,6 +403,7 @@ fn other_config(world: &mut World, edit: Edit) -> Check {
     let mut other = (*world.cluster()).clone();
     edit(&mut other);
     world.hosts[LATECOMER].cluster = std::rc::Rc::new(other);
+    // The checkers assume equal configurations, so they have to ignore this host.
     world.hosts[LATECOMER].observed = false;
     world.start(LATECOMER);
     wait_fully_formed(world, token_timeout(world) * 5)?;
@@ -406,6 +418,7 @@ fn other_config(world: &mut World, edit: Edit) -> Check {
 /// cluster.
 fn not_configured(world: &mut World) -> Check {
     let mut wider = (*world.cluster()).clone();
+    // The additional node has the id 9, and one vote.
     wider.votes.extend(NodeId::new(9).map(|node| (node, 1)));
     let Some((node, _)) = wider.votes.last().copied() else {
         return Ok(());
@@ -425,7 +438,8 @@ fn not_configured(world: &mut World) -> Check {
     // An administrator stops the node, which must not cause a view change either.
     _ = world.command(unconfigured, Command::Leave { remove: false });
     world.run_for(token_timeout(world))?;
-    few_views(world, 0)?;
+    let views_max = 0;
+    few_views(world, views_max)?;
     if together(world, &[0, 1, 2]) {
         return Ok(());
     }
@@ -437,7 +451,8 @@ fn not_configured(world: &mut World) -> Check {
 fn garbage(world: &mut World) -> Check {
     settle(world)?;
     for _ in 0..100 {
-        world.garbage(100);
+        let datagrams = 100;
+        world.garbage(datagrams);
         world.run_for(Duration::from_millis(50))?;
     }
     nothing_changed(world)

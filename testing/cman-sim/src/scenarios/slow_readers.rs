@@ -3,6 +3,10 @@
 //! The slow program's node then *pauses* the groups and ports of that program: it tells all members
 //! to hold back their senders. Other groups and ports must not be affected. The node also
 //! names the slow program, so that the operator can find it.
+//!
+//! Clients send messages either to a process group or to a numbered port. `Programs` simulates two
+//! clients on each host: one takes part in a flood of messages, and a bystander measures the
+//! latency of another group.
 
 use cman_node::{Command, Session};
 use core::time::Duration;
@@ -37,12 +41,16 @@ pub(super) fn all() -> Vec<Scenario> {
 fn slow_reader(world: &mut World) -> Check {
     let mut programs = Programs::start(world)?;
     let slow = member(world);
+
+    // The network carries 25 MB per second, but the slow program reads only 3 MB.
     let megabits_per_second = 200;
     let switch_queue = Duration::from_millis(50);
     limit(world, &world.running_hosts(), megabits_per_second, switch_queue);
     programs.hosts[slow].read_bytes_per_ms = Some(3000);
-    programs.flood(&[coordinator(world)], 64 * 1024);
+    let message_bytes = 64 * 1024;
+    programs.flood(&[coordinator(world)], message_bytes);
 
+    // For 6 s, check twice a second whether the node names the program as the bottleneck.
     let mut was_named = false;
     for _ in 0..12 {
         programs.run_for(world, Duration::from_millis(500))?;
@@ -58,18 +66,24 @@ fn slow_reader(world: &mut World) -> Check {
     let details = format!("the program has read {read} bytes, and was up to {unread} behind");
     expect(world, read > 17_000_000 && unread < BACKLOG_MAX, details)?;
 
-    // When the program stops reading altogether, the flood must continue without it.
+    // When the program stops reading altogether, the flood must continue without it. That shows in
+    // a backlog which exceeds the limit.
     reader.read_bytes_per_ms = Some(0);
     programs.run_for(world, Duration::from_millis(1500))?;
     let has_continued = programs.hosts[slow].unread_bytes_max > BACKLOG_MAX;
     expect(world, has_continued, "nobody waits for a program that has stopped reading")?;
-    programs.expect_undisturbed(world, Duration::from_millis(200))
+
+    let bystander_wait_max = Duration::from_millis(200);
+    programs.expect_undisturbed(world, bystander_wait_max)
 }
 
 /// A pause must reach a node that joins later, and must end when the slow program's node is lost.
 fn changing_views(world: &mut World) -> Check {
     const PROGRAM: Session = Session(101);
     const PORT: u8 = 77;
+    const SMALL_BYTES: usize = 100;
+    let all_nodes = None;
+
     settle(world)?;
     let slow = member(world);
     let sender = deputy(world);
@@ -85,23 +99,24 @@ fn changing_views(world: &mut World) -> Check {
     heal(world)?;
     world.run_for(token_timeout(world))?;
 
-    // A sender may still send 32 KiB to a paused port. These messages use that up, because each
-    // also counts with some overhead.
+    // A sender may still send 32 KiB to a paused port. These 32 messages use that up, because each
+    // counts as 1 KiB with its overhead of 64 bytes.
+    let payload_bytes = 1024 - 64;
     for _ in 0..32 {
-        let is_accepted = world.send_to_port(sender, PROGRAM, None, PORT, 960);
+        let is_accepted = world.send_to_port(sender, PROGRAM, all_nodes, PORT, payload_bytes);
         expect(world, is_accepted, "an occasional sender does not wait for the slow program")?;
         world.run_for(Duration::from_millis(10))?;
     }
 
     // Now a message to that port on all nodes has to wait. A message to another node, or to another
     // port, does not.
-    let accepted = [(None, PORT), (Some(other), PORT), (None, PORT + 1)]
-        .map(|(to, port)| world.send_to_port(sender, PROGRAM, to, port, 100));
+    let accepted = [(all_nodes, PORT), (Some(other), PORT), (all_nodes, PORT + 1)]
+        .map(|(to, port)| world.send_to_port(sender, PROGRAM, to, port, SMALL_BYTES));
     let what = format!("only messages for the slow program wait; accepted: {accepted:?}");
     expect(world, accepted == [false, true, true], what)?;
 
     world.crash(slow);
     world.run_for(token_timeout(world) * 2)?;
-    let is_accepted = world.send_to_port(sender, PROGRAM, None, PORT, 100);
+    let is_accepted = world.send_to_port(sender, PROGRAM, all_nodes, PORT, SMALL_BYTES);
     expect(world, is_accepted, "the pause ends when its node is lost")
 }

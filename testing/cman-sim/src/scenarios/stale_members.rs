@@ -6,7 +6,7 @@
 //!
 //! The scenarios follow corosync's pull request 828 (July 2026): a node joined and crashed during
 //! the synchronisation, and stayed listed in a group. Services that relied on that group froze on
-//! all fifteen nodes, and all of them were fenced.
+//! all fifteen nodes of that cluster, and all of them were fenced.
 
 use cman_types::Prng;
 use core::time::Duration;
@@ -87,18 +87,19 @@ fn split_and_begin_merge(world: &mut World, side: &[usize]) -> Check {
 /// Two nodes merge with the other three, and one of the two crashes during the sync.
 fn crash_during_sync(world: &mut World, _prng: &mut Prng) -> Check {
     let total = join_all_groups(world)?;
+    let per_node = total / NODES;
     let lost = member(world);
     let companion = others(world, &[lost]).first().copied().unwrap_or(0);
-    let side = others(world, &[lost, companion]);
-    split_and_begin_merge(world, &side)?;
+    let other_three = others(world, &[lost, companion]);
+    split_and_begin_merge(world, &other_three)?;
     world.crash(lost);
 
     let living = world.running_hosts();
     wait_together(world, token_timeout(world) * 4, &living)?;
     let lists_are_correct = move |world: &World| {
-        living.iter().all(|&host| {
-            !is_syncing(world, host) && listed(world, host) == total / NODES * (NODES - 1)
-        })
+        living
+            .iter()
+            .all(|&host| !is_syncing(world, host) && listed(world, host) == per_node * (NODES - 1))
     };
     until(
         world,
@@ -113,13 +114,15 @@ fn crash_during_sync(world: &mut World, _prng: &mut Prng) -> Check {
 /// each round.
 fn newcomer_dies(world: &mut World, _prng: &mut Prng) -> Check {
     let total = join_all_groups(world)?;
+    let per_node = total / NODES;
     let lost = member(world);
     let rest = others(world, &[lost]);
 
     for round in 0..6 {
         world.crash(lost);
         wait_together(world, token_timeout(world) * 4, &rest)?;
-        // The rejoin delay of the node is over.
+        // A node that restarts repeatedly has to wait before it may rejoin. Restarts that are more
+        // than two minutes apart avoid that.
         world.run_for(Duration::from_secs(130))?;
         world.start(lost);
         let end = world.now + nanos(token_timeout(world) * 2);
@@ -132,9 +135,8 @@ fn newcomer_dies(world: &mut World, _prng: &mut Prng) -> Check {
     world.crash(lost);
     wait_together(world, token_timeout(world) * 4, &rest)?;
     let lists_are_correct = move |world: &World| {
-        rest.iter().all(|&host| {
-            !is_syncing(world, host) && listed(world, host) == total / NODES * (NODES - 1)
-        })
+        rest.iter()
+            .all(|&host| !is_syncing(world, host) && listed(world, host) == per_node * (NODES - 1))
     };
     until(
         world,
@@ -148,18 +150,19 @@ fn newcomer_dies(world: &mut World, _prng: &mut Prng) -> Check {
 /// Two partitions merge, and are split again during the sync.
 fn split_during_sync(world: &mut World, _prng: &mut Prng) -> Check {
     let total = join_all_groups(world)?;
+    let per_node = total / NODES;
     let side = [0, 1];
     split_and_begin_merge(world, &side)?;
     let paths = split(world, &side);
     let rest = others(world, &side);
 
-    for (hosts, count) in [(&side[..], 2), (&rest[..], 3)] {
+    for (hosts, count) in [(&side[..], side.len()), (&rest[..], rest.len())] {
         wait_together(world, token_timeout(world) * 4, hosts)?;
         let hosts = hosts.to_vec();
         let lists_own_side = move |world: &World| {
-            hosts.iter().all(|&host| {
-                !is_syncing(world, host) && listed(world, host) == total / NODES * count
-            })
+            hosts
+                .iter()
+                .all(|&host| !is_syncing(world, host) && listed(world, host) == per_node * count)
         };
         until(world, token_timeout(world) * 2, "each side lists its own", lists_own_side)?;
     }

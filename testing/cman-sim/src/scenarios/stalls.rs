@@ -4,6 +4,9 @@
 //! T is the token timeout, after which a silent member counts as dead. A short stall must change
 //! nothing. After a long one the node is evicted, but it must not blame the others for the silence.
 //! The *deputy* is the member that is first in line to replace the coordinator.
+//!
+//! `settle` forms the cluster. `heal` ends all faults, starts all nodes, and waits until they are
+//! in one view again. `stay_quiet` lets time pass, and fails if a view changes.
 
 use cman_types::Prng;
 use core::time::Duration;
@@ -109,7 +112,8 @@ fn short_stalls(world: &mut World, prng: &mut Prng) -> Check {
     let token = token_timeout(world);
 
     for _ in 0..100 {
-        let host = usize::try_from(prng.below(5)).unwrap_or(0);
+        let host_count = 5;
+        let host = usize::try_from(prng.below(host_count)).unwrap_or(0);
         world.run_for(Duration::from_nanos(prng.below(nanos(token))))?;
         world.stall(host, token / 2);
         world.run_for(token * 2)?;
@@ -134,6 +138,7 @@ fn dead_member_beside_stalling_one(world: &mut World) -> Check {
         world.run_for(token * 7 / 10)?;
     }
 
+    // The two share a view without the dead member.
     let is_evicted = together(world, &[coordinator, stalling]);
     expect(world, is_evicted, "the dead member is evicted within three tokens")?;
     heal(world)
@@ -156,11 +161,13 @@ fn long_stall(world: &mut World, pick: Pick, tokens: u32) -> Check {
         expect(world, lost.is_empty(), format!("a stall cost others quorum: hosts {lost:?}"))?;
     }
 
+    // A stalled node still has its old view, so the views count only once the stall is over.
     let within = span + token_timeout(world) * 12;
     until(world, within, "all are in one view again", |world| {
         world.now >= world.hosts[host].stalled_until && is_fully_formed(world)
     })?;
-    few_views(world, 3)?;
+    let views_max = 3;
+    few_views(world, views_max)?;
     stay_quiet(world, token_timeout(world) * 4)
 }
 

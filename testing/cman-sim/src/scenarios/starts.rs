@@ -25,7 +25,8 @@ use crate::{
     world::World,
 };
 
-/// A node that has been up or down for this long has no rejoin delay any more.
+/// A node that keeps restarting has to wait before it may rejoin. That delay no longer applies once
+/// the node has been up or down for this long.
 const REJOIN_DELAY_FORGOTTEN: Duration = Duration::from_secs(130);
 
 /// How long a clean departure may take.
@@ -112,7 +113,8 @@ fn cold_start(world: &mut World, within: Duration) -> Check {
         world.start(host);
     }
     become_fully_formed(world, within)?;
-    few_views(world, 4)?;
+    let views_max = 4;
+    few_views(world, views_max)?;
     stay_quiet(world, token_timeout(world) * 3)
 }
 
@@ -136,7 +138,8 @@ fn old_hello(world: &mut World) -> Check {
         let within = token_timeout(world) * 8;
         wait_together(world, within, &[0, 1, 2, joining])?;
         world.run_for(within / 2)?;
-        few_views(world, 2)?;
+        let views_max = 2;
+        few_views(world, views_max)?;
 
         world.run_for(REJOIN_DELAY_FORGOTTEN)?;
         world.crash(joining);
@@ -159,7 +162,8 @@ fn leave(world: &mut World, pick: fn(&World) -> usize) -> Check {
     until(world, LEAVE_WITHIN, "the leaver has ended", |world| !world.hosts[host].is_alive())?;
     world.run_for(token_timeout(world) * 2)?;
 
-    few_views(world, 1)?;
+    let views_max = 1;
+    few_views(world, views_max)?;
     let lost: Vec<usize> = world.lost_quorum.iter().map(|(_, host)| *host).collect();
     expect(
         world,
@@ -186,8 +190,8 @@ fn leave_last(world: &mut World) -> Check {
 fn killed(world: &mut World, pick: fn(&World) -> usize) -> Check {
     settle(world)?;
     let host = pick(world);
-    let by = others(world, &[host]).first().copied().unwrap_or(0);
-    kill(world, by, host)?;
+    let requester = others(world, &[host]).first().copied().unwrap_or(0);
+    kill(world, requester, host)?;
 
     let rest = others(world, &[host]);
     let within = token_timeout(world) * 2;
@@ -242,6 +246,8 @@ fn remove_unwritten(world: &mut World) -> Check {
     let heavy = 0;
     let rest = [1, 2, 3, 4];
     settle(world)?;
+
+    // The other four have only four of the nine votes that they still expect.
     world.set_disk_mode(heavy, DiskMode::Hangs);
     leave_remove(world, heavy)?;
     let within = token_timeout(world) * 4;
@@ -273,7 +279,7 @@ fn disk_stalled(world: &mut World) -> Check {
     settle(world)?;
     world.set_disk_mode(0, DiskMode::Hangs);
 
-    // Each round uses up two epochs.
+    // Each round uses up two epochs: one for the view without host 2, and one for its return.
     for _ in 0..20 {
         world.crash(2);
         wait_together(world, token_timeout(world) * 2, &[0, 1])?;

@@ -5,6 +5,9 @@
 //! between two halves, or through a *declaration*, by which the operator states that the absent
 //! nodes are off. To *switch* is to put a new configuration into force. A node *acts* while it has
 //! quorum and an unexpired lease.
+//!
+//! A host reaches the shared storage of the witness, its *store*, unless its access is set to
+//! `away()`. In the descriptions of the scenarios, "it" is the survivor.
 
 use cman_config::combinations::{Arbiter, FenceKind};
 use cman_node::Command;
@@ -35,7 +38,8 @@ const TOKEN: Duration = Duration::from_millis(1800);
 const LONG: Duration = Duration::from_secs(60);
 
 pub(super) fn all() -> Vec<Scenario> {
-    let with_witness = |nodes| witness::cluster(nodes, TOKEN, Duration::from_secs(1));
+    let poll_period = Duration::from_secs(1);
+    let with_witness = |nodes| witness::cluster(nodes, TOKEN, poll_period);
     let cases: [(&str, &str, Cluster, PlainSteps); 6] = [
         (
             "follows",
@@ -102,7 +106,8 @@ pub(super) fn all() -> Vec<Scenario> {
 /// A scenario with two complete simulated machines. One dies, and the operator then makes each kind
 /// of change on the survivor.
 fn deployment_scenario((name, arbiter, fencing): (&str, Arbiter, FenceKind)) -> Option<Scenario> {
-    let layout = Layout::new(2, arbiter, fencing);
+    let nodes = 2;
+    let layout = Layout::new(nodes, arbiter, fencing);
     let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
     let text = "CF-13: a drained survivor makes each kind of change, and replaces its partner";
     Some(Scenario::new(format!("survivor-by-{name}"), text, cluster, move |world, prng| {
@@ -156,6 +161,7 @@ fn missed_by_the_winner(world: &mut World, token: Duration, expected: u64) -> Ch
     winners.truncate(world.hosts.len() / 2);
 
     let next = Cluster { token, ..(*with_version(world, 2)).clone() };
+    // The members do not learn that the switch was decided.
     withhold_installs(world);
     propose(world, coordinator, &Rc::new(next))?;
     until_exactly(world, "the coordinator switches", |world| {
@@ -182,19 +188,23 @@ fn missed_by_the_winner(world: &mut World, token: Duration, expected: u64) -> Ch
 
 /// The missed version changes nothing that affects quorum, so the winners switch to it (CF-13).
 fn winner_follows_missed_switch(world: &mut World) -> Check {
-    missed_by_the_winner(world, TOKEN, 2)
+    let final_version = 2;
+    missed_by_the_winner(world, TOKEN, final_version)
 }
 
 /// The missed version changes the token timeout, which the winners may not do while their quorum
 /// rests on the witness. So the losers go back to version 1 (CF-14).
 fn winner_keeps_its_version(world: &mut World) -> Check {
-    missed_by_the_winner(world, TOKEN * 2, 1)
+    let final_version = 1;
+    missed_by_the_winner(world, TOKEN * 2, final_version)
 }
 
 /// A survivor may remove its dead partner from the configuration only after a declaration.
 fn removal_needs_declaration(world: &mut World) -> Check {
     world.crash(0);
     act_together(world, &[1])?;
+
+    // This configuration names only host 1. Its proposal has no effect yet.
     let alone = Rc::new(without(world, &[0]));
     propose(world, 1, &alone)?;
     world.run_for(TOKEN * 2)?;
@@ -231,11 +241,13 @@ fn declaration_ends_at_restart(world: &mut World) -> Check {
 /// After a false declaration both sides have quorum, and each rotates the cluster's key. They must
 /// still be able to merge, with the higher version of the configuration.
 fn both_sides_rotate_keys(world: &mut World) -> Check {
+    // This exempts the run from the check that only one side has quorum.
     world.votes.may_split_brain = true;
     let paths = split(world, &[0]);
     declare_alone(world, 0)?;
 
-    // The number of each new key also serves as the version of its configuration.
+    // Host 1 rotates to key 2, and host 0 to key 3. The number of each key also serves as the
+    // version of its configuration. A host lists its current key first.
     for (host, key) in [(1, 2), (0, 3)] {
         let file = world.config_file(&with_version(world, key.into()), Some(key));
         _ = world.command(host, Command::ProposeConfig(file));

@@ -37,9 +37,15 @@ const THIRD: usize = 2;
 /// Long enough for any view change or grant.
 const SETTLE_TIME: Duration = Duration::from_secs(30);
 
+/// The wall clock adds 1 to the epoch per second, and each restart adds up to 4. So these
+/// numbers of quick restarts put the epoch up to 32 s and 80 s ahead of the clock.
+const RESTARTS_WITHIN_MARGIN: u32 = 8;
+const RESTARTS_BEYOND_MARGIN: u32 = 20;
+
 pub(super) fn all() -> Vec<Scenario> {
     let pair = Cluster { two_node: true, ..cluster(2) };
-    let with_witness = witness::cluster(2, pair.token, Duration::from_secs(1));
+    let poll_period = Duration::from_secs(1);
+    let with_witness = witness::cluster(2, pair.token, poll_period);
     let with_witness = Cluster { feature_level: FeatureLevel::LOCKS, ..with_witness };
     let cases: [(_, _, _, PlainSteps); 5] = [
         ("token-declared", "LK-14: the others are declared off", cluster(3), quorum_by_declaration),
@@ -56,10 +62,10 @@ pub(super) fn all() -> Vec<Scenario> {
             quorum_by_fencing,
         ),
         ("token-ahead", "LK-14: restarts put the epoch ahead of the clock", cluster(3), |world| {
-            ahead_of_the_clock(world, 8)
+            ahead_of_the_clock(world, RESTARTS_WITHIN_MARGIN)
         }),
         ("token-far-ahead", "LK-14: the lead exceeds the margin", cluster(3), |world| {
-            ahead_of_the_clock(world, 20)
+            ahead_of_the_clock(world, RESTARTS_BEYOND_MARGIN)
         }),
     ];
     let scenario = |(name, text, cluster, steps): (&str, _, _, PlainSteps)| {
@@ -68,6 +74,7 @@ pub(super) fn all() -> Vec<Scenario> {
     cases.map(scenario).into()
 }
 
+/// Requests the one lock that all scenarios use.
 fn request_lock(world: &mut World, host: usize) {
     if let Ok(name) = LockName::new("job") {
         let request = LockRequest::Acquire { id: 1, terms: LockTerms::new(name) };
@@ -124,7 +131,8 @@ fn quorum_by_declaration(world: &mut World) -> Check {
     // holder.
     world.crash(THIRD);
     world.start(THIRD);
-    pass_lock_to_cut_off_host(world, |_| {}, declare_others_off)
+    let needs_no_help = |_: &mut World| {};
+    pass_lock_to_cut_off_host(world, needs_no_help, declare_others_off)
 }
 
 /// Lowers the expected votes on the new holder, so that it has quorum alone. If that is refused,
@@ -134,9 +142,8 @@ fn declare_others_off(world: &mut World) {
     _ = world.command(NEW_HOLDER, Command::ChangeVotes { ticket: 1, change });
 }
 
-/// Each restart adds up to 4 to the epoch, so many quick `restarts` put the majority's epoch
-/// ahead of the clock. The majority grants the lock and dies, and the new holder takes over before
-/// the clock has caught up.
+/// Many quick `restarts` put the majority's epoch ahead of the clock. The majority grants the lock
+/// and dies, and the new holder takes over before the clock has caught up.
 fn ahead_of_the_clock(world: &mut World, restarts: u32) -> Check {
     settle(world)?;
     split(world, &[NEW_HOLDER]);
@@ -176,6 +183,8 @@ fn quorum_by_taking_witness(world: &mut World) -> Check {
     settle(world)?;
     world.run_for(SETTLE_TIME)?;
     witness::set_store_access(world, NEW_HOLDER, super::witness::away());
+
+    // The new holder gets its access back only when the old holder has won the vote.
     let reconnect =
         |world: &mut World| witness::set_store_access(world, NEW_HOLDER, StoreAccess::default());
     let take_vote = |world: &mut World| {

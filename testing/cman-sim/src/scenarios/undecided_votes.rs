@@ -31,7 +31,7 @@ use crate::{
     world::{World, action::Paths},
 };
 
-/// The host whose node has three of seven votes.
+/// In the weighted cluster of five, the host of the "heavy" node, which has three of seven votes.
 const HEAVY: usize = 4;
 
 /// With so many votes, one node outvotes two others and a quorum device that has two votes.
@@ -39,9 +39,14 @@ const MAJORITY_BESIDE_DEVICE: u32 = 6;
 
 pub(super) fn all() -> Vec<Scenario> {
     let mut weighted = Cluster::plain(5);
-    weighted.votes[HEAVY].1 = 3;
+    let (_, votes) = &mut weighted.votes[HEAVY];
+    *votes = 3;
+
+    // Here host 0 has three of six votes.
     let mut heavy_first = Cluster::plain(4).votes;
-    heavy_first[0].1 = 3;
+    let (_, votes) = &mut heavy_first[0];
+    *votes = 3;
+
     vec![
         Scenario::new(
             "undecided-departure",
@@ -198,8 +203,9 @@ fn departure_after_a_restart(world: &mut World) -> Check {
 }
 
 /// The coordinator gives itself a majority of the votes, but only it learns of the plan. The quorum
-/// device votes for it first, and later for the other two. The device's vote must not complete the
-/// change, or the coordinator would go on acting without the device.
+/// device, an external voter that picks one partition at a time, votes for the coordinator first,
+/// and later for the other two. The device's vote must not complete the change, or the coordinator
+/// would go on acting without the device.
 fn with_device(world: &mut World) -> Check {
     settle(world)?;
     let coordinator = coordinator(world);
@@ -283,12 +289,14 @@ fn two_changes(world: &mut World) -> Check {
     settle(world)?;
     let first_coordinator = coordinator(world);
     let long = token_timeout(world) * 10;
-    let paths_of_first = store_votes_alone(world, first_coordinator, 10)?;
+    let first_votes = 10;
+    let paths_of_first = store_votes_alone(world, first_coordinator, first_votes)?;
     wait_together(world, long, &others(world, &[first_coordinator]))?;
     world.run_for(long)?;
 
     let second_coordinator = coordinator(world);
-    let paths_of_second = store_votes_alone(world, second_coordinator, 2)?;
+    let second_votes = 2;
+    let paths_of_second = store_votes_alone(world, second_coordinator, second_votes)?;
 
     // The first coordinator returns, and the members adopt its ten votes.
     world.repair(&paths_of_first);
@@ -317,8 +325,10 @@ fn late_expected_votes(world: &mut World) -> Check {
     let coordinator = coordinator(world);
     let long = token_timeout(world) * 10;
     let rest = others(world, &[coordinator]);
+
+    // Two nodes are split off and evicted, so the coordinator keeps three of five votes.
     let away = &rest[2..];
-    let heavy = rest[2];
+    let future_heavy = away[0];
     let paths = split(world, away);
     wait_together(world, long, &others(world, away))?;
     world.run_for(long)?;
@@ -333,10 +343,11 @@ fn late_expected_votes(world: &mut World) -> Check {
     world.repair(&paths);
     wait_together(world, long, &rest)?;
     world.run_for(long / 2)?;
-    give_votes(world, heavy, 10)?;
+    give_votes(world, future_heavy, 10)?;
     world.run_for(long / 2)?;
 
-    // The coordinator wakes with its former members, apart from that node.
+    // The same two nodes are split off again, and now have eleven votes. The coordinator wakes on
+    // the other side, with the members that it had before its stall.
     split(world, away);
 
     world.run_for(long * 4)?;
@@ -348,12 +359,13 @@ fn late_expected_votes(world: &mut World) -> Check {
 /// afterwards, while it still has a lease under the old votes. The remaining two are a quorum by
 /// the new votes, but must wait for that lease to end.
 fn lease_by_the_earlier_count(world: &mut World) -> Check {
+    // The node with three votes starts first, so that it becomes the coordinator.
     let heavy = 0;
     world.start(heavy);
     wait_together(world, token_timeout(world) * 4, &[heavy])?;
     settle(world)?;
 
-    // Only `holder` keeps getting its lease renewed, so it ends later than all others.
+    // Only `holder` keeps getting its lease renewed, so that lease ends later than all others.
     let deputy = deputy(world);
     let holder = member(world);
     let staying = others(world, &[heavy, holder]);
@@ -364,7 +376,8 @@ fn lease_by_the_earlier_count(world: &mut World) -> Check {
 
     world.run_for(token_timeout(world) / 5)?;
 
-    // It does not learn of the view without the coordinator.
+    // The deputy replaces the coordinator. `holder` does not learn of that view, and an
+    // administrator evicts it at once.
     lose_frames(world, "Install", Some((deputy, holder)));
     lose_frames(world, "Heartbeat", Some((deputy, holder)));
     leave_remove(world, heavy)?;

@@ -5,10 +5,15 @@
 //! *plan* of the messages that all of them must still deliver. A sequence number is a *hole* if no
 //! surviving member has both its record and its message. A *safe* message is normally delivered
 //! only when all members have it. Messages whose fate on the other side of a partition is unknown
-//! are delivered after the *transitional* event.
+//! are delivered after the *transitional* event, which tells the application that the view is about
+//! to change.
 //!
 //! P2 to P6 are the guarantees of delivery in the specification. T is the token timeout, after
 //! which a silent member counts as dead.
+//!
+//! `paths(a, b)` are the one-way paths from the hosts `a` to the hosts `b`. `send` returns a key
+//! that identifies the message. Messages use the data port of a host, so closing that port leaves
+//! the host in its view for a while, but without messages.
 
 use cman_types::Prng;
 use core::time::Duration;
@@ -45,6 +50,7 @@ const SOON: Duration = Duration::from_millis(50);
 type Steps = fn(&mut World) -> Check;
 
 pub(super) fn all() -> Vec<Scenario> {
+    // The name, description, number of nodes and body of each scenario.
     let cases: [(&str, &'static str, usize, Steps); 7] = [
         (
             "resend-next-view",
@@ -164,12 +170,13 @@ fn two_orders(world: &mut World) -> Check {
     let with_records = [coordinator, near];
     let without_records = [low, middle, high];
 
-    // The names of the three senders give the order of their node ids.
+    // The three senders are named after their node ids. They send in another order: high, low,
+    // middle.
     world.cut(&paths(&with_records, &without_records));
-    let one = send(world, high, SMALL)?;
-    wait_delivered(world, SOON, &with_records, one)?;
-    let two = send(world, low, SMALL)?;
-    wait_delivered(world, SOON, &with_records, two)?;
+    let first = send(world, high, SMALL)?;
+    wait_delivered(world, SOON, &with_records, first)?;
+    let second = send(world, low, SMALL)?;
+    wait_delivered(world, SOON, &with_records, second)?;
     let safe = world.send_message(middle, SMALL, SAFE);
     world.run_for(SOON)?;
 
@@ -177,9 +184,10 @@ fn two_orders(world: &mut World) -> Check {
     wait_together(world, token_timeout(world) * 4, &with_records)?;
     wait_together(world, token_timeout(world) * 4, &without_records)?;
     let Some(safe) = safe else { return expect(world, false, "a safe message is taken") };
-    delivered_in_order(world, &with_records, &[one, two, safe])?;
-    // Without order records, messages are delivered in the order of their senders' ids.
-    delivered_in_order(world, &without_records, &[two, safe, one])?;
+    delivered_in_order(world, &with_records, &[first, second, safe])?;
+    // Without order records, messages are delivered in the order of their senders' ids: low,
+    // middle, high.
+    delivered_in_order(world, &without_records, &[second, safe, first])?;
 
     let is_transitional = |key: Key, hosts: &[usize], world: &World| {
         let mut all = hosts.iter().flat_map(|&host| deliveries_of(world, host, key));
@@ -187,8 +195,8 @@ fn two_orders(world: &mut World) -> Check {
     };
     // On the side without the coordinator, all messages come after the transitional event. The
     // safe message does so on both sides.
-    let after = is_transitional(one, &without_records, world)
-        && is_transitional(two, &without_records, world);
+    let after = is_transitional(first, &without_records, world)
+        && is_transitional(second, &without_records, world);
     expect(world, after, "the side without coordinator delivered it before")?;
     let after = is_transitional(safe, &with_records, world)
         && is_transitional(safe, &without_records, world);
@@ -197,8 +205,8 @@ fn two_orders(world: &mut World) -> Check {
     // The merge must not deliver anything again.
     reunite(world, &with_records, &without_records);
     heal(world)?;
-    delivered_in_order(world, &with_records, &[one, two, safe])?;
-    delivered_in_order(world, &without_records, &[two, safe, one])
+    delivered_in_order(world, &with_records, &[first, second, safe])?;
+    delivered_in_order(world, &without_records, &[second, safe, first])
 }
 
 /// A message reaches only nodes that then crash, so it leaves a hole. The survivors have two later
@@ -227,6 +235,8 @@ fn beyond_the_hole(world: &mut World) -> Check {
 
     let holes_before = world.coverage.count(CoveragePoint::Holes);
     world.crash_together(&crashing);
+
+    // A survivor's own message cannot depend on the hole, so it must be delivered.
     let own = send(world, b, SMALL)?;
     wait_together(world, token_timeout(world) * 4, &survivors)?;
     wait_delivered(world, SOON, &survivors, own)?;
@@ -286,7 +296,8 @@ fn early_free(world: &mut World) -> Check {
     let key = send(world, sender, SMALL)?;
     wait_delivered(world, SOON, &[coordinator, sender, a, b], key)?;
 
-    // After this time, the others no longer wait for the late member (R-55o).
+    // After this time, the senders no longer slow down for the late member (R-55o). The message
+    // must be kept for it all the same.
     world.run_for(SOON * 4)?;
     world.crash_together(&[coordinator, sender]);
     wait_stage(world, token_timeout(world) * 3, &[a, b, late], ProposalStage::Recover)?;
@@ -349,7 +360,9 @@ fn hole_is_filled_in_next_plan(world: &mut World) -> Check {
     let lack = [proposer, quick, slow];
     let survivors = [quick, slow, holder];
 
-    // Three members cannot get the first message, although order records still reach them.
+    // Three members cannot get the first message, although order records still reach them. Neither
+    // its sender nor `holder` reaches them, and they cannot ask the coordinator for it. For
+    // `quick`, that last path is cut below, when it has sent a message of its own.
     world.cut(&paths(&[sender, holder], &lack));
     world.cut(&paths(&[proposer, slow], &[coordinator]));
     world.network.data.close(slow);

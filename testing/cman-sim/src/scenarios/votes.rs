@@ -112,7 +112,7 @@ fn change_votes(world: &mut World, by: usize, change: VoteChange) -> Check {
     expect(world, result.is_ok(), format!("{change:?} is accepted: {result:?}"))
 }
 
-/// Requests on host `by` that the node on host `to` gets this number of votes.
+/// Requests on host `by` that the node on host `to` gets `votes` votes.
 fn set_votes(world: &mut World, by: usize, to: usize, votes: u32) -> Check {
     let node = world.hosts[to].node;
     change_votes(world, by, VoteChange::Votes { node, votes })
@@ -121,16 +121,16 @@ fn set_votes(world: &mut World, by: usize, to: usize, votes: u32) -> Check {
 /// Two of five nodes get quorum when an administrator lowers the expected votes.
 fn expected_lowered(world: &mut World) -> Check {
     settle(world)?;
-    let left = [0, 1];
+    let survivors = [0, 1];
     world.crash_together(&[2, 3, 4]);
     let within = token_timeout(world) * 3;
-    wait_together(world, within, &left)?;
-    let claims_quorum = left.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
+    wait_together(world, within, &survivors)?;
+    let claims_quorum = survivors.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
     expect(world, !claims_quorum, "two of five do not act")?;
 
     change_votes(world, 0, VoteChange::Expected { votes: 2 })?;
-    until(world, within, "two nodes have quorum", |world| all_have_quorum(world, &left))?;
-    let shown = left.map(|host| status(world, host).map(|status| status.expected_votes));
+    until(world, within, "two nodes have quorum", |world| all_have_quorum(world, &survivors))?;
+    let shown = survivors.map(|host| status(world, host).map(|status| status.expected_votes));
     expect(world, shown == [Some(2); 2], format!("two are expected: {shown:?}"))?;
 
     // The nodes that were down must learn of the change when they return.
@@ -146,6 +146,7 @@ fn expected_lowered(world: &mut World) -> Check {
 fn votes_while_healing(world: &mut World, prng: &mut Prng) -> Check {
     settle(world)?;
 
+    // The majority consists of hosts 2 to 4, and the votes of host 2 change.
     let changed = 2;
     for round in 0..16u32 {
         let paths = split(world, &[0, 1]);
@@ -188,6 +189,9 @@ fn votes_and_death(world: &mut World, prng: &mut Prng) -> Check {
         heal(world)?;
         world.run_for(token_timeout(world))?;
 
+        // The coordinator crashes at the first confirmation of its plan, right after sending that
+        // plan, or when half of the members have the decision. It restarts after one to five token
+        // timeouts.
         let points =
             [TriggerPoint::FirstRecovered, TriggerPoint::Recovers, TriggerPoint::InstallsHalf];
         let back_after =
@@ -233,6 +237,9 @@ fn votes_missed(world: &mut World, prng: &mut Prng) -> Check {
         let rest: Vec<usize> = acting.into_iter().filter(|&host| host != coordinator).collect();
         let (heavy, deaf) =
             if prng.below(2) == 0 { (rest[0], rest[1]) } else { (rest[1], rest[0]) };
+
+        // In the stage `Recover` the coordinator has sent its plan, and collects confirmations. So
+        // `deaf` gets the plan, but nothing after it.
         set_votes(world, coordinator, heavy, 4)?;
         wait_stage(world, within, &[coordinator], ProposalStage::Recover)?;
         world.cut(&[(coordinator, deaf), (heavy, deaf)]);
@@ -240,6 +247,7 @@ fn votes_missed(world: &mut World, prng: &mut Prng) -> Check {
             |world: &World| votes_of(world, coordinator, heavy).is_some_and(|votes| votes > 1);
         wait_for_moment(world, within, "the new votes count", counts)?;
 
+        // The split moves, so that `deaf` is on the side of the two absent nodes.
         world.repair(&paths);
         split(world, &[coordinator, heavy]);
         world.run_for(token_timeout(world) * 8)?;
@@ -264,6 +272,7 @@ fn heavy_node_alone(world: &mut World) -> Check {
             others(world, &[heavy]).into_iter().map(|host| (heavy, host)).collect();
         let within = token_timeout(world) * 4;
 
+        // The paths to the others are cut while the coordinator collects their confirmations.
         set_votes(world, heavy, heavy, 5)?;
         wait_stage(world, within, &[heavy], ProposalStage::Recover)?;
         let counts = |world: &World| votes_of(world, heavy, heavy) == Some(5);
@@ -295,6 +304,7 @@ fn changes_keep_quorum(world: &mut World) -> Check {
         world.run_for(token_timeout(world) * 2)?;
     }
 
+    // The nodes now have 3 + 1 + 1 votes.
     change_votes(world, by, VoteChange::Expected { votes: 7 })?;
     world.run_for(token_timeout(world) * 2)?;
     let shown = status(world, 0).map(|status| (status.votes, status.expected_votes, status.needed));
@@ -410,6 +420,7 @@ fn rest_dead(world: &mut World) -> Check {
 /// vote valid. Here the scenario takes the place of that program on host 0. The two nodes
 /// and the device have one vote each.
 fn quorum_device(world: &mut World) -> Check {
+    // This switches off the simulator's own programs for the device.
     world.quorum_device = None;
     let within = token_timeout(world) * 4;
     world.start(0);
@@ -420,6 +431,7 @@ fn quorum_device(world: &mut World) -> Check {
     let register = Command::DeviceRegister { name: b"disk".to_vec(), votes: 1 };
     let result = world.command(0, register);
     expect(world, result.is_ok(), format!("it is registered: {result:?}"))?;
+    // This device votes for the node as such, and names no particular view (`ring`).
     let result = world.command(0, Command::DevicePoll { available: true, ring: None });
     expect(world, result.is_ok(), format!("it is polled: {result:?}"))?;
     world.run_for(token_timeout(world))?;
@@ -442,7 +454,7 @@ fn quorum_device(world: &mut World) -> Check {
     let lost = world.lost_quorum.len();
     expect(world, lost == 0, format!("{lost} losses of quorum, none expected"))?;
 
-    // Without polls, the vote expires.
+    // Without polls, the vote expires after two poll periods.
     let within = DEVICE_POLL * 2 + Duration::from_secs(1);
     until(world, within, "the device is not polled and expires", |world| {
         !all_have_quorum(world, &[0])

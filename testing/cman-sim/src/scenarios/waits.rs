@@ -6,7 +6,8 @@
 //! `Case` describes, and lets `Deployment::time_wait` compare the real wait with that promise.
 //!
 //! A node is fenced by switching off its `Power` through its management *board*, or by its `Guard`,
-//! which lets a watchdog reset it. `agent_seconds` is how long the fence agent runs.
+//! which lets a watchdog reset it. With `PowerThenGuard`, the guard is the fallback if the board
+//! fails. `agent_seconds` is how long the fence agent runs.
 
 use cman_config::combinations::{
     Arbiter,
@@ -39,7 +40,8 @@ pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().filter_map(scenario).collect()
 }
 
-/// Builds the scenario for one case. A cluster of two nodes gets a witness to decide splits.
+/// Builds the scenario for one case. A cluster of two nodes gets a witness, which is a voter on
+/// shared storage, to decide splits.
 fn scenario((name, nodes, fencing, case): (&str, usize, FenceKind, Case)) -> Option<Scenario> {
     let arbiter = if nodes == 2 { Arbiter::Witness } else { Arbiter::Majority };
     let layout = Layout::new(nodes, arbiter, fencing);
@@ -61,6 +63,8 @@ fn scenario((name, nodes, fencing, case): (&str, usize, FenceKind, Case)) -> Opt
 /// with one vote each.
 fn has_defaults(cluster: &Cluster) -> bool {
     let Some(parsed) = cluster.parsed() else { return false };
+
+    // By default, a lost node is fenced at once, and the delay after a join is three minutes.
     let has_default_delays = parsed.fencing.automatic.is_some_and(|delays| {
         delays.after_loss.as_secs() == 0 && delays.after_join.as_secs() == 180
     });

@@ -4,8 +4,9 @@
 //! The *witness* decides between two equal halves of a cluster. It is a log on shared storage, the
 //! *store*, whose last *record* names the nodes that have its vote. Only a node that the last
 //! record names may write the next one. A *program* on each node reads the log once per poll
-//! period, and reports the vote to its daemon. If the record names a single node, that node has a
-//! *sole vote*, which it keeps even without the store.
+//! period, and reports the vote to its daemon. An operator can *take* the vote for a node that the
+//! record does not name. From the feature level `SOLE_VOTE` on, a node that the record names alone
+//! has a *sole vote*, which it keeps even without the store.
 //!
 //! A `StoreAccess` describes the connection of one host to the store, with its delays and faults. A
 //! node *acts* while it has quorum and an unexpired lease. Throughout each run, the simulator's
@@ -84,6 +85,7 @@ fn pair() -> Cluster {
 
 pub(super) fn all() -> Vec<Scenario> {
     let good = StoreAccess::default();
+    // Each of these connections is tried with each way in which a node can fail.
     let stores = [
         ("fast", good),
         ("slow", StoreAccess { request_delay: ms(150), answer_delay: ms(150), ..good }),
@@ -119,6 +121,7 @@ pub(super) fn all() -> Vec<Scenario> {
 
 /// Scenarios whose witness is on a shared disk.
 fn with_a_disk() -> Vec<Scenario> {
+    // The name, description, number of nodes and body of a scenario.
     type Case = (&'static str, &'static str, usize, fn(&mut World) -> Check);
     let cases: [Case; 9] = [
         ("fast", "one of two nodes fails in each way", 2, |world| {
@@ -162,10 +165,12 @@ fn with_a_disk() -> Vec<Scenario> {
 fn unfinished_proposal(world: &mut World) -> Check {
     let has_proposal = |world: &World| {
         let disk = world.witness.as_ref().and_then(|witness| witness.disk.as_ref());
+        // Each host has its own slot on the disk.
         disk.and_then(|disk| disk.slots[0].state()).is_some_and(|state| state.accepted.is_some())
     };
 
-    // A host that sees another disk cannot write to the witness.
+    // A host that sees another disk cannot write to the witness. That keeps host 1 out from the
+    // start, and stops host 0 as soon as its proposal is written.
     let other_disk = StoreAccess { is_unmounted: true, ..StoreAccess::default() };
     set_store_access(world, 1, other_disk);
     split(world, &[0]);
@@ -349,7 +354,8 @@ fn with_other_times() -> Vec<Scenario> {
             "the node with the old times loses the store: the other one waits for those",
             witness::cluster(2, ms(6000), ms(4000)),
             |world| {
-                missed_switch(world, (ms(400), ms(200)), |world, _, old| {
+                let new_token_and_poll = (ms(400), ms(200));
+                missed_switch(world, new_token_and_poll, |world, _, old| {
                     set_store_access(world, old, away())
                 })
             },
@@ -408,8 +414,8 @@ pub(super) fn acts_alone(world: &World, hosts: &[usize]) -> bool {
     together(world, hosts) && all_have_quorum(world, hosts)
 }
 
-/// Checks that one of `parts` acts in a view of its own in time, and has never lost quorum. Then
-/// ends all faults.
+/// `parts` lists the groups of hosts that may win. Checks that one of them acts in a view of its
+/// own in time, and has never lost quorum. Then ends all faults.
 pub(super) fn one_continues(world: &mut World, within: Duration, parts: &[&[usize]]) -> Check {
     until(world, within, "a part acts", |world| parts.iter().any(|part| acts_alone(world, part)))?;
     world.run_for(LONG / 4)?;
@@ -443,7 +449,8 @@ fn each_failure(world: &mut World, connection: StoreAccess) -> Check {
             for host in 0..2 {
                 set_store_access(world, host, connection);
             }
-            // The offset spreads the failures over the poll period.
+            // Each kind of failure comes a seventh of a poll period later than the one before, so
+            // that they hit different moments between two polls.
             world.run_for(LONG / 4 + POLL * index / 7)?;
             wait_for_votes(world)?;
 
@@ -471,6 +478,7 @@ fn each_failure(world: &mut World, connection: StoreAccess) -> Check {
     Ok(())
 }
 
+/// The even hosts are split from the odd ones. Either half may win.
 fn halves(world: &mut World) -> Check {
     let half: Vec<usize> = (0..world.hosts.len()).step_by(2).collect();
     let rest = others(world, &half);
@@ -503,6 +511,7 @@ fn store_away(world: &mut World) -> Check {
     }
 
     world.run_for(Duration::from_secs(3600))?;
+    // The program knows that the store no longer confirms its vote.
     expect(world, standing(world, 0) == Some(Standing::Unconfirmed), "that is known")?;
 
     for host in 0..2 {
@@ -530,6 +539,7 @@ fn was_away(world: &mut World) -> Check {
     world.start(0);
     until(world, LONG, "the last node starts alone", |world| acts_alone(world, &[0]))?;
 
+    // Host 1 starts again, apart from host 0, and an operator takes the vote for it.
     split(world, &[0]);
     world.start(1);
     world.run_for(LONG / 4)?;
@@ -537,7 +547,8 @@ fn was_away(world: &mut World) -> Check {
 }
 
 /// An operator takes the vote for `host`, although the other node is still running. `meanwhile`
-/// runs as soon as the new record exists. The other node must stop before `host` acts.
+/// runs as soon as the new record exists. The other node must stop before `host` acts, which the
+/// checkers verify.
 fn taken_by(world: &mut World, host: usize, meanwhile: impl Fn(&mut World) -> Check) -> Check {
     let records = |world: &World| world.witness.as_ref().map(|witness| witness.records.len());
     let before = records(world);
@@ -571,6 +582,7 @@ fn late_answers(world: &mut World) -> Check {
         world.run_for(POLL * 5)?;
     }
 
+    // Host 0 still gets the answers that are on their way, and then loses the store.
     taken_by(world, 1, |world| {
         world.run_for(ms(1300))?;
         set_store_access(world, 0, away());
@@ -616,6 +628,7 @@ fn missed_switch(
 ) -> Check {
     world.configurations_change = true;
 
+    // The two configurations will differ, so the checkers only watch for a split brain.
     for host in &mut world.hosts {
         host.observed = false;
     }

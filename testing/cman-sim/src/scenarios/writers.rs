@@ -1,13 +1,17 @@
 //! Scenarios about what the cluster remembers of *writers*: machines that may be writing to shared
-//! storage because they hold the lock of a unit with fencing (FR-14 to FR-19).
+//! storage because they hold the lock of a systemd unit with fencing (FR-14 to FR-19).
 //!
 //! While a writer is absent and not fenced, no such unit may start elsewhere. The members keep that
-//! knowledge on their disks, so that it survives restarts. A *guard* is a program that promises to
-//! stop a node's work within a certain time after a loss of quorum, by a watchdog reset if
-//! necessary. The *witness* is a voter on shared storage that decides between two nodes.
+//! knowledge on their disks, in a *record* for each node, so that it survives restarts. A *guard*
+//! is a program that promises to stop a node's work within a certain time after a loss of quorum,
+//! by a watchdog reset if necessary. The *witness* is a voter on shared storage that decides
+//! between two nodes.
 //!
 //! The scenarios request locks and report fencings themselves, in place of the real programs. So a
 //! unit "starts" when its lock is granted, and runs for as long as the scenario likes.
+//!
+//! A node can also be fenced *at the storage*, which then refuses its writes. That node *unfences*
+//! itself to get its access back.
 
 use cman_node::{FenceRequest, FenceStep, Session};
 use cman_replicated::{
@@ -54,8 +58,10 @@ const SESSION: Session = Session(2_000_000);
 pub(super) fn all() -> Vec<Scenario> {
     let stored = |cluster| Cluster { feature_level: FeatureLevel::STORED_FENCING, ..cluster };
     let three = stored(Cluster::plain(3));
+    // The nodes of this cluster are fenced at the storage.
     let storage = Cluster { unfences: true, feature_level: FeatureLevel::LOCKS, ..three.clone() };
     let pair = stored(witness::cluster(2, three.token, PERIOD));
+    // This pair has a quorum device, which is an external voter, in place of the witness.
     let device = Cluster { device_configured: true, ..pair.clone() };
     let cases: [(&str, &str, &Cluster, PlainSteps); 19] = [
         ("left-over", "a new daemon finds a unit, and stays fenced", &storage, left_over),
@@ -180,6 +186,7 @@ fn left_over(world: &mut World) -> Check {
     lose_holder(world)?;
     report(world, 0, 2, fenced_by("fence_scsi"))?;
 
+    // The new daemon finds the unit in `unit_files`.
     world.crash(2);
     world.hosts[2].unit_files.extend(name(UNIT));
     world.heal();
@@ -197,6 +204,8 @@ fn left_over(world: &mut World) -> Check {
 fn interrupted(world: &mut World) -> Check {
     settle(world)?;
     let mut machines = Machines::new(world, Method::Storage, 1);
+    // `machines` runs the automatic fencing on all hosts. With this delay, it fences no node during
+    // the scenario.
     machines.settings.after_loss = LONG * 10;
     machines.run(world, LONG * 3)?;
     split(world, &[2]);
@@ -215,8 +224,8 @@ fn interrupted(world: &mut World) -> Check {
     expect_start(world, 2)
 }
 
-/// A standby is fenced at the storage, and returns. It must start no unit until it has its storage
-/// back (FR-15).
+/// A standby, which is a node that runs no unit, is fenced at the storage, and returns. It must
+/// start no unit until it has its storage back (FR-15).
 fn no_storage(world: &mut World) -> Check {
     form_with_guards(world)?;
     split(world, &[2]);
@@ -270,6 +279,8 @@ fn device_returns(world: &mut World) -> Check {
 
     expect_start(world, 1)?;
 
+    // Host 0 regains quorum. Its unit still waits shortly before the time that the guard has
+    // promised is over.
     give_device(world, 0)?;
     expect_no_start(world, 0, Duration::from_millis(GUARD.within_ms.into()) - MOMENT * 2)?;
     expect_record(world, 0, 1, |record| record.standing == Standing::Lost)?;
@@ -295,6 +306,8 @@ fn waits_for_former_machine(world: &mut World) -> Check {
 /// still wait for it, even after a restart (FR-16).
 fn removed(world: &mut World) -> Check {
     lose_holder(world)?;
+
+    // The new configuration leaves out the last node, which is that of host 2.
     let mut smaller = Cluster { config_version: 2, ..Cluster::clone(&world.cluster()) };
     smaller.hosts = Some(world.hosts.iter().map(|host| host.node).collect());
     smaller.votes.pop();
@@ -420,7 +433,7 @@ fn return_unseen(world: &mut World, disk: DiskMode) -> Check {
     world.crash(observer);
     world.set_disk_mode(observer, DiskMode::Works(USUAL_LATENCY));
 
-    // After the first restart, the stale host must have corrected its record too.
+    // The second round checks that the first restart has not left a wrong record on the disks.
     for _ in 0..2 {
         restart(world, &[stale, observer])?;
         request_lock(world, stale, UNIT, LockKind::FencedUnit);
@@ -434,8 +447,8 @@ fn returned(world: &mut World) -> Check {
     return_unseen(world, DiskMode::Works(USUAL_LATENCY))
 }
 
-/// The observer could not store the return, so the two do not have enough complete disks to trust
-/// any record (FR-19).
+/// The observer could not store the return. Only one of the three disks is then known to be
+/// complete, which is too few to trust any record (FR-19).
 fn lost_memory(world: &mut World) -> Check {
     return_unseen(world, DiskMode::Fails)
 }
@@ -475,6 +488,8 @@ fn restored(world: &mut World) -> Check {
     form_with_guards(world)?;
     world.run_for(LONG)?;
     world.crash_together(&[0, 1]);
+
+    // The backup is written over what host 0 has stored. The 0 is the number of that write.
     world.hosts[0].disk.unwritten_memory = backup.map(|memory| (0, memory));
     world.hosts[0].disk.write_memory();
 

@@ -9,7 +9,7 @@
 //!
 //! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
 //! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
-//! the invariants throughout.
+//! the invariants throughout. A `Cluster` stands for the content of a configuration file.
 
 use cman_node::{Command, State};
 use cman_types::{ConfigId, Prng};
@@ -93,6 +93,7 @@ pub(super) fn with_other_configurations(
             // The stored state may expect the votes that another file gave to the device.
             world.reinstall(host, &original);
         }
+        // Key 0 is the one with which every host begins.
         world.hosts[host].keys = vec![Some(0)];
         world.hosts[host].observed = true;
         world.start(host);
@@ -124,9 +125,10 @@ fn stop_all(world: &mut World, hosts: &[usize]) {
 /// What operators and machines do to the cluster.
 struct Faults {
     original: Rc<Cluster>,
+    /// The groups of network paths that are cut at present.
     cuts: Vec<Paths>,
-    /// When the disk of each host will have caught up with its writes. A node that crashed earlier
-    /// would forget how votes were counted, and the guarantees do not cover that.
+    /// When the disk of each host will have caught up with its writes. A node that crashed before
+    /// that time would forget how votes were counted, and the guarantees do not cover that.
     written_at: BTreeMap<usize, Real>,
 }
 
@@ -137,11 +139,13 @@ impl Faults {
             device.disconnect_some(world.now, self.original.silence_limit());
         }
 
+        // The size of each range is the weight of its event.
         match prng.below(12) {
             0..=2 => self.propose_and_disturb(world, prng, host)?,
             3 => self.crash(world, host),
             4 => start(world, host),
             5 => {
+                // Each host is put on one of two sides.
                 let sides: Vec<usize> = (0..world.hosts.len()).map(|_| prng.index(2)).collect();
                 let paths = world.paths_between(&sides);
                 world.cut(&paths);
@@ -186,8 +190,8 @@ impl Faults {
     }
 
     /// When the first node has switched, the nodes that it no longer names are cut off before they
-    /// can leave, and all others restart. These must still wait for the leases of the deleted nodes
-    ///
+    /// can leave, and all others restart. The restarted nodes must still wait for the leases of the
+    /// deleted ones.
     fn restart_without_deleted(&mut self, world: &mut World, prng: &mut Prng) -> Check {
         let version = |world: &World| newest_agreed(world).map(|host| host.cluster.config_version);
         let before = version(world);
@@ -220,14 +224,14 @@ impl Faults {
 
         let end = world.now + nanos(self.original.silence_limit());
         world.run_while(end, |world| switched(world).is_empty())?;
-        let Some(&hub) = switched(world).first() else { return Ok(()) };
+        let Some(&first) = switched(world).first() else { return Ok(()) };
         world.run_while(end, |world| switched(world).len() < 2)?;
 
-        let mute = between(&[hub], &others(world, &[hub]));
-        let mute: Paths = mute.into_iter().filter(|&(from, _)| from == hub).collect();
+        let mute = between(&[first], &others(world, &[first]));
+        let mute: Paths = mute.into_iter().filter(|&(from, _)| from == first).collect();
         world.cut(&mute);
         world.run_for(self.original.silence_limit() / 10)?;
-        self.crash(world, hub);
+        self.crash(world, first);
         world.repair(&mute);
         Ok(())
     }
@@ -320,13 +324,14 @@ impl Faults {
 
     /// Makes the disk of a host slow, full or hanging for a random time.
     fn break_disk(&mut self, world: &mut World, prng: &mut Prng, host: usize) {
-        let slow = up_to_percent_of_token(world, prng, 1200);
-        let modes = [DiskMode::Works(slow), DiskMode::Fails, DiskMode::Hangs];
-        let mode = modes[prng.index(3)];
+        let latency = up_to_percent_of_token(world, prng, 1200);
+        let modes = [DiskMode::Works(latency), DiskMode::Fails, DiskMode::Hangs];
+        let mode = modes[prng.index(modes.len())];
         let span = up_to_percent_of_token(world, prng, 1000);
         world.impair_disk_for(span, host, mode);
 
-        let written_at = world.now + nanos(span + slow + USUAL_LATENCY * 10);
+        // A write that begins just before the fault ends can still take `latency`.
+        let written_at = world.now + nanos(span + latency + USUAL_LATENCY * 10);
         let known = self.written_at.entry(host).or_default();
         *known = written_at.max(*known);
     }
@@ -377,7 +382,7 @@ impl ConfigHistory {
         let mut config_of_view = BTreeMap::new();
         for (index, host) in world.hosts.iter().enumerate() {
             if !host.is_in_agreed_config() {
-                self.newest.remove(&index); // The node begins with the operator's file.
+                self.newest.remove(&index); // It starts anew from the operator's file.
             }
             let Some(running) = &host.running else { continue };
             let id = running.node.config_id();
@@ -427,6 +432,8 @@ fn become_fully_formed(world: &mut World) -> Check {
     for _ in 0..2 {
         let newest = newest_agreed(world).map(|host| (Rc::clone(&host.cluster), host.keys.clone()));
         for index in 0..world.hosts.len() {
+            // Such a node cannot rejoin by itself, so the operator stops it, and gives it the
+            // newest file and keys below.
             let was_removed = lacks_key(world, index, newest.as_ref());
             if was_removed {
                 world.crash(index);

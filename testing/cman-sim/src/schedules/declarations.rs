@@ -20,7 +20,8 @@ use crate::{
     world::World,
 };
 
-/// Only nodes of a minority run while the declaration holds, so the declaration is true.
+/// The administrator tells the truth: no node outside the minority runs while the declaration
+/// holds.
 pub(super) const DECLARED: Schedule = Schedule {
     name: "declared-off",
     text: "a minority declares the others off and stops; then all start on both sides of a cut",
@@ -31,6 +32,7 @@ pub(super) const DECLARED: Schedule = Schedule {
 
 fn declared(world: &mut World, prng: &mut Prng) -> Applicable {
     let cluster = world.cluster();
+    // The minority is worked out from the configured votes, so nothing else may decide quorum.
     if cluster.two_node || cluster.device_votes > 0 || world.votes.may_differ(&cluster) {
         return Ok(false);
     }
@@ -48,6 +50,7 @@ fn declared(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(false);
     };
 
+    // All other nodes crash, and the remaining members declare them off.
     heal(world)?;
     let absent = (0..world.hosts.len()).filter(|host| !members.contains(host));
     world.crash_together(&absent.collect::<Vec<_>>());
@@ -61,7 +64,8 @@ fn declared(world: &mut World, prng: &mut Prng) -> Applicable {
         disturb(world, prng, &minority)?;
     }
 
-    // The declaration ends with its daemons. Then the minority and the majority start apart.
+    // The declaration ends with its daemons. Then the minority and the majority start apart, and
+    // the checkers verify that they do not both have quorum.
     for &host in &minority {
         world.crash(host);
     }

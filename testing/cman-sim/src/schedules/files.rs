@@ -36,6 +36,8 @@ fn mixed_files(world: &mut World, prng: &mut Prng) -> Applicable {
     let all = shuffled(world, prng);
     stop_all(world, &all);
     allow_different_configurations(world);
+
+    // There are two or three files, with versions from 1 on.
     let newest = 2 + prng.below(2);
     let files: Vec<Rc<Cluster>> =
         (1..=newest).map(|version| Rc::new(draw_file(prng, &original, version))).collect();
@@ -51,6 +53,7 @@ fn mixed_files(world: &mut World, prng: &mut Prng) -> Applicable {
     world.configurations_change = false;
     for host in all {
         world.reinstall(host, &original);
+        // The checkers have ignored most properties of the hosts while their files differed.
         world.hosts[host].observed = true;
         world.start(host);
     }
@@ -67,18 +70,23 @@ fn stop_all(world: &mut World, hosts: &[usize]) {
 /// cluster has a quorum device, the file may give it other votes, or leave it out.
 pub(super) fn draw_file(prng: &mut Prng, original: &Cluster, version: u64) -> Cluster {
     let mut file = Cluster { config_version: version, ..original.clone() };
+
+    // All simulated hosts remain, but each node is left out of the file with a chance of one in
+    // three.
     file.hosts = Some(original.votes.iter().map(|(node, _)| *node).collect());
     file.votes.retain(|_| prng.below(3) != 0);
     if file.is_empty() {
         file.votes.clone_from(&original.votes);
     }
 
+    // One file in three gives each node one to three votes.
     if prng.below(3) == 0 {
         for (_, votes) in &mut file.votes {
             *votes = 1 + u32::try_from(prng.below(3)).unwrap_or(0);
         }
     }
 
+    // Half of the files with two nodes use two-node mode, which needs one vote each.
     file.two_node = file.len() == 2 && prng.below(2) == 0;
     if file.two_node {
         for (_, votes) in &mut file.votes {
@@ -87,6 +95,7 @@ pub(super) fn draw_file(prng: &mut Prng, original: &Cluster, version: u64) -> Cl
     }
     file.wait_for_all = file.two_node;
 
+    // Half of the files give the device other votes, and a quarter of these do not name it.
     if file.device_votes > 0 && prng.below(2) == 0 {
         file.device_votes = 1 + u32::try_from(prng.below(file.len() as u64)).unwrap_or(0);
         file.device_configured = prng.below(4) != 0;

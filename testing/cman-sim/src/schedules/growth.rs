@@ -1,8 +1,9 @@
 //! Schedules in which many nodes join at once whose votes the cluster did not expect.
 //!
 //! Their votes are expected from the join on, which raises the majority. But a node that has just
-//! started may not help to renew leases yet, because it may have forgotten earlier promises. The
-//! old members must keep quorum all the same.
+//! started may not help to renew leases yet, because it may have forgotten a promise to support no
+//! other partition for a while. A node has quorum only while a majority renews its lease. The old
+//! members must keep quorum all the same.
 //!
 //! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
 //! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
@@ -59,6 +60,7 @@ fn back_at_once(world: &mut World, prng: &mut Prng) -> Applicable {
 
     heal(world)?;
     let mut stay = shuffled(world, prng);
+    // At most half of the nodes stay.
     let stay_count = 1 + prng.index(stay.len() / 2);
     let gone = stay.split_off(stay_count);
     if !remove_votes(world, &stay, &gone)? {
@@ -66,7 +68,8 @@ fn back_at_once(world: &mut World, prng: &mut Prng) -> Applicable {
     }
 
     world.lost_quorum.clear();
-    // In a view of all nodes, no node has to wait for forgotten promises. So one often stays away.
+    // If all nodes are in the view, no other partition exists, and forgotten promises do not
+    // matter. So in most runs one node stays away.
     let absent_count = usize::from(prng.chance(70 * PERCENT));
     let returning = &gone[absent_count..];
     join(world, prng, &stay, returning)?;
@@ -75,7 +78,8 @@ fn back_at_once(world: &mut World, prng: &mut Prng) -> Applicable {
 }
 
 fn added_at_once(world: &mut World, prng: &mut Prng) -> Applicable {
-    // With a tie-breaker the new half may be a majority, and the members refuse that (CF-04).
+    // With a tie-breaker, the added half could have quorum by itself. The members refuse such a
+    // configuration (CF-04).
     if !is_suitable(world) || !world.cluster().vote_options.tie_breakers.is_empty() {
         return Ok(false);
     }
@@ -126,8 +130,8 @@ pub(super) fn remove_votes(world: &mut World, stay: &[usize], gone: &[usize]) ->
         }
     }
 
-    // If several coordinators have left in quick succession, the leases are low and need time to
-    // recover.
+    // If several coordinators have left in quick succession, the leases are close to their end, and
+    // need time to be renewed.
     world.run_for(token_timeout(world) / 2)?;
     act_soon(world, stay)
 }

@@ -58,11 +58,15 @@ fn heavy_sleeper(world: &mut World, prng: &mut Prng) -> Applicable {
     let cluster = world.cluster();
     let is_needed_for_quorum = |host: &usize| {
         let without = cluster.expected_votes() - cluster.votes_of(world.hosts[*host].node);
-        without < cluster.needed(0)
+        let removed_votes = 0;
+        without < cluster.needed(removed_votes)
     };
+    // Without quorum, a rejoin is delayed for at most five tokens. `views_max` assumes that
+    // this limit applies, and not the general one.
     let is_delay_long_enough = cluster.token * 5 <= REJOIN_DELAY_MAX;
-    // Without quick views, the others would wait for the stalled node instead of evicting it, and
-    // no rejoin delay would apply.
+    // Quick views are a test option that turns off the wait for silent members. Without it, the
+    // others would wait for the stalled node instead of evicting it, and no rejoin delay would
+    // apply.
     let is_evicted_at_once = world.options.quick_views == QuickViews::Everywhere;
     if cluster.two_node || cluster.len() < 3 || !is_delay_long_enough || !is_evicted_at_once {
         return Ok(false);
@@ -80,6 +84,7 @@ fn heavy_sleeper(world: &mut World, prng: &mut Prng) -> Applicable {
     world.run_for(cluster.silence_limit() * 2)?;
 
     let sleeper = faults::coordinator(world).unwrap_or(heavy);
+    // In tenths of a token. Both stalls are long enough for an eviction.
     let (stall_tenths, period_tenths) = if prng.below(2) == 0 { (19, 28) } else { (12, 18) };
     let stall = token_timeout(world) * stall_tenths / 10;
     let period = token_timeout(world) * period_tenths / 10;

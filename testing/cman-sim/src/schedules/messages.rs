@@ -2,7 +2,7 @@
 //!
 //! A sender splits its messages into units, and may have only a window of them in flight. The rest
 //! waits in its queue. The coordinator sends order records, which give each unit its place in the
-//! common order.
+//! common order. A "safe" message is delivered only when all members have it.
 //!
 //! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
 //! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
@@ -64,6 +64,9 @@ pub(super) const FULL_QUEUE: Schedule = Schedule {
 /// More than the window of all senders together.
 const HUGE_MESSAGE: usize = 5 << 20;
 
+/// Any small message will do where this size is used.
+const TINY_BYTES: usize = 10;
+
 /// The size of the messages that fill a queue.
 const FILLER_BYTES: usize = 1 << 20;
 /// No queue holds so many of these messages.
@@ -82,18 +85,21 @@ fn cut_message(world: &mut World, prng: &mut Prng) -> Applicable {
     let Some(coordinator) = faults::coordinator(world).filter(|&host| host != sender) else {
         return Ok(false);
     };
+
+    // How many units the sender has sent, and how many bytes are in its queue.
     let progress = |world: &World| {
         let running = world.hosts[sender].running.as_ref();
         let stats = running.and_then(|running| running.node.stream_stats());
         stats.map_or((0, 0), |stats| (stats.sent_units, stats.queued_bytes))
     };
 
+    // Without a coordinator no unit is ordered, so the window stays full.
     world.crash(coordinator);
     let (units_before, _) = progress(world);
     let mut draw_safety = || if prng.below(2) == 0 { SAFE } else { NOT_SAFE };
     world.send_message(sender, HUGE_MESSAGE, draw_safety());
-    world.send_message(sender, 10, NOT_SAFE);
-    world.send_message(sender, 10, draw_safety());
+    world.send_message(sender, TINY_BYTES, NOT_SAFE);
+    world.send_message(sender, TINY_BYTES, draw_safety());
 
     // After this time, the sender has sent its first window, and the rest is still queued.
     world.run_for(Duration::from_millis(5))?;
@@ -117,8 +123,9 @@ fn full_queue(world: &mut World, prng: &mut Prng) -> Applicable {
     let accepted = (0..FILLER_COUNT)
         .take_while(|_| world.send_message(sender, FILLER_BYTES, NOT_SAFE).is_some())
         .count();
-    world.send_message(sender, 10, NOT_SAFE);
+    world.send_message(sender, TINY_BYTES, NOT_SAFE);
 
+    // In half of the runs, one of the two crashes while the queue is full.
     match prng.below(4) {
         0 => world.crash(coordinator),
         1 => world.crash(sender),
@@ -126,6 +133,8 @@ fn full_queue(world: &mut World, prng: &mut Prng) -> Applicable {
     }
     world.run_for(token_timeout(world) * 3)?;
     heal(world)?;
+
+    // The queue was full if it accepted some of the messages, but not all.
     Ok((1..FILLER_COUNT).contains(&accepted))
 }
 
@@ -139,12 +148,14 @@ fn left_behind(world: &mut World, _prng: &mut Prng) -> Applicable {
         return Ok(false);
     }
 
+    // The counter `Laggards` grows when a member is evicted for lagging behind. There is something
+    // to lag behind only while messages are sent.
     let before = world.coverage.count(CoveragePoint::Laggards);
     world.network.data.close(laggard);
     let span = token_timeout(world) * 5;
     let end = world.now + nanos(span);
     while world.now < end && world.coverage.count(CoveragePoint::Laggards) == before {
-        world.send_message(laggard, 10, NOT_SAFE);
+        world.send_message(laggard, TINY_BYTES, NOT_SAFE);
         world.run_for(Duration::from_millis(20))?;
     }
     let evicted = world.coverage.count(CoveragePoint::Laggards) > before;
@@ -158,7 +169,8 @@ fn left_behind(world: &mut World, _prng: &mut Prng) -> Applicable {
 /// Sends a message, and waits a short time for all `receivers` to deliver it. Returns whether they
 /// did.
 fn send_to(world: &mut World, sender: usize, receivers: &[usize]) -> Applicable {
-    let Some(key) = world.send_message(sender, 50, NOT_SAFE) else { return Ok(false) };
+    let bytes = 50;
+    let Some(key) = world.send_message(sender, bytes, NOT_SAFE) else { return Ok(false) };
     let has_delivered = |world: &World, host: usize| {
         world.hosts[host].me().is_some_and(|me| world.messages.has_delivered(&me, &key))
     };
@@ -184,6 +196,7 @@ fn lost_cause(world: &mut World, prng: &mut Prng) -> Applicable {
     let crashed_count = if survivors.len() >= 4 { 2 } else { 1 };
     let mut doomed = survivors.split_off(survivors.len() - crashed_count);
     let sender = doomed[0];
+    // If only one node besides the coordinator crashes, there is no separate reader.
     let reader = doomed[crashed_count - 1];
     doomed.push(coordinator);
 

@@ -1,11 +1,12 @@
 //! Schedules: sequences of faults with which a random run begins.
 //!
-//! Some errors show only if several things happen in the right order: a voter restarts within a
-//! lease *and* is on the other side of a partition. Chance alone produces that once in hundreds of
-//! runs. Most runs therefore begin with one of these schedules, and continue with random faults.
+//! Some errors show only if several things happen in the right order: for example, a node restarts
+//! while another one still relies on its vote, *and* comes up on the other side of a partition.
+//! Chance alone produces that once in hundreds of runs. Most runs therefore begin with one of these
+//! schedules, and continue with random faults.
 //!
-//! Unlike a scenario, a schedule has to cope with whatever cluster the run has drawn from its seed,
-//! and draws its own details at random.
+//! A scenario is a fixed test with a fixed cluster. A schedule, in contrast, has to cope with
+//! whatever cluster the run has drawn from its seed, and draws its own details at random.
 
 mod config_updates;
 mod declarations;
@@ -120,6 +121,7 @@ pub fn run_one(world: &mut World, prng: &mut Prng) -> Check {
     while !untried.is_empty() {
         let index = prng.index(untried.len());
         let schedule = untried[index];
+        // This removes all copies of a schedule that has several chances.
         untried.retain(|other| other.name != schedule.name);
 
         // The previous schedule may have injected faults before it found that it does not apply.

@@ -27,8 +27,7 @@ use crate::{
     world::World,
 };
 
-/// The longest rejoin delay. The schedule waits a little less, because the coordinator's clock may
-/// be fast.
+/// The longest rejoin delay.
 const REJOIN_DELAY: Duration = Duration::from_secs(60);
 
 /// A second node with the id of a member, at another address, is rejected.
@@ -58,7 +57,7 @@ pub(super) const DEAF_STARTER: Schedule = Schedule {
     run: deaf_starter,
 };
 
-/// A response proves that a node is running only if it answers the current challenge. So replayed
+/// A node proves that it is running by answering a fresh challenge. So replayed
 /// datagrams of an earlier daemon must have no effect.
 pub(super) const ECHOES: Schedule = Schedule {
     name: "echoes",
@@ -82,8 +81,8 @@ fn echoes(world: &mut World, _: &mut Prng) -> Applicable {
         _ = wait_for(world, span, is_fully_formed)?;
     }
 
-    // The host becomes the coordinator, so all nodes would be affected if a replay passed for a
-    // restart of it.
+    // All others restart, which makes the host the coordinator. Then all nodes would be affected if
+    // they mistook a replay for a restart of that host.
     world.crash_together(&others(world, &[host]));
     world.run_for(span)?;
     heal(world)?;
@@ -98,8 +97,8 @@ fn echoes(world: &mut World, _: &mut Prng) -> Applicable {
 
 /// A random host other than the coordinator.
 fn any_member(world: &World, prng: &mut Prng) -> Option<usize> {
-    let hub = faults::coordinator(world)?;
-    shuffled(world, prng).into_iter().find(|&host| host != hub)
+    let coordinator = faults::coordinator(world)?;
+    shuffled(world, prng).into_iter().find(|&host| host != coordinator)
 }
 
 fn twin(world: &mut World, _: &mut Prng) -> Applicable {
@@ -162,6 +161,8 @@ fn deaf_starter(world: &mut World, prng: &mut Prng) -> Applicable {
     }
 
     let Some(lost_at) = come_and_go(world, host, &rest)? else { return Ok(true) };
+    // The node must be deaf before the delay ends. The coordinator's clock may be fast, so this
+    // waits a little less than the whole delay.
     world.run_until(lost_at + nanos(REJOIN_DELAY * 98 / 100))?;
     world.run_for(Duration::from_millis(200))?;
     let inward = paths_to(world, host);
@@ -189,7 +190,8 @@ fn come_and_go(world: &mut World, host: usize, rest: &[usize]) -> Result<Option<
             return Ok(None);
         }
 
-        // The first delay is only a second.
+        // The first delay is only a second. If the node is not back after this time, it has got a
+        // long one.
         if !wait_for(world, within * 2 + Duration::from_secs(2), is_fully_formed)? {
             return Ok(Some(lost_at));
         }

@@ -1,9 +1,10 @@
 //! Schedules that try to give two sides a lease, and so quorum, at the same time.
 //!
-//! A lease rests on the promises of a majority of voters not to help another side until it ends.
-//! These promises must hold even if a voter restarts, or a clock is fast. The coordinator exchanges
-//! heartbeats with all members, which renews their leases. While it is silent, the next member in
-//! line, its deputy, does so in its place. Either of them is called a hub.
+//! A node has quorum only while its lease is valid. A lease rests on the promises of a majority of
+//! voters not to help another side until it ends. These promises must hold even if a voter
+//! restarts, or a clock is fast. The coordinator exchanges heartbeats with all members, which
+//! renews their leases. While it is silent, the next member in line, its deputy, does so in its
+//! place. Either of them is called a hub.
 //!
 //! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
 //! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
@@ -70,14 +71,15 @@ fn rival_deputies(world: &mut World, prng: &mut Prng) -> Applicable {
     voters.retain(|host| ![hub, first_deputy, leaving].contains(host));
     let Some(rival) = voters.pop() else { return Ok(false) };
 
-    // A leave starts a view change, which gets stuck until the coordinator crashes.
+    // A leave starts a view change, which gets stuck because its plan is lost. Then the coordinator
+    // crashes. Resetting `script` ends the loss of frames.
     lose_frames(world, "RecoveryPlan", None);
     leave(world, leaving)?;
     world.run_for(token_timeout(world) / 20)?;
     world.crash(hub);
     world.script = None;
 
-    // The two deputies do not hear of each other, so both become hubs.
+    // `rival` hears the first deputy neither directly nor through a relay, so both become hubs.
     lose_frames(world, "Relay", None);
     world.cut(&between(&[first_deputy], &[rival]));
     let apart = token_timeout(world) + up_to_percent_of_token(world, prng, 60);
@@ -104,7 +106,8 @@ struct Sides {
 /// Tries random divisions of the cluster, and returns the first in which both sides need the voter.
 fn draw_sides(world: &World, prng: &mut Prng) -> Option<Sides> {
     let cluster = world.cluster();
-    (0..40).find_map(|_| {
+    let attempts = 40;
+    (0..attempts).find_map(|_| {
         let mut hosts = shuffled(world, prng);
         let voter = hosts.pop()?;
         let (first, second): (Vec<_>, Vec<_>) = hosts.into_iter().partition(|_| prng.below(2) == 0);
@@ -118,7 +121,8 @@ impl Sides {
         let votes = |side: &[usize]| -> u32 {
             side.iter().map(|&host| cluster.votes_of(world.hosts[host].node)).sum()
         };
-        let needed = cluster.needed(0);
+        let removed_votes = 0;
+        let needed = cluster.needed(removed_votes);
         let of_voter = votes(&[self.voter]);
         !cluster.two_node
             && [&self.first, &self.second].into_iter().all(|side| {
@@ -149,7 +153,8 @@ fn forgotten(world: &mut World, prng: &mut Prng) -> Applicable {
     if prng.below(2) == 0 && !wait_for(world, within * 5, |world| together(world, &first))? {
         return Ok(false);
     }
-    // The first side has lost the voter, and delays its rejoin. This waits until the delay is over.
+    // The first side has recently lost the voter, and so refuses to readmit it for a moment. This
+    // waits until that is over.
     world.run_for(Duration::from_secs(2))?;
 
     // The voter restarts on the first side.

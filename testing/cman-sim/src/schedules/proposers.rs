@@ -38,7 +38,8 @@ pub(super) const NEARLY_DEAF: Schedule = Schedule {
     run: nearly_deaf,
 };
 
-/// The member that the coordinator happened to hear must not help to evict another.
+/// A deaf coordinator that hears one member for a moment may propose a view of just those two. That
+/// member must not help it to evict a healthy one.
 pub(super) const DEAF_TWICE: Schedule = Schedule {
     name: "deaf-twice",
     text: "a deaf coordinator receives one member for a moment, and later all: a majority stays",
@@ -88,6 +89,8 @@ fn nearly_deaf(world: &mut World, prng: &mut Prng) -> Applicable {
     heal(world)?;
     world.run_for(token_timeout(world) * 3)?;
 
+    // The deaf hub briefly hears some members: the coordinator just one, and the deputy half of the
+    // cluster.
     let (deaf, heard_count) = if prng.chance(50 * PERCENT) {
         (coordinator(world), 1)
     } else {
@@ -123,6 +126,7 @@ fn deaf_twice(world: &mut World, prng: &mut Prng) -> Applicable {
 /// becomes deaf again.
 fn recover_and_relapse(world: &mut World, prng: &mut Prng, deaf_for: Duration) -> Check {
     let inbound = paths_to(world, coordinator(world));
+    // At least one of the other members is unheard, and at least one is not.
     let unheard_count = 1 + prng.index(world.hosts.len() - 2);
     receive_again_when_given_up(world, deaf_for, unheard_count)?;
 
@@ -177,8 +181,8 @@ fn lossy_member(world: &mut World, prng: &mut Prng) -> Applicable {
     }
     world.run_for(token_timeout(world) * 4)?;
 
-    // In such a cluster the checkers would accept the eviction of a second member, so this is
-    // checked here.
+    // If the cluster keeps quorum without two nodes, the checkers would not notice that a healthy
+    // member is evicted beside the bad one. So that is checked here.
     if tolerates_two_failures(world) {
         kept_quorum(world, &others(world, &[bad]))?;
     }
@@ -187,13 +191,15 @@ fn lossy_member(world: &mut World, prng: &mut Prng) -> Applicable {
 }
 
 fn late_deputy(world: &mut World, prng: &mut Prng) -> Applicable {
-    // A view may wait for the vote of a quorum device, which takes longer than a short token.
+    // With a quorum device, the next view may have to wait for its vote, and so come later than
+    // `crash_both_hubs` allows.
     if world.hosts.len() < 4 || world.cluster().device_votes > 0 {
         return Ok(false);
     }
 
     heal(world)?;
     world.run_for(token_timeout(world) * 3)?;
+    // The deputy crashes this long after the coordinator, shortly before it would propose a view.
     let pause = token_timeout(world) * 7 / 10 + up_to_percent_of_token(world, prng, 10);
     crash_both_hubs(world, pause)?;
     Ok(true)

@@ -104,6 +104,8 @@ fn older_basis(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(false);
     }
 
+    // `gone` are the removed nodes: two or three, so that an odd number remains. `away` are the `k`
+    // nodes that are cut off, and `near` are the `k` that stay with the voter.
     let mut near = shuffled(world, prng);
     let gone = near.split_off(host_count - if host_count % 2 == 1 { 2 } else { 3 });
     let Some(voter) = near.pop() else { return Ok(false) };
@@ -112,6 +114,7 @@ fn older_basis(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(true);
     }
 
+    // The nodes of `away` are cut off from all others.
     let near_with_returned: Vec<usize> = near.iter().chain(&gone).copied().collect();
     world.cut(&between(&away, &near_with_returned));
     world.cut(&between(&away, &[voter]));
@@ -120,6 +123,7 @@ fn older_basis(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(true);
     }
 
+    // The removed nodes return to the side of the voter.
     start_hosts(world, &gone);
     if !act_soon(world, &[near_with_voter, gone].concat())? {
         return Ok(true);
@@ -127,6 +131,7 @@ fn older_basis(world: &mut World, prng: &mut Prng) -> Applicable {
     let within = token_timeout(world) * 4;
     world.run_for(within)?;
 
+    // The voter restarts on the side of `away`.
     world.crash(voter);
     world.cut(&between(&[voter], &near_with_returned));
     world.repair(&between(&[voter], &away));
@@ -158,6 +163,7 @@ fn halves(world: &mut World, prng: &mut Prng) -> Applicable {
     let right = [&second_half[..], &[joins_second]].concat();
     world.cut(&between(&left, &right));
     let span = token_timeout(world) * 3;
+    // The removed nodes return either right after the split, or when the halves have noticed it.
     if prng.below(2) == 0 {
         world.run_for(span)?;
     }
@@ -175,6 +181,8 @@ fn given_up_elsewhere(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(false);
     }
 
+    // Two nodes are removed first, two are cut off, and one is always a member. The rest are
+    // removed later.
     let mut removed_later = shuffled(world, prng);
     let removed_first = removed_later.split_off(removed_later.len() - 2);
     let away = removed_later.split_off(removed_later.len() - 2);
@@ -190,7 +198,7 @@ fn given_up_elsewhere(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(true);
     }
 
-    // The others readmit the first two. Then all of them but one give up their own votes.
+    // The nodes of `here` readmit the first two. Then those of `removed_later` give up their votes.
     start_hosts(world, &removed_first);
     let final_members = [removed_first, always_member].concat();
     if !act_soon(world, &[&removed_later[..], &final_members].concat())?

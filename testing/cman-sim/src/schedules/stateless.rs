@@ -1,9 +1,9 @@
-//! Schedules in which nodes without stored state start behind a cut, where they would be a majority
-//! by their configuration file.
+//! Schedules in which nodes without stored state start behind a cut in the network, where they
+//! would be a majority by their configuration file.
 //!
-//! They cannot know whether the votes have changed, so they must abstain. A file that a
-//! cluster has written carries a mark, by which such a node knows that it is not founding a new
-//! cluster.
+//! They cannot know whether the votes have changed, so they must abstain: their votes do not count
+//! towards quorum. A file that a cluster has written carries a mark, by which such a node
+//! knows that it is not founding a new cluster.
 //!
 //! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
 //! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
@@ -77,9 +77,11 @@ fn never_started(world: &mut World, prng: &mut Prng) -> Applicable {
         })?;
         switch(world, &running, &grown)?;
 
+        // The nodes that have never run start now, with either file.
         let stateless = others(world, &running);
         for &host in &stateless {
-            // A node that keeps the first file takes over the newer one from the others.
+            // A node that the first file does not name needs the newer one. A node that keeps the
+            // first file gets the newer one from the others when the cut ends.
             if !named.contains(&host) || prng.chance(50 * PERCENT) {
                 world.copy_marked_config(host, &grown);
             }
@@ -102,6 +104,8 @@ fn lost_state(world: &mut World, prng: &mut Prng) -> Applicable {
     heal(world)?;
     let mut stay = shuffled(world, prng);
     let is_founded = act_soon(world, &stay)?;
+
+    // More than half of the nodes give up their votes.
     let gone = stay.split_off((stay.len() - 1) / 2);
     if !is_founded || !remove_votes(world, &stay, &gone)? {
         return Ok(false);

@@ -19,8 +19,9 @@ use crate::{
     world::World,
 };
 
-/// When two sides with quorum meet, one of them gives way, and neither delays the other for long
-///
+/// When two sides with quorum meet, one of them gives up its view. A node that is lost repeatedly
+/// has to wait before it may rejoin, but neither side may impose that on the other for long (R-116,
+///
 pub(super) const TWO_QUORUMS: Schedule = Schedule {
     name: "two-quorums",
     text: "two nodes, either of which acts alone, are parted again and again: soon together",
@@ -55,9 +56,11 @@ fn two_quorums(world: &mut World, prng: &mut Prng) -> Applicable {
 
 fn device_takeover(world: &mut World, prng: &mut Prng) -> Applicable {
     let cluster = world.cluster();
-    // The vote must count on all members within one heartbeat interval, which grows with the token
-    // timeout. Their programs poll the device every 50 ms, and their clocks can drift apart by as
-    // much again.
+
+    // To keep quorum without a gap, the vote must begin to count on all survivors within one
+    // heartbeat interval. That can take 100 ms: 50 ms between two polls of the device, and as much
+    // for the drift of their clocks. The interval grows with the token timeout, so short timeouts
+    // are left out.
     let is_token_long_enough = cluster.token >= Duration::from_secs(2);
     if cluster.device_votes == 0 || !cluster.device_configured || !is_token_long_enough {
         return Ok(false);
@@ -68,14 +71,17 @@ fn device_takeover(world: &mut World, prng: &mut Prng) -> Applicable {
         hosts.iter().map(|&host| cluster.votes_of(world.hosts[host].node)).sum()
     };
 
-    // Picks survivors that have quorum only with the device. The coordinator is among them, because
-    // quorum may pause if it dies together with its deputies.
+    // Picks survivors that have quorum only with the device. The coordinator is sorted to the
+    // front, so that it survives: quorum may pause if it dies together with the members that would
+    // stand in for it.
+    let removed_votes = 0;
+    let needed = cluster.needed(removed_votes);
     let mut survivors = shuffled(world, prng);
     survivors.sort_by_key(|&host| host != coordinator(world));
-    while survivors.len() > 1 && votes(&survivors) >= cluster.needed(0) {
+    while survivors.len() > 1 && votes(&survivors) >= needed {
         survivors.pop();
     }
-    if votes(&survivors) + cluster.device_votes < cluster.needed(0) {
+    if votes(&survivors) + cluster.device_votes < needed {
         return Ok(false);
     }
 

@@ -64,30 +64,32 @@ fn undecided(world: &mut World, prng: &mut Prng) -> Applicable {
     }
 
     heal(world)?;
-    let hub = coordinator(world);
-    let rest: Vec<usize> = shuffled(world, prng).into_iter().filter(|&host| host != hub).collect();
+    let proposer = coordinator(world);
+    let rest: Vec<usize> =
+        shuffled(world, prng).into_iter().filter(|&host| host != proposer).collect();
     let [lacking, sleeper, slow, ..] = rest[..] else { return Ok(false) };
     let timeout = token_timeout(world);
     world.stall(sleeper, timeout + up_to_percent_of_token(world, prng, 250));
-    crash_with_plan(world, hub, lacking, slow)?;
+    crash_with_plan(world, proposer, lacking, slow)?;
 
+    // Each fault splits the network in two, isolates one host, or separates two hosts.
     for _ in 0..=prng.below(BREAKS_MAX) {
         let pause = up_to_percent_of_token(world, prng, 80);
         world.run_for(pause)?;
         let sides: Vec<usize> =
             world.hosts.iter().map(|_| usize::from(prng.chance(50 * PERCENT))).collect();
-        let pair = shuffled(world, prng);
+        let hosts = shuffled(world, prng);
         let paths = match prng.below(3) {
             0 => world.paths_between(&sides),
-            1 => paths_to_and_from(world, pair[0]),
-            _ => vec![(pair[0], pair[1]), (pair[1], pair[0])],
+            1 => paths_to_and_from(world, hosts[0]),
+            _ => vec![(hosts[0], hosts[1]), (hosts[1], hosts[0])],
         };
         let cut_time = timeout / 5 + up_to_percent_of_token(world, prng, 200);
         world.cut_for(cut_time, paths);
     }
 
     world.run_for(timeout * 4)?;
-    world.start(hub);
+    world.start(proposer);
     heal(world)?;
     Ok(true)
 }
@@ -139,6 +141,7 @@ fn partial_plan(world: &mut World, prng: &mut Prng) -> Applicable {
         world.run_for(pause)?;
         let restarted = world.draw_host();
         world.crash(restarted);
+        // This starts every node that is down, including a crashed proposer.
         for host in 0..world.hosts.len() {
             world.start(host);
         }
@@ -175,8 +178,8 @@ pub(super) fn withhold_plan(
     }
     let Some(proposer) = proposer(world) else { return Ok((None, Paths::new())) };
 
-    // The paths from the proposer are cut until it has moved on to the stage in which it sends the
-    // plan.
+    // The proposal has been sent already. The paths to `lacking` stay cut until the proposer has
+    // entered its next stage, and so has sent the plan in vain.
     let mut lacking = draw_side(world, prng);
     lacking.retain(|&host| host != proposer);
     let one_way = lacking.iter().map(|&host| (proposer, host)).collect::<Paths>();

@@ -18,7 +18,9 @@ pub(super) enum Command {
         started: bool,
         seed: u64,
     },
+    /// Lets nodes without quorum form a view at once, instead of waiting for silent members.
     QuickViews,
+    /// Lets this host support the next wire version too.
     Newer(usize),
     Config {
         host: usize,
@@ -35,6 +37,7 @@ pub(super) enum Command {
         host: usize,
         target: usize,
     },
+    /// Marks these hosts as holding state that must not be merged.
     Dirty(Vec<usize>),
     Send {
         host: usize,
@@ -44,8 +47,11 @@ pub(super) enum Command {
     },
     /// Loses datagrams or holds them back, for `drop`, `hold` and `split`.
     Drop(Vec<Loss>),
+    /// Ends all losses, and delivers the datagrams that were held back.
     Pass,
+    /// Hits the next node that proposes a view with this fault, at this point of the view change.
     Strike(TriggeredFault, TriggerPoint),
+    /// Adds these kinds of frames to the output. `Ignore` removes them again.
     Trace(Vec<String>),
     Ignore(Vec<String>),
     Run(Duration),
@@ -63,7 +69,7 @@ const DEFAULT_AWAIT_TIME: Duration = Duration::from_secs(30);
 /// The size of the messages of `send`, unless the command gives one.
 const DEFAULT_MESSAGE_BYTES: usize = 50;
 
-/// How long a proposer is cut off or stalled.
+/// How long the fault of a `strike` lasts, unless it is a crash.
 const FAULT_TIME: Duration = Duration::from_secs(3);
 
 impl Command {

@@ -53,6 +53,7 @@ impl File {
             while let Some((_, line)) = lines.next_if(|(_, line)| line.starts_with('#')) {
                 comments.push(line.to_owned());
             }
+            // The first run of comments is the head. Each later one belongs to a block.
             if head.is_none() {
                 head = Some(comments);
                 continue;
@@ -113,6 +114,7 @@ mod tests {
     fn a_file_is_written_as_it_was_read() {
         let file = File::parse(TEXT).unwrap();
         assert_eq!(file.blocks.len(), 2);
+        // These are the lines of `nodes 3` and `crash 1`.
         assert_eq!((file.blocks[0].line, file.blocks[1].line), (4, 10));
         assert_eq!(file.blocks[1].commands, ["crash 1", "run 1s"]);
         assert_eq!(file.rules().collect::<Vec<_>>(), ["R-20", "R-21"]);

@@ -41,7 +41,8 @@ const NODES_MAX: usize = 9;
 /// How long it may take until all nodes are in one view.
 const FORMATION_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Runs one scenario. It has no world until the command `nodes` or `hosts` creates one.
+/// Runs one scenario. It has no world, which is the simulated cluster, until the command `nodes` or
+/// `hosts` creates one.
 #[derive(Debug, Default)]
 pub(super) struct Player {
     world: Option<World>,
@@ -170,12 +171,17 @@ fn execute(world: &mut World, command: &Command) -> Check {
                 }
             }
         }
-        Command::Strike(fault, point) => world.arm(*point, *fault, 1),
+        Command::Strike(fault, point) => {
+            let times = 1;
+            world.arm(*point, *fault, times);
+        }
         Command::Pass => world.release(),
         Command::Run(span) => world.run_for(*span)?,
         Command::Await { hosts, within } => {
             let begin = world.now;
             helpers::wait_together(world, *within, hosts)?;
+
+            // The time is rounded to tenths of a second.
             const TENTH_SECOND_NS: u64 = 100_000_000;
             let tenths = (world.now - begin + TENTH_SECOND_NS / 2) / TENTH_SECOND_NS;
             add_output(world, format!("after {}.{} s", tenths / 10, tenths % 10));
@@ -246,6 +252,7 @@ fn views(world: &World) -> Vec<String> {
 fn state(world: &World, host: &Host) -> String {
     let Some(running) = &host.running else { return "off".to_owned() };
     let Some(view) = &running.view else { return "in no view".to_owned() };
+    // A node is frozen while it takes part in a view change.
     let frozen = if running.node.is_working() { "" } else { ", frozen or lost" };
     let quorate = if host.claims_quorum(world.now) { "quorate" } else { "not quorate" };
     format!("in {} {}, {quorate}{frozen}", words::view(view.id), words::nodes(view.nodes()))
@@ -253,7 +260,9 @@ fn state(world: &World, host: &Host) -> String {
 
 /// The messages that were delivered since the last call, with one line for each node and view.
 /// `7:n1#3` is the third message of n1, at position 7 of the view's sequence. A message that never
-/// got a position has a dash instead. Labels show where the phases at the end of the view begin.
+/// got a position has a dash instead. "at the end" marks the messages that were delivered only
+/// while the view was ending, and "transitional" those of them that departed members may not have
+/// delivered.
 fn delivered(world: &mut World) -> Vec<String> {
     let mut lines: BTreeMap<(usize, ViewId), String> = BTreeMap::new();
     let mut phases: BTreeMap<(usize, ViewId), Phase> = BTreeMap::new();

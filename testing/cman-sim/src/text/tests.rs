@@ -77,6 +77,7 @@ fn text_scenarios_show_each_rule_of_view_change_and_recovery() {
             wanted.extend(rules(page, section));
         }
     }
+    // If the format of the pages changed, no rule would be found, and the checks below would pass.
     assert!(wanted.len() > 20, "the pages are read: {wanted:?}");
 
     let exceptions = BTreeMap::from(EXCEPTIONS);
@@ -103,7 +104,8 @@ fn text_scenarios_have_description_and_rules() {
     for (path, text) in files() {
         let file = File::parse(&text).unwrap();
         let name = path.display();
-        assert!(file.head.first().is_some_and(|line| line.len() > 12), "{name} has no description");
+        let longer_than_a_stub = |line: &String| line.len() > 12;
+        assert!(file.head.first().is_some_and(longer_than_a_stub), "{name} has no description");
         assert!(file.rules().count() > 0, "{name} names no rule");
         for rule in file.rules() {
             assert!(specified.contains(&format!("**{rule} ")), "{name}: {rule} is no rule");

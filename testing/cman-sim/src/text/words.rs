@@ -49,6 +49,7 @@ fn list(items: impl IntoIterator<Item = impl Display>) -> String {
 #[must_use]
 pub fn shorten(line: &str) -> Option<String> {
     let (node, event) = line.split_once(' ')?;
+    // The script traces frames by itself, and commands stand in the scenario already.
     if event.starts_with("sends ") || event.starts_with("executes ") {
         return None;
     }
@@ -237,6 +238,8 @@ fn vote_change(change: Option<VoteChange>) -> String {
     }
 }
 
+/// A member's answer to a proposal: the view that it comes from (its origin), the ballots whose
+/// outcome it does not know, and what it holds of the messages of that view.
 fn describe_flush_reply(flush: &FlushReply, names: &Names<'_>) -> String {
     let pending = match flush.pending.as_slice() {
         [] => String::new(),
@@ -257,6 +260,8 @@ fn describe_flush_reply(flush: &FlushReply, names: &Names<'_>) -> String {
     )
 }
 
+/// The proposer's plan. It has one *lineage* for each view from which members come, with the rest
+/// of that view's sequence.
 fn describe_recovery_plan(recover: &RecoveryPlan, names: &Names<'_>) -> String {
     let lineage = |lineage: &ViewEnd| {
         let members = nodes(lineage.members.iter());
@@ -268,7 +273,7 @@ fn describe_recovery_plan(recover: &RecoveryPlan, names: &Names<'_>) -> String {
     format!("RecoveryPlan {} {}", view(recover.ballot), lineages.join("; "))
 }
 
-/// Units of one sender: `n1/3`, or `n1/3-5`.
+/// Units of one sender: `n1/3`, or `n1/3-5`. An unknown sender is shown by its index: `?5/3`.
 fn units(view: ViewId, run: Run, names: &Names<'_>) -> String {
     let sender = names(view, run.sender);
     let sender = sender.map_or(format!("?{}", run.sender), |node| format!("{node:?}"));
@@ -328,6 +333,7 @@ mod tests {
                 salt: cman_types::Salt::default(),
             },
         };
+        // The member with index 1 is n1, and that with index 2 is n2. All others are unknown.
         let names = |_, index: u16| NodeId::new(u32::from(index)).filter(|node| node.get() < 3);
         let run = |sender, count| Run { sender, from: 7, count };
 

@@ -1,9 +1,10 @@
 //! Simulates a shared disk as the store of the witness, which is a log whose last record decides a
 //! tie between nodes.
 //!
-//! Each node owns one [`Slot`] on the disk, which holds two copies of its state. The real
-//! [`Client`] of each host serves one request at a time, in a series of *accesses*. An access is
-//! either a *look*, which reads all slots, or the write of one copy.
+//! On each host, a *program* sends requests to read or create a record. Each node owns one [`Slot`]
+//! on the disk, which holds two copies of its state. The real [`Client`] of each host serves one
+//! request at a time, in a series of *accesses*. An access is either a *look*, which reads all
+//! slots, or the write of one copy.
 //!
 //! The delays and faults of an access come from the [`StoreAccess`](super::StoreAccess) of its
 //! host. A write may hang, fail, or be torn, but it never overtakes the next write of its host
@@ -30,7 +31,9 @@ use crate::{
 const HANG_STEP: Duration = Duration::from_millis(100);
 /// After this time the kernel reports an access without an answer as failed.
 const ACCESS_TIMEOUT: Duration = Duration::from_secs(3);
-/// No access is faster, so that two hosts can overlap, and a pause separates them.
+/// Every access takes at least this long. Without any duration, the accesses of two hosts would
+/// never overlap, and the pause after a conflict, which depends on that duration, would not
+/// separate them.
 const ACCESS_TIME_MIN: Duration = Duration::from_micros(200);
 
 /// An *orphan* is a request whose program has ended, or has lost its daemon. A killed program stops
@@ -83,6 +86,7 @@ pub enum Access {
 
 impl Disk {
     pub(super) fn new(slots: usize, first_record: &[u8]) -> Self {
+        // All slots begin with record 1.
         let slots = vec![Slot::of(State::decided(1, first_record.into())); slots];
         Self { slots, queues: BTreeMap::new() }
     }
@@ -101,7 +105,7 @@ pub(super) fn send(world: &mut World, sender: Sender, request: Request) -> Optio
     begin_next(world, sender.host)
 }
 
-/// Whether the program that has sent a request still runs.
+/// Whether the program that has sent a request still runs, and still has its daemon.
 fn is_awaited(world: &World, sender: Sender) -> bool {
     let program = world.witness.as_ref().and_then(|witness| witness.programs.get(&sender.host));
     let daemon = world.hosts[sender.host].me();
@@ -143,14 +147,16 @@ fn begin_next(world: &mut World, host: usize) -> Option<()> {
 /// Schedules the arrival of a host's next access at the disk, after `pause` and the usual delay.
 fn schedule_access(world: &mut World, host: usize, pause: Duration) -> Option<()> {
     let witness = world.witness.as_mut()?;
-    let access = witness.accesses[host];
+    let connection = witness.accesses[host];
+    // On a disk, `late_writes` only makes a write slow.
     let is_write = !queue_of(witness, host)?.job.as_ref()?.writes.is_empty();
-    let jitter = access.jitter + if is_write { access.late_writes } else { Duration::ZERO };
-    let at = world.now + witness.delay(pause + access.request_delay + ACCESS_TIME_MIN, jitter);
+    let jitter = connection.jitter + if is_write { connection.late_writes } else { Duration::ZERO };
+    let at = world.now + witness.delay(pause + connection.request_delay + ACCESS_TIME_MIN, jitter);
     world.plan_witness(at, WitnessEvent::Disk(host, Access::Arrives));
     Some(())
 }
 
+/// Handles the next event in the current access of a host.
 pub(super) fn handle(world: &mut World, host: usize, access: Access) -> Option<()> {
     let now = world.now;
     let local = world.hosts[host].clock.local(now);
@@ -192,28 +198,31 @@ fn arrive(world: &mut World, host: usize) -> Option<()> {
     let sender = queue_of(world.witness.as_mut()?, host)?.job.as_ref()?.sender;
     let is_orphan = !is_awaited(world, sender);
     let witness = world.witness.as_mut()?;
-    let access = witness.accesses[host];
-    let mut returns_at = world.now + witness.delay(access.answer_delay, access.jitter);
+    let connection = witness.accesses[host];
+    let mut returns_at = world.now + witness.delay(connection.answer_delay, connection.jitter);
     let Witness { disk, prng, .. } = witness;
     let Disk { slots, queues } = disk.as_mut()?;
     let job = queues.get_mut(&host)?.job.as_mut()?;
 
     // While the disk is unreachable, 19 of 20 attempts hang, and the others fail below.
-    let is_held = access.hangs || (access.holds_writes && !job.writes.is_empty());
-    if (access.is_unreachable && prng.below(20) > 0) || is_held {
+    let is_held = connection.hangs || (connection.holds_writes && !job.writes.is_empty());
+    if (connection.is_unreachable && prng.below(20) > 0) || is_held {
         let again = WitnessEvent::Disk(host, Access::Arrives);
         world.plan_witness(world.now + nanos(HANG_STEP), again);
         return Some(());
     }
 
     let slot = job.slot;
-    let failure_rate = if is_orphan { ORPHAN_FAILURES_PER_MILLION } else { access.failing_writes };
+    let failure_rate =
+        if is_orphan { ORPHAN_FAILURES_PER_MILLION } else { connection.failing_writes };
     // The copy that changes, and its new content. A torn copy has none.
     let mut written = None;
+    // Without a write to do, the access is a look. A host that sees another disk (`is_unmounted`)
+    // finds no witness there.
     let mut result = match job.writes.pop_front() {
-        _ if access.is_unreachable => Access::Ends(Answer::Failed),
-        None if access.is_unmounted => Access::Ends(Answer::Gone),
-        Some(_) if access.is_unmounted => Access::Ends(Answer::Failed),
+        _ if connection.is_unreachable => Access::Ends(Answer::Failed),
+        None if connection.is_unmounted => Access::Ends(Answer::Gone),
+        Some(_) if connection.is_unmounted => Access::Ends(Answer::Failed),
         None => Access::LookReturns(slots.clone()),
         Some((copy, state)) if prng.chance(failure_rate) => {
             // A write that reports an error may have had no effect, succeeded, or torn the copy.
@@ -231,7 +240,7 @@ fn arrive(world: &mut World, host: usize) -> Option<()> {
     };
 
     // A request takes several accesses, so each loses its answer at a quarter of the rate.
-    if prng.chance(access.lost_answers / 4) {
+    if prng.chance(connection.lost_answers / 4) {
         result = Access::Ends(Answer::Failed);
         returns_at += nanos(ACCESS_TIMEOUT);
     }

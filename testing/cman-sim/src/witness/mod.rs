@@ -3,7 +3,8 @@
 //!
 //! Each host runs a *program*, which stands for `cman-witness` and contains the real [`Voter`]. The
 //! program asks its daemon which members need the vote, reads and creates records, and reports the
-//! vote back. It may hang between the question and the vote.
+//! vote back. It may hang between the question and the vote. The vote is given to a *ring*, which
+//! is a series of views with the same members.
 //!
 //! The store executes each request atomically, but requests and answers may be delayed, lost or
 //! fail, as the [`StoreAccess`] of each host says. Alternatively, the store is a shared [`disk`].
@@ -33,7 +34,7 @@ use crate::{
 
 /// The id of the witness, which each record contains.
 const ID: &str = "sim";
-/// How long a program takes to learn of a new view or ballot.
+/// How long a program takes to learn of a new or proposed view.
 pub(crate) const REACTION: Duration = Duration::from_millis(1);
 /// How long a program waits before it tries again to reach a daemon that is stalled, or has no
 /// view.
@@ -117,7 +118,7 @@ pub struct Witness {
     pub records: BTreeMap<u64, Vec<u8>>,
     /// The disk, if that is the store.
     pub disk: Option<disk::Disk>,
-    /// The connection of each host.
+    /// The connection of each host to the store.
     pub accesses: Vec<StoreAccess>,
     /// The writes that wait because of [`StoreAccess::holds_writes`].
     held_writes: Vec<Request>,
@@ -142,6 +143,7 @@ pub fn add(world: &mut World) {
     let nodes: NodeSet = world.hosts.iter().map(|host| host.node).collect();
     world.quorum_device = None;
     world.witness = Some(Witness {
+        // The constant spells "witness", and gives it random numbers of its own.
         prng: Prng::new(world.options.seed ^ 0x0077_6974_6e65_7373),
         records: [(1, Record::first(nodes).encode(ID, 1))].into(),
         disk: None,
@@ -215,6 +217,7 @@ pub(crate) fn handle(world: &mut World, event: WitnessEvent) {
             let next = run_program(world, host).unwrap_or(now + nanos(RETRY_PAUSE));
             wake(world, host, next.max(now + 1));
         }
+        // This wake-up has been replaced by an earlier one.
         WitnessEvent::Wake(_) => {}
         WitnessEvent::Disk(host, access) => _ = disk::handle(world, host, access),
         WitnessEvent::Execute(request, sender) => execute(world, request, sender),
@@ -264,8 +267,10 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
         }
     }
 
+    // The voter takes one answer per iteration, so the program runs again at once if more wait.
     let due =
         if program.answers.is_empty() { host.clock.real_at(program.voter.due()) } else { now };
+    // The streak tells the daemon since when the log has added no node to the vote (W-20).
     let streak = program.voter.streak();
     let start = program.start;
     for output in core::mem::take(&mut program.outputs) {
@@ -302,6 +307,7 @@ fn advance_voter(voter: &mut Voter, node: &Node, cluster: &Cluster, now: Instant
         let runs_fewer = cman_service::sides::runs_fewer(parsed, &locks, &question.members);
         voter.set_runs_fewer_services(runs_fewer);
     }
+    // Only an absent node can be fenced.
     if question.members.len() < cluster.len() {
         voter.set_fenced(fenced_by_watchdog(node, now));
     }
@@ -412,6 +418,7 @@ fn publish_report(world: &mut World, index: usize) -> Option<()> {
     Some(())
 }
 
+/// Tells the daemon that it no longer has the vote.
 fn withdraw(world: &mut World, host: usize) {
     _ = world.command(host, Command::DevicePoll { available: false, ring: None });
 }
@@ -438,11 +445,13 @@ fn connect(world: &mut World, index: usize) -> Option<()> {
     }
     _ = world.command(index, Command::WitnessDetach);
 
-    // If the daemon still holds a vote of the previous program, the new voter must know that.
+    // Detaching ends an ordinary vote. If the daemon still has one, it is a sole vote, which a node
+    // keeps even without the store. The new voter must know that.
     let is_sole = status(world, index)?.device.is_some_and(|device| device.alive);
     let witness = world.witness.as_mut()?;
     witness.starts += 1;
     let mut voter = Voter::new(daemon.node, ID.to_owned(), is_sole);
+    // A disk serves one request of a host at a time.
     voter.set_serial(witness.disk.is_some());
     let program = Program {
         voter,

@@ -31,7 +31,7 @@ pub enum Action {
     ClearLoss(Paths),
     /// Datagrams of every size pass on these paths again.
     ClearSizeLimit(Paths),
-    /// A firewall opens the data port of a host.
+    /// A firewall opens the data port of a host, which carries the messages of its clients.
     OpenDataPort(usize),
     /// Change the quality of the whole network.
     Quality(Quality),

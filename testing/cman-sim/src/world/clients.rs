@@ -2,7 +2,10 @@
 //!
 //! A client is identified by its session. In a random run, the clients join process groups, send
 //! messages in them, leave them and die. This file also passes the events that clients receive to
-//! the checkers. `index` is always the index of a host.
+//! the checkers, which verify the invariants of a run. `index` is always the index of a host.
+//!
+//! Besides groups, clients can use numbered ports, and barriers, at which they wait for each other.
+//! After each input to a node, `settle` carries out what the node has put out.
 
 use cman_node::{ClientEvent, ClientRequest, GroupEvent, GroupName, GroupRequest, Session};
 
@@ -28,6 +31,7 @@ const LARGE: u64 = 10_000;
 /// The clients of one running node.
 #[derive(Debug)]
 pub struct Clients {
+    /// The session number of the client in each slot.
     sessions: [u64; CLIENTS],
     /// The highest session number that has been used.
     newest: u64,
@@ -123,6 +127,9 @@ impl World {
         let length = usize::try_from(self.prng.below(max_length + 1)).unwrap_or(0);
         let pattern = self.prng.next_u64().to_be_bytes();
         let payload: Vec<u8> = pattern.into_iter().cycle().take(length).collect();
+
+        // One message in ten is safe, which means that it is delivered only when all members have
+        // it.
         let may_be_safe = self.options.load.is_none_or(|load| load.safe);
         let safe = self.prng.below(10) == 0 && may_be_safe;
         GroupRequest::Send { group, payload: payload.into(), safe }
@@ -171,6 +178,8 @@ impl World {
         event: ClientEvent,
     ) -> Check {
         let host = &self.hosts[index];
+        // Events of fencing and locks are collected for the scenario. The others go to their
+        // checkers, unless the checkers ignore this host.
         match (event, observed_member(host)) {
             (ClientEvent::Fence(event), _) => self.fence_replies.push((index, session, event)),
             (ClientEvent::Lock(event), _) => self.lock_events.push((index, session, event)),
@@ -203,7 +212,8 @@ impl World {
     }
 
     /// The view in which clients of a host receive an event. `None` if the node has already
-    /// installed the next view but not reported it.
+    /// installed the next view but not reported it: `host.view()` is the last view that the node
+    /// has reported, while its status shows the one that it has installed.
     fn barrier_view(&self, index: usize) -> Option<barriers::BarrierView> {
         let host = self.hosts.get(index)?;
         let view = host.view()?.id;

@@ -6,7 +6,9 @@
 //! takes time, and the disk may fail or hang.
 //!
 //! A host has up to two configurations on disk: `Host::cluster`, which the daemon has last used,
-//! and `Host::file`, which an operator has put there since. `index` is always the index of a host.
+//! and `Host::file`, which an operator has put there since. The type `Cluster` stands for the
+//! content of a configuration, and a configuration is *agreed* once the cluster has switched to it,
+//! or has had quorum with it. `index` is always the index of a host.
 
 use cman_node::{Command, ConfigFile, Event};
 use cman_node_config::{Arrival, Refusal, check_change};
@@ -71,6 +73,8 @@ impl World {
 
     /// An operator copies a file, and the cluster's keys, to a host whose node is stopped.
     pub fn copy_config(&mut self, index: usize, file: &Rc<Cluster>) {
+        // The keys come from a host that runs on this file. If there is none, the host keeps its
+        // own.
         let uses_it = |host: &&Host| host.config_agreed && host.cluster == *file;
         let keys = self.hosts.iter().find(uses_it).map(|host| host.keys.clone());
         let host = &mut self.hosts[index];
@@ -168,6 +172,9 @@ impl World {
                 .write_config(index, ConfigTask::Refuse { id, reason: refusal.to_string() });
         }
 
+        // A node refuses a configuration that others have in force only if that drops the node, and
+        // no quorum needs its votes. Otherwise it accepts that configuration even with a full disk.
+        // A mere proposal, in contrast, has to be stored.
         let task = match host.disk.mode() {
             _ if adopts && !is_voter && cluster.position(host.node).is_none() => {
                 ConfigTask::Refuse { id, reason: "it does not name this node".to_owned() }
@@ -210,6 +217,7 @@ impl World {
         if self.hosts[index].starts != starts || !self.hosts[index].is_alive() {
             return;
         }
+        // A stalled daemon gets the result only when it runs again.
         if self.is_stalled(index) {
             let write = ConfigWrite { host: index, starts, task };
             let at = self.now + nanos(USUAL_LATENCY);
@@ -234,7 +242,7 @@ impl World {
             }
             ConfigTask::Replace => return self.replace_files(index),
         };
-        // The node may be stopping.
+        // The node refuses the command if it is stopping, which does no harm.
         let _refused = self.command(index, command);
     }
 
@@ -253,6 +261,7 @@ impl World {
         }
 
         let Some(next) = host.unwritten_config.take() else { return };
+        // The key of this configuration moves to the front, which makes it the current one.
         host.keys.retain(|key| *key != next.key);
         host.keys.insert(0, next.key);
         host.config_agreed = next.agreed;

@@ -1,4 +1,5 @@
-//! A log of deliveries, for scenarios that check their order, number and time.
+//! Logs which test messages each host has delivered, for scenarios that check the order, number and
+//! time of these deliveries.
 
 use cman_node::Deliver;
 use cman_types::ViewId;

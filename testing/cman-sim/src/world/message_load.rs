@@ -61,6 +61,7 @@ impl World {
 
     pub(super) fn schedule_messages(&mut self, host: usize) {
         if let Some(load) = self.options.load {
+            // A uniform draw up to twice the gap has the gap as its average.
             let after = self.prng.below(2 * nanos(load.gap).max(1));
             self.queue.push(self.now + after, ScheduledEvent::SendMessages { host });
         }
@@ -123,6 +124,7 @@ impl World {
         if phase == Phase::Transitional {
             self.coverage.count_one(CoveragePoint::AfterTransition);
         }
+        // Another node knew the position of this message.
         if deliver.number == 0 && self.messages.had_position(deliver) {
             self.coverage.count_one(CoveragePoint::RecordsLost);
         }

@@ -8,6 +8,10 @@
 //! The world counts *real* time ([`Real`]), in nanoseconds. Each host has its own clock, which may
 //! drift, and its node sees only that *local* time.
 //!
+//! *Checkers* verify the invariants throughout a run, and the *coverage* table counts which
+//! situations the run has reached. A node has quorum until its *lease* ends. It publishes that time
+//! in the *lease page* of its host, where clients would read it.
+//!
 //! | file | what |
 //! |---|---|
 //! | this one | time, stops, stalls and timers of nodes |
@@ -94,7 +98,6 @@ const POLL_EVERY: Duration = Duration::from_millis(50);
 /// Building the status of a node is slow, so it is checked only at one in this many polls.
 const POLLS_PER_STATUS: u64 = 5;
 
-/// A scheduled event.
 #[derive(Debug)]
 enum ScheduledEvent {
     /// A datagram reaches a host.
@@ -143,11 +146,8 @@ pub struct World {
     pub now: Real,
     /// Whether any node has put off a view change to wait for silent members.
     pub has_waited: bool,
-    /// All machines.
     pub hosts: Vec<Host>,
-    /// The network between them.
     pub network: Network,
-    /// The source of random numbers.
     pub prng: Prng,
     /// Everything that happened so far.
     pub history: History,
@@ -163,6 +163,7 @@ pub struct World {
     pub witness: Option<Witness>,
     /// Whether the address that the witness pings answers nobody.
     is_gateway_down: bool,
+
     /// Checks the deliveries of messages.
     pub messages: Messages,
     /// Checks the events of groups.
@@ -173,9 +174,10 @@ pub struct World {
     pub ports: Ports,
     /// Datagrams that the network lost.
     losses: PathLosses,
+
     /// Situations that this run covered.
     pub coverage: Coverage,
-    /// Fingerprints of this run.
+    /// Hashes of what has happened, which show whether two runs were the same.
     pub digest: Digest,
     /// Faults that strike when a certain frame is sent or received.
     pub triggers: Triggers,
@@ -183,14 +185,19 @@ pub struct World {
     pub script: Option<Script>,
     /// How the world was set up.
     pub options: Options,
-    /// The log.
+    /// The log, which has a column for each host.
     pub columns: Columns,
+
     queue: Queue<ScheduledEvent>,
+    /// Checks that the numbers of the views grow on each host.
     epochs: Epochs,
+    /// Checks that a node does not evict others because of its own stall.
     stalled_nodes: StalledNodes,
+    /// Checks that no node runs its timers, or sends, too often.
     work: Work,
     /// Records all nonces, to detect one that is used twice.
     ledger: Arc<Mutex<Ledger>>,
+    /// Keeps old datagrams for replays.
     recorder: Recorder,
     /// Replies of members about the messages of their last views.
     view_ends: ViewEnds,
@@ -208,6 +215,7 @@ pub struct World {
     scratch: Vec<u8>,
     /// When a coordinator or proposer last crashed, or 0. It serves to count simultaneous crashes.
     coordinator_died_at: Real,
+
     /// A host whose hellos, the datagrams with which nodes find each other, are delayed half of the
     /// time, and the longest delay.
     pub late_hellos: Option<(usize, Duration)>,
@@ -219,6 +227,7 @@ pub struct World {
     /// run. That is a limit of these checkers, which know only one set of rules. The product keeps
     /// its guarantees across a change of configuration.
     pub rules_vary: bool,
+
     /// How often a node has reported two holders of a lock (LK-11).
     pub lock_conflicts: usize,
     /// What nodes have learnt about the other side when partitions merged, with the host. Only runs
@@ -504,6 +513,8 @@ impl World {
                 self.coverage.count_one(CoveragePoint::DeadInRecover)
             }
             Some((ballot, ProposalStage::Install)) => {
+                // The stage stays `Install` after the view change, so the crash counts only if some
+                // member has not installed the view yet.
                 let record = self.history.views.get(&ballot);
                 if record.is_none_or(|record| record.installers.len() < record.members.len()) {
                     self.coverage.count_one(CoveragePoint::DeadInInstall);
@@ -513,6 +524,7 @@ impl World {
             None => {}
         }
         if was_coordinator || proposing.is_some() {
+            // 0 would mean that none has crashed.
             self.coordinator_died_at = self.now.max(1);
         }
     }
@@ -537,6 +549,7 @@ impl World {
 
     /// Several machines lose power in the same instant.
     pub fn crash_together(&mut self, indices: &[usize]) {
+        // `count_crash` sets this again if a coordinator is among them.
         self.coordinator_died_at = 0;
         let alive = self.running_hosts().len();
         let mut dead = 0;
@@ -558,12 +571,13 @@ impl World {
     /// Stalls the node of a host: it processes nothing for this time.
     pub fn stall(&mut self, index: usize, span: Duration) {
         let until = self.now + nanos(span);
-        let token = self.hosts[index].cluster.silence_limit();
+        let token_timeout = self.hosts[index].cluster.silence_limit();
         let host = &mut self.hosts[index];
         if !host.is_alive() || host.stalled_until >= until {
             return;
         }
 
+        // If the node is stalled already, its stall only gets longer.
         if self.now >= host.stalled_until {
             host.stalled_since = host.clock.local(self.now);
         }
@@ -572,7 +586,7 @@ impl World {
         self.queue.push(until, ScheduledEvent::Awake { host: index });
 
         self.coverage.count_one(CoveragePoint::Stalls);
-        if span > token {
+        if span > token_timeout {
             self.coverage.count_one(CoveragePoint::LongStalls);
         }
         self.log(index, || format!("stalls for {} ms", span.as_millis()));
@@ -694,6 +708,8 @@ impl World {
             running.node.handle_timeout(local);
         }
 
+        // `remembered` is a finished write of what the node knows about fencing, and `stored` has
+        // the finished writes of its state.
         if let Some(number) = running.remembered.take() {
             // The node accepts this command in every state.
             let _always_ok = running.node.handle_command(local, Command::Remembered { number });
@@ -709,6 +725,7 @@ impl World {
     /// Carries out what a node has put out after an input: sends its datagrams, handles its events,
     /// publishes its lease, and sets its next timer.
     fn settle(&mut self, index: usize) {
+        // The protocol code explains its decisions, if the log is on.
         for reason in decisions::take() {
             self.log(index, || reason);
         }
@@ -829,7 +846,8 @@ fn observed_member(host: &Host) -> Option<MemberId> {
 /// Draws a clock with a random offset. With `drift` it also has a random rate, which in half of the
 /// cases is the slowest or the fastest that the protocol allows.
 pub fn draw_clock(prng: &mut Prng, drift: bool) -> Clock {
-    let offset = prng.below(1_000_000_000_000);
+    let offset_limit_ns = 1_000_000_000_000;
+    let offset = prng.below(offset_limit_ns);
     let rate = match prng.below(4) {
         _ if !drift => PERFECT,
         0 => PERFECT - ERROR_MAX,

@@ -5,7 +5,8 @@
 //! lease to the *lease page* of its host, where clients would read it, and checks that lease.
 //!
 //! `index` is always the index of a host. Most checks apply only to *observed* hosts, which are
-//! those of the cluster under test.
+//! those of the cluster under test. While `rules_vary` is set, the nodes may count votes or time
+//! differently, and the checks that assume one set of rules are skipped.
 
 use cman_node::{Event, Rejection, Status, ViewEvent};
 use cman_types::{FeatureLevel, MemberId, NodeId, ViewId};
@@ -31,9 +32,9 @@ impl World {
     /// Handles all events that the node of a host has queued.
     pub(super) fn handle_node_events(&mut self, index: usize) {
         let mut batch = VecDeque::new();
-        // A node reports the end of a view as its last deliveries, with a `Transitional` event
-        // among them, followed by the next view. The checkers need to know in which phase a
-        // delivery is.
+        // When a view ends, a node reports some last deliveries, a `Transitional` event, further
+        // deliveries, and then the next view. The checkers need to know in which of these phases a
+        // delivery is. So all events are fetched first, to see whether a `Transitional` is coming.
         let mut is_after_transitional = false;
         let mut had_events = false;
         while let Some(running) = &mut self.hosts[index].running {
@@ -166,8 +167,9 @@ impl World {
         self.report_ring(index, event.ring);
 
         // The daemon writes to its state directory in which view it has last seen each node.
-        // Clusters below feature level 3 rely on that write for fencing (FR-13), so the simulator
-        // never lets it fail there. "Below level 3" in `docs/manual/releases.md` names the risk.
+        // Clusters below feature level 3 (`STORED_FENCING`) rely on that write for fencing (FR-13),
+        // so the simulator never lets it fail there. "Below level 3" in `docs/manual/releases.md`
+        // names the risk.
         let host = &mut self.hosts[index];
         if matches!(host.disk.mode(), DiskMode::Works(_))
             || host.in_force().feature_level < FeatureLevel::STORED_FENCING
@@ -196,6 +198,7 @@ impl World {
             running.left.extend(left.map(|change| (change.node, change.reason)));
             let earlier = running.view.replace(Rc::new(view.clone()));
             running.earlier_view = earlier.map(|view| (self.now, view));
+            // A view that only switches the configuration does not count as a change in the status.
             running.views += u32::from(!event.is_switch());
         }
         self.installed.push((self.now, index));
@@ -289,12 +292,14 @@ impl World {
         }
     }
 
-    /// A host lost quorum: it must not have been part of a connected majority.
+    /// A host has lost quorum. That is an error if it belongs to a majority whose members could all
+    /// reach each other.
     fn check_connected_majority(&self, index: usize) -> Check {
         if self.votes.may_split_brain || self.rules_vary {
             return Ok(());
         }
         let cluster = &self.hosts[index].cluster;
+        // The checker also gets the hosts that have lost quorum at about the same time.
         let recent = self.now.saturating_sub(2 * nanos(cluster.heartbeat_interval()));
         let lost = self.lost_quorum.iter().rev().take_while(|(at, _)| *at >= recent);
         let lost: Vec<usize> = lost.map(|&(_, host)| host).collect();
@@ -372,6 +377,8 @@ impl World {
     /// Checks the lease page of a host. Most checks are needed only if the lease has been extended,
     /// or has moved to a new view.
     fn check_lease(&mut self, index: usize, is_extended: bool, has_new_view: bool) -> Check {
+        // While configurations change, even hosts that are not observed must not have quorum apart
+        // from each other.
         if self.configurations_change && (is_extended || has_new_view) {
             lease::has_its_configuration(self.now, &self.hosts[index])?;
             quorum_exclusion::check_all(self.now, &self.hosts, index)?;
@@ -397,6 +404,9 @@ impl World {
         let (Some(me), Some(view)) = (host.lease_page.me, host.lease_page.view.clone()) else {
             return Ok(());
         };
+        // An extended lease must rest on the grants, which are promises of support, of enough
+        // nodes. A quorum device sends no grants, so its votes are taken off. The check needs the
+        // configured votes to be the real ones.
         if is_extended && !self.votes.may_differ(&host.cluster) {
             let needed = self.votes.needed(&host.cluster);
             let needed = needed.saturating_sub(host.cluster.device_votes);

@@ -57,7 +57,7 @@ impl Options {
 /// Pacemaker and in earlier releases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum QuickViews {
-    /// Only where the configuration asks for it.
+    /// The simulator turns them on for no host. A configuration can still ask for them.
     #[default]
     Nowhere,
     /// On every other host, as during an upgrade.

@@ -29,7 +29,9 @@ impl World {
     /// Pulls the cable of a host, kills its switch port, or repairs both. The fault outlasts boots.
     pub fn set_cable(&mut self, host: usize, cable: Cable) {
         let before = core::mem::replace(&mut self.hosts[host].cable, cable);
-        let paths = self.paths_of(host, true, true);
+        let outgoing = true;
+        let incoming = true;
+        let paths = self.paths_of(host, outgoing, incoming);
         if before == Cable::Works && cable != Cable::Works {
             self.hosts[host].unplugged_at = self.now;
             self.cut(&paths);
@@ -52,7 +54,8 @@ impl World {
         }
     }
 
-    /// The address that the witness pings stops answering anybody, or answers again.
+    /// The witness's program on each host pings an address, usually the gateway, to test its own
+    /// network. This makes that address stop answering anybody, or answer again.
     pub fn set_gateway_down(&mut self, is_down: bool) {
         self.is_gateway_down = is_down;
         self.log_world(if is_down { "the gateway is down" } else { "the gateway is up" });
@@ -81,7 +84,8 @@ impl World {
         let pings = host.in_force().parsed().is_none_or(|parsed| {
             parsed.config.witness.as_ref().is_some_and(|witness| witness.ping.is_some())
         });
-        // The real program needs up to this long for two missed pings.
+        // The real program reports a fault after two missed pings, which takes up to three quarters
+        // of the token timeout.
         let is_noticed = self.now >= host.unplugged_at + nanos(host.in_force().token * 3 / 4);
         let is_cut_off = host.cable != Cable::Works && is_noticed;
         NetworkFaults {
@@ -96,7 +100,8 @@ impl World {
         for host in 0..self.hosts.len() {
             self.hosts[host].cable = Cable::Works;
             if self.witness.as_ref().is_some_and(|witness| witness.hangs_for(host)) {
-                self.set_store_hanging(host, false);
+                let hangs = false;
+                self.set_store_hanging(host, hangs);
             }
         }
     }

@@ -40,6 +40,7 @@ impl World {
 
     /// Draws a single node, or in half of the cases `None`, which stands for all nodes.
     fn draw_receiver(&mut self) -> Option<NodeId> {
+        // Half of these indices are beyond the last host.
         let at = self.draw_below(2 * self.hosts.len());
         self.hosts.get(at).map(|host| host.node)
     }
@@ -73,6 +74,8 @@ impl World {
         let Some(running) = &mut host.running else { return false };
 
         let port_clients = &mut running.clients.ports;
+        // The payload names its sender and is numbered, so that the checker can detect a lost or
+        // reordered message. A client without a bound port sends from port 0.
         let from = port_clients.bound.get(&session).copied().unwrap_or(0);
         let sent = port_clients.sent.entry((session, port, to)).or_default();
         let message = PortMessage { session, from, number: *sent + 1, to };

@@ -45,7 +45,8 @@ pub struct Script {
 }
 
 impl Script {
-    /// The node with this index in a ballot that was proposed since the script began.
+    /// The node with this index in a view. The script knows only views that were proposed since it
+    /// began.
     fn member(&self, view: ViewId, index: u16) -> Option<NodeId> {
         self.ballots.get(&view)?.get(usize::from(index)).copied()
     }
@@ -97,6 +98,7 @@ impl World {
     /// Applies the script's rules to a datagram. Returns `true` if it is lost or held back.
     pub(super) fn is_withheld(&mut self, from: usize, to: usize, datagram: &Rc<Datagram>) -> bool {
         let Some(script) = &mut self.script else { return false };
+        // A host's own multicasts do not cross the network.
         if from == to {
             return false;
         }

@@ -2,7 +2,8 @@
 //! disk.
 //!
 //! Each start creates a new *incarnation* of the node, which is identified by a growing number and
-//! a random salt. `index` is always the index of a host.
+//! a random salt. An *epoch* is the number of a view. A node stores a *ceiling* for the epochs that
+//! it may use, so that they keep growing across restarts. `index` is always the index of a host.
 
 use cman_node::{Command, ConfigSource, FoundState, Links, Node, Setup};
 use cman_replicated::fencing::LastSeen;
@@ -49,10 +50,13 @@ impl World {
         let stored_state = host.disk.content().cloned();
         let stored_state = stored_state.as_ref();
         let last_incarnation = stored_state.map_or(0, |state| state.incarnation.0);
+        // The wall clock keeps the number growing if the state is lost, and the state does so if
+        // the clock has stepped back.
         let incarnation = Incarnation(wall_ms.max(last_incarnation + 1));
         let integrity = host.disk.integrity();
         let salt = Salt(u128_of(&mut self.prng).to_be_bytes());
         let me = MemberId { node: host.node, incarnation, salt };
+        // A node that may have lost its state abstains: its votes do not count.
         let abstains = found_state(host).abstains();
         host.disk.store_incarnation(incarnation, abstains);
         host.begin();
@@ -95,13 +99,14 @@ impl World {
         }
         host.running = Some(running_node(node, host, me, self.now));
 
+        // A node is removed if it has given up its votes when it left.
         let was_removed = start.vote_state.removed.contains(me.node);
         self.count_start(index, me, integrity, was_removed);
         self.note_start(index, me, integrity);
         self.settle(index);
     }
 
-    /// The first host of a node.
+    /// The host that has this node id. If a scenario has added a second one, this is the first.
     #[must_use]
     pub fn host_of(&self, node: NodeId) -> Option<usize> {
         self.hosts.iter().position(|host| host.node == node)
@@ -151,7 +156,8 @@ impl World {
 
         // A node starts above its stored ceiling for epochs, and above its wall clock. In a cluster
         // with locks, the epoch can jump ahead of both (LK-14). If the node has crashed before it
-        // could store the new ceiling, it may therefore return with a lower epoch.
+        // could store the new ceiling, it may therefore return with a lower epoch, and the checker
+        // must not object to that.
         let host = &self.hosts[index];
         if host.cluster.feature_level >= FeatureLevel::LOCKS
             && host.disk.is_writing()

@@ -28,7 +28,8 @@ pub(super) struct DiskReply {
 impl World {
     /// Changes how the disk of a host behaves, and repeats the writes that it has refused.
     pub fn set_disk_mode(&mut self, index: usize, mode: DiskMode) {
-        // A daemon that has ended does not repeat a write that was refused.
+        // A write that a read-only disk has refused is repeated only if the daemon still runs. In
+        // the other modes, the write is repeated in any case.
         let host = &mut self.hosts[index];
         let is_repeated = host.is_alive() || host.disk.mode() != DiskMode::ReadOnly;
         if let Some(store) = host.disk.set_mode(mode)
@@ -52,6 +53,7 @@ impl World {
     pub(super) fn handle_memory_written(&mut self, index: usize) {
         let host = &mut self.hosts[index];
         let Some(running) = &mut host.running else { return };
+        // The node learns the number of the finished write when it next runs.
         running.remembered = host.disk.write_memory().or(running.remembered);
         if !self.is_stalled(index) {
             self.wake(index);
@@ -118,6 +120,7 @@ mod tests {
         };
         let mut world = World::new(Cluster::plain(2), Options::quiet(1));
 
+        // The first write would take 5 s. The second one overtakes it.
         world.set_disk_mode(0, DiskMode::Works(Duration::from_secs(5)));
         world.write(0, store(16));
         world.set_disk_mode(0, DiskMode::Works(USUAL_LATENCY));

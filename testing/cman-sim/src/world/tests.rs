@@ -1,5 +1,7 @@
 //! Tests that the world really calls its checkers. Most tests falsify one fact in a healthy
-//! cluster, and expect the violation that belongs to it.
+//! cluster, and expect the violation that belongs to it. They change what the world has recorded
+//! about the node on host 0, and then run the checks: `check_state` examines the node's status, and
+//! `publish` its lease.
 
 use super::{Cluster, Options, StopReason, World};
 use core::time::Duration;
@@ -64,8 +66,11 @@ fn a_nonce_used_twice_is_noticed() {
     let mut world = healthy_cluster(1);
     let cipher = SimCipher { key: 1, ledger: Arc::clone(&world.ledger) };
     let seal = cipher.derive(Some(0), &world.hosts[0].me().unwrap(), 0);
+
+    // Two different texts are encrypted with the same key and nonce.
+    let nonce = u64::MAX;
     for text in [b"one", b"two"] {
-        seal.seal(u64::MAX, b"clear", text, &mut Vec::new());
+        seal.seal(nonce, b"clear", text, &mut Vec::new());
     }
     world.check_state(0);
     assert_eq!(violated_invariant(&world), "nonces are used once");
@@ -80,14 +85,14 @@ fn an_unexpected_stop_is_noticed() {
 
 /// With `wait_for_all`, a node may have quorum only if it knows that all nodes have been present.
 /// Here `last` learns this from `relay`, which crashes before it has reported the view in which it
-/// learned it from `first`. The checker of votes must still accept the quorum of `last`. The seed
-/// 10569 led to this.
+/// learned it from `first`. The checker of votes must still accept the quorum of `last`.
 #[test]
 fn last_plan_contains_vote_state_of_crashed_node() {
     let cluster = Cluster { wait_for_all: true, ..Cluster::plain(3) };
     let mut world = World::new(cluster, Options::quiet(1));
     let token = world.cluster().token;
     let [first, relay, last] = [0, 1, 2];
+    let once = 1;
 
     // All nodes meet, and then only `first` keeps running.
     for host in [first, relay, last] {
@@ -99,7 +104,7 @@ fn last_plan_contains_vote_state_of_crashed_node() {
 
     // `relay` returns and confirms a view with `first`. But `first` is muted before it can announce
     // the decision, and then crashes.
-    world.arm(TriggerPoint::FirstRecovered, TriggeredFault::Mute(token * 9), 1);
+    world.arm(TriggerPoint::FirstRecovered, TriggeredFault::Mute(token * 9), once);
     world.start(relay);
     world.run_for(token).unwrap();
     assert!(world.triggers.is_empty() && world.hosts[relay].view().is_none());
@@ -108,7 +113,7 @@ fn last_plan_contains_vote_state_of_crashed_node() {
 
     // `last` returns. `relay` completes that view, sends `last` its plan for the next view, and
     // crashes at once.
-    world.arm(TriggerPoint::Recovers, TriggeredFault::Crash { back_after: None }, 1);
+    world.arm(TriggerPoint::Recovers, TriggeredFault::Crash { back_after: None }, once);
     world.start(last);
     world.run_for(token * 4).unwrap();
     assert!(world.triggers.is_empty() && !world.hosts[relay].is_alive());

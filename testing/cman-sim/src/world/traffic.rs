@@ -5,6 +5,9 @@
 //! promised or confirmed, and fires *triggers*, which are faults that wait for a certain frame. It
 //! also keeps some datagrams to replay them later, and can send garbage.
 //!
+//! The world records in `losses` each datagram that a fault has dropped. From that, a checker knows
+//! which nodes were connected, and so should have kept quorum.
+//!
 //! A *ballot* is a proposed view, and `index` is always the index of a host.
 
 use cman_node::{Destination, Lane};
@@ -71,9 +74,9 @@ impl World {
             self.script_datagram(index, &transmit);
 
             let content = inspect(&transmit.bytes);
-            // Only control datagrams count against the limit on sending, because the amount of data
-            // depends on the load. So does the length of some control frames, so a frame that is
-            // split over several datagrams counts once.
+            // A checker limits how much a node sends. Data datagrams do not count, because their
+            // number depends on the load. Some control frames also grow with the load, so a frame
+            // that is split over several datagrams counts only once.
             control_datagrams += u64::from(transmit.lane == Lane::Control && !content.continues);
             self.note_sent(index, &content);
             if content.has_part {
@@ -81,8 +84,11 @@ impl World {
             }
 
             let fired = self.triggers.sent(index, &content);
+            // The fault is applied only after the whole batch has been sent.
             let loses_half = fired.is_some_and(|fired| fired.half);
             fault = fault.or(fired);
+
+            // A cluster may have several redundant networks, its links. Each gets its own copy.
             let links = 0..self.hosts[index].cluster.links;
             for link in links.filter(|link| transmit.links.contains(*link)) {
                 let datagram = Rc::new(Datagram {
@@ -134,8 +140,9 @@ impl World {
             reached: Cell::new(0),
         });
         self.record(&datagram);
+        let loses_half = false;
         for to in will.to {
-            self.dispatch(index, Destination::Unicast(to), &datagram, false);
+            self.dispatch(index, Destination::Unicast(to), &datagram, loses_half);
         }
     }
 
@@ -228,6 +235,7 @@ impl World {
         }
 
         let Datagram { link, bytes, .. } = &**datagram;
+        // These are the delays of the datagram and of a possible duplicate. `None` does not arrive.
         let copies = self.network.carry(*link, (from, to), multicast, bytes.len());
 
         // For the checkers, a datagram that is very late disturbs the path as much as a lost one.
@@ -281,8 +289,9 @@ impl World {
             return;
         }
 
-        // A duplicate does not prove that its sender is still alive. But a node that has restarted
-        // since the datagram was sent cannot recognise it as a duplicate.
+        // A checker verifies that a node claims to have heard another one only with evidence. A
+        // duplicate is no evidence, except for a node that has restarted since the datagram was
+        // sent, and so cannot recognise it as a duplicate.
         let started_at = host.running.as_ref().map_or(0, |running| running.started_at);
         if datagram.first_at(index) || datagram.sent_at < started_at {
             let local = host.clock.local(self.now);
@@ -303,7 +312,10 @@ impl World {
         }
     }
 
-    /// Records in the history what a host grants, confirms and promises with a datagram.
+    /// Records in the history what a host commits itself to with a datagram. It may *grant* its
+    /// support for a lease, send a heartbeat as a *hub* (the coordinator or a stand-in), confirm
+    /// the plan of a ballot, or *promise* to take part in a ballot by answering its proposal with a
+    /// flush reply.
     fn note_sent(&mut self, index: usize, content: &DatagramContent) {
         let Some(me) = self.hosts[index].me() else {
             return;
@@ -512,6 +524,7 @@ impl World {
                 _ => (0..self.prng.below(GARBAGE_LENGTH_LIMIT)).map(|_| self.draw_byte()).collect(),
             };
             if let Ok(at) = usize::try_from(self.prng.below(bytes.len() as u64)) {
+                // At least one bit changes, so the datagram is never valid.
                 let flipped_bits = self.draw_byte() | 1;
                 if let Some(byte) = bytes.get_mut(at) {
                     *byte ^= flipped_bits;
