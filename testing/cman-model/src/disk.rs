@@ -1,15 +1,18 @@
 //! A model of the witness's log on a shared disk, with the real client on each node (DW-01 to
 //! DW-06).
 //!
-//! The log is a series of numbered *records*. A disk has no atomic "create", so the nodes agree on
-//! each record as in Disk Paxos: a node stores a *ballot*, then a *proposal*, and then the decided
-//! record. Each node writes only its own *slot*, which holds two *copies* of its state, so that a
-//! torn write destroys only one. Between its writes, a node reads all slots, which the client calls
-//! a *look*.
+//! The witness decides a tie between nodes. Its log is a series of numbered *records*. A disk has
+//! no atomic "create", so the nodes agree on each record as in Disk Paxos: a node stores a
+//! *ballot*, which is the number of its attempt, then a *proposal* for the content, and then the
+//! decided record. Each node writes only its own *slot*, which holds two *copies* of its state, so
+//! that a torn write destroys only one. Between its writes, a node reads all slots, which the
+//! client calls a *look*.
 //!
 //! The model reads the slots and writes the copies one by one, in any order with the accesses of
 //! other nodes. A request may end at any write, as after an error or a crash, and that write may be
-//! torn. The client's poll period is zero, so a read at once completes any proposal that it finds.
+//! torn. A real client that finds an unfinished proposal waits for a while before it completes that
+//! proposal itself. The model has no time, so it sets the client's poll period to zero, which
+//! removes that wait.
 //!
 //! The properties are what [`crate::witness`] assumes of a store (W-11).
 
@@ -110,7 +113,7 @@ pub enum Event {
     Begin(usize),
     /// It reads the next slot, or writes the next copy.
     Access(usize),
-    /// It reads the next slot, and finds the greater copy torn by a write.
+    /// It reads the next slot, and finds the newer copy torn by a write.
     ReadTorn(usize),
     /// Its request ends before the next write.
     Crash(usize),
@@ -188,6 +191,7 @@ impl Cluster {
         is_torn: bool,
         model: &SharedDisk,
     ) -> Option<()> {
+        // `seen` lacks the own slot, so from there on the slots are one position further.
         let skips_own_slot = seen.len() >= index;
         let slot = &self.slots[seen.len() + usize::from(skips_own_slot)];
         let state = if is_torn {
@@ -200,6 +204,7 @@ impl Cluster {
         } else {
             slot.state()
         };
+        // The client uses only the state of a slot, so one copy is enough.
         seen.push(Slot([state.cloned(), None]));
         if seen.len() + 1 < self.slots.len() {
             self.nodes[index].access = Some(Access::Reading(seen));
@@ -211,6 +216,7 @@ impl Cluster {
         let own_ballot = seen[index].state().map_or_else(Ballot::default, |state| state.promised);
         self.nodes[index].access = match self.nodes[index].client.on_look(Instant::ZERO, &seen) {
             Step::Store(order, state) => {
+                // The node begins a new ballot. If none is left, this run is not explored further.
                 if state.promised > own_ballot {
                     self.ballots = self.ballots.checked_sub(1)?;
                 }
@@ -259,6 +265,7 @@ impl Cluster {
             Answer::Gone | Answer::Failed => return,
         };
 
+        // The answer is false if it names a record that nobody has written yet.
         node.last_record = number;
         self.has_false_answer |= number > self.records.len() as u64;
         self.check_record(number, &record);
@@ -458,6 +465,9 @@ mod tests {
     #[test]
     fn each_mutant_breaks_a_property() {
         let with = |mutant| SharedDisk { mutant: Some(mutant), ..PAIR };
+
+        // Each mutant comes with the bounds that it needs to do harm, and the property that it
+        // breaks.
         for (disk, property) in [
             (SharedDisk { crashes: 1, ..with(Mutant::OneCopy) }, VALID_COPY),
             (SharedDisk { crashes: 2, ..with(Mutant::FixedOrder) }, VALID_COPY),

@@ -3,7 +3,8 @@
 //!
 //! A *start* is the situation from which a view change is explored, such as "member dead". Each
 //! start is explored twice: completely with a small budget of failures, and then up to a limit of
-//! states with a larger budget.
+//! states with a larger budget. A budget limits the lost frames, the crashes, and the *passes*,
+//! which are the moments at which time passes so that timers fire.
 #![forbid(unsafe_code)]
 
 use clap::Parser;
@@ -63,7 +64,8 @@ struct Arguments {
 
 impl Arguments {
     /// Returns an error message if suspiciously few states were visited. `states` counts those of
-    /// the view changes. Few states are fine if the user has named a start or lowered a limit.
+    /// the view changes, and `of_other_models` those of the models of votes and safety. Few states
+    /// are fine if the user has named a start or lowered a limit.
     fn shortfall(&self, states: usize, of_other_models: usize) -> Option<String> {
         let is_limit_lowered = self.losses < LARGER_BUDGET.losses
             || self.crashes < LARGER_BUDGET.crashes
@@ -87,8 +89,9 @@ const fn complete_budget(start: Start) -> Budget {
         // When a node has crashed already, time must pass until that is detected.
         Start::CoordinatorDead => Budget { losses: 2, crashes: 1, passes: 2 },
         Start::MemberDead => Budget { losses: 1, crashes: 1, passes: 2 },
-        // With all three alive, the frames that are repeated after one pass of time multiply the
-        // states beyond what can be explored. Only the second exploration has them.
+        // In the other starts, all three nodes are alive. Each pass of time makes them repeat
+        // frames, which multiplies the states beyond what can be explored completely. So only the
+        // second exploration lets time pass.
         Start::NodeJoins => Budget { losses: 2, crashes: 2, passes: 0 },
         Start::MemberLeaves | Start::CoordinatorLeaves | Start::MemberEvicted => {
             Budget { losses: 1, crashes: 1, passes: 0 }
@@ -106,6 +109,8 @@ fn countings() -> [Counting; 7] {
         last_man_standing: false,
     };
     [
+        // `plain` takes the votes of each node. Only here may a node be given other votes, up to
+        // two.
         Counting { most_votes: 2, ..plain(&[1, 1, 1]) },
         plain(&[1, 1, 1, 1, 1]),
         plain(&[2, 1, 1, 1]),
@@ -211,12 +216,16 @@ mod tests {
             let arguments = Arguments::parse_from(command_line.split(' '));
             arguments.shortfall(states, 0).is_none()
         };
+
+        // These runs explore at least as much as the default, so they must reach the minimum.
         for command_line in
             ["cman-model", "cman-model --only-more --most 250000", "cman-model --most 0"]
         {
             assert!(is_enough(command_line, STATES_MIN), "{command_line}");
             assert!(!is_enough(command_line, STATES_MIN - 1), "{command_line}");
         }
+
+        // These name a start or lower a limit, so a single state is enough.
         for command_line in ["cman-model dead", "cman-model --most 20000", "cman-model --crashes 1"]
         {
             assert!(is_enough(command_line, 1), "{command_line}");

@@ -26,14 +26,16 @@ pub(super) fn copy_lock_is_free(owner: &Keeper) -> bool {
     owner.lock == CopyLock::Free
 }
 
-/// Nobody promotes a copy with `--force`, except a keeper under DR-08. Likewise, the model has no
-/// step that resumes frozen writes by hand, or turns DRBD's fencing off.
+/// Nobody promotes a copy with `--force`, except a keeper whose operator has accepted the loss of
+/// data (DR-08). `evidence` is the reason for which the keeper has allowed the start. Likewise, the
+/// model has no step that resumes frozen writes by hand, or turns DRBD's fencing off.
 pub(super) fn only_an_accepted_loss_forces(evidence: Evidence) -> bool {
     evidence == Evidence::LossAccepted
 }
 
 /// When a disk stops being `UpToDate`, its keeper notices that before the node connects to a
-/// secondary that has no disk.
+/// secondary that has no disk. Such a connection makes DRBD call any intact disk `UpToDate` again,
+/// which would hide the change from the keeper.
 pub(super) fn keeper_has_noticed_its_disk(keeper: &Keeper) -> bool {
     keeper.disk_change == DiskChange::None
 }

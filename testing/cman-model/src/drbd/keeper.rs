@@ -13,7 +13,12 @@
 //! reason, a keeper may give up its copy lock, refuse a call or stop the service at any time,
 //! without a cause.
 //!
-//! A *mutant* is a deliberate mistake in these rules. A step returns `None` if it is impossible.
+//! An operator can *discard* a copy, whose mark then no longer counts, or *accept a loss*, which
+//! lets a node start with any intact disk (DR-08).
+//!
+//! A *mutant* is a deliberate mistake in these rules. A `Transition` is one step of the node `own`,
+//! and `partner` is the other node. A step returns `None` if it is impossible, and `require` does
+//! so if its condition is false.
 
 use super::{
     Mutant, Transition, assumptions,
@@ -119,7 +124,9 @@ pub(super) enum Finding {
 pub(super) enum Evidence {
     /// The node is confirmed, or has the mark.
     Current,
+    /// The node is connected to a peer that has a disk, so DRBD has compared the two copies.
     Connected,
+    /// The operator has accepted a loss of data.
     LossAccepted,
 }
 
@@ -192,7 +199,8 @@ impl Transition<'_> {
                 require(partner.confirmation == Confirmation::BeingRead)?;
                 require(partner.lock == CopyLock::Held)?;
                 partner.confirmation = Confirmation::Published;
-                // This reading has shown that the copy has met its peer (DR-08).
+                // This reading has shown that the two copies are in sync, so there is no loss to
+                // accept any more (DR-08).
                 self.own.keeper.is_loss_accepted = false;
             }
             KeeperStep::SeeConfirmation => self.see_confirmation()?,
@@ -226,7 +234,8 @@ impl Transition<'_> {
         let keeper = &mut self.own.keeper;
         keeper.disk_change = DiskChange::None;
         keeper.is_loss_accepted = false;
-        // A reading in progress ends without a result.
+        // If this keeper was reading in order to confirm the partner's token, that reading ends
+        // without a result.
         if self.partner.keeper.confirmation == Confirmation::BeingRead {
             self.partner.keeper.confirmation = Confirmation::None;
         }
@@ -301,8 +310,9 @@ impl Transition<'_> {
     /// it.
     fn read_own_copy(&self) -> Option<Finding> {
         let own = &self.own.drbd;
-        // The start waits for 15 readings in a row that show the connection. This one stands for
-        // the last of them.
+        // DRBD may still show a connection that is dead. So a real start waits for 15 readings in a
+        // row that show it, by which time DRBD would have noticed. This reading stands for the last
+        // of them.
         let skips_wait = self.has_mutant(Mutant::ConnectedNodeDoesNotWait)
             || self.has_mutant(Mutant::HandlerAllowsEachPromotion);
         let is_connected = own.has_met(&self.partner.drbd)
@@ -341,6 +351,8 @@ impl Transition<'_> {
 
     fn run_promotion(&mut self) -> Option<()> {
         let Service::Starting(evidence) = self.own.keeper.service else { return None };
+
+        // DRBD promotes an outdated disk only with `--force`.
         if self.own.drbd.disk() != Disk::Outdated {
             return self.promote(Reason::Promotion);
         }
@@ -370,6 +382,9 @@ impl Transition<'_> {
         let drbd = &mut self.own.drbd;
         drbd.refuse_call();
         drbd.role = Role::Secondary;
+
+        // A call that the keeper has agreed to will still promote the node, unless it was only
+        // about the frozen writes of a primary.
         let is_promoting =
             matches!(drbd.call, Call::Agreed(reason) if reason != Reason::FrozenWrites);
         self.own.keeper.service = Service::Idle;
@@ -377,8 +392,8 @@ impl Transition<'_> {
     }
 
     /// Lets DRBD go on alone (DR-07). That needs the partner's copy lock, and a service that is
-    /// starting or running. A node whose only evidence was the connection may not be promoted
-    /// without it.
+    /// starting or running. A call during a promotion means that the connection is gone. So a node
+    /// whose only evidence was that connection must refuse.
     fn agree_to_call(&mut self) -> Option<()> {
         let Call::Waiting(reason) = self.own.drbd.call else { return None };
         match self.own.keeper.service {

@@ -8,7 +8,8 @@
 //!
 //! While the connection works, both nodes learn of a change at once. In particular, a
 //! resynchronization ends on both in one step. A step returns `None` if it is impossible in the
-//! current state.
+//! current state, and `require` does so if its condition is false. A `Transition` is one step of
+//! the node `own`, and `partner` is the other node.
 
 use super::{Node, Power, Transition, assumptions, keeper::Service, properties::Outage, require};
 
@@ -42,6 +43,7 @@ pub enum KernelStep {
 }
 
 impl KernelStep {
+    /// The steps that a running machine can take, which are all but `Boot`.
     pub(super) const WHILE_ON: [Self; 11] = [
         Self::Write,
         Self::Cut,
@@ -66,8 +68,11 @@ pub(super) enum Role {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) enum Disk {
     UpToDate,
+    /// The data is intact, but DRBD does not know whether the peer has newer data.
     Consistent,
+    /// The data is intact, but the peer may have gone on without this copy.
     Outdated,
+    /// A resynchronization has begun to overwrite the data.
     Inconsistent,
     Diskless,
 }
@@ -89,6 +94,7 @@ pub(super) enum Link {
 /// Why DRBD has called the fence-peer handler.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) enum Reason {
+    /// A primary has lost its peer, and holds back its writes until the handler answers.
     FrozenWrites,
     Promotion,
     ForcedPromotion,
@@ -209,6 +215,7 @@ impl Transition<'_> {
             KernelStep::Connect => {
                 require(self.partner.power == Power::On)?;
                 require(own.link == Link::Alone && peer.link == Link::Alone)?;
+                // Two primaries refuse to connect.
                 require(own.role == Role::Secondary || peer.role == Role::Secondary)?;
                 for node in [own, peer] {
                     node.link = Link::Connected;
@@ -289,6 +296,7 @@ impl Transition<'_> {
 
     /// Stores what follows from the roles and the disks, as DRBD does at each change of state.
     pub(super) fn update_metadata(&mut self) {
+        // The order is swapped, so that each node is paired with its peer's disk.
         let disks = [self.partner.drbd.disk(), self.own.drbd.disk()];
         for (node, peer_disk) in [&mut self.own.drbd, &mut self.partner.drbd].into_iter().zip(disks)
         {
@@ -296,8 +304,10 @@ impl Transition<'_> {
                 continue;
             }
             if node.link == Link::Connected {
+                // While connected, a node has the mark only as the source of a resynchronization.
                 node.has_mark = peer_disk == Disk::Inconsistent;
             }
+            // A primary that may write alone begins a new generation of data.
             node.is_ahead |= node.role == Role::Primary && node.has_mark;
         }
     }
@@ -307,6 +317,9 @@ impl Transition<'_> {
         require(self.own.keeper.service == Service::Running)?;
         let (own, peer) = (&mut self.own.drbd, &mut self.partner.drbd);
         require(own.copy_in_use(peer).is_some())?;
+
+        // `writer` is the copy that gets the write, and `absent` the one that misses it. If both
+        // get it, nothing changes. Without the mark, writes freeze when the connection is lost.
         let (writer, absent) = match own.link {
             Link::Connected if !own.is_attached => (peer, own),
             Link::Connected if peer.is_attached => return Some(()),
@@ -328,6 +341,8 @@ impl Transition<'_> {
         }
     }
 
+    /// The handler has allowed DRBD to go on alone. DRBD sets the mark, and completes a promotion
+    /// that was waiting for the answer.
     fn receive_answer(&mut self) -> Option<()> {
         let own = &mut self.own.drbd;
         let Call::Agreed(reason) = own.call else { return None };
@@ -353,6 +368,7 @@ impl Transition<'_> {
                 require(!(has_primary && !peer.is_attached && peer.is_ahead))?;
                 self.compare_data()
             }
+            // A primary without a peer accepts only an `UpToDate` disk.
             Link::Alone => require(own.role == Role::Secondary || own.disk() == Disk::UpToDate),
             Link::CutUnnoticed(_) => None,
         }
