@@ -8,7 +8,7 @@ use core::ops::Deref;
 /// Configuration of an engine. It gives access to the fields of [`ClusterConfig`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Config {
-    /// This incarnation of this node, and its address.
+    /// The id of this run of the node's daemon, and its address.
     pub me: Member,
     /// The configuration in force.
     pub cluster: ClusterConfig,
@@ -16,20 +16,22 @@ pub struct Config {
     pub agreed: bool,
     /// The file of that configuration, which is sent to nodes that lack it.
     pub content: Bytes,
-    /// Lowest and highest supported wire version.
+    /// The lowest and the highest version of the network protocol that this node supports.
     pub wire: (u8, u8),
-    /// Cluster id of the configuration.
+    /// The cluster id from the configuration, which this node states in its announcements.
     pub cluster_id: u16,
     /// The node numbers its views above this, so that the numbers keep growing across restarts.
     pub epoch_floor: Epoch,
-    /// Until when leases may run that this node supported before its restart. It must not support
-    /// competing ones before then.
+    /// A lease is a node's permission to act, and rests on the promises of a majority. This is when
+    /// the promises end that this node made before its restart. It must make no competing ones
+    /// before then.
     pub promised_until: Instant,
     /// Whether multicast is used, so that this node also reaches nodes that it has not configured.
     pub multicast: bool,
     /// How votes were counted before the restart, as read from the state file.
     pub vote_state: VoteState,
-    /// Whether the node may have lost a newer vote state, so that its vote must not count.
+    /// Whether the node may have lost a newer `vote_state`, for example with its disk, so that its
+    /// vote must not count.
     pub abstains: bool,
     /// Largest payload of a data frame, in bytes.
     pub payload_max: usize,

@@ -61,7 +61,7 @@ pub struct Engine {
     pub(crate) requests: Vec<Request>,
     pub(crate) messages: MessageState,
     events: VecDeque<Event>,
-    /// The kinds of notices that were given lately, and about which node.
+    /// Limits the repetition of notices, which are messages for the operator, by kind and node.
     notices: Throttle<(Discriminant<Notice>, NodeId)>,
     pub(crate) clock: Clock,
 }
@@ -77,7 +77,7 @@ pub(crate) struct Installed {
     pub wire_version: u8,
 }
 
-/// The engine's timer.
+/// When the engine last had any input, when it last handled a timeout, and when the next is due.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Clock {
     pub last_input: Instant,
@@ -94,7 +94,8 @@ impl Engine {
         // Without multicast, this node's first announcements reach only the nodes that it has in
         // its configuration. Any others are discovered when they next announce themselves, so it
         // has to listen for that long first.
-        let listen = if cfg.multicast { Duration::ZERO } else { timing.listen_without_multicast() };
+        let listen_for_others =
+            if cfg.multicast { Duration::ZERO } else { timing.listen_without_multicast() };
         let mut engine = Self {
             prng: Prng::new(cfg.seed),
             phase: Phase::Candidate(Candidate::new(now, timing.listen_at_start())),
@@ -108,7 +109,7 @@ impl Engine {
             ballots: BallotState::default(),
             votes: VotesState::new(cfg.promised_until, cfg.rules.clone()),
             durable: DurableState::new(cfg.epoch_floor, cfg.vote_state.clone(), cfg.abstains),
-            admission: AdmissionState::new(now + listen),
+            admission: AdmissionState::new(now + listen_for_others),
             config_updates: ConfigUpdates::default(),
             detection: DetectionState::default(),
             addresses: BTreeMap::new(),
@@ -187,7 +188,7 @@ impl Engine {
         self.votes.rules.votes_of(node)
     }
 
-    /// Nodes that left with `remove`: their votes are not expected.
+    /// The nodes that gave up their votes when they left, so that quorum no longer expects them.
     #[must_use]
     pub const fn removed_nodes(&self) -> &NodeSet {
         &self.votes.agreement.vote_state.removed
@@ -222,8 +223,9 @@ impl Engine {
     pub fn rejoin_delayed_until(&self, now: Instant, node: NodeId) -> Option<Instant> {
         let backoff = &self.admission.rejoin_backoff;
 
-        // The delay is capped where the node is needed. Without quorum, its vote may restore it.
-        // With `two_node`, both nodes may have quorum while they are apart, which should end soon.
+        // The delay is capped where the node is needed. If this side has no quorum, that node's
+        // vote may restore it. With the option `two_node`, both nodes may have quorum while they
+        // are apart, which should end soon.
         if self.is_quorate(now) && !self.cfg.rules.two_node {
             backoff.until(now, node)
         } else {
@@ -303,7 +305,14 @@ impl Engine {
     /// A member by its identity, with the best address known.
     pub(crate) fn member(&self, id: MemberId) -> Member {
         let known = self.addresses.get(&id).copied();
-        let in_view = || self.view.as_ref()?.members.iter().find(|m| m.id == id).map(|m| m.address);
+        let in_view = || {
+            self.view
+                .as_ref()?
+                .members
+                .iter()
+                .find(|member| member.id == id)
+                .map(|member| member.address)
+        };
         let address = known.or_else(in_view).unwrap_or_else(unknown_address);
         Member { id, address }
     }
@@ -375,7 +384,9 @@ impl Engine {
         self.reserve_epochs();
     }
 
-    /// Stores a higher epoch ceiling before it is reached, so that no ballot waits for the disk.
+    /// Epochs must keep growing across restarts, so the disk holds a *ceiling* from which the next
+    /// run continues. This raises the ceiling before it is reached, so that no ballot waits for the
+    /// disk.
     fn reserve_epochs(&mut self) {
         if self.durable.reserve_epochs() {
             self.store();

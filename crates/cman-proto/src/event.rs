@@ -48,7 +48,8 @@ pub enum Event {
     /// A configuration arrived that this node may switch to: store it (CF-03).
     ConfigReceived {
         file: ConfigFile,
-        /// Whether this node switches to it as soon as it can, even if it cannot be stored.
+        /// Whether this node takes the configuration over from other nodes, and switches alone. It
+        /// does so even if the disk is full. Otherwise all members are to switch together.
         adopts: bool,
         /// Whether a quorum may need this node's votes, even if the configuration omits the node.
         is_voter: bool,
@@ -63,12 +64,14 @@ pub enum Event {
         /// Why, as a clause.
         reason: String,
     },
-    /// These members continue together from the view that ends. Messages between this event and the
-    /// next view may not have reached all members of the view that ends.
+    /// The present view is ending, and these of its members go on to the next one with this node.
+    /// Messages that are delivered between this event and the next view may not have reached the
+    /// other members.
     Transitional(Vec<NodeId>),
     /// The message queue was full and accepts messages again.
     QueueReady,
-    /// An authenticated proposer confirms these incarnations of nodes.
+    /// The proposer of a ballot vouches for these incarnations and their addresses, so the caller
+    /// need not authenticate each of them itself.
     VerifiedMembers(Vec<Member>),
     /// Write this to the state file.
     Store {
@@ -76,10 +79,11 @@ pub enum Event {
         epoch_ceiling: Epoch,
         /// How votes are counted.
         vote_state: VoteState,
-        /// Whether this node may have lost a newer vote state.
+        /// Whether this node may have lost a newer vote state, so that its vote must not count.
         abstains: bool,
     },
-    /// A ballot with these members is under way. The quorum device should vote for it, or not.
+    /// A ballot with these members is under way. The quorum device, an extra voter that breaks
+    /// ties, has to decide whether it votes for them.
     DeviceAsked {
         /// The ballot's id, by which the device refers to this set of members from then on.
         ballot: ViewId,
@@ -108,7 +112,8 @@ pub struct Deliver {
     pub view: ViewId,
     /// The member that sent it.
     pub sender: MemberId,
-    /// The sequence number of its last fragment; 0 if that was lost with the coordinator.
+    /// The sequence number of its last fragment. The coordinator assigns these numbers, and this is
+    /// 0 if the number was lost when the coordinator failed.
     pub number: u64,
     /// Whether its sender asked for delivery only when all members hold it.
     pub safe: bool,
@@ -193,7 +198,7 @@ pub enum Notice {
     AwaitingSilent(NodeSet, Duration),
     /// The coordinator is silent, and this node sends the heartbeats in its place.
     ActingAsHub(NodeId),
-    /// Unicast passes between this node and that one, multicast does not.
+    /// Unicast passes between this node and the named one, but multicast does not.
     MulticastLost(NodeId),
     /// A node answers probes, but messages do not pass between it and this node, so it cannot join.
     DataPathFailed(NodeId),
@@ -213,14 +218,14 @@ pub enum Notice {
     Disallowing(NodeId),
     /// The admission of a node is delayed, because an earlier one failed or did not last.
     RejoinDelayed(NodeId, Duration),
-    /// A program removes a member, for a reason.
+    /// A program removes the member `node`, and has given a reason.
     Killing {
         node: NodeId,
         /// The node on which the program runs.
         by: NodeId,
         because: String,
     },
-    /// This node leaves with `remove`, but its votes stay expected.
+    /// This node wanted to give up its votes as it leaves, but the others will keep expecting them.
     VotesKept(VotesKeptReason),
 }
 

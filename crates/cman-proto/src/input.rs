@@ -72,7 +72,8 @@ impl Engine {
         self.end_input(now);
     }
 
-    /// The state file now holds this version of the vote state. Nothing waits for the epochs in it.
+    /// The state file now holds this version of the vote state, which says how votes are counted.
+    /// The file also holds a ceiling for the epochs, but nothing waits for that to be written.
     pub fn handle_stored(&mut self, now: Instant, votes: VoteVersion) {
         self.begin_input(now);
         self.durable.votes_stored = self.durable.votes_stored.max(votes);
@@ -129,18 +130,20 @@ impl Engine {
 
     /// Passes a frame to its handler, if the sender is known and the epoch is plausible.
     pub(crate) fn dispatch(&mut self, now: Instant, from: MemberId, via: Via, frame: Frame) {
-        // A second machine with this node's id may tell this one to stop. Anything else from
-        // it is ignored.
-        let is_other = from.node != self.me().node || matches!(frame, Frame::Reject(_));
+        // A clone, a second machine with this node's id, may tell this one to stop. Anything
+        // else from it is ignored.
+        let passes_clone_check = from.node != self.me().node || matches!(frame, Frame::Reject(_));
 
-        // A member that was deleted from the configuration must still be able to leave (CF-04).
-        // Strangers are heard about their configuration, which may conflict with this one.
-        let is_known = self.takes_part(from.node)
+        // Frames are accepted from configured nodes. They are also accepted from a member that was
+        // deleted from the configuration, which must still be able to leave (CF-04). From any other
+        // node, only three kinds are accepted, which may reveal a conflicting configuration
+        //
+        let is_accepted = self.takes_part(from.node)
             || self.is_member(&from)
             || matches!(frame, Frame::Hello(_) | Frame::Configuration(_) | Frame::Reject(_));
         let newest = frame.highest_epoch();
         let epoch_max = Epoch::MAX.min(self.durable.epoch_seen.plus(EPOCH_LEAP));
-        if matches!(self.phase, Phase::Ended) || !(is_known && is_other) {
+        if matches!(self.phase, Phase::Ended) || !(is_accepted && passes_clone_check) {
             return;
         }
         if newest > epoch_max {
@@ -186,21 +189,26 @@ mod tests {
     use crate::test_engine::{TOKEN, in_view, member};
     use cman_wire::frame::Probe;
 
-    /// The highest epoch of a member that has received this one from another node.
+    /// Returns the highest epoch that a node in a view of epoch 1 has noted, after another node has
+    /// sent it a frame with `epoch`.
     fn highest_after(epoch: u64) -> Epoch {
-        let (now, sender) = (Instant::ZERO + TOKEN, member(2));
+        let now = Instant::ZERO + TOKEN;
+        let sender = member(2);
+        // Node 1, in a view of two of the four nodes.
         let mut engine = in_view(now, 1, 2, 4);
         let probe = Probe { nonce: 1, epoch_seen: Epoch(epoch), want_members: false };
         engine.handle_frame(now, sender.id, sender.address, Via::Unicast, Frame::Probe(probe));
         engine.durable.epoch_seen
     }
 
-    /// Checks R-04.
+    /// The limit lies 2^36 above the highest epoch so far.
     #[test]
     fn absurd_epochs_are_ignored_but_clocks_may_be_decades_apart() {
         for epoch in [u64::MAX, u64::MAX - 20, Epoch::MAX.0 + 1, Epoch::MAX.0, 1 << 40] {
             assert_eq!(highest_after(epoch), Epoch(1));
         }
+
+        // A clock that is about 500 years ahead.
         assert_eq!(highest_after(1 << 34), Epoch(1 << 34));
     }
 }

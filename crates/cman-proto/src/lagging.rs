@@ -27,8 +27,9 @@ use crate::{
 const PROBES_MAX: u32 = 12;
 
 impl Engine {
-    /// Marks members as lagging because their *snapshot* is overdue. That is the copy of its
-    /// replicated state that a member sends after a view change (G-24).
+    /// After a view change, each member sends a *snapshot*, a copy of its replicated state. This
+    /// marks the members as lagging whose snapshot is overdue (G-24). They are recorded in the
+    /// *hub*, which holds what the coordinator knows about its members.
     pub fn evict_unsynced(&mut self, now: Instant, nodes: &NodeSet) {
         // If this node was just kept from running, the snapshots may be unread in its socket
         // . Nothing is lost by returning, because the caller repeats its request.
@@ -74,14 +75,18 @@ impl Engine {
         if lagging.is_empty() || !self.coordinates() {
             return;
         }
+
+        // If too many members lag to be evicted, no test is needed: this node is the one to go.
         if self.outweigh_this_node(&lagging) {
             debug!("messages are held up by most members: {lagging:?}");
             return self.give_up_without_data_path(now, &lagging);
         }
 
+        // The test is passed once the cluster could do without both the lagging members and those
+        // that have not answered.
         let mut test = test.unwrap_or_else(|| self.begin_reception_test(now, &lagging));
-        let missing = &test.unheard | &lagging;
-        if !test.passed && !self.outweigh_this_node(&missing) {
+        let lagging_or_unheard = &test.unheard | &lagging;
+        if !test.passed && !self.outweigh_this_node(&lagging_or_unheard) {
             // This node's own port may have been blocked until a moment ago. The lagging members
             // get some time to catch up, in case that was the cause.
             test.passed = true;
@@ -93,7 +98,7 @@ impl Engine {
         }
         if now >= test.due {
             if test.probes == PROBES_MAX {
-                return self.give_up_without_data_path(now, &missing);
+                return self.give_up_without_data_path(now, &lagging_or_unheard);
             }
             self.send_reception_probes(now, &mut test);
         }
@@ -121,8 +126,8 @@ impl Engine {
         }
     }
 
-    /// The members that are too far behind (R-56o), whose messages get no order, or whose
-    /// snapshot is late (G-24).
+    /// The members that are too far behind in receiving messages (R-56o), whose own messages do not
+    /// reach this node, or whose snapshot is late (G-24).
     fn lagging_members(&self, now: Instant) -> BTreeSet<MemberId> {
         let (Some(hub), StreamState::Open(stream)) = (self.hub(), &self.messages.stream) else {
             return BTreeSet::new();
@@ -133,9 +138,9 @@ impl Engine {
         behind.chain(self.unordered_members(now)).chain(unsynced.map(|member| member.id)).collect()
     }
 
-    /// The members whose messages get no sequence numbers, which means that they do not reach this
-    /// coordinator. The list is empty until one of them has reported that for a token timeout
-    ///
+    /// The coordinator numbers each message that it receives. Returns the members which report that
+    /// their messages get no numbers, and so do not reach it. The list is empty until one of them
+    /// has reported that for a token timeout.
     fn unordered_members(&self, now: Instant) -> Vec<MemberId> {
         let members = self.hub().into_iter().flat_map(|hub| &hub.members);
         let reporting: Vec<_> =

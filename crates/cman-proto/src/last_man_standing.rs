@@ -22,7 +22,8 @@ impl Engine {
         if !self.coordinates() || rules.two_node || !has_enough_votes || !is_stable {
             return;
         }
-        // Votes never change while nodes are running that are not allowed to rejoin.
+        // Some absent nodes may be running, and only be kept apart because their programs hold
+        // conflicting state. Votes never change while there are such nodes.
         if !self.disallowed(now).is_empty() {
             return;
         }

@@ -75,6 +75,8 @@ impl Engine {
             return;
         }
 
+        // This node ends at its timeout in any case. Another member's departure is requested until
+        // that member is gone.
         let is_own = departure.member == self.me();
         let until = if is_own { now + self.cfg.timing.leave_timeout() } else { Instant::FAR };
         self.request(now, Wanted::Departure(departure), until);
@@ -83,7 +85,8 @@ impl Engine {
     /// Returns whether the request for a departure can be dropped.
     ///
     /// If it is this node's own departure, and no view change can bring it about in time, the node
-    /// ends without one. That request is never dropped, as it records whether the node was killed.
+    /// ends without one. The request for its own departure is never dropped, not even then, as it
+    /// records whether the node was killed.
     pub(crate) fn settle_departure(
         &mut self,
         now: Instant,
@@ -94,6 +97,7 @@ impl Engine {
             return !self.is_member(&departure.member);
         }
 
+        // A candidate, a node that is looking for a view, has nobody to ask for a view change.
         let is_alone = match (&self.phase, &self.view) {
             (Phase::InView, Some(view)) => view.members.len() == 1,
             (Phase::Candidate(_), _) | (_, None) => true,
@@ -161,6 +165,7 @@ impl Engine {
                 self.request_departure(now, Departure::killed(self.me(), kill.clone()));
                 self.handle_timeout(now);
             }
+            // This node proposes as the coordinator, or as the deputy of a coordinator that leaves.
             _ if self.coordinates() || self.coordinator() == Some(from) => {
                 self.propose_departure(now, leave);
             }

@@ -106,8 +106,9 @@ impl Engine {
         self.messages.has_input = true;
     }
 
-    /// Passes the answer to a probe to the stream, which measures the round-trip time with it. An
-    /// answer that waited in the socket while this node did not run would distort that.
+    /// The stream sends short probes to measure the round-trip time. This passes it the answer to
+    /// one. An answer that waited in the socket while this node did not run would distort that
+    ///
     pub(crate) fn on_short_probe_reply(&mut self, now: Instant, from: MemberId, nonce: u64) {
         if self.detection.stall.in_backlog() {
             return;
@@ -154,7 +155,9 @@ impl Engine {
             };
             let Some(id) = self.id_at(index) else { continue };
             if matches!(frame, Frame::Data(_)) {
-                // Data is not relayed. A member that misses it can request it from any other.
+                // `send` would also pass the frame through other members, if the direct path is
+                // broken. Data is not relayed like that: a member that misses it can request it
+                // from any other.
                 self.push(To::Member(id), frame);
             } else {
                 self.send(id, frame);
@@ -162,7 +165,8 @@ impl Engine {
         }
         while let Some((index, nonce)) = self.messages.stream_mut().and_then(Stream::poll_probe) {
             if let Some(id) = self.id_at(index) {
-                self.push(To::Member(id), Frame::DataProbe(DataProbe::new(nonce, 0)));
+                let padding = 0;
+                self.push(To::Member(id), Frame::DataProbe(DataProbe::new(nonce, padding)));
             }
         }
         while let Some(delivery) = self.messages.stream_mut().and_then(Stream::poll_delivery) {
@@ -178,8 +182,9 @@ impl Engine {
         }
     }
 
-    /// Sends a frame to all members. Sequence numbers also go to members that multicast does not
-    /// reach, because all wait for them. Such members request missing data themselves.
+    /// Sends a frame to all members. A `Sequence` frame, which gives the order of the messages,
+    /// also goes to each member that multicast does not reach, because no member can deliver
+    /// without it. From that frame, such a member learns which data it has to request.
     fn multicast_stream_frame(&mut self, frame: Frame) {
         if matches!(frame, Frame::Sequence(_)) {
             for id in self.detection.relay_routes.targets() {
@@ -235,7 +240,8 @@ impl Engine {
         }
     }
 
-    /// The part of the plan that says how this node's last view ends.
+    /// The plan has a *lineage* for each view from which members come. Returns the one that says
+    /// how this node's last view ends.
     fn own_lineage<'a>(&self, plan: &'a Plan) -> Option<&'a ViewEnd> {
         let origin = self.view.as_ref()?.id;
         plan.lineages.iter().find(|lineage| lineage.origin == Some(origin))
@@ -263,6 +269,8 @@ impl Engine {
             }
         };
 
+        // If the plan says nothing about this node's last view, it lists no messages, and no other
+        // member continues from that view.
         let (sequence, stable, members) = match self.own_lineage(plan) {
             Some(lineage) => {
                 let members = lineage.members.iter().collect();

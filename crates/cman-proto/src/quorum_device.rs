@@ -5,9 +5,10 @@
 //! device. Most devices vote for one *ring* at a time: a series of views with the same members.
 //!
 //! A new vote does not count at once. Suppose that n1 and n2 are split, and the device gives its
-//! vote to n1. n2 may not have noticed, and may still have a lease that rests on the earlier vote.
-//! So n1 waits until that lease must have ended. If n1's *ballot*, its proposed view, needs the new
-//! vote for quorum, then the ballot waits too, and n1 keeps quorum in the old view meanwhile.
+//! vote to n1. n2 may not have noticed, and may still have a *lease*, a permission to act, that
+//! rests on the earlier vote. So n1 waits until that lease must have ended. If n1's *ballot*, its
+//! proposed view, needs the new vote for quorum, then the ballot waits too, and n1 keeps quorum in
+//! the old view meanwhile.
 
 use cman_quorum::{BallotVoteChanges, ClusterConfig};
 use cman_types::{Instant, NodeSet};
@@ -28,7 +29,10 @@ impl Engine {
         let from = self.new_vote_counts_from(now, cast);
         let device = &mut self.votes.device;
         match cast {
-            _ if votes == 0 => device.withdraw(cast.is_none()),
+            _ if votes == 0 => {
+                let is_gone = cast.is_none();
+                device.withdraw(is_gone);
+            }
             Some(scope) => {
                 device.cast(votes, scope, from);
                 device.note_cast(now, scope);
@@ -45,14 +49,16 @@ impl Engine {
     /// When a vote that is cast now begins to count. Until then, nodes on the other side of a split
     /// may have a lease that rests on an earlier vote.
     fn new_vote_counts_from(&self, now: Instant, scope: Option<DeviceScope>) -> Instant {
-        // Only the witness has this time, which it reads from its log (W-07).
+        // `clear_at` is set only if the device is the witness. It is when the leases end that rest
+        // on earlier records in the witness's log (W-07).
         if let Some(clear_at) = self.votes.device.clear_at {
             return clear_at.max(now + self.cfg.timing.witness_wait(self.cfg.device_poll));
         }
 
         // A device that votes for rings can move its vote without asking the loser. The loser's
         // program may need half a poll period to notice, and its last poll stays valid for two more
-        // periods. The loser's last lease may begin at the very end of these five half periods.
+        // periods. The loser's last lease may begin at the very end of these five half periods. For
+        // a device that votes for single nodes, only the lease is waited for.
         let half_periods = if scope == Some(DeviceScope::Node) { 0 } else { 5 };
         now + self.cfg.device_poll * half_periods / 2 + self.cfg.timing.lease
     }
@@ -72,12 +78,14 @@ impl Engine {
 
     /// Another member has answered a frame of this view that was sent at `sent_at`.
     ///
-    /// During a maintenance, leases last for minutes, and a new vote of the witness has to wait as
-    /// long for a possible other side. But in a cluster of two, an answer from the partner proves
-    /// that there is no other side, so the usual short wait is enough (W-19).
+    /// During a maintenance, in which the operator has lengthened the timeouts, leases last for
+    /// minutes, and a new vote of the witness has to wait as long for a possible other side. But in
+    /// a cluster of two, an answer from the partner proves that there is no other side, so the
+    /// usual short wait is enough (W-19).
     pub(crate) fn on_member_answer(&mut self, now: Instant, sent_at: Instant) {
         let is_vote_waiting = self.device_counts_from(now).is_some();
         let agreement = &self.votes.agreement;
+        // The view must have two members, and no node outside it may be able to hold a lease.
         if is_vote_waiting
             && agreement.members.len() == 2
             && self.cfg.rules.covers_all_leases(&agreement.vote_state, &agreement.members)
@@ -105,13 +113,15 @@ impl Engine {
     /// split could then count the vote at once. The witness has no such problem, because
     /// its log records the waits (W-07).
     pub(crate) fn changes_device_times(&self, next: &ClusterConfig) -> bool {
-        // A device has no say where the nodes cannot tie, for example among three equal nodes.
+        // Where the nodes cannot tie, for example among three equal nodes, not even a single vote
+        // of a device counts.
         let can_count = self.votes.count.majorities.iter().any(|rule| rule.device_votes(1) > 0);
         next.device_times() != self.cfg.device_times() && can_count && self.has_foreign_device()
     }
 
     /// Whether this node has a foreign device, or the cluster expects more votes than its nodes
-    /// have. The extra votes must be a foreign device's, because the witness's are not expected.
+    /// have. Such extra votes must belong to a foreign device, because the witness's vote is never
+    /// part of the expected votes.
     pub(crate) fn has_foreign_device(&self) -> bool {
         let node_votes = self.cfg.rules.sum(self.cfg.rules.votes.keys().copied());
         let expected_votes = self.cfg.rules.expected_votes.max(self.votes.count.expected);
@@ -169,7 +179,8 @@ impl Engine {
     }
 
     /// A device's votes count only as far as the cluster's expected votes include them. If they do
-    /// not yet, this asks the coordinator to raise the expected votes, and returns `true`.
+    /// not yet, this asks the coordinator to raise the expected votes, and returns `true`. The
+    /// outcome is reported later, with the `ticket`.
     ///
     /// It asks only while the members have quorum without the device. Each member sees only its own
     /// device, and all of them must come to the same answer.
@@ -245,10 +256,10 @@ impl Engine {
     /// Whether the members of the ballot can have quorum only with the votes of the device.
     fn needs_device(&self, propose: &Propose, changes: &BallotVoteChanges) -> bool {
         let nodes = propose.nodes();
-        let is_eligible = |device| {
+        let has_enough_votes_with = |device_votes| {
             let agreement = &self.votes.agreement;
-            self.cfg.rules.after_ballot(agreement, &nodes, changes, device).eligible
+            self.cfg.rules.after_ballot(agreement, &nodes, changes, device_votes).eligible
         };
-        !is_eligible(0) && is_eligible(self.votes.device.votes())
+        !has_enough_votes_with(0) && has_enough_votes_with(self.votes.device.votes())
     }
 }

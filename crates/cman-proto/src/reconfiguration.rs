@@ -233,7 +233,8 @@ impl Engine {
         if !sender_has_quorum {
             self.config_updates.adopting_until = now + self.cfg.timing.adoption_pause();
             if now < self.promised_until() {
-                // A node exits if it is rejected for too long. This wait does not count for that.
+                // A node exits if others keep rejecting its configuration for too long. This wait
+                // must not use up that time, so the time starts anew.
                 self.admission.config_rejected = None;
                 return debug!("takes over version {version} when its promises have ended");
             }
@@ -275,8 +276,9 @@ impl Engine {
             return offered > own || offered.ties_with(own) || self.yields_to(now, offered.id);
         }
 
-        // A node that abstains has lost its stored state, and gets its vote back in a view of all
-        // configured nodes. An older version may lack nodes that were added since.
+        // A node that has lost its stored state *abstains*: its vote does not count until it is in
+        // a view of all configured nodes. An older version may lack nodes that were added since,
+        // and would give the vote back too early.
         let abstains_and_goes_back = self.durable.abstains && offered.id.version < own.id.version;
         // A stray node must not draw this one away from a cluster that works.
         offered > own && !abstains_and_goes_back && !self.others_have_quorum_with_own_config(now)
@@ -285,6 +287,7 @@ impl Engine {
     /// Whether other nodes have quorum with the configuration `id`, and have refused to switch to
     /// this node's. This node can then join them only by giving up its own (CF-14).
     fn yields_to(&self, now: Instant, id: ConfigId) -> bool {
+        // Coordinators send hellos less often than other nodes, so twice the usual time is allowed.
         let cutoff = now.before(self.hello_window() * 2);
         self.config_updates.declined.is_some_and(|(own, at)| own == self.cfg.id && at >= cutoff)
             && self.admission.config_conflicts.had_quorum_with(id, cutoff)
@@ -292,6 +295,7 @@ impl Engine {
 
     fn others_have_quorum_with_own_config(&self, now: Instant) -> bool {
         let id = self.cfg.id;
+        // This is the longest time for which any hello has an effect.
         let cutoff = now.before(self.hello_window() * WINDOWS_MAX);
         let mut hellos = self.admission.hellos_since(cutoff);
         // A hello from before this node adopted the configuration was recorded as a conflict.
@@ -380,6 +384,8 @@ impl Engine {
             && proposal.configuration.file.id == id
         {
             let is_present_attempt = proposal.configuration.attempt == attempt;
+            // A member that has stored the configuration counts, whichever attempt it answers. A
+            // refusal counts only for the present attempt, because its cause may have gone since.
             match refusal {
                 None => {
                     proposal.stored_by.insert(from);
@@ -488,7 +494,8 @@ impl Engine {
             if let Err(error) = self.check_config_switch(now, next) {
                 return self.refuse_proposal(now, self.me().node, error.to_string().into());
             }
-            // The feature level may rise only while all nodes are members, and never falls (CF-11).
+            // The feature level says which features the cluster may use. It may rise only while all
+            // nodes are members, and never falls (CF-11).
             let nodes = self.view.iter().flat_map(|view| view.nodes()).collect();
             if let Err((by, reason)) = self.cfg.check_level(next, &nodes) {
                 return self.refuse_proposal(now, by.unwrap_or(self.me().node), reason.into());
@@ -535,17 +542,17 @@ impl Engine {
         self.check_none_disallowed(now)?;
 
         // A quorum device is an extra voter, and the witness is cman's own. Any other device knows
-        // nothing of the timeouts, so a maintenance must not lengthen the token timeout if there is
-        // one. The file does not always show that, as a program can register a device at run time
-        // (CF-16).
+        // nothing of the timeouts. So if there is such a *foreign* device, the token timeout must
+        // not be lengthened for maintenance work. The file does not always show the device, as a
+        // program can register one at run time (CF-16).
         let extends_token = next.timing.is_extended() && next.timing.token > self.cfg.timing.token;
         if extends_token && self.has_foreign_device() {
             return Err(VoteChangeError::LongTokenWithDevice);
         }
 
-        // Members that have quorum without being a majority may make changes that leave the votes
-        // alone. If they depend on the witness, they must not change its times either, because that
-        // would interrupt its vote.
+        // A switch that leaves the votes alone is allowed with any quorum, even one that depends on
+        // the witness. In that case it must not change the witness's timeouts, because that would
+        // interrupt the witness's vote.
         if self.votes.count.eligible && self.keeps_vote_state(next) {
             if self.rests_on_witness() && next.witness_times() != self.cfg.witness_times() {
                 return Err(VoteChangeError::WitnessTimes);
@@ -652,10 +659,14 @@ mod tests {
         // Each case lists what arrives first, what arrives while the caller is storing that, and
         // what the caller is asked to store after its answer.
         for (first, later, again) in [
+            // The same request again: the answer applies.
             ((2, Adoption), vec![(2, Adoption)], vec![]),
+            // The same version for the other purpose.
             ((2, Adoption), vec![(2, Proposal)], vec![(2, Proposal)]),
             ((2, Proposal), vec![(2, Adoption)], vec![(2, Adoption)]),
+            // Another version.
             ((2, Adoption), vec![(3, Adoption)], vec![(3, Adoption)]),
+            // Of several arrivals, the last one counts.
             ((2, Adoption), vec![(3, Adoption), (2, Proposal)], vec![(2, Proposal)]),
         ] {
             let mut engine = started(now, 1, 3);

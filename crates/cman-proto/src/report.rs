@@ -1,7 +1,8 @@
 //! Read-only questions about the engine, for status commands and for the simulator's checkers.
 //!
 //! Only the *hub*, the node that sends the heartbeats, hears from all members. Any other member
-//! observes just the coordinator. A *ballot* is a proposed view.
+//! observes just the coordinator. A *ballot* is a proposed view, and a *lease* is a node's
+//! permission to act, which rests on the promises of a majority.
 
 use cman_types::{Instant, MemberId, NodeSet, ViewId};
 use core::time::Duration;
@@ -27,14 +28,16 @@ pub struct PeerReport {
 }
 
 impl Engine {
-    /// Whether this node has confirmed a ballot, and installed no view since. For checkers:
-    /// no frame shows when a proposer confirms its own ballot.
+    /// Whether this node has confirmed a ballot, and installed no view since. The checkers
+    /// cannot tell that from the frames, because a proposer confirms its own ballot without sending
+    /// one.
     #[must_use]
     pub fn has_confirmed(&self, ballot: ViewId) -> bool {
         self.ballots.pending.iter().any(|pending| pending.propose.ballot == ballot)
     }
 
-    /// The members that are late. A member that is not a hub observes only the coordinator.
+    /// The members that have been silent for suspiciously long, but are not yet dead. A
+    /// member that is not a hub observes only the coordinator.
     #[must_use]
     pub fn late_members(&self, now: Instant) -> NodeSet {
         let Some(heartbeats) = self.heartbeats() else { return NodeSet::new() };
@@ -52,16 +55,20 @@ impl Engine {
         self.detection.stall.long_leases_until()
     }
 
-    /// The earliest time of a view without the late members, as far as this node knows.
+    /// The earliest time at which a view without the late members can be installed, as far as this
+    /// node knows.
     #[must_use]
     pub fn earliest_removal(&self, now: Instant) -> Instant {
+        // If this node has proposed that view already, it may be waiting for their leases to end.
         if let Phase::Frozen(Frozen::Proposer(proposer)) = &self.phase {
             return proposer.plan_held_until.filter(|&at| at < Instant::FAR).unwrap_or(now);
         }
+
+        // Otherwise it is proposed when the longest silence reaches the token timeout.
         let Some(heartbeats) = self.working_heartbeats() else { return now };
         let members = heartbeats.hub.iter().flat_map(|hub| hub.members.values());
-        let coordinator = (!self.coordinates()).then_some(heartbeats.monitor.contact);
-        let oldest = members.map(|member| member.last_received).chain(coordinator).min();
+        let coordinator_contact = (!self.coordinates()).then_some(heartbeats.monitor.contact);
+        let oldest = members.map(|member| member.last_received).chain(coordinator_contact).min();
         oldest.map_or(now, |at| at + self.cfg.timing.token).max(self.long_leases_until())
     }
 
@@ -78,7 +85,7 @@ impl Engine {
         self.votes.lease.wait_until()
     }
 
-    /// When the new vote of the device begins to count, if there is one.
+    /// If the quorum device has cast a vote that does not count yet, returns when it will.
     #[must_use]
     pub fn device_counts_from(&self, now: Instant) -> Option<Instant> {
         Some(self.votes.device.due(now)).filter(|&at| at < Instant::FAR)

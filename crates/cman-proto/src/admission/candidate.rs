@@ -9,6 +9,9 @@
 //! Suppose that n1, n2 and n3 start together, and rank in this order. n1 probes the other two, to
 //! check that frames pass in both directions, and proposes a view of those that answer. Only if
 //! that proposal does not come, n2 tries half a token timeout later.
+//!
+//! A candidate remembers its *last view*. It may even still have quorum there for a while, because
+//! quorum rests on a *lease*, a permission to act that does not end with the view.
 
 use cman_types::{Instant, MemberId};
 use cman_wire::frame::{HelloKind, MembershipReason};
@@ -60,6 +63,8 @@ impl Engine {
 
         let Phase::Candidate(candidate) = &mut self.phase else { return };
         if now >= candidate.next_check {
+            // The checks also repeat unanswered probes, so they are not slowed during a round of
+            // probes.
             let normal = timing.candidate_check();
             let slowed = (normal * slowdown).min(timing.candidate_check_max()).max(normal);
             candidate.next_check = now + if candidate.probing.is_some() { normal } else { slowed };
@@ -69,8 +74,9 @@ impl Engine {
 
     /// Starts or continues the probes that lead to a proposal, unless this node has to wait.
     fn consider_proposing(&mut self, now: Instant) {
-        // A view with the outranked configuration could not get quorum. Its members would also stop
-        // sending hellos, and so would not be offered the preferred configuration (CF-06).
+        // Another node may have a configuration that ranks above this node's. A view with this
+        // node's configuration could not get quorum then. Its members would also stop sending
+        // hellos, and so would not be offered the better configuration (CF-06).
         if self.is_overruled(now) {
             return debug!("proposes nothing: another node has a preferred configuration");
         }
@@ -78,6 +84,7 @@ impl Engine {
             let left = self.admission.rejected_until.since(now);
             return debug!("proposes nothing for {left:?}: another node has rejected it");
         }
+        // A node that was just kept from running cannot tell yet who is alive.
         if self.is_leaving() || self.detection.stall.suspicion_paused(now) {
             return;
         }
@@ -110,10 +117,10 @@ impl Engine {
 
         // A coordinator that does not hear this node cannot admit it, so the wait is shorter then.
         let timeout = if is_heard { timing.coordinator_wait() } else { timing.base_token };
-        // A node that has just started must not support new leases (permissions to act) until the
-        // old ones have ended, and a coordinator may postpone its admission until then. With
-        // long leases, that takes longer than `timeout`. The node keeps waiting, because a view of
-        // its own could be a second quorum.
+        // A node that has just started must not support new leases until `grants_from`, when those
+        // from before its start have ended. A coordinator may postpone its admission until then
+        // . With long leases, that takes longer than `timeout`. The node keeps waiting,
+        // because a view of its own could be a second quorum.
         let may_be_postponed = is_heard && now < self.grants_from() + timing.base_token;
 
         let Phase::Candidate(candidate) = &mut self.phase else { return false };
@@ -125,8 +132,8 @@ impl Engine {
             return now.since(since) < timeout || may_be_postponed;
         }
 
-        // A probe by a node that is about to propose this one starts the wait, too, but only for a
-        // short time.
+        // No coordinator is heard. But the handler of probes also sets `coordinator_since`, when
+        // the prober is about to propose a view with this node. That wait is short.
         let Some(since) = candidate.coordinator_since else { return false };
         if now.since(since) < timing.invitation_timeout() {
             return true;
@@ -137,6 +144,10 @@ impl Engine {
 
     /// Returns whether this node has listened for long enough, and has given all better candidates
     /// time to propose first.
+    ///
+    /// Suppose that n3 hears the better candidates n1 and n2. It listens so that it knows all
+    /// candidates, and then leaves half a token timeout each to n1 and n2. So it may propose one
+    /// token timeout after its listening time.
     fn may_propose(&mut self, now: Instant) -> bool {
         let timing = self.cfg.timing;
         let others = self.other_candidates(now);
@@ -165,17 +176,27 @@ impl Engine {
             (candidate.since, candidate.listen)
         };
         let has_listened = now.since(listening_since) >= listening_time;
-        let is_due = now.since(candidate.since) >= listening_time + wait_for_better + wait_if_alone;
 
-        // If these members could not have quorum, it is better to wait for the silent members of
-        // the last view. A node with quorum skips this: it also probes members that send no
-        // hellos, so it does not know yet who will be in its view.
+        // The turn of this node counts from the start of its candidacy, even if the listening began
+        // anew when the last node was heard.
+        let turn_after = listening_time + wait_for_better + wait_if_alone;
+        let is_own_turn = now.since(candidate.since) >= turn_after;
+
+        // If `members` could not have quorum, it is better to wait for the silent members of the
+        // last view. That wait begins after the listening, and is then renewed by each
+        // check. A node with quorum skips this: it also probes members that send no hellos, so it
+        // does not know yet who will be in its view.
         let may_wait_for_silent =
             (has_listened || self.detection.silence_wait.is_some()) && !self.is_quorate(now);
-        if may_wait_for_silent && self.waits_for_silent(now, &members, &[]) {
+        let no_stopped_members = [];
+        if may_wait_for_silent && self.waits_for_silent(now, &members, &no_stopped_members) {
             return false;
         }
-        if !has_listened || !is_due || now < self.admission.listens_until {
+
+        // Just after a start or a change of the configuration, nodes with another configuration may
+        // have a quorum of which this node has not heard yet.
+        let may_miss_other_quorum = now < self.admission.listens_until;
+        if !has_listened || !is_own_turn || may_miss_other_quorum {
             return false;
         }
 
@@ -199,6 +220,8 @@ impl Engine {
 
         let mut candidates = BTreeMap::new();
         for ReceivedHello { from, hello, .. } in self.valid_hellos(now) {
+            // No view is possible with a node whose programs hold conflicting state, such as locks
+            // (R-80m), or with one that messages do not reach.
             if hello.kind != HelloKind::Candidate
                 || self.is_merge_forbidden(now, from, hello)
                 || admission.data_path_failures.contains(now, from.node)
@@ -374,8 +397,9 @@ mod tests {
     #[test]
     fn a_candidate_ignores_delays_after_four_tokens() {
         let start = Instant::ZERO + TOKEN;
-        let mut n1 = started(start, 1, 2);
-        let n2 = started(start, 2, 2);
+        let cluster_size = 2;
+        let mut n1 = started(start, 1, cluster_size);
+        let n2 = started(start, 2, cluster_size);
         assert!(counts_as_candidate(&mut n1, &n2, start), "no node is delayed yet");
 
         // Eight failed attempts give the longest delay, one minute.

@@ -7,7 +7,9 @@
 //!
 //! Hellos also reveal nodes with a *conflicting* configuration, which is any other than this
 //! node's. The two sides may count votes differently, and could both reach quorum. To prevent that,
-//! they must know of each other, so some extra hellos are sent for this purpose alone.
+//! they must know of each other, so some extra hellos are sent for this purpose alone. A
+//! node is *compatible* if it has the same configuration, and also a protocol version in common
+//! with this node.
 //!
 //! The *hub* is the node that sends a view's heartbeats: the coordinator, or a *deputy* that stands
 //! in for it. An *incarnation* is one run of a node's daemon.
@@ -83,14 +85,17 @@ impl Engine {
         }
     }
 
-    /// Returns the nodes that this node's hello lists as heard.
+    /// Returns the nodes that this node's hello lists as heard. A candidate that finds itself in
+    /// the list knows that it can propose a view with this node.
     fn heard_nodes(&self, now: Instant) -> NodeSet {
         let mut nodes: Vec<NodeId> =
             self.valid_hellos(now).map(|received| received.from.node).collect();
 
-        // A hub that has just given up its view, and still has quorum, also lists the members whose
-        // heartbeat replies arrive. They have sent no hello yet, and must count this node if they
-        // propose a view before its next hello reaches them.
+        // Suppose that the hub n1 gives up its view, and becomes a candidate. The heartbeats of
+        // that view go on for a while, so n1 is still a hub and still has quorum. Its hello makes
+        // n2 a candidate too, and n2 may propose a view before n1's next hello. n2 includes n1 only
+        // if it is listed as heard, but it has sent no hello yet. So n1 also lists the members
+        // whose heartbeat replies arrive.
         if self.is_candidate()
             && self.is_quorate(now)
             && let Some(hub) = self.hub()
@@ -103,9 +108,11 @@ impl Engine {
             }
         }
 
-        // A node with which no messages can be exchanged must not count on this one.
+        // Hellos may pass while the port for messages is blocked. Such a node is not listed, so
+        // that it proposes no view with this one.
         nodes.retain(|&node| !self.admission.data_path_failures.contains(now, node));
 
+        // Nodes with a conflicting configuration learn from the list that this side knows of them.
         let conflicting = self.admission.config_conflicts.recent(now.before(self.hello_window()));
         nodes.into_iter().chain(conflicting).collect()
     }
@@ -183,6 +190,7 @@ impl Engine {
 
         // An ordinary member sends a hello only to make a conflict known. It neither looks for a
         // view nor offers one.
+        // A kind of hello that this release does not know is treated like a member's.
         let is_from_member = matches!(hello.kind, HelloKind::Member | HelloKind::Other(_));
         if is_from_member && !self.conflicts_with(&hello) {
             return;
@@ -199,10 +207,13 @@ impl Engine {
             return self.forward_hello(now, from, via, hello);
         }
 
+        // Candidates choose the members of their proposals from the hellos that are recorded here.
         let compatible = self.is_compatible(&hello);
         if self.is_duplicate_node(now, &from) {
             debug!("ignores a hello: another node {} sends some from another address", from.node);
         } else if compatible {
+            // This is earlier than `now` if the hello waited in the socket while this node did not
+            // run.
             let at = self.detection.stall.evidence_time(now);
             let received = ReceivedHello { from, hello: hello.clone(), at };
             self.admission.hellos.insert(from.node, received);
@@ -233,9 +244,10 @@ impl Engine {
     /// Answers a node with a conflicting configuration, if its hello shows that it does not hear
     /// this node.
     ///
-    /// Its configuration may not list this node, or it may lack the present key. The regular hellos
-    /// do not reach it then, and it could form a second quorum. The answer is not left to
-    /// the coordinator, which may lack the sender's address, or be busy with a view change.
+    /// The sender's configuration may not list this node, or the sender may lack the key with which
+    /// this node now encrypts its datagrams. The regular hellos do not reach the sender then, and
+    /// it could form a second quorum. The answer is not left to the coordinator, which may
+    /// lack the sender's address, or be busy with a view change.
     fn answer_conflicting_hello(&mut self, now: Instant, from: MemberId, hello: &Hello) {
         let pause = self.cfg.timing.hello_answer_pause();
         if self.conflicts_with(hello)
@@ -251,8 +263,9 @@ impl Engine {
     /// Tells absent nodes that this side has quorum, while no regular hellos are sent.
     ///
     /// A deputy, or a hub in the middle of a view change, keeps quorum but sends no regular hellos.
-    /// A node with a conflicting configuration and without multicast may send nothing here that
-    /// could be answered, and would conclude that it is alone.
+    /// Answering hellos is not enough then. Without multicast, a node whose configuration does not
+    /// list this one sends it no hello. That node would hear nothing, and conclude that it is alone
+    ///
     pub(crate) fn announce_quorum(&mut self, now: Instant) {
         if self.coordinates() || self.is_candidate() || !self.is_quorate(now) {
             return;
@@ -274,8 +287,9 @@ impl Engine {
         }
     }
 
-    /// Returns the nodes of the view change in progress. They need not be told of a conflict: they
-    /// may just have completed a switch of the configuration that this node is about to complete.
+    /// Returns the nodes of the view change in progress. If one of them shows another
+    /// configuration, it need not be told of a conflict. The view change may switch the
+    /// configuration, and that node may merely have finished the switch before this one.
     fn proposed_nodes(&self) -> NodeSet {
         let Some(propose) = self.phase.proposal() else { return NodeSet::new() };
         propose.nodes()
@@ -305,9 +319,10 @@ impl Engine {
         }
         let Some(coordinator) = self.coordinator() else { return };
 
-        // A sender that hears the coordinator normally reaches it, too. But it sends nothing there
-        // if its configuration does not list the coordinator. That is possible if its configuration
-        // differs, or if the coordinator has just been deleted (CF-04).
+        // A sender that hears the coordinator normally reaches it, too. But the sender addresses no
+        // hello to a coordinator that its own configuration does not list. That is possible if the
+        // sender's configuration differs, or if the coordinator has just been deleted
+        // (CF-04).
         let knows_coordinator =
             !self.conflicts_with(&hello) && self.cfg.is_configured(coordinator.node);
         if knows_coordinator && hello.receives_from.contains(coordinator.node) {

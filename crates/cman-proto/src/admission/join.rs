@@ -63,11 +63,12 @@ impl Engine {
     }
 
     /// Returns whether another incarnation with the node id of `from` is a member, and may still be
-    /// running. If it certainly is, `from` is also rejected as a duplicate.
+    /// running. If that member certainly runs, `from` is also rejected as a duplicate.
     pub(super) fn is_node_id_taken(&mut self, now: Instant, from: &MemberId) -> bool {
         let member = self.view.as_ref().and_then(|view| view.member_of_node(from.node)).copied();
         let Some(member) = member.filter(|member| member.id != *from) else { return false };
         let member_address = self.address_of(&member.id).unwrap_or(member.address);
+        // Without the sender's address, a restart cannot be told from a second machine.
         let Some(sender_address) = self.address_of(from) else { return true };
 
         // Only one process can bind a port, so the member has stopped and the sender replaces it.
@@ -81,6 +82,8 @@ impl Engine {
         }
 
         let window = self.cfg.timing.duplicate_window();
+        // The hub holds the coordinator's records of the other members. If it has none for this
+        // one, the member is the coordinator itself, which certainly runs.
         let member_replies = self
             .hub()
             .and_then(|hub| hub.members.get(&member.id))
@@ -110,8 +113,10 @@ impl Engine {
         let Some(view) = &self.view else { return };
         let me = self.me();
 
-        // Members that appear in a newer view have left this one without notice. If they are
-        // few and this node has quorum, they are simply evicted later for their silence.
+        // Members that appear in a newer view have *parted*: they left this one without notice
+        // . If they are at least half of this view, this node gives the view up. If they are
+        // fewer, it proposes a view without them, unless it has quorum. In that case they are
+        // simply evicted later for their silence.
         let is_newer = hello.view.is_some_and(|id| id.epoch > view.id.epoch);
         let parted: BTreeSet<MemberId> =
             view.ids().filter(|id| *id != me && hello.members.contains(id.node)).collect();
@@ -129,6 +134,8 @@ impl Engine {
             self.forbid_merge(now, from, hello);
             return;
         }
+
+        // A merge would admit all members of the other view, even one that must wait to rejoin.
         let has_delayed_member = hello.members.iter().any(|node| {
             view.member_of_node(node).is_none() && self.rejoin_delayed_until(now, node).is_some()
         });
@@ -138,7 +145,8 @@ impl Engine {
         }
 
         if preference(&me, &self.make_hello(now)) > preference(&from, hello) {
-            self.add_join_request(now, from, hello, Joiner::View(None));
+            let members_not_known_yet = None;
+            self.add_join_request(now, from, hello, Joiner::View(members_not_known_yet));
         } else {
             // The other coordinator begins the merge when it gets a hello, so one is sent early.
             debug!("does not admit the view of node {}: it is preferred to this one", from.node);
@@ -220,8 +228,9 @@ impl Engine {
         let received = self.admission.hellos.get(&id.node);
         let Some(received) = received.filter(|received| received.from == *id) else { return false };
 
-        // A node that joins as a member of another view sends no hellos. Its last one may describe
-        // a partition that has long ceased to exist, so it counts only if it is recent.
+        // A node that has asked to join by itself keeps sending hellos. An ordinary member of a
+        // joining view does not, and its last hello may describe a partition that has long ceased
+        // to exist. So that hello counts only if it is recent.
         let has_asked_itself = self.admission.join_requests.contains(id.node);
         let is_recent = received.at >= now.before(self.hello_window());
         (has_asked_itself || is_recent) && self.is_merge_forbidden(now, id, &received.hello)

@@ -40,7 +40,8 @@ impl Engine {
         self.begin_input(now);
 
         // During a view change, this node has already told the proposer whether it is dirty. So the
-        // mark takes effect only when that view change ends.
+        // mark takes effect only when that view change ends, which `end_ballot` records. If none is
+        // under way, it takes effect at once.
         self.admission.merge_protection.requested = true;
         if !matches!(self.phase, Phase::Frozen(_)) {
             self.admission.merge_protection.end_ballot();
@@ -64,7 +65,8 @@ impl Engine {
     /// Returns the nodes that are running, but with which this node's partition must not merge.
     #[must_use]
     pub fn disallowed(&self, now: Instant) -> NodeSet {
-        // Coordinators send hellos less often than candidates, hence twice the usual window.
+        // Coordinators send hellos less often than candidates, which are the nodes without a
+        // working view. So a hello is valid for twice the usual time here.
         let cutoff = now.before(self.hello_window() * 2);
         let mut nodes = NodeSet::new();
         for ReceivedHello { from, hello, .. } in self.admission.hellos_since(cutoff) {
@@ -107,8 +109,9 @@ impl Engine {
 
     /// Whether the sender's partition must not merge with this node's.
     ///
-    /// That is so if both are dirty. It is also so if only the sender's is, but it once had quorum
-    /// and this node has quorum now, because this side may have taken over its work.
+    /// That is so if both are dirty. It is also so if only the sender's partition is dirty,
+    /// provided that it once had quorum and that this node has quorum now. This side may then have
+    /// taken over the work of the sender's.
     pub(super) fn is_merge_forbidden(&self, now: Instant, from: &MemberId, hello: &Hello) -> bool {
         hello.dirty
             && self.is_from_other_partition(from, hello)
@@ -123,6 +126,7 @@ impl Engine {
         let Some(their_view) = hello.view else { return true };
 
         let sender_is_behind = their_view < our_view.id && our_view.contains(from);
+        // This node has confirmed that view as a proposal, but was never told to install it.
         let this_node_is_behind = self.has_confirmed(their_view);
         their_view != our_view.id && !sender_is_behind && !this_node_is_behind
     }
@@ -138,7 +142,8 @@ impl Engine {
 
         let me = self.me();
         if self.is_quorate(now) {
-            // With `two_node`, both sides may have quorum, and only the better one may survive.
+            // With the option `two_node`, both sides may have quorum. They must not end each other,
+            // so only the one that ranks higher rejects.
             let is_better = preference(&me, &self.make_hello(now)) > preference(&from, hello);
             let pause = self.cfg.timing.hello_answer_pause();
             if is_better && self.admission.replies.allows(now, from.node, pause) {
@@ -150,6 +155,8 @@ impl Engine {
                 self.reject(now, from, RejectReason::Disallowed, values, None, Duration::ZERO);
             }
         } else if !hello.quorate {
+            // Neither side has quorum. The operator is warned once for each run of the sender's
+            // daemon.
             let warned_about = self.admission.merge_protection.warned.insert(from.node, from);
             if warned_about != Some(from) {
                 self.notice(now, from.node, Notice::Disallowing(from.node));
@@ -160,6 +167,7 @@ impl Engine {
     /// Handles the rejection `Disallowed`. It comes either from the partition with quorum, or from
     /// this node's own coordinator, which has forwarded it.
     pub(super) fn on_disallowed(&mut self, now: Instant, from: MemberId, reject: &Reject) {
+        // See `forbid_merge` for the two values. An epoch is the number of a view.
         let rejected_epoch = reject.theirs;
         let rejecting_node = u32::try_from(reject.ours).ok().and_then(NodeId::new);
         let by = rejecting_node.unwrap_or(from.node);
@@ -169,6 +177,8 @@ impl Engine {
         if view.id.epoch.0 != rejected_epoch {
             return;
         }
+
+        // Only a sender with quorum is obeyed, and not during a view change.
         let working = self.is_working();
         if !reject.quorate || !(working || self.is_candidate()) {
             return;
@@ -179,6 +189,7 @@ impl Engine {
             // A former coordinator no longer speaks for this node.
             working && view.id.coordinator == from
         } else {
+            // If both sides have quorum, only the one that ranks lower obeys.
             let keeps_quorum = self.is_quorate(now) && !self.is_outranked_by(&from);
             !keeps_quorum && self.is_partition_dirty()
         };

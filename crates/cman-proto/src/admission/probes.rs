@@ -40,9 +40,11 @@ impl Engine {
     }
 
     /// Answers a probe on the control lane. If the prober wants to merge with the view that this
-    /// node coordinates, the answer includes that view's members.
+    /// node coordinates, the answer includes that view's members. Both frames carry the highest
+    /// *epoch*, or view number, that their sender has seen.
     pub(crate) fn on_probe(&mut self, now: Instant, from: MemberId, probe: &Probe) {
         self.observe_epoch(probe.epoch_seen);
+        // The prober is a coordinator, or a node that has the right to propose before this one.
         if probe.want_members || self.is_outranked_by(&from) {
             self.wait_for_admission(now);
         }
@@ -92,6 +94,8 @@ impl Engine {
         if self.record_answer(now, from, probe.nonce, Lane::Data) {
             self.admission.data_path_failures.remove(from.node);
         }
+
+        // A coordinator also probes its own members, before it evicts one that holds up messages.
         self.on_member_heard(now, from, probe.nonce);
     }
 
@@ -106,7 +110,8 @@ impl Engine {
     }
 
     /// Finds the answers of `from` to the round of probes with this nonce, if that is still open.
-    /// The round is then checked at once, since the caller may be about to complete it.
+    /// The answer that the caller is about to record may complete the round, so this also makes the
+    /// round's timer due at once.
     fn answers_to_probe(
         &mut self,
         now: Instant,

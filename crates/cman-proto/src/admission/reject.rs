@@ -29,7 +29,8 @@ use crate::{
     },
 };
 
-/// A node that is not in the configuration is rejected only once in this time.
+/// A node that is not in the configuration is rejected only once in this time. So the
+/// effect of a rejection has to last at least as long.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The two numbers in a rejection. They usually are what differs between the nodes, such as the
@@ -142,6 +143,7 @@ impl Engine {
     pub(crate) fn is_refused_by_quorum(&self, now: Instant) -> bool {
         let Some(refusal) = self.admission.config_refusal else { return false };
         let lifetime = REFUSAL_INTERVAL + self.hello_window() * WINDOWS_MAX;
+        // If the rejecting node has become a member since, its quorum is not a rival one.
         let is_from_member =
             self.view.as_ref().is_some_and(|view| view.member_of_node(refusal.by).is_some());
         !refusal.is_settled_by(self.cfg.id) && now.since(refusal.at) < lifetime && !is_from_member
@@ -161,8 +163,8 @@ impl Engine {
     }
 
     pub(super) fn reject_incompatible(&mut self, now: Instant, from: MemberId, hello: &Hello) {
-        // A rejected node proposes no view. The majority may run the sender's release, and a
-        // coordinator without quorum must not keep it from forming a view.
+        // A rejected node proposes no view. Most nodes may run the release of the hello's sender,
+        // and a coordinator without quorum must not keep them from forming a view.
         if !self.shares_wire_version(hello) && !self.is_quorate(now) {
             self.warn_incompatible(now, from, hello);
         } else if let Some((reason, values)) = self.incompatibility(hello) {
@@ -218,7 +220,8 @@ impl Engine {
         if reject.quorate && votes_may_differ {
             self.record_config_refusal(now, from.node, reject.ours);
         }
-        // A sender that is not configured here may hold this node back, as above, but not end it.
+        // A sender that is not configured here may hold this node back, as above, but not end it. A
+        // second machine with this node's own id may do both.
         if !self.takes_part(from.node) && from.node != self.me().node {
             return;
         }
@@ -231,8 +234,8 @@ impl Engine {
             return;
         }
 
-        // The order matters: a coordinator that releases its members becomes a candidate, and so
-        // heeds the rejection below.
+        // A deleted coordinator gives up its view here, and becomes a candidate. That must happen
+        // before `heeds_rejection`, because a candidate heeds every rejection.
         if objection == Objection::Deleted && !reject.quorate {
             self.release_members(now);
         }
@@ -319,7 +322,8 @@ impl Engine {
             Objection::DuplicateNode => true,
             Objection::Deleted if reject.quorate => true,
             Objection::Deleted | Objection::OtherConfig => {
-                // The time for the exchange starts even if the sender has no quorum.
+                // This node ends only after the two have had time to exchange their configurations.
+                // That time starts with the first rejection, even if its sender has no quorum.
                 let since = self.record_config_rejection(now, reject.ours);
                 reject.quorate && !self.is_exchanging_config(now, since)
             }
@@ -363,8 +367,8 @@ impl Engine {
 
     /// Whether the difference between the configurations may still resolve itself. One of the two
     /// nodes normally adopts the other's (CF-06). That may take five token timeouts from the first
-    /// rejection at `since`, or longer while this node is still writing it to disk. A node that has
-    /// to postpone the adoption until old leases have ended restarts that time.
+    /// rejection at `since`, or longer while this node is still writing it to disk. (If this node
+    /// has to postpone the adoption, `reconfiguration` restarts that time.)
     fn is_exchanging_config(&self, now: Instant, since: Instant) -> bool {
         self.config_updates.received.is_some()
             || now.since(since) < self.cfg.timing.config_exchange_timeout()
@@ -387,8 +391,9 @@ mod tests {
     /// rejected it. `ours` is the version of the rejecting node, and `theirs` the rejected one.
     fn rejected(reason: RejectReason, ours: u64, theirs: u64) -> (Instant, Engine) {
         let now = Instant::ZERO + TOKEN;
-        let mut engine = started(now, 1, 3);
-        let other = started(now, 2, 3);
+        let cluster_size = 3;
+        let mut engine = started(now, 1, cluster_size);
+        let other = started(now, 2, cluster_size);
         let reject = Reject {
             target: engine.me(),
             reason,
@@ -411,7 +416,9 @@ mod tests {
     /// A later release may reject for a reason that this one cannot judge.
     #[test]
     fn an_unknown_reason_holds_a_node_back_and_does_not_end_it() {
-        let (now, engine) = rejected(RejectReason::Other(200), 0, 0);
+        // Neither reason in this test compares configurations, so the two versions are just 0.
+        let unknown_code = 200;
+        let (now, engine) = rejected(RejectReason::Other(unknown_code), 0, 0);
         assert!(engine.leaves_quorum_to_others(now) && engine.is_candidate());
         assert!(engine.admission.rejected_until > now + TOKEN);
 
@@ -423,6 +430,8 @@ mod tests {
     /// A rejection may arrive after the node has switched to the sender's version.
     #[test]
     fn a_late_rejection_for_the_version_in_force_is_ignored() {
+        // The node has version 1. These rejections still apply: the sender has version 2, or
+        // another content with version 1.
         assert!(is_held_back(RejectReason::ConfigOlder, 2, 1));
         assert!(is_held_back(RejectReason::ConfigDiffers, 1, 1));
 

@@ -49,9 +49,10 @@ impl Engine {
         let by_rank =
             earliest + timing.deputy_step() * slow_steps + timing.deputy_step_quick() * quick_steps;
 
-        // The deputies of lower ranks may still be in contact with the coordinator, and then never
-        // act. So this node starts sooner if its lease would otherwise expire. The last ranks must
-        // not do that, or all members of a large view could begin at once.
+        // The deputies that rank before this one may still be in contact with the coordinator, and
+        // then never act. So if this node has a lease that would expire before its turn, it starts
+        // sooner. The ranks beyond the quick ones must not do that, or all members of a large view
+        // could begin at once.
         if rank > DEPUTIES_SLOW + DEPUTIES_QUICK || !self.is_quorate(now) {
             return Some(by_rank);
         }
@@ -68,7 +69,8 @@ impl Engine {
     }
 
     /// Called for each heartbeat of another hub. If this node is acting, it stops when the sender
-    /// is a deputy of a lower rank, or is the coordinator and in contact with all members again.
+    /// is a deputy that ranks before this one, or is the coordinator and in contact with all
+    /// members again.
     pub(super) fn stop_acting_if_replaced(
         &mut self,
         now: Instant,

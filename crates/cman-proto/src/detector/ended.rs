@@ -1,8 +1,8 @@
 //! Removes a member at once when its daemon has crashed but its machine is still running.
 //!
 //! Each daemon has a small companion process, which notices the daemon's end, revokes its lease,
-//! and tells the other nodes. They then need to wait neither for the token timeout nor for the
-//! lease.
+//! and tells the other nodes. Normally they have to wait until a silent member counts as dead, and
+//! until its *lease*, its permission to act, has expired. After this report they need neither wait.
 
 use cman_types::{Instant, MemberId};
 use cman_wire::frame::MembershipReason;
@@ -26,17 +26,18 @@ impl Engine {
     }
 
     /// The members of the last view in the order in which they propose the next one: the
-    /// coordinator, then its deputies.
+    /// coordinator, then its deputies, which are the other members in their order of succession.
     pub fn proposers(&self) -> impl Iterator<Item = MemberId> {
         let deputies = self.view.iter().flat_map(deputies);
         self.view.iter().map(|view| view.id.coordinator).chain(deputies)
     }
 
     /// Proposes a view without the members that have ended, if this node is responsible for that.
-    /// During a view change its proposer is responsible, and otherwise the coordinator. If that
-    /// node has ended itself, it is the first of [`Self::proposers`] that has not.
+    /// During a view change its proposer is responsible, and otherwise the coordinator. If the
+    /// responsible node has ended itself, the duty passes to the first of [`Self::proposers`] that
+    /// still runs.
     fn exclude_ended(&mut self, now: Instant) {
-        let (proposer, proposing) = match &self.phase {
+        let (proposer, has_own_proposal) = match &self.phase {
             Phase::InView => (self.coordinator(), false),
             Phase::Frozen(frozen) => {
                 (Some(frozen.propose().ballot.coordinator), frozen.is_proposer())
@@ -46,12 +47,12 @@ impl Engine {
 
         let ended = self.detection.ended.clone();
         let is_alive = |id: &MemberId| !ended.contains(id);
-        let proposer = proposer.filter(is_alive).or_else(|| self.proposers().find(is_alive));
-        if proposer != Some(self.me()) {
+        let responsible = proposer.filter(is_alive).or_else(|| self.proposers().find(is_alive));
+        if responsible != Some(self.me()) {
             return;
         }
 
-        if proposing {
+        if has_own_proposal {
             self.propose_again(now, &ended, MembershipReason::Ended);
             return;
         }

@@ -1,8 +1,10 @@
 //! Builds and sends the heartbeats of a *hub*: the coordinator, or a deputy that acts for it.
 //!
 //! A heartbeat *echoes* the newest reply of each member, which proves to that member that the path
-//! works in both directions. A reply is identified by the number of the heartbeat that it
-//! answers, and by a repeat count that tells several replies to one heartbeat apart.
+//! works in both directions. The echo also renews the member's *lease*, its permission to
+//! act, which rests on the promises (*grants*) in the replies of a majority. A reply is identified
+//! by the number of the heartbeat that it answers, and by a repeat count that tells several replies
+//! to one heartbeat apart.
 //!
 //! To keep the frame small, an [`Echo`] gives that number as an *age*, relative to the heartbeat
 //! that carries it. The echoes are listed in the order of the view, and a run of equal ones is
@@ -27,7 +29,8 @@ const ECHOES_MAX: usize = 256;
 
 impl Engine {
     /// Multicasts the next heartbeat. A member also gets a copy by unicast if multicast is not
-    /// known to reach it or its replies are late, and through its relays if it has any.
+    /// known to reach it or its replies are late, and through any members that relay frames
+    /// to it.
     pub(crate) fn send_heartbeat(&mut self, now: Instant) {
         self.update_lease(now);
         let timing = self.cfg.timing;
@@ -55,6 +58,8 @@ impl Engine {
         for id in self.detection.relay_routes.targets() {
             self.send_relayed(id, &Frame::Heartbeat(self.with_echo(&header, &id)));
         }
+
+        // Nodes outside the view must know of this quorum, so that they form no second one.
         self.announce_quorum(now);
     }
 
@@ -69,7 +74,8 @@ impl Engine {
     /// when that heartbeat was first sent.
     pub(super) fn repeat_heartbeat(&mut self, now: Instant, to: MemberId) {
         let number = self.votes.grants.newest_heartbeat();
-        if let Some(header) = self.heartbeat_header(now, number, false) {
+        let urgent = false;
+        if let Some(header) = self.heartbeat_header(now, number, urgent) {
             let heartbeat = self.with_echo(&header, &to);
             self.send(to, Frame::Heartbeat(heartbeat));
         }
@@ -80,7 +86,8 @@ impl Engine {
     fn heartbeat_header(&self, now: Instant, number: u64, urgent: bool) -> Option<Heartbeat> {
         let late = now.before(self.cfg.timing.late());
         let hub = self.hub()?;
-        let is_relayed = |m: &HubMember| m.last_direct < late && m.last_received >= late;
+        let is_relayed =
+            |member: &HubMember| member.last_direct < late && member.last_received >= late;
         let relayed = hub.members.iter().filter(|(_, member)| is_relayed(member));
         let votes = &self.votes.count;
         Some(Heartbeat {
@@ -140,16 +147,17 @@ fn echo(number: u64, newest: Option<ReplyId>) -> Echo {
     Echo { age: Echo::NONE, repeat: 0, members: 1 }
 }
 
-/// The reply of the member at this index that the heartbeat echoes, if there is one.
+/// Returns the reply that the heartbeat echoes for the member at this index of the view, if any.
 pub(super) fn echoed(heartbeat: &Heartbeat, index: usize) -> Option<ReplyId> {
-    let mut ahead = index.checked_sub(usize::from(heartbeat.echoes_from))?;
+    // The echoes begin at the member `echoes_from`, and each covers a run of members.
+    let mut to_skip = index.checked_sub(usize::from(heartbeat.echoes_from))?;
     for echo in &heartbeat.echoes {
         let members = usize::from(echo.members);
-        if ahead < members {
+        if to_skip < members {
             let number = heartbeat.number.wrapping_sub(u64::from(echo.age));
             return (echo.age != Echo::NONE).then_some((number, echo.repeat));
         }
-        ahead -= members;
+        to_skip -= members;
     }
     None
 }
@@ -228,8 +236,11 @@ mod tests {
     #[test]
     fn each_member_finds_its_newest_reply_in_one_part() {
         let mut prng = Prng::new(7);
+        // The sizes lie around `ECHOES_MAX`, and go up to the largest cluster.
         for members in [1, 2, 255, 256, 257, 1000, NODES_MAX] {
             let number = prng.below(2000);
+            // Each member has answered one of the last four heartbeats, once or twice. One in five
+            // has not replied at all.
             let newest: Vec<Option<ReplyId>> = (0..members)
                 .map(|_| {
                     let age = prng.below(5);
@@ -241,7 +252,7 @@ mod tests {
             for (index, newest) in newest.iter().enumerate() {
                 assert_eq!(echoes_of(&parts, index), Vec::from_iter(*newest), "{index}");
             }
-            assert_eq!(echoes_of(&parts, members), []);
+            assert_eq!(echoes_of(&parts, members), [], "an index beyond the last member");
             assert!(parts.iter().all(|part| size(part) <= DATAGRAM_MAX));
         }
     }
@@ -249,10 +260,11 @@ mod tests {
     /// The greatest age that an echo can have is 254, because 255 stands for none.
     #[test]
     fn replies_to_old_heartbeats_are_not_echoed() {
+        // What the only member finds in heartbeat 1000 after its reply (heartbeat, repeat count).
         let echoed = |newest| echoed(&split(&header(1000), [echo(1000, newest)].into_iter())[0], 0);
         assert_eq!(echoed(Some((1000, 3))), Some((1000, 3)));
-        assert_eq!(echoed(Some((746, 0))), Some((746, 0)));
-        assert_eq!(echoed(Some((745, 0))), None);
+        assert_eq!(echoed(Some((746, 0))), Some((746, 0)), "age 254");
+        assert_eq!(echoed(Some((745, 0))), None, "age 255");
         assert_eq!(echoed(Some((1001, 0))), None, "a heartbeat that was never sent");
         assert_eq!(echoed(None), None);
     }
@@ -260,6 +272,7 @@ mod tests {
     #[test]
     fn the_heartbeat_of_an_idle_cluster_has_a_constant_size() {
         let sizes = [3, 100, NODES_MAX].map(|members| {
+            // All members have answered heartbeat 8 once.
             let parts = split(&header(9), (0..members).map(|_| echo(9, Some((8, 0)))));
             assert_eq!(parts.len(), 1);
             size(&parts[0])

@@ -30,6 +30,8 @@ use crate::{
 impl Engine {
     /// The next timeout of the hub. Only the coordinator of a working view evicts and sends hellos.
     pub(crate) fn hub_due(&self, hub: &Hub) -> Instant {
+        // The reception test is the check that precedes the eviction of members that hold up
+        // messages. Evictions are paused for a moment after this node was kept from running.
         let test = hub.reception_test.as_ref().map_or(Instant::FAR, |test| test.due);
         let check = hub.check_at.min(test).max(self.detection.stall.removals_paused_until());
         let coordinates = self.is_working() && !hub.acting;
@@ -66,8 +68,8 @@ impl Engine {
 
         // A member is nearly dead when it has been silent for as long as a lease lasts. That is
         // longer than any outage that the cluster tolerates, and is normally 3/4 of the
-        // token timeout. If this node was recently kept from running, the silence limit has an
-        // extra delay, of which 3/4 are added here likewise.
+        // token timeout. If this node was recently kept from running, the silence limit is extended
+        // by `own_delay`. This limit is then extended in proportion, by 3/4 of that delay.
         let own_delay = self.detection.stall.delay(now, &self.cfg.timing);
         let nearly_dead_after = self.cfg.timing.lease + own_delay * 3 / 4;
         let Some(hub) = self.hub_mut() else { return };
@@ -79,9 +81,9 @@ impl Engine {
         // If this node heard nobody for a while, the fault may have been its own, so silence counts
         // from the end of that gap. Such gaps may recur for ever, though, and a dead member must
         // still be evicted. So they can at most double the limit.
-        let oldest = hub.receives_since.clamp(oldest, oldest + silence_limit);
-        if oldest + silence_limit > now {
-            hub.check_at = oldest + silence_limit;
+        let silent_since = hub.receives_since.clamp(oldest, oldest + silence_limit);
+        if silent_since + silence_limit > now {
+            hub.check_at = silent_since + silence_limit;
             return;
         }
 
@@ -101,6 +103,7 @@ impl Engine {
     /// Records a sign of life of a member. If it is the first from any member for a while, the
     /// fault may have been at this node, so the silence of the others counts anew.
     pub(crate) fn record_sign(&mut self, now: Instant, from: &MemberId) {
+        // This is earlier than `now` if the frame waited in the socket while this node did not run.
         let evidence = self.detection.stall.evidence_time(now);
         let timing = self.cfg.timing;
         let Some(hub) = self.hub_mut() else { return };
@@ -123,6 +126,8 @@ impl Engine {
         via: Via,
         reply: &HeartbeatReply,
     ) {
+        // The reply counts only at a hub of the same view, and only if this node has accepted no
+        // proposal that leaves the sender out.
         if !self.is_heartbeat_view(reply.view) || self.hub().is_none() || !self.renews_with(&from) {
             if self.coordinates() && reply.view.epoch < self.view_epoch() {
                 self.send_view_superseded(now, from);
@@ -144,6 +149,7 @@ impl Engine {
 
         let Some(member) = hub.members.get_mut(&from) else { return };
         let lost_multicast = member.record_reply(now, evidence, via, reply, timing.base_token);
+        // A member marks its reply as urgent if its lease is about to expire.
         let answer_now =
             reply.urgent && now.since(member.urgent_answered_at) >= timing.urgent_answer_pause();
         if answer_now {
@@ -191,7 +197,8 @@ impl Engine {
         let Some(view) = self.view.clone() else { return };
         let me = self.me();
         let coordinator = view.id.coordinator;
-        let mut hub = Hub::new(now, me, &view, true);
+        let acting = true;
+        let mut hub = Hub::new(now, me, &view, acting);
         hub.members.remove(&coordinator);
 
         // This node may have acted before, and still hold grants from then. The new `Hub` does not
@@ -205,7 +212,8 @@ impl Engine {
     }
 
     /// Proposes a view of the members that have lately replied to this acting deputy.
-    /// Returns `false` if this node is not an acting deputy.
+    /// `silent` is how long the coordinator has been silent. Returns whether this node is an acting
+    /// deputy, even if it puts the proposal off.
     pub(super) fn propose_as_acting_hub(&mut self, now: Instant, silent: Duration) -> bool {
         let limit = now.before(self.cfg.timing.deputy_reply_window());
         let Some(hub) = self.hub().filter(|hub| hub.acting) else { return false };
@@ -218,10 +226,11 @@ impl Engine {
         // A deputy that hears nobody may be the one that is cut off. It proposes itself alone,
         // which does not disturb the other members.
         let receives = now.since(hub.last_received) < self.cfg.timing.late();
-        let replied =
-            |m: &HubMember| receives && m.newest_reply.is_some() && m.last_received >= limit;
+        let replied = |member: &HubMember| {
+            receives && member.newest_reply.is_some() && member.last_received >= limit
+        };
         let silent_members: Vec<MemberId> =
-            hub.members.iter().filter(|(_, m)| !replied(m)).map(|(&id, _)| id).collect();
+            hub.members.iter().filter(|(_, member)| !replied(member)).map(|(&id, _)| id).collect();
         let Some(coordinator) = self.coordinator() else { return false };
 
         let mut changes = MembershipChanges::default();
@@ -264,6 +273,7 @@ impl HubMember {
         self.votes_stored |= reply.votes_stored;
         self.unordered_since = reply.unordered.then(|| self.unordered_since.unwrap_or(now));
 
+        // A member that gets no heartbeats at all says nothing about multicast in particular.
         let any_received = reply.multicast_received || reply.unicast_received;
         self.multicast = any_received.then_some(reply.multicast_received);
         let unicast_only = self.multicast == Some(false);
@@ -287,7 +297,10 @@ mod tests {
         Instant::ZERO + TOKEN
     }
 
-    /// Passes the hub a grant of node `from` that must not renew the nodes in `excludes`.
+    const NOBODY: &[u32] = &[];
+
+    /// Passes the hub the answer of node `from` to the heartbeat of this number. It is a grant,
+    /// which must not renew the leases of the nodes in `excludes`.
     fn reply(hub: &mut Engine, from: u32, heartbeat: u64, excludes: &[u32]) {
         hub.on_heartbeat_reply(now(), member(from).id, Via::Unicast, &grant(heartbeat, excludes));
     }
@@ -298,18 +311,19 @@ mod tests {
         echo.age != cman_wire::frame::Echo::NONE && hub.votes.grants.lease_end() > now()
     }
 
-    /// Node 1 is the hub of five nodes, and needs both other grants for quorum.
+    /// Node 1 is the hub of five nodes, and needs the grants of nodes 2 and 3 for quorum. Node 2
+    /// first excludes node 3, and then stops doing so.
     #[test]
     fn a_grant_renews_no_member_that_it_excludes() {
         let mut hub = in_view(now(), 1, 5, 5);
         hub.send_heartbeat(now());
-        reply(&mut hub, 3, 1, &[]);
+        reply(&mut hub, 3, 1, NOBODY);
         reply(&mut hub, 2, 1, &[3]);
         assert!(hub.is_quorate(now()));
         assert!(!renews_third(&hub), "its reply came before that grant");
 
-        reply(&mut hub, 2, 2, &[]);
-        reply(&mut hub, 3, 2, &[]);
+        reply(&mut hub, 2, 2, NOBODY);
+        reply(&mut hub, 3, 2, NOBODY);
         assert!(renews_third(&hub), "the ballot was given up");
     }
 
@@ -320,8 +334,8 @@ mod tests {
         hub.send_heartbeat(now());
         hub.send_heartbeat(now());
         reply(&mut hub, 2, 2, &[3]);
-        reply(&mut hub, 2, 1, &[]);
-        reply(&mut hub, 3, 2, &[]);
+        reply(&mut hub, 2, 1, NOBODY);
+        reply(&mut hub, 3, 2, NOBODY);
         assert!(hub.is_quorate(now()) && !renews_third(&hub));
     }
 
@@ -337,7 +351,7 @@ mod tests {
         assert!(hub.votes.grants.lease_end() > now());
 
         hub.start_acting(now());
-        reply(&mut hub, 3, 1, &[]);
+        reply(&mut hub, 3, 1, NOBODY);
         assert!(!renews_third(&hub));
     }
 }

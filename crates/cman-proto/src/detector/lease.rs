@@ -1,4 +1,5 @@
-//! When this node supports leases, and when it has one.
+//! When this node supports leases, and when it has one. A *lease* is a node's permission to act
+//! until a certain time, and a node has quorum only while its lease runs.
 //!
 //! A *hub* is a node that sends heartbeats: the coordinator, or a deputy that acts for it. A
 //! member's reply is a *grant* if it also promises to support that hub for a while. The hub has a
@@ -70,13 +71,15 @@ impl Engine {
     /// can be dropped once a majority by each of them has granted and has the change on disk,
     /// because any later majority by such a rule then includes a node that knows the change.
     fn is_change_known(&self) -> bool {
-        // A failed ballot may have left a competing change on some disk. The change with the
-        // highest version wins, and only this view's own id is certain to be high enough.
+        // The version of a change is the id of the ballot that made it, and the highest version
+        // wins. A failed ballot may have left a competing change on some disk. Only a change that
+        // this view's own ballot made is certain to outrank that one.
         let version = self.votes.agreement.vote_state.version;
         if self.view.as_ref().is_none_or(|view| version != view.id.into()) {
             return false;
         }
 
+        // The hub has a record of each member but itself.
         let knows = |id: &MemberId| match self.hub().and_then(|hub| hub.members.get(id)) {
             Some(member) => member.votes_stored && self.votes.grants.has_granted(id),
             None => *id == self.me() && self.are_votes_stored(),
@@ -142,19 +145,23 @@ impl Engine {
             return true;
         }
 
-        // In a view of all nodes, no outsider can hold a lease, so restarted nodes grant at once.
+        // If all nodes are in the next view, no outsider can hold a lease, so restarted nodes grant
+        // at once.
         if draft.departing.is_empty() && rules.covers_all_leases(&agreement.vote_state, &nodes) {
             return true;
         }
 
-        // If quorum depends on the witness, cman's own quorum device, a change of the votes is an
-        // operator's declaration that the absent nodes are off. A member that abstains can grant
-        // only after that declaration, so waiting for its grant would never end.
+        // Suppose that n1 has quorum only with the *witness*, an extra vote on shared storage, and
+        // that its fellow member n2 abstains. A change of the votes is then the operator's
+        // declaration that the absent nodes are off. n2 can grant only after that declaration, so
+        // waiting for its grant would never end.
         let has_abstainer = nodes.iter().any(|node| agreement.abstaining.contains(node));
         if has_abstainer && draft.vote_change.is_some() && self.rests_on_witness() {
             return true;
         }
 
+        // Otherwise, count the votes as the next view would, but only those of nodes that can
+        // grant.
         let changes = self.vote_changes_of(
             &draft.departing,
             &draft.removing,
@@ -191,7 +198,8 @@ impl Engine {
         }
 
         // The forgotten promises do not matter if no node is outside the ballot. Nor do they if the
-        // other members are a majority, because every lease then depends on one who remembers it.
+        // other members are a majority, because every lease then depends on one of them, and that
+        // member remembers its promises.
         let rules = &self.cfg.rules;
         let agreement = &self.votes.agreement;
         let others = nodes.without(&restarted).without(&agreement.abstaining);

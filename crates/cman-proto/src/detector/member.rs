@@ -1,7 +1,8 @@
 //! A member's side of failure detection: it replies to heartbeats, and reacts when they fail.
 //!
 //! A *hub* is a node that sends heartbeats. Normally that is only the coordinator. A member's reply
-//! is usually a *grant*: a promise to support the hub's leases for a while. A later heartbeat
+//! is usually a *grant*: a promise to support the hub for a while. With the grants of a majority,
+//! the hub can give *leases*, which are permissions to act until a certain time. A later heartbeat
 //! *echoes* the reply, and thereby renews the member's lease.
 //!
 //! A heartbeat alone does not show that the coordinator can receive. So a member measures the
@@ -49,8 +50,8 @@ impl Engine {
     // --- the start of a view --------------------------------------------------------------
 
     /// Begins the heartbeats of a new view. `lost_coordinator` is the previous coordinator, if it
-    /// was evicted as unreachable or too slow. It may well fail again, so this node refuses its
-    /// proposals for a while, unless it becomes a member again.
+    /// was evicted as unreachable or too slow. That node may well fail again, so its proposals are
+    /// refused for a while, or until it is a member again.
     pub(crate) fn start_heartbeats(
         &mut self,
         now: Instant,
@@ -63,7 +64,9 @@ impl Engine {
         }
         refused.retain(|&node, _| view.member_of_node(node).is_none());
 
-        let hub = (view.id.coordinator == self.me()).then(|| Hub::new(now, self.me(), view, false));
+        let is_coordinator = view.id.coordinator == self.me();
+        let acts_as_deputy = false;
+        let hub = is_coordinator.then(|| Hub::new(now, self.me(), view, acts_as_deputy));
         let mut monitor = CoordinatorMonitor::new(now, self.me(), view);
         monitor.contact = now.before(self.initial_contact_age(now));
         monitor.reply_delay = self.random_reply_delay();
@@ -232,7 +235,8 @@ impl Engine {
 
     // --- sending replies ------------------------------------------------------------------
 
-    /// Of the hubs that have sent heartbeats: the coordinator, and the deputies that still do.
+    /// The coordinator, if it has sent a heartbeat in this view, and the deputies that still send
+    /// some.
     fn active_hubs(
         &self,
         now: Instant,
@@ -333,6 +337,8 @@ impl Engine {
             // This node had missed the announcement of that view, and has installed it now.
             self.on_own_view_heartbeat(now, from, via, heartbeat);
         } else if self.is_heartbeat_view(view) {
+            // The coordinator ignores its deputies. And no node takes a lease from a hub that is
+            // left out by a proposed view which the node has accepted.
             if !self.sends_coordinator_heartbeats() && self.renews_with(&from) {
                 self.on_own_view_heartbeat(now, from, via, heartbeat);
             }
@@ -374,9 +380,12 @@ impl Engine {
         {
             self.votes.lease.extend_by_heartbeat(from, sent_at, heartbeat.lease_left, &timing);
         }
+        // Enough members have stored the last change of the votes, so the old count can go.
         if heartbeat.vote_change_complete {
             self.complete_vote_change(now);
         }
+        // The echo proves that the hub is on this node's side, which can shorten the wait for the
+        // vote of a quorum device (W-19).
         if let Some(sent_at) = receipt.echoed_reply_sent_at {
             self.on_member_answer(now, sent_at);
         }

@@ -30,7 +30,7 @@ impl Engine {
         self.push(To::Member(to), frame);
     }
 
-    /// Sends through the relays of a member only. The caller sends the frame by multicast, too.
+    /// Sends a frame to a member through its relays, if it has any, but not directly.
     pub(crate) fn send_relayed(&mut self, to: MemberId, frame: &Frame) {
         let relays = self.detection.relay_routes.to(&to).filter(|&relay| relay != to);
         for relay in relays.collect::<Vec<_>>() {
@@ -80,18 +80,23 @@ impl Engine {
             return;
         }
 
+        // This node can relay if the hub's heartbeats arrive, and report that its replies arrive
+        // directly.
         let limit = now.before(self.cfg.timing.late());
-        let coordinator = self.coordinator().filter(|id| id.node == request.hub);
+        let is_hub_coordinator = self.coordinator().is_some_and(|id| id.node == request.hub);
         let Some(heartbeats) = self.heartbeats_mut() else { return };
         let monitor = &mut heartbeats.monitor;
         let mut hubs = monitor.hubs.iter().filter(|(id, _)| id.node == request.hub);
         let mut in_contact =
             hubs.any(|(_, hub)| hub.received >= limit && hub.reception.is_direct());
 
-        // Remember who has trouble with the coordinator. If many members have, the fault is the
-        // coordinator's.
-        if coordinator.is_some() {
+        // Remember who has trouble with the coordinator. If many members have such trouble, this
+        // node later blames the coordinator rather than them.
+        if is_hub_coordinator {
             monitor.troubled_at.insert(from.node, now);
+
+            // Of the coordinator, more is is_known_relay: whether it has acknowledged a recent
+            // reply, and whether its heartbeats arrive without a relay.
             in_contact &= monitor.contact >= limit && monitor.last_direct >= limit;
         }
 
@@ -113,12 +118,14 @@ impl Engine {
         };
 
         let routes = &mut self.detection.relay_routes;
-        let known = routes.to(&hub).any(|relay| relay == from);
-        if known || routes.to(&hub).count() < RELAYS_MAX {
+        let is_known_relay = routes.to(&hub).any(|relay| relay == from);
+        if is_known_relay || routes.to(&hub).count() < RELAYS_MAX {
             routes.add(now, hub, from);
-            if !known {
+            if !is_known_relay {
                 debug!("sends to node {} through node {}, too", hub.node, from.node);
-                self.send_heartbeat_reply(now, hub, true);
+                // The hub has been missing this node's replies, so it is asked to answer at once.
+                let urgent = true;
+                self.send_heartbeat_reply(now, hub, urgent);
             }
         }
     }
@@ -130,6 +137,8 @@ impl Engine {
             return;
         }
 
+        // `from` is the last hop. As the target, this node learns that `from` is a route back to
+        // the origin. As the relay, it forwards only what comes straight from the origin.
         if relay.target == self.me() {
             if relay.origin != from && relay.origin != self.me() {
                 self.detection.relay_routes.add(now, relay.origin, from);

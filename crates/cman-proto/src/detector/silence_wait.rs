@@ -24,7 +24,8 @@ use crate::{
 };
 
 impl Engine {
-    /// Sets what the programs of this node gain by a view without silent members.
+    /// Tells the engine of reasons not to wait: a program may need the new view at once, or a
+    /// quorum device (an extra voter) may give that view quorum.
     pub const fn set_view_demand(&mut self, demand: ViewDemand) {
         self.detection.view_demand = demand;
     }
@@ -45,7 +46,8 @@ impl Engine {
         self.detection.silence_wait.is_some()
     }
 
-    /// This node waits for no silent member until its next view. A working view is not affected.
+    /// Ends the wait, and prevents another one until the next view is installed. This does nothing
+    /// while the node has a working view.
     pub fn cancel_silence_wait(&mut self, now: Instant) {
         if !self.is_working() {
             let wait = self.detection.silence_wait.get_or_insert_with(|| SilenceWait::new(now));
@@ -59,6 +61,8 @@ impl Engine {
     pub(crate) fn holds_back_ballot(&mut self, now: Instant, draft: &ProposalDraft) -> bool {
         let members: Vec<MemberId> = draft.members.iter().map(|member| member.id).collect();
         let is_requested = draft.changes.0.iter().any(|change| change.reason.is_requested());
+        // The side of this node is the ballot's members, possibly with some candidates. The ballot
+        // waits if either set should.
         let sides = [self.with_candidates(now, &members), members];
         let holds = !is_requested
             && sides.iter().any(|side| self.waits_for_silent(now, side, &draft.stopped));
@@ -117,7 +121,8 @@ impl Engine {
 
     /// The earliest time at which a candidate of `side` may propose after a wait. The ports of a
     /// switch come back one by one, and the first majority must not remove the nodes that are about
-    /// to follow. So the pause is longer while members are still missing.
+    /// to follow. So the pause is longer while members are still missing. Returns `None` if
+    /// there was no wait, or if it was cancelled.
     pub(crate) fn first_turn_after_wait(&self, now: Instant, side: &[MemberId]) -> Option<Instant> {
         let wait = self.detection.silence_wait.as_ref().filter(|wait| !wait.is_cancelled)?;
         let timing = &self.cfg.timing;
@@ -131,13 +136,16 @@ impl Engine {
         let wait =
             self.detection.silence_wait.as_ref().filter(|wait| wait.silent.contains(id.node))?;
 
-        // It had already been silent for a token timeout when the wait began.
-        let hello = self.admission.hellos.get(&id.node).map_or(Instant::ZERO, |hello| hello.at);
-        let silence = now.since(hello.max(wait.since.before(self.cfg.timing.token)));
+        // The member had already been silent for a token timeout when the wait began. If it has
+        // sent a hello since then, its silence counts from that hello.
+        let hello_at = self.admission.hellos.get(&id.node).map_or(Instant::ZERO, |hello| hello.at);
+        let silence = now.since(hello_at.max(wait.since.before(self.cfg.timing.token)));
         (silence > self.hello_window()).then_some(silence)
     }
 
-    /// Whether this node would rather keep the coordinator of its last view than reject it.
+    /// Normally a node rejects the proposals of a coordinator that has just fallen silent.
+    /// Returns whether this node makes an exception, because it has no quorum and may still wait
+    /// for that coordinator.
     pub(crate) fn welcomes_back(&self, now: Instant, coordinator: MemberId) -> bool {
         !self.is_quorate(now) && self.may_wait(now, &[coordinator])
     }
@@ -153,6 +161,8 @@ impl Engine {
             && side.iter().all(|id| self.is_member(id))
     }
 
+    /// Whether these nodes would be a majority, assuming that a quorum device votes for them. They
+    /// would not while the option `wait_for_all` still demands all nodes.
     fn may_have_quorum(&self, nodes: &NodeSet) -> bool {
         let count = &self.votes.count;
         let device =

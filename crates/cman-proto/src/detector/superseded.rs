@@ -1,9 +1,9 @@
 //! What a node does when it learns that members of its view have moved on to a newer one.
 //!
 //! Suppose that n3 is cut off from n1 and n2 for a while. If n1 and n2 have continued without it,
-//! n3 should give up its view and its lease at once. But if n3 has formed a newer view of itself
-//! alone, that must not cost n1 and n2 their quorum. So a node with quorum gives way only if the
-//! larger part of its view has moved on.
+//! n3 should at once give up its view and its *lease*, which is its permission to act. But if n3
+//! has formed a newer view of itself alone, that must not cost n1 and n2 their quorum. So a node
+//! with quorum gives way only if the larger part of its view has moved on.
 //!
 //! A node that gives up its view becomes a *candidate*, and looks for a new one. A *ballot* is a
 //! proposed view, and a *deputy* is a member that sends the heartbeats for a silent coordinator.
@@ -55,6 +55,7 @@ impl Engine {
         self.observe_epoch(newer.view.epoch);
 
         // If two ballots leave each other's proposer out, only the lower one gives way.
+        // Views and ballots are ordered by their number, the *epoch*, and then by their proposer.
         let has_higher_ballot = self.phase.proposal().is_some_and(|own| own.ballot > newer.view);
         if newer.view.epoch <= self.view_epoch() || has_higher_ballot {
             return;
@@ -65,6 +66,8 @@ impl Engine {
         let is_left_out = !newer.members.contains(me);
         let moved_on: NodeSet =
             view.nodes().filter(|&node| node != me && newer.members.contains(node)).collect();
+        // The newer view matters only if it takes members from this one, or if the news comes from
+        // this node's own coordinator.
         if moved_on.is_empty() && view.id.coordinator != from {
             return;
         }
@@ -77,8 +80,9 @@ impl Engine {
         let device_decides = !is_minority && self.has_device_quorum_without(now, &moved_on);
         let rest_carries_on = is_minority || device_decides;
 
-        // The other half is already asking the device for its vote. Waiting for that half to fall
-        // silent would give it a head start of up to a token timeout (W-17).
+        // The members that have moved on are already asking the device for its vote. This side asks
+        // only once it has a ballot of its own. If it first waited for the others to fall silent,
+        // they would have a head start of up to a token timeout (W-17).
         if device_decides && is_left_out && self.coordinates() {
             let parted = view.ids().filter(|id| moved_on.contains(id.node)).collect();
             self.propose_without_parted(now, &parted, from.node);

@@ -18,6 +18,7 @@ use super::{
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct AdmissionState {
+    /// The hellos of nodes with another configuration.
     pub config_conflicts: ConfigConflicts,
     /// The newest hello of each node that was compatible with this one when the hello arrived.
     pub hellos: BTreeMap<NodeId, ReceivedHello>,
@@ -32,8 +33,11 @@ pub(crate) struct AdmissionState {
     pub replies: Throttle<NodeId>,
     /// Limits the extra hellos to nodes that may have another configuration.
     pub conflict_answers: Throttle<NodeId>,
+    /// How long other nodes must wait before this one admits them, because they keep failing.
     pub rejoin_backoff: RejoinBackoff,
+    /// The nodes that answer probes, but with which no messages can be exchanged.
     pub data_path_failures: DataPathFailures,
+    /// Whether this node's programs hold state, such as locks, that forbids a merge.
     pub merge_protection: MergeProtection,
     /// Until this time, nodes with another configuration may have a quorum of which this node has
     /// not heard yet. So it does not help to form one.
@@ -102,8 +106,8 @@ impl AdmissionState {
 
     /// Updates the state for a newly installed view.
     ///
-    /// `lost` are the members that it has evicted. If one of them had joined less than `lost_soon`
-    /// before, it has to wait before it may join again (R-81h).
+    /// `lost` are the members that the view has evicted. One that had joined less than `lost_soon`
+    /// before has to wait before it may join again (R-81h).
     pub(crate) fn enter_view(
         &mut self,
         now: Instant,
@@ -115,6 +119,7 @@ impl AdmissionState {
         self.merge_protection.enter_view(&event.view.nodes().collect());
         self.join_requests.clear();
         self.config_rejected = None;
+        // Other nodes have admitted this one, so they no longer delay it.
         if event.view.members.len() > 1 {
             self.rejoin_delayed_until = Instant::ZERO;
         }

@@ -109,7 +109,8 @@ impl ConfigConflicts {
     ///
     /// The side with the lower rank waits whenever it hears the other. The side with the higher
     /// rank waits only if the other has quorum already, or does not hear it and so would not wait.
-    /// A hello holds the lower side back for longer than the higher side relies on that.
+    /// That is safe, because a hello makes the lower side wait for [`WINDOWS_MAX`] windows, which
+    /// is longer than that side goes on listing the hello's sender as heard.
     pub(crate) fn blocking(
         &self,
         now: Instant,
@@ -125,7 +126,8 @@ impl ConfigConflicts {
 
             let age = now.since(hello.at);
             let blocks = if rank > own || hello.quorate {
-                // That side sends no hellos for a while if it loses its coordinator.
+                // The other side sends no hellos for a while if it loses its coordinator, so its
+                // last one has to count for long.
                 age <= window * WINDOWS_MAX
             } else {
                 let hears_own_side = hello.receives_from.iter().any(|id| own_side.contains(id));
@@ -147,7 +149,7 @@ mod tests {
 
     const WINDOW: Duration = Duration::from_millis(800);
 
-    /// The configuration of the node under test.
+    /// The configuration of the node under test. As in [`hello`], the hash is 7 times the version.
     const OWN: ConfigRank = ConfigRank { agreed: true, id: ConfigId { version: 2, hash: 14 } };
 
     fn ids(ids: &[u32]) -> NodeSet {
@@ -181,7 +183,8 @@ mod tests {
         }
     }
 
-    /// Whether the side of nodes 1 and 4 still waits `ms` milliseconds after this hello of node 3.
+    /// The node under test has version 2, and its side consists of nodes 1 and 4. Returns whether
+    /// that side still waits `ms` milliseconds after this hello of node 3.
     fn waits(hello: &Hello, ms: u64) -> bool {
         let start = Instant::ZERO + Duration::from_secs(9);
         let sender = NodeId::new(3).unwrap();

@@ -23,11 +23,13 @@ pub(crate) struct ConfigUpdates {
     pub requested: Option<StoreRequest>,
     /// The configuration that is on this node's disk, but not yet in force.
     pub stored: Option<StoredConfig>,
-    /// Until this time, a coordinator may rely on this node's answer that it has `stored` (CF-03).
+    /// This node keeps `stored` until this time, because it has told a coordinator that it can
+    /// switch to that configuration (CF-03).
     pub stored_until: Instant,
     /// Configurations that this node has tried to adopt, and that the caller has refused.
     unusable: BTreeSet<ConfigId>,
-    /// Until this time, this node expects to adopt a configuration, and supports no leases (CF-06).
+    /// Until this time, this node expects to adopt a configuration, and helps no node to get quorum
+    /// by the old one (CF-06).
     pub adopting_until: Instant,
     /// How many changes of the configuration this node has asked for. It numbers the attempts.
     pub requests: u64,
@@ -93,7 +95,8 @@ pub(crate) struct RefusedProposal {
     pub until: Instant,
 }
 
-/// How many unusable configurations are remembered.
+/// How many unusable configurations are remembered. Forgetting one only means that it is tried
+/// again.
 const UNUSABLE_MAX: usize = 16;
 
 impl ConfigUpdates {

@@ -17,9 +17,11 @@ use super::{
 /// What this node knows about which members are alive, and how to reach them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct DetectionState {
-    /// The heartbeats of the last installed view. They continue during a view change, because they
-    /// renew the leases. `None` before the first view, and after they have been given up.
+    /// The heartbeats of the last installed view. They continue during a view change, because the
+    /// members keep their quorum only as long as heartbeats renew it. `None` before the
+    /// first view, and after they have been given up.
     pub heartbeats: Option<Heartbeats>,
+    /// Notices when this node itself was kept from running, which is called a *stall*.
     pub stall: StallDetector,
     pub relay_routes: RelayRoutes,
     /// Former coordinators that fell silent, and until when their proposals are refused.
@@ -28,6 +30,7 @@ pub(crate) struct DetectionState {
     pub ended: BTreeSet<MemberId>,
     /// Set if this node has postponed a view without quorum, hoping that silent members return.
     pub silence_wait: Option<SilenceWait>,
+    /// Reasons not to postpone such a view.
     pub view_demand: ViewDemand,
 }
 
@@ -50,6 +53,8 @@ impl DetectionState {
         for member in hub.members.values_mut() {
             shift(&mut member.last_received);
             shift(&mut member.last_direct);
+            // If the member's messages got no sequence numbers meanwhile, that was this node's
+            // fault.
             member.unordered_since = None;
         }
         shift(&mut hub.last_received);

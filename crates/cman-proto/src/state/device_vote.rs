@@ -41,8 +41,8 @@ pub(crate) struct DeviceVote {
     announced: Option<ViewId>,
     /// Whether a device is registered that is not the witness.
     pub is_foreign: bool,
-    /// Set only if the device is the witness: until when other nodes may act on records of the
-    /// witness that are older than this vote (W-07).
+    /// Set only if the device is the witness, which writes each of its votes into a log. Other
+    /// nodes may act on earlier records of that log until this time (W-07).
     pub clear_at: Option<Instant>,
 }
 
@@ -85,7 +85,8 @@ impl DeviceVote {
     /// Discards a vote for a ring, so that the next vote has to wait for the full time again.
     pub(crate) const fn forget_ring_vote(&mut self) {
         if self.for_rings {
-            self.withdraw(false);
+            let is_gone = false;
+            self.withdraw(is_gone);
         }
     }
 
@@ -95,11 +96,13 @@ impl DeviceVote {
         self.for_rings = scope != DeviceScope::Node;
         self.set_votes(votes);
         match scope {
+            // The vote is for a ballot, whose ring has not begun yet.
             DeviceScope::Ring(ring) if self.ring != Some(ring) => {
                 if self.next.is_none_or(|(ballot, _)| ballot != ring) {
                     self.next = Some((ring, from));
                 }
             }
+            // The vote is for the installed view.
             _ => self.counts_from = self.counts_from.min(from),
         }
     }
@@ -112,9 +115,10 @@ impl DeviceVote {
         }
     }
 
-    /// Shortens the wait for the witness's vote. The cluster is known to have been in one piece at
-    /// `united_at` or later. If the vote is older than that, there is no other side with long
-    /// leases from earlier records, and `usual_wait` is enough (W-19).
+    /// Shortens the wait for the witness's vote, which is long if earlier records allowed long
+    /// leases. The caller knows that the cluster was not split at `united_at`, or at some later
+    /// time. If the vote was cast before that, no other side can hold such leases, and `usual_wait`
+    /// is enough (W-19).
     pub(crate) fn skip_earlier_leases(&mut self, united_at: Instant, usual_wait: Duration) {
         if let Some(cast_at) = self.cast_at.filter(|&cast_at| cast_at < united_at) {
             self.counts_from = self.counts_from.min(cast_at + usual_wait);
@@ -176,6 +180,7 @@ impl DeviceVote {
         } else {
             self.counts_from = self.counts_from.min(voted);
         }
+        // No vote has carried over, so the device does not vote for this node at present.
         if self.counts_from == Instant::FAR {
             self.votes = 0;
         }
@@ -204,14 +209,19 @@ mod tests {
         let is_shared = false;
         vote.enter_view(ring, is_same_ring, is_shared);
 
+        let usual_wait = Duration::from_secs(4);
         for second in [10, 20] {
             vote.cast(1, DeviceScope::Ring(ring), at(200));
             vote.note_cast(at(second), DeviceScope::Ring(ring));
-            vote.skip_earlier_leases(at(second - 1), Duration::from_secs(4));
+
+            // The answered frame was sent a second before the vote, and then a second after it.
+            vote.skip_earlier_leases(at(second - 1), usual_wait);
             assert_eq!(vote.due(at(second)), at(200));
-            vote.skip_earlier_leases(at(second + 1), Duration::from_secs(4));
+            vote.skip_earlier_leases(at(second + 1), usual_wait);
             assert_eq!(vote.due(at(second)), at(second + 4));
-            vote.withdraw(false);
+
+            let is_gone = false;
+            vote.withdraw(is_gone);
         }
     }
 }

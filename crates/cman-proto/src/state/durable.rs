@@ -6,8 +6,9 @@
 
 use cman_types::{Epoch, VoteState, VoteVersion};
 
-/// How far ahead the ceiling is set. A restart skips the unused epochs, and epochs should stay
-/// close to the wall clock in seconds (LK-14), so the block is small.
+/// How far ahead the ceiling is set. A restart skips the unused epochs. A node that has lost its
+/// state file starts from the wall clock in seconds instead, so epochs should not run far ahead of
+/// that clock (LK-14). That is why the block is small.
 const EPOCH_BLOCK: u64 = 4;
 /// A new block is reserved when fewer epochs than this are left.
 const EPOCH_RESERVE: u64 = 2;

@@ -1,15 +1,14 @@
 //! What a *hub* records about the other members.
 //!
 //! The hub is the node that sends heartbeats: the coordinator, or a deputy that acts for it. A
-//! member's reply is usually a *grant*, a promise that supports the hub's lease. The hub renews a
-//! member's lease by *echoing* its reply in a heartbeat. A *stall* is a period in which a node did
-//! not run, which must not count as silence of the others.
+//! member's reply is usually a *grant*, a promise that supports the hub's *lease*, its permission
+//! to act. The hub renews a member's lease by *echoing* its reply in a heartbeat. A *stall* is a
+//! period in which a node did not run, which must not count as silence of the others.
 
 use cman_types::{Instant, MemberId, NodeSet, View};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The state of a hub.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Hub {
     /// This node is a deputy and acts for a silent coordinator.
@@ -20,7 +19,7 @@ pub(crate) struct Hub {
     pub check_at: Instant,
     /// When the coordinator next announces the view to nodes outside it.
     pub next_hello: Instant,
-    /// Number of hellos sent.
+    /// How many of those announcements (*hellos*) it has sent.
     pub hellos: u32,
     /// When the newest frame of any member arrived.
     pub last_received: Instant,
@@ -35,7 +34,8 @@ pub(crate) struct Hub {
     pub reception_test: Option<ReceptionTest>,
 }
 
-/// A coordinator tests whether messages reach it, before it evicts lagging members.
+/// If members hold up the delivery of messages, the fault may lie with the coordinator's own port.
+/// So before it evicts them, it sends probes to test whether messages reach it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct ReceptionTest {
     /// The number that an answer must repeat to count for this test.
@@ -46,7 +46,8 @@ pub(crate) struct ReceptionTest {
     pub probes: u32,
     /// Enough members have answered.
     pub passed: bool,
-    /// When it evicts if the test is passed; otherwise when it probes again or gives up.
+    /// When the coordinator takes the next step. If the test is passed, that is the eviction.
+    /// Otherwise it probes again, or gives up its view.
     pub due: Instant,
 }
 
@@ -80,7 +81,7 @@ pub(crate) struct HubMember {
     /// Whether its programs hold state, such as locks, that must not be merged with the state of
     /// another partition (R-80m).
     pub dirty: bool,
-    /// The vote state of this view is on its disk.
+    /// Whether it has written to its disk how votes are counted in this view.
     pub votes_stored: bool,
     /// The members that it is about to leave behind in a view change. Its grants must not be used
     /// to renew their leases.

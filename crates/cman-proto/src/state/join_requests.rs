@@ -131,13 +131,13 @@ impl JoinRequests {
 
     /// Records the members of a joining view, which its coordinator has sent in answer to a probe.
     /// They are probed next, without a pause.
-    pub(crate) fn record_members(&mut self, from: MemberId, nonce: u64, members: View) {
+    pub(crate) fn record_members(&mut self, from: MemberId, nonce: u64, view: View) {
         let mut requests = self.requests.values_mut();
         let request = requests.find(|request| request.nonce == nonce && request.from == from);
         if let Some(request) = request
             && request.joiner == Joiner::View(None)
         {
-            request.joiner = Joiner::View(Some(members));
+            request.joiner = Joiner::View(Some(view));
             request.probed_at = Instant::ZERO;
         }
     }
@@ -156,7 +156,8 @@ impl JoinRequests {
     }
 
     /// Removes the requests that have not been renewed for `timeout`, or have used up their probes.
-    /// Returns the latter, unless the coordinator itself has made them wait.
+    /// Returns those that have used up their probes, except for the ones that the coordinator
+    /// itself has made wait.
     pub(crate) fn expire(&mut self, now: Instant, timeout: Duration) -> Vec<FailedRequest> {
         let mut failed = Vec::new();
         self.requests.retain(|&node, request| {
@@ -185,6 +186,7 @@ impl JoinRequests {
             let probe = DueProbe { to: request.from, nonce: request.nonce, want_members: false };
             match &request.joiner {
                 Joiner::Node => probes.push(probe),
+                // The members of a joining view have to be asked for before they can be probed.
                 Joiner::View(None) => probes.push(DueProbe { want_members: true, ..probe }),
                 Joiner::View(Some(view)) => {
                     let unanswered = view.ids().filter(|id| request.answered_at(id).is_none());

@@ -23,7 +23,8 @@ impl MergeProtection {
         self.warned.retain(|node, _| !nodes.contains(*node));
     }
 
-    /// Puts a requested mark into effect. No view change may be relying on the old value.
+    /// Lets `dirty` follow `requested`. Call this when a view change (a *ballot*) has ended, or
+    /// while none is under way.
     pub(crate) const fn end_ballot(&mut self) {
         self.dirty |= self.requested;
     }

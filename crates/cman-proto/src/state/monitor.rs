@@ -37,11 +37,12 @@ pub(crate) struct CoordinatorMonitor {
     /// When the path last worked in *both* directions: the time at which this node sent the newest
     /// reply that the coordinator has echoed. This decides whether the coordinator counts as dead.
     pub contact: Instant,
-    /// This node's rank among the deputies: rank 0 acts first.
+    /// This node's rank among the deputies: rank 0 acts first. `None` at the coordinator.
     pub deputy_rank: Option<u32>,
     /// When this node last needed a relay.
     pub relay_needed_at: Instant,
-    /// When each member last asked for a relay to the coordinator, or this one depended on one.
+    /// When each member last had trouble reaching the coordinator. For another member, that is when
+    /// it asked for a relay. For this node, it is also when it depended on a relay.
     pub troubled_at: BTreeMap<NodeId, Instant>,
     /// How long after a heartbeat of the coordinator this node sends its reply.
     pub reply_delay: Duration,
@@ -72,8 +73,9 @@ pub(crate) struct HubState {
     pub replied_at: Instant,
     /// What the heartbeat that arrived last said about this node's replies.
     pub reception: Reception,
-    /// When this node may ask for relays to it again, if it is a deputy. This is separate from the
-    /// timer for the coordinator, whose requests would otherwise crowd these out.
+    /// When this node may ask for relays to it again, if it is a deputy. The requests for relays to
+    /// the coordinator have a timer of their own. With a shared one, they would keep these from
+    /// being sent.
     pub next_relay_request: Instant,
 }
 

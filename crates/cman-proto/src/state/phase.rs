@@ -71,6 +71,8 @@ impl Frozen {
         &self.ballot().propose
     }
 
+    /// The proposer's plan for the last messages of the old view, if this node has received or made
+    /// it, but has not yet confirmed that it holds those messages.
     pub(crate) fn unconfirmed_plan(&self) -> Option<&Plan> {
         match self {
             Self::Proposer(proposer) => proposer.unconfirmed_plan(),

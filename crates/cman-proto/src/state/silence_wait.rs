@@ -6,7 +6,8 @@ use cman_types::{Instant, NodeSet};
 /// Reasons for this node not to wait, because a view without the silent members would be useful.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ViewDemand {
-    /// The votes that a registered quorum device may give to such a view.
+    /// The votes that a quorum device, an extra voter, may give to such a view. With them the view
+    /// might have quorum after all.
     pub device_votes: u32,
     /// A program needs the view to fence, or to stop its work.
     pub is_urgent: bool,

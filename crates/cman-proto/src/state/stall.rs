@@ -19,14 +19,16 @@ pub(crate) struct StallDetector {
     backlog_of: Option<Instant>,
     /// This node suspects no other node before this time.
     paused_until: Instant,
-    /// After the token timeout has been lowered, leases of the earlier length may run until this
-    /// time. Removing a member sooner would only freeze the view until they end.
+    /// After the token timeout has been lowered, members may keep their earlier, longer *leases*
+    /// (permissions to act) until this time. A view change that removes such a member would have to
+    /// wait for its lease, and would hold up all messages meanwhile.
     long_leases_until: Instant,
-    /// The extra patience that recent stalls had earned at `scored_at`; see [`Self::delay`]. It is
-    /// capped at a quarter of the token timeout, or a real failure would take too long to detect.
-    /// That is enough, because the stall itself is subtracted from all silences anyway.
-    score: Duration,
-    scored_at: Instant,
+    /// The extra patience that recent stalls had earned at `last_stall_at`; see [`Self::delay`]. It
+    /// is capped at a quarter of the token timeout, or a real failure would take too long to
+    /// detect. That is enough, because the stall itself is subtracted from all silences anyway.
+    extra_patience: Duration,
+    last_stall_at: Instant,
+    /// How many stalls there have been.
     pub count: u64,
 }
 
@@ -44,8 +46,8 @@ impl StallDetector {
         if late <= timing.heartbeat_interval {
             return None;
         }
-        self.score = (self.delay(now, timing) + late).min(timing.stall_delay_max());
-        self.scored_at = now;
+        self.extra_patience = (self.delay(now, timing) + late).min(timing.stall_delay_max());
+        self.last_stall_at = now;
         self.count += 1;
         self.pause_suspicion(now, timing);
         self.backlog_of = Some(ran);
@@ -88,7 +90,7 @@ impl StallDetector {
         self.long_leases_until = self.long_leases_until.max(until);
     }
 
-    /// Until when leases of an earlier, longer token may run.
+    /// Until when leases from before the token timeout was lowered may run.
     pub(crate) const fn long_leases_until(&self) -> Instant {
         self.long_leases_until
     }
@@ -101,16 +103,17 @@ impl StallDetector {
     /// How much longer than usual this node waits for others, because of its own recent stalls. It
     /// halves with each token timeout that passes.
     pub(crate) fn delay(&self, now: Instant, timing: &Timing) -> Duration {
-        if self.score.is_zero() {
+        if self.extra_patience.is_zero() {
             return Duration::ZERO; // The common case: this runs after every input.
         }
-        let halvings = now.since(self.scored_at).as_nanos() / timing.base_token.as_nanos().max(1);
+        let halvings =
+            now.since(self.last_stall_at).as_nanos() / timing.base_token.as_nanos().max(1);
 
         // The limit keeps the divisor within a `u32`.
-        self.score.checked_div(1 << halvings.min(31)).unwrap_or_default()
+        self.extra_patience.checked_div(1 << halvings.min(31)).unwrap_or_default()
     }
 
-    /// The silence after which another node counts as dead: the token, extended by the own delay.
+    /// The silence after which another node counts as dead: the token timeout plus [`Self::delay`].
     pub(crate) fn silence_limit(&self, now: Instant, timing: &Timing) -> Duration {
         timing.token + self.delay(now, timing)
     }

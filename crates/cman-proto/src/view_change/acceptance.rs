@@ -37,8 +37,10 @@ impl Engine {
             return;
         }
         // A node that has just started, or has changed its configuration, first listens whether
-        // other nodes have quorum. It does not even note the epoch: its hellos would carry
-        // it, and a delayed one would look as if it had been sent after the view change.
+        // other nodes have quorum. Meanwhile it does not even note the ballot's *epoch*,
+        // the number of the proposed view. Its hellos would carry that epoch. If one of them
+        // arrived after this node had joined the view, the coordinator would conclude that the node
+        // has left again.
         if !propose.quorate && now < self.admission.listens_until {
             debug!("answers node {} later: other nodes may have quorum", from.node);
             return;
@@ -88,6 +90,8 @@ impl Engine {
             debug!("does not answer node {}: it may just not receive the others", proposer.node);
             return Answer::Ignore;
         }
+        // Nodes with another configuration may have quorum, and this ballot could form a second one
+        //
         if !propose.quorate && self.leaves_quorum_to_others(now) {
             return Answer::Refuse(NackReason::QuorumElsewhere);
         }
@@ -111,8 +115,9 @@ impl Engine {
                 has_other_coordinator && (is_in_contact || self.coordinates())
             }
             Phase::Candidate(candidate) => {
-                // The other members may have waited for the coordinator, and now follow it again.
-                // A refusal would then only get this node evicted.
+                // If this node still has quorum in the proposer's view, or is waiting for the
+                // proposer to return, the other members may now follow the proposer again. A
+                // refusal would then only get this node evicted.
                 if self.shares_quorum_with(now, proposer) || self.welcomes_back(now, proposer) {
                     return false;
                 }
@@ -153,7 +158,8 @@ impl Engine {
             && (self.is_proposer_at_fault(now, propose) || self.takes_smaller_part(propose))
     }
 
-    /// Whether this node has quorum, in a view of which `other` is still a member.
+    /// Whether this node has quorum, in a view of which `other` is a member, and `other` has not
+    /// gone on to another quorum.
     fn shares_quorum_with(&self, now: Instant, other: MemberId) -> bool {
         self.is_member(&other) && self.is_quorate(now) && !self.has_quorum_elsewhere(now, other)
     }
@@ -183,6 +189,8 @@ impl Engine {
             return !self.has_contact(now) || (is_coordinator_in_doubt && evicts_live_member);
         }
 
+        // The proposer is an ordinary member. It is at fault if it evicts a coordinator with which
+        // this node has no trouble.
         let evicts_coordinator =
             !kept.contains(coordinator.node) && !has_asked_to_leave(propose, coordinator.node);
         let is_coordinator_healthy =
@@ -190,8 +198,8 @@ impl Engine {
         evicts_coordinator && is_coordinator_healthy
     }
 
-    /// Whether the part of this node's view that the ballot keeps is smaller than the rest, and
-    /// cannot be a majority even if the quorum device votes for it.
+    /// Whether the part of this node's view that the ballot keeps has fewer votes than the rest,
+    /// and cannot be a majority even with the vote of a quorum device, an extra voter.
     fn takes_smaller_part(&self, propose: &Propose) -> bool {
         let Some(view) = &self.view else { return false };
         let kept = named_or_stopped(propose);
@@ -216,7 +224,8 @@ impl Engine {
         let Some(ReceivedHello { hello, at, .. }) = received else { return false };
         let is_elsewhere = match hello.kind {
             HelloKind::Coordinator => hello.view != self.view.as_ref().map(|view| view.id),
-            // While this node's view works, the sender's quorum may be a lease left over from it.
+            // Quorum outlasts a view for a moment. So while this node's view works, the sender's
+            // quorum may just be left over from that very view.
             HelloKind::Candidate | HelloKind::Member | HelloKind::Other(_) => !self.is_working(),
         };
         hello.quorate && is_elsewhere && now.since(*at) <= self.hello_window()

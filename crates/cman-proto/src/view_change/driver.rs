@@ -3,6 +3,11 @@
 //! Each handler looks up this node's role, passes it the frame or the timeout, and performs the
 //! actions that it returns. A frame for a role or a ballot that this node no longer has is ignored.
 //!
+//! A *ballot* is one attempt to install a view. The members answer its proposal with a *flush
+//! reply*, which describes their state. The proposer then sends a *plan*, which says with which
+//! messages the old view ends. Each member fetches those, and *confirms*. When all have, the view
+//! is installed.
+//!
 //! [`Participant`]: super::Participant
 
 use cman_types::{Instant, MemberId, ViewId};
@@ -41,6 +46,8 @@ impl Engine {
 
     pub(crate) fn on_nack(&mut self, now: Instant, from: MemberId, nack: &Nack) {
         self.observe_epoch(nack.epoch_seen);
+
+        // A `Nack` is a refusal. The random delay keeps competing proposers from retrying in step.
         let resend_ns = u64::try_from(self.resend_after().as_nanos()).unwrap_or(u64::MAX);
         let jitter = Duration::from_nanos(self.prng.below(resend_ns));
         self.drive_proposer(now, |proposer, local| proposer.on_nack(local, from, nack, jitter));
@@ -71,6 +78,8 @@ impl Engine {
     /// A member still reports on a ballot that this node has installed, so it has missed the
     /// announcement of the view.
     fn repeat_install(&mut self, now: Instant, member: MemberId, ballot: ViewId) {
+        // The member does not answer heartbeats of the new view yet, but the report shows that it
+        // is alive.
         self.record_sign(now, &member);
         let pause = self.resend_after();
         if self.ballots.late_installs.allows(now, member.node, pause) {
@@ -151,7 +160,7 @@ impl Engine {
     }
 
     /// Confirms the plan of the ballot under way, if this node now has all its messages, and has
-    /// stored its votes.
+    /// stored how the plan counts votes.
     pub(crate) fn check_recovered(&mut self, now: Instant) {
         let Phase::Frozen(frozen) = &self.phase else { return };
         let Some(plan) = frozen.unconfirmed_plan() else { return };
@@ -160,8 +169,8 @@ impl Engine {
         }
 
         if !frozen.is_proposer() {
-            // Without a confirmation, the proposer will start another ballot without this node
-            //
+            // This node cannot be in a view whose configuration it lacks. It does not confirm, so
+            // the proposer will start another ballot without it.
             if !self.has_configs_of(frozen.propose()) {
                 return;
             }

@@ -1,11 +1,11 @@
 //! How the proposer of a *ballot*, a proposed view, waits for the leases of the nodes that it
 //! leaves out.
 //!
-//! Suppose that n1 proposes {n1, n2}, while n3 is alive and still has a lease. If the new view took
-//! over n3's work at once, both would be doing it. So n1 asks n3 to give up its lease, or else
-//! waits until it has expired. Only then does it send the *plan*, the step that leads to the
-//! install. n1 and n2 keep quorum meanwhile, because they go on exchanging the old view's
-//! heartbeats (INV-MAJORITY).
+//! Suppose that n1 proposes {n1, n2}, while n3 is alive and still has a *lease*, its permission to
+//! act. If the new view took over n3's work at once, both would be doing it. So n1 asks n3 to give
+//! up its lease, or else waits until it has expired. Only then does it send the *plan*, the step
+//! that leads to the install. n1 and n2 keep quorum meanwhile, because they go on exchanging the
+//! old view's heartbeats (INV-MAJORITY).
 //!
 //! The proposer learns about such leases from the members' replies. A *hub*, a node that sends
 //! heartbeats, reports the leases that it has given. Every member reports its *promises*: for how
@@ -48,8 +48,9 @@ impl Proposer {
         self.resend_at = now + timing.resend();
         let mut actions = self.ask_to_release(local);
 
-        // The wait can exceed the token timeout if that was lowered, or if this is a second wait.
-        // The members would give up the ballot unless they hear from the proposer.
+        // A lease is normally shorter than the token timeout. The ballot can still take longer, if
+        // the timeout was just lowered, or if the ballot has waited once before. The members would
+        // then give it up, unless they hear from the proposer.
         if until.since(self.ballot.since) > timing.token {
             actions.push(self.multicast_proposal());
         }
@@ -104,17 +105,20 @@ impl Proposer {
                 |node| is_from_own_view && self.released.iter().any(|id| id.node == node);
             let time_left = longest_lease(&self.replies, reply, is_released);
             let replied_at = self.replied_at.get(member).copied().unwrap_or(local.now);
+            // The member measured `time_left` on its own clock, so `lengthened` allows for drift.
             last_end = last_end.max(Some(replied_at + local.timing.lengthened(time_left)));
         }
         last_end.filter(|&end| end > local.now)
     }
 
     /// A member that has restarted has forgotten whose leases it supported, so any node outside the
-    /// ballot may still have one. If the ballot has to wait for such members, returns when the
-    /// first of their waits ends.
+    /// ballot may still have one. Such a member waits before it makes new promises. If the ballot
+    /// has to wait too, returns when the first of those members is ready, because that may already
+    /// suffice.
     fn former_promise_end(&self, local: &LocalState<'_>) -> Option<Instant> {
-        // Unless a member can act at once in the new view, that view has no quorum before the
-        // restarted members support it, and they wait by themselves.
+        // The ballot has to wait only if a member could act at once in the new view, with an old
+        // lease or the vote of a quorum device. Otherwise the view gets quorum only from new
+        // promises, and the restarted members hold theirs back by themselves.
         if !self.replies.values().any(|reply| reply.acts_early) {
             return None;
         }
@@ -263,7 +267,9 @@ fn longest_lease(
     released: impl Fn(NodeId) -> bool,
 ) -> Duration {
     // A promise names only a node, and a hub that has restarted since knows nothing of its leases.
-    // The member's last view shows that the incarnation in the ballot is the one that it knew.
+    // So the hub in the ballot must be the same run of the daemon that got the promise. That is
+    // certain if it has the same origin as the member, or was the coordinator of the member's
+    // origin.
     let coordinator = reply.origin.map(|origin| origin.coordinator);
     let reports_itself = |hub: NodeId| {
         replies.iter().any(|(member, other)| {
@@ -297,6 +303,7 @@ mod tests {
             sequence: Vec::new(),
         };
         for (shows_newcomer, waits) in [(true, false), (false, true)] {
+            // Node 2 is in a view with node 1, in a cluster of four.
             let mut engine = in_view(Instant::ZERO + TOKEN, 2, 2, 4);
             let mut lineages = vec![lineage(engine.view.as_ref().map(|view| view.id), &[1, 2])];
             if shows_newcomer {
@@ -318,12 +325,20 @@ mod tests {
     #[test]
     fn a_lease_outlasts_a_completed_view_only_if_a_majority_holds_that() {
         let now = Instant::ZERO + TOKEN;
-        for (last, holders, keeps) in [(4, 3, true), (4, 2, false), (5, 2, true)] {
+        for (last, holders, keeps) in [
+            // Node 5 is left out, and three of the five nodes have confirmed.
+            (4, 3, true),
+            // Node 5 is left out, and only two have confirmed.
+            (4, 2, false),
+            // No node is left out.
+            (5, 2, true),
+        ] {
             let mut engine = in_view(now, 2, 5, 5);
             engine.votes.lease.extend_to(now + TOKEN / 2);
-            let propose = proposal(&engine, 2, last);
-            let holders = proposal(&engine, 2, holders).nodes();
-            let ballot = proposal(&engine, 3, 4).ballot;
+            let earlier_epoch = 2;
+            let propose = proposal(&engine, earlier_epoch, last);
+            let holders = proposal(&engine, earlier_epoch, holders).nodes();
+            let ballot = proposal(&engine, earlier_epoch + 1, 4).ballot;
             let install = InstallPending { ballot, view: propose.ballot, holders };
             engine.ballots.pending.push(PendingView { propose, plan: Plan::default() });
 
@@ -358,6 +373,7 @@ mod tests {
     fn a_promise_to_a_coordinator_that_has_moved_on_is_awaited_only_after_its_restart() {
         let now = Instant::ZERO + TOKEN;
         let engine = in_view(now, 3, 3, 3);
+        // Node 3 returns from the first view, whose coordinator is in a later view by now.
         let mut returning = engine.make_flush_reply(now, &proposal(&engine, 1, 3));
         let old_view = returning.origin.unwrap();
         let hub = old_view.coordinator;
@@ -368,7 +384,8 @@ mod tests {
         let restarted = MemberId { incarnation: Incarnation(hub.incarnation.0 + 1), ..hub };
         for (in_ballot, wait) in [(hub, Duration::ZERO), (restarted, TOKEN)] {
             let replies = BTreeMap::from([(in_ballot, hubs_reply.clone())]);
-            assert_eq!(longest_lease(&replies, &returning, |_| false), wait);
+            let none_released = |_| false;
+            assert_eq!(longest_lease(&replies, &returning, none_released), wait);
         }
     }
 
@@ -378,6 +395,7 @@ mod tests {
     fn a_retry_asks_released_members_again() {
         let now = Instant::ZERO + TOKEN;
         let mut engine = in_view(now, 1, 4, 4);
+        // Without a quorum device, two of four nodes would postpone the ballot.
         engine.detection.view_demand.device_votes = 1;
         let stopped = |engine: &Engine| engine.phase.proposal().unwrap().stopped.clone();
         let draft = ProposalDraft {
@@ -405,6 +423,7 @@ mod tests {
             engine.detection.stall.await_long_leases(start + own);
             let members = vec![member(1), member(2)];
             engine.start_ballot(start, ProposalDraft { members, ..ProposalDraft::default() });
+            // By now an ordinary lease has ended, but a long one has not.
             let (proposer, mut local) = engine.as_proposer(start + TOKEN * 9).unwrap();
             let reply = proposer.replies.get_mut(&member(1).id).unwrap();
             reply.promises = vec![(member(3).id.node, reported)];

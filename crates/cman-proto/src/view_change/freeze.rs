@@ -3,7 +3,9 @@
 //!
 //! In both cases the node *freezes*. It promises to accept no lower ballot, and stops sending and
 //! delivering the messages of its old view. It then describes its state in a *flush reply*,
-//! from which the proposer works out how the old view ends and which leases to wait for.
+//! from which the proposer works out how the old view ends and which leases to wait for. A
+//! *lease* is a node's permission to act, and the new view must not begin while a node that it
+//! leaves out still has one.
 
 use cman_types::{Instant, MemberId, NodeId, ViewId};
 use cman_wire::{
@@ -63,7 +65,7 @@ impl Engine {
         }
     }
 
-    /// Sends the proposal, with an epoch above all that this node has seen.
+    /// Sends the proposal, with an epoch, or view number, above all that this node has seen.
     fn become_proposer(&mut self, now: Instant, draft: ProposalDraft) {
         let ballot = ViewId { epoch: self.durable.epoch_seen.next(), coordinator: self.me() };
         self.observe_epoch(ballot.epoch);
@@ -125,6 +127,8 @@ impl Engine {
     /// Commits this node to `ballot`, which ends any ballot that it took part in before.
     fn freeze(&mut self, ballot: ViewId) {
         self.ballots.promised = Some(ballot);
+        // A program may have marked this node as holding state that must not be merged. The mark is
+        // held back during a ballot, and takes effect now so that the next reply has it.
         self.admission.merge_protection.end_ballot();
         self.freeze_stream();
     }

@@ -2,8 +2,9 @@
 //! members.
 //!
 //! A node installs only a *ballot*, a proposed view, that it has *confirmed*: it has told the
-//! proposer that it holds all the messages with which its old view ends. A confirmed ballot is
-//! *pending* until the node installs a view. There are three occasions to do so:
+//! proposer that it holds all the messages with which its old view ends. The proposer's *plan*
+//! lists those messages. A confirmed ballot is *pending* until the node installs a view. There are
+//! three occasions to do so:
 //!
 //! - This node is the proposer, and all members have confirmed.
 //! - This node learns that the proposer has installed the view.
@@ -27,8 +28,9 @@ impl Engine {
         self.install(now, &decided.propose, &decided.plan, decided.durations);
         self.admission.merge_protection.end_ballot();
 
-        // A member is *dirty* if it has state that must not be merged. The replies to this node's
-        // heartbeats will say so too, but it may have to judge a merge before they arrive.
+        // A member is *dirty* if it has state, such as locks, that must not be merged. The ballot
+        // has shown which members are. Their replies to this node's heartbeats will say so too, but
+        // this node may have to judge a merge before those arrive.
         let Some(hub) = self.hub_mut() else { return };
         for id in &decided.dirty {
             if let Some(member) = hub.members.get_mut(id) {
@@ -93,9 +95,11 @@ impl Engine {
             return false;
         };
 
-        // The nodes outside the ballot under way may never have received the earlier ballot's plan.
-        // If they could be a majority, they may carry on with the present configuration. The view
-        // is then installed without its switch to a new one, and has no quorum here (CF-04).
+        // The earlier ballot may switch from the configuration `config` to `configuration`. The
+        // nodes outside the ballot under way may never have received its plan. If they could be a
+        // majority, they may carry on with the old configuration, so this node skips the switch.
+        // Setting `config` records that the view has another configuration than this node, which
+        // keeps it from having quorum here (CF-04).
         if !self.is_ballot_of_majority()
             && let Some(skipped) = propose.configuration.take()
         {
@@ -103,7 +107,9 @@ impl Engine {
         }
 
         // Likewise, members that never confirmed the earlier ballot may carry on together with the
-        // nodes that it leaves out. This node keeps its lease only if they cannot be a majority.
+        // nodes that it leaves out. So this node keeps its lease, its permission to act, only if
+        // the `holders` are a majority. Those are the members that are known to have confirmed the
+        // earlier ballot.
         if leaves_out_members(self.view.as_ref(), &propose) {
             if !self.votes.count.is_majority(&request.holders, self.votes.device.counted(now)) {
                 self.votes.lease.drop_lease();
@@ -117,6 +123,7 @@ impl Engine {
         if let Some(current) = under_way.proposal() {
             // `install` has forgotten the addresses of nodes that restarted after the earlier view.
             self.learn_members(current);
+            // The coordinator of the earlier view may be dead, so it counts as late from the start.
             if !current.names(&request.view.coordinator) {
                 self.start_without_contact(now);
             }
@@ -198,8 +205,9 @@ impl Engine {
     }
 
     fn switch_config(&mut self, now: Instant, next: ConfigId) {
-        // Other nodes may once have refused this one for its outdated configuration. If the present
-        // one has settled that, forget it, or it would count again after the switch.
+        // Suppose that a node with version 2 has once refused this node, which has since caught up
+        // with version 2. The refusal is forgotten now, because it would apply again after a switch
+        // to version 3.
         self.admission.config_refusal.take_if(|refusal| refusal.is_settled_by(self.cfg.id));
 
         // Leases that were given before the switch keep their length.

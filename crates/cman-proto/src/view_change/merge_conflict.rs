@@ -10,7 +10,8 @@ use cman_types::{MemberId, NodeId, ViewId};
 use cman_wire::frame::FlushReply;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The dirty members of all partitions but one. `flushes` must have the replies of all members.
+/// The dirty members of all partitions but one. `flushes` must have the replies of all members to
+/// the proposal of `me`.
 ///
 /// The proposer's own partition stays if it has a dirty member. Otherwise the partition stays whose
 /// dirty members have the most votes, and in a tie the one with the newest view.
@@ -72,7 +73,8 @@ mod tests {
     fn excluded(me: u32, replies: &[(u64, bool)]) -> Vec<u32> {
         let flushes = (1..).zip(replies);
         let flushes = flushes.map(|(node, &(origin, dirty))| (member(node), flush(origin, dirty)));
-        let excluded = members_to_exclude(member(me), &flushes.collect(), |_| 1);
+        let one_vote_each = |_| 1;
+        let excluded = members_to_exclude(member(me), &flushes.collect(), one_vote_each);
         excluded.into_iter().map(|id| id.node.get()).collect()
     }
 
@@ -83,9 +85,17 @@ mod tests {
         assert_eq!(excluded(1, &[(5, DIRTY), (5, DIRTY), (5, CLEAN)]), [], "one partition");
         assert_eq!(excluded(1, &[(5, DIRTY), (6, CLEAN), (7, CLEAN)]), [], "clean ones may merge");
         assert_eq!(excluded(1, &[(5, DIRTY), (6, DIRTY), (6, CLEAN)]), [2], "the own one stays");
-        assert_eq!(excluded(3, &[(5, DIRTY), (6, DIRTY), (6, CLEAN)]), [1], "that of node 2");
+        assert_eq!(
+            excluded(3, &[(5, DIRTY), (6, DIRTY), (6, CLEAN)]),
+            [1],
+            "the proposer is clean, but node 2 of its partition is dirty"
+        );
         let three = [(5, DIRTY), (6, DIRTY), (5, DIRTY), (7, CLEAN)];
         assert_eq!(excluded(4, &three), [2], "a clean proposer keeps the larger partition");
-        assert_eq!(excluded(3, &[(5, DIRTY), (6, DIRTY), (4, CLEAN)]), [1], "else the newest");
+        assert_eq!(
+            excluded(3, &[(5, DIRTY), (6, DIRTY), (4, CLEAN)]),
+            [1],
+            "in a tie, the newest one stays"
+        );
     }
 }
