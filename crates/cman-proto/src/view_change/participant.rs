@@ -57,7 +57,8 @@ impl Participant {
         let mut actions = Vec::new();
 
         // A proposal can arrive twice at once, by multicast and by unicast. Only a later copy
-        // suggests that the path to the proposer is broken.
+        // suggests that the path to the proposer is broken. The reply is then also sent through
+        // *relays*, other members that forward it.
         if now.since(self.ballot.since) >= timing.resend() / 2 {
             actions.push(self.add_relays_to_proposer());
         }

@@ -26,8 +26,9 @@ use crate::state::ballots::PendingView;
 pub(super) struct Behind {
     /// The members, and the view that each must install first.
     pub members: Vec<(MemberId, ViewId)>,
-    /// Whether a member of this ballot has already installed that view. If so, the leases of the
-    /// nodes that the view leaves out have been waited for, and need no second wait.
+    /// Whether a member of this ballot has already installed that view. If so, its proposer has
+    /// already waited until the nodes that it leaves out could no longer act, and no second wait is
+    /// needed.
     pub is_decided: bool,
 }
 
@@ -77,6 +78,8 @@ fn confirmed_by_all(
     for propose in proposals {
         let view = propose.ballot;
         let is_coordinator_present = members.iter().any(|member| member.id == view.coordinator);
+        // A coordinator that is present would report the view as its origin if it had installed it.
+        // And this node never installs a view from which it departs.
         if is_coordinator_present || propose.departing.contains(me.node) {
             continue;
         }
@@ -103,7 +106,8 @@ pub(super) fn build_plan(
     let (vote_state, abstaining) = rules.agree(ballot.into(), known_votes(flushes), changes);
 
     // An administrator who sets the expected votes declares that no other node has quorum, so the
-    // cluster is treated as if it had had quorum. Otherwise it might wait until all nodes are up.
+    // cluster is treated as if it had had quorum. Otherwise the option `wait_for_all` would keep it
+    // waiting until all nodes are up.
     let declared = matches!(changes.vote_change, Some(VoteChange::Expected { .. }));
     Plan {
         vote_state,

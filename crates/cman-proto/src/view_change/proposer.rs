@@ -11,7 +11,9 @@
 //!    plan. Then it installs the view, and tells the others to do so.
 //!
 //! The type has more methods in two other modules: `retries` handles members that refuse or do not
-//! answer, and `excluded_leases` waits until the nodes that are left out can no longer act.
+//! answer, and `excluded_leases` waits until the nodes that are left out have lost their *leases*,
+//! their permissions to act. The methods get the engine's state as `local`, and return actions for
+//! the engine to perform.
 
 use cman_quorum::{BallotVoteChanges, Timing};
 use cman_types::{Instant, MemberId};
@@ -56,11 +58,12 @@ pub(crate) struct Proposer {
     pub(super) resend_at: Instant,
     /// When those members are left out.
     pub deadline: Instant,
-    /// When to propose again with a higher epoch, because a member has accepted a higher ballot.
+    /// When to propose again with a higher ballot number (*epoch*), because a member has accepted a
+    /// higher ballot.
     pub(super) retry_at: Option<Instant>,
     /// If this ballot is such a retry: the members that did not answer the earlier attempts.
     pub(super) unanswered: Option<Unanswered>,
-    /// The members that have refused the proposal for any other reason.
+    /// The members that have refused the proposal for another reason than a higher ballot.
     pub(super) refused: BTreeSet<MemberId>,
     /// When to propose again without them, at the latest.
     pub(super) leave_out_at: Option<Instant>,
@@ -192,6 +195,8 @@ impl Proposer {
 
         let mut actions = Vec::new();
         for (member, request) in requests {
+            // This node installs the view and replaces its own reply at once. Other members have to
+            // be waited for.
             if member != local.me {
                 self.replies.remove(&member);
                 self.catching_up.insert(member, request.clone());
@@ -333,15 +338,18 @@ impl Proposer {
         let id = self.ballot.id();
         let propose = self.ballot.propose.clone();
 
-        // While a change of the votes is incomplete, quorum also needs a majority by the earlier
-        // count. Members that depart and give up their votes have stored the change, so they are
+        // Until enough members have stored a change of the votes, quorum also needs a majority by
+        // the earlier count. Suppose that n2 leaves {n1, n2} and gives up its vote. n1 alone could
+        // never be a majority by the earlier count. But n2 has stored the change, so its vote is
         // deducted from what that count needs. That is safe only for a change that this
-        // ballot has made: an older one may be outranked by a competing change.
+        // ballot has made, which then has the ballot's id as its version. An older one may be
+        // outranked by a competing change.
         if plan.vote_state.version == id.into() {
             let rules = local.configured_rules;
             plan.vote_state = rules.after_departure(&plan.vote_state, &propose.departing);
         }
 
+        // A member is dirty if its programs hold state, such as locks, that must not be merged.
         let dirty_replies = self.replies.iter().filter(|(_, reply)| reply.dirty);
         let dirty = dirty_replies.map(|(&member, _)| member).collect();
         let durations = self.ballot.durations(local.now);

@@ -6,7 +6,8 @@
 //! plan back* while a node that it leaves out may still have a *lease*, a time-limited permission
 //! to act. That node could otherwise act at the same time as the new view.
 //!
-//! The members of a ballot never change, so the remedy is usually a new ballot with a higher epoch:
+//! The members of a ballot never change, so the remedy is usually a new ballot with a higher number
+//! (*epoch*):
 //!
 //! - If a member has already accepted a higher ballot, the proposer *retries* with the same members
 //!   after a random pause.
@@ -56,8 +57,8 @@ impl Proposer {
                 return Vec::new();
             }
             // The member hears another partition that may have quorum. That can change with the
-            // partition's next hello, so the delay is short. But without any delay, the member
-            // would be proposed again every few milliseconds.
+            // partition's next announcement, so the member's admission is delayed only briefly. But
+            // without any delay, the member would be proposed again every few milliseconds.
             NackReason::QuorumElsewhere => timing.coordinator_hello_interval(),
             NackReason::ProposerDelayed | NackReason::NotAddressed | NackReason::Other(_) => {
                 timing.refusing_member_delay()
@@ -134,7 +135,8 @@ impl Proposer {
         let LocalState { now, timing, stall, .. } = *local;
 
         // If this node hears no member at all, or was recently kept from running, the members get
-        // as much time as they would in a working view.
+        // as much time as they would in a working view. Only the *hub*, the node that
+        // sends the heartbeats, knows when it last heard each member.
         let last_received = |member| Some(local.hub?.members.get(&member)?.last_received);
         let last_heard = self.other_members().filter_map(last_received).max();
         let deaf_since = last_heard.filter(|&at| now.since(at) >= timing.late());
@@ -164,7 +166,8 @@ impl Proposer {
         self.propose_again(local, awaited, MembershipReason::Unresponsive)
     }
 
-    /// Sends each awaited member its last request again, and now also through relays.
+    /// Sends each awaited member its last request again. In case the direct path is broken, members
+    /// that have answered are asked to relay it.
     fn resend(&mut self, local: &LocalState<'_>, awaited: &BTreeSet<MemberId>) -> Vec<Action> {
         self.resend_at = local.now + local.timing.resend();
         let plan_parts = self.plan.as_ref().map(|plan| split_plan(self.ballot.id(), plan));
@@ -232,6 +235,8 @@ impl Proposer {
         reason: MembershipReason,
     ) -> Vec<Action> {
         let mut actions = Vec::new();
+        // A member that did not answer has to wait before it may rejoin, unless it was leaving
+        // anyway.
         if reason == MembershipReason::Unresponsive {
             for member in excluded {
                 if !self.ballot.propose.departing.contains(member.node) {
@@ -313,6 +318,8 @@ impl Proposer {
                 continue;
             }
 
+            // A member of this node's view now leaves it. A node that was about to join just does
+            // not, and needs no entry.
             changes.0.retain(|change| change.node != member.node);
             if local.view.is_some_and(|view| view.contains(member)) {
                 changes.add(member.node, reason, local.me.node, Duration::ZERO);

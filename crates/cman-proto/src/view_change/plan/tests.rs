@@ -10,6 +10,9 @@ use cman_wire::frame::Run;
 /// The entries in the order of each lineage: as many as two members with full buffers can hold.
 const RUNS: u64 = 1 << 18;
 
+/// The number of the proposed view, which is above those of all old views.
+const BALLOT_EPOCH: u64 = 9;
+
 fn node(id: u32) -> NodeId {
     NodeId::new(id).unwrap()
 }
@@ -23,6 +26,7 @@ fn view(epoch: u64) -> ViewId {
 /// A lineage of the nodes `2 * number` and `2 * number + 1`. They sent their messages in turns, so
 /// each message needs an entry of its own.
 fn lineage(number: u32) -> ViewEnd {
+    // The entry `at` gives the sequence number `at + 1` to the next message of member 0 or 1.
     let run = |at: u64| {
         let sender = u16::try_from(at % 2).unwrap();
         OrderRecord { first: at + 1, run: Run { sender, from: at / 2 + 1, count: 1 } }
@@ -47,20 +51,21 @@ fn plan(lineages: u32) -> Plan {
 #[test]
 fn a_plan_that_fits_is_sent_in_one_frame() {
     let plan = plan(2);
-    let frames = split_plan(view(9), &plan);
-    assert_eq!(frames, [RecoveryPlan { ballot: view(9), plan }]);
+    let frames = split_plan(view(BALLOT_EPOCH), &plan);
+    assert_eq!(frames, [RecoveryPlan { ballot: view(BALLOT_EPOCH), plan }]);
 }
 
 #[test]
 fn a_longer_plan_is_sent_lineage_by_lineage() {
     let plan = plan(4);
-    let frames = split_plan(view(9), &plan);
+    let frames = split_plan(view(BALLOT_EPOCH), &plan);
     assert_eq!(frames.len(), plan.lineages.len());
     for (recover, lineage) in frames.iter().zip(&plan.lineages) {
         assert!(fits(recover));
-        assert_eq!(recover.ballot, view(9));
+        assert_eq!(recover.ballot, view(BALLOT_EPOCH));
         assert_eq!(recover.plan, Plan { lineages: vec![lineage.clone()], ..plan.clone() });
     }
+    // The four lineages have the nodes 2 to 9, and each of those gets exactly one frame.
     for member in 2..=9 {
         let own = frames.iter().filter(|frame| concerns(frame, node(member))).count();
         assert_eq!(own, 1, "frames with the lineage of node {member}");
