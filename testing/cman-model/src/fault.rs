@@ -15,12 +15,14 @@ pub enum Fault {
     /// Frames are left as they are.
     #[default]
     None,
-    /// The last node's plan lacks the last unit of each old view, so it delivers less than the
-    /// others.
+    /// The plan lists the units of each old view (*lineage*) from which members come. The last
+    /// node's copy lacks the last entry of each list, so that node delivers less than the others
+    ///
     PlansDiffer,
     /// The replies of the last node omit its holdings, so units that only it holds are lost.
     HoldingsOmitted,
-    /// The last node receives a proposal whose members do not include the coordinator.
+    /// The last node receives a proposal whose members do not include the proposer, which would be
+    /// the view's coordinator.
     MembersDiffer,
 }
 

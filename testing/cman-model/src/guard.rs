@@ -1,8 +1,9 @@
 //! A model of fencing by the watchdog, with the real `Guard` and `ResetWait` (FR-09).
 //!
 //! A machine's *guard* renews the watchdog only while the machine has quorum, or its programs have
-//! stopped in time. So another node may count the machine as fenced once it has had quorum without
-//! that machine for long enough. The model checks that no program is running there by then.
+//! stopped in time. So once another node has had quorum without the guarded machine for long
+//! enough, it may count that machine as fenced. The model checks that no program is running on the
+//! guarded machine by then.
 //!
 //! Time advances in steps of the guard's interval. In each step either side may have quorum, the
 //! programs may stop, and the guard and the other node may each be paused. The model assumes that
@@ -46,9 +47,10 @@ pub struct Machines {
 pub enum Quorum {
     /// Both, in one view.
     Both,
-    /// The guarded node, with others.
+    /// The guarded node, in a view with further nodes that are not modelled.
     Guarded,
-    /// The guarded node, but only for the first half of the step.
+    /// The guarded node, but only for the first half of the step. Quorum can end between two runs
+    /// of the guard, and this case checks that such a loss is covered too.
     GuardedBriefly,
     /// The other node.
     Other,
@@ -104,14 +106,16 @@ impl Machines {
         if step.quorum == Quorum::Both {
             self.wait = None;
         } else if step.other_runs {
-            let within = Guard::resets_within(STOP_TIME, WATCHDOG);
+            let reset_time = Guard::resets_within(STOP_TIME, WATCHDOG);
             let wait = self.wait.get_or_insert_default();
             let is_quorate = step.quorum == Quorum::Other;
-            // Whenever the guarded node has had quorum, the other one needs a new view to regain
-            // it. So the time of that quorum can serve as the number of the view.
+            // `ResetWait` starts over when the other node's view changes, so it needs a view number
+            // (`Epoch`). The model has no views. But each time that the guarded node has had
+            // quorum, the other node needs a new view to get quorum again. So `quorate_at` changes
+            // exactly when the view must change, and can stand in for its number.
             let view = Epoch(self.quorate_at.as_nanos());
             wait.observe(self.now, view, is_quorate);
-            self.is_fenced = wait.remaining(within).is_zero();
+            self.is_fenced = wait.remaining(reset_time).is_zero();
         }
     }
 }

@@ -1,9 +1,9 @@
 //! The history of a node in the model of a view change: the views and messages that its clients
 //! have seen. The model's properties compare these histories between nodes.
 //!
-//! While a view is *working*, all members deliver messages in one order. When it ends, a
-//! *transitional* event may come before its last messages, which members that are lost may not have
-//! received.
+//! While a view is *working*, all members deliver messages in one order. When the view ends, each
+//! node sees a *transitional* event, and may then deliver a few more messages. Those may not have
+//! reached the members that are missing from the next view.
 
 use cman_proto::Event;
 use cman_types::{NodeId, ViewId};
@@ -11,9 +11,9 @@ use cman_types::{NodeId, ViewId};
 /// A message as it was delivered.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Message {
-    /// Its sequence number in the view, or 0 if that number was lost with the coordinator.
+    /// Its sequence number in the view. The coordinator assigns these, and this is 0 if the
+    /// coordinator failed before the number arrived.
     pub number: u64,
-    /// The sender.
     pub sender: NodeId,
     /// Its content, unique in a run.
     pub content: u8,
@@ -24,9 +24,7 @@ pub struct Message {
 pub enum Observation {
     /// A view was installed.
     View {
-        /// The view's id.
         id: ViewId,
-        /// Its members.
         members: Vec<NodeId>,
         /// Members with the same previous view as this node.
         transitional: Vec<NodeId>,
@@ -35,7 +33,6 @@ pub enum Observation {
     Message {
         /// The view in which it was sent.
         view: ViewId,
-        /// The message.
         message: Message,
     },
     /// Messages from here to the next view were not known to be held by all members.
@@ -69,9 +66,7 @@ impl Observation {
 /// What a node has seen during one view.
 #[derive(Clone, Debug)]
 pub struct ViewPeriod {
-    /// The view.
     pub id: ViewId,
-    /// Its members.
     pub members: Vec<NodeId>,
     /// The messages that were delivered before the transitional event.
     pub regular: Vec<Message>,

@@ -25,14 +25,15 @@
 //!
 //! # How the model of a view change keeps its states finite
 //!
-//! Time stands still while frames arrive. In a step *time passes* it advances until a node sends a
-//! new frame of the view change. Heartbeats, hellos and probes arrive at once during such a step,
-//! and are lost otherwise. The numbers of such steps, of lost frames and of crashes are bounded:
-//! see [`model::Budget`]. Cryptography and the session layer are left out.
+//! Time stands still while frames arrive. It advances only in a separate kind of step, and then
+//! until a node sends a new frame of the view change. Periodic frames, such as heartbeats, arrive
+//! at once during such a step, and are lost otherwise. The numbers of such steps, of lost frames
+//! and of crashes are bounded: see [`model::Budget`]. Cryptography and the session layer are left
+//! out.
 //!
-//! Equivalent states count as one: two equal frames count once, and frames of a view or ballot that
-//! their receiver has left behind are dropped, after a test run of the receiver has shown that they
-//! change nothing.
+//! Equivalent states count as one: two equal frames count once, and a frame is dropped if its
+//! receiver is in a newer view already. To be safe, that frame is first given to a copy of the
+//! receiver, to see that it changes nothing.
 #![forbid(unsafe_code)]
 
 pub mod disk;

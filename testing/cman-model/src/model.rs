@@ -42,11 +42,10 @@ impl fmt::Display for Budget {
 /// One view change.
 #[derive(Clone, Copy, Debug)]
 pub struct ViewChange {
-    /// Where it starts.
+    /// What causes the view change.
     pub start: Start,
-    /// The possible failures.
     pub budget: Budget,
-    /// The deliberate fault.
+    /// A corruption of frames, with which tests show that the model can detect a violation.
     pub fault: Fault,
 }
 
@@ -55,7 +54,6 @@ pub struct ViewChange {
 pub struct State {
     /// The nodes, the network and the clock.
     pub world: World,
-    /// Remaining budget for failures.
     pub remaining: Budget,
     /// `None` until the run ends. Then it says whether all running nodes have formed one view.
     pub healed: Option<bool>,
@@ -71,13 +69,10 @@ impl Describe for State {
 /// A possible step.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Action {
-    /// A frame arrives.
     Arrive(Packet),
-    /// A frame is lost.
     Lose(Packet),
-    /// A node dies.
     Crash(NodeIndex),
-    /// Time passes.
+    /// Time passes until the nodes have something new to send.
     Pass,
     /// The run ends: the nodes go on without further failures.
     Heal,
@@ -105,6 +100,7 @@ impl Model for ViewChange {
         if remaining.crashes > 0 {
             actions.extend(world.living().map(Action::Crash));
         }
+        // A run may end only when time has passed as often as allowed, and no frame is in transit.
         if remaining.passes > 0 {
             actions.push(Action::Pass);
         } else if world.packets.is_empty() {

@@ -15,18 +15,16 @@ pub type NodeIndex = usize;
 /// and gives packets a stable order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Packet {
-    /// The sender.
     pub from: NodeIndex,
-    /// The receiver.
     pub to: NodeIndex,
-    /// Whether it was sent by multicast. That matters only for heartbeats and hellos. So it is
-    /// always false for explored frames, which lets two copies of such a frame count as one.
+    /// Whether it was sent by multicast. That matters only for frames that are not explored, such
+    /// as heartbeats. So it is always false for explored frames, and their multicast and unicast
+    /// copies count as one.
     pub multicast: bool,
     bytes: Arc<[u8]>,
 }
 
 impl Packet {
-    /// A frame in transit.
     #[must_use]
     pub fn new(from: NodeIndex, to: NodeIndex, multicast: bool, frame: &Frame) -> Self {
         let mut bytes = Vec::new();
@@ -59,13 +57,13 @@ impl fmt::Debug for Packet {
 pub const fn view_of(frame: &Frame) -> Option<ViewId> {
     Some(match frame {
         Frame::Data(data) => data.view,
-        Frame::Sequence(order) => order.view,
+        Frame::Sequence(sequence) => sequence.view,
         Frame::RepairRequest(request) => request.view,
         Frame::FlushReply(flush) => flush.ballot,
         Frame::Nack(nack) => nack.ballot,
-        Frame::InstallPending(commit) => commit.ballot,
-        Frame::RecoveryPlan(recover) => recover.ballot,
-        Frame::RecoveryStatus(recovered) => recovered.ballot,
+        Frame::InstallPending(request) => request.ballot,
+        Frame::RecoveryPlan(plan) => plan.ballot,
+        Frame::RecoveryStatus(status) => status.ballot,
         Frame::Install(install) => install.ballot,
         _ => return None,
     })

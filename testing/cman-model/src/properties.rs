@@ -2,6 +2,9 @@
 //!
 //! Most of them compare the *histories* of the nodes: the views and messages that their clients
 //! have seen. A *period* is the part of a history that belongs to one view.
+//!
+//! A run ends with a time without failures. `State::healed` is `None` before that, and afterwards
+//! says whether the running nodes have formed one view.
 
 use cman_types::NodeId;
 use stateright::Property;
@@ -91,7 +94,8 @@ fn is_virtually_synchronous(world: &World) -> bool {
     })
 }
 
-/// Until a view begins to end, its members deliver prefixes of one sequence of messages.
+/// The `regular` messages are those that are delivered before a view begins to end. Of any two
+/// members, one has delivered a prefix of the other's regular messages.
 fn one_sequence(world: &World) -> bool {
     let histories = histories(world);
     let agree = |(mine, theirs): (&ViewPeriod, &ViewPeriod)| {
@@ -143,6 +147,7 @@ fn one_quorum(world: &World) -> bool {
 fn is_installed(world: &World) -> bool {
     let view_and_is_new = |index: usize| {
         let view = world.engine(index).filter(|engine| engine.is_working())?.view()?;
+        // Each history begins with the view of the start.
         Some((view.id, periods(&world.nodes[index].history).len() > 1))
     };
     let views: Vec<_> = world.living().filter_map(view_and_is_new).collect();

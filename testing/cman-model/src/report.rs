@@ -18,20 +18,18 @@ pub struct Report {
     pub states: usize,
     /// Steps from the start to the state farthest from it.
     pub depth: usize,
-    /// Whether all states within the budget were visited.
+    /// Whether all states of the model were visited.
     pub complete: bool,
     /// The properties that do not hold.
     pub broken: Vec<Broken>,
-    /// How long it took.
     pub took: Duration,
 }
 
 /// A property that does not hold.
 #[derive(Clone, Debug)]
 pub struct Broken {
-    /// The property.
     pub property: &'static str,
-    /// The steps that lead there; empty if an expected state was never reached.
+    /// The steps that lead to the violation; empty if an expected state was never reached.
     pub steps: Vec<String>,
     /// A description of the state to which those steps lead.
     pub shown: Vec<String>,
@@ -44,17 +42,17 @@ pub trait Describe: Clone + PartialEq + Hash + fmt::Debug + Send + Sync + 'stati
 }
 
 /// Visits the states of `model`, those nearest to the start first. Stops at the first violation, or
-/// after about `most` states.
+/// after about `state_limit` states.
 #[must_use]
-pub fn explore<M>(model: M, most: Option<usize>) -> Report
+pub fn explore<M>(model: M, state_limit: Option<usize>) -> Report
 where
     M: Model<State: Describe, Action: Clone + PartialEq + fmt::Debug> + Send + Sync + 'static,
 {
     let begun = Instant::now();
     let threads = thread::available_parallelism().map_or(1, usize::from);
     let builder = model.checker().threads(threads).finish_when(HasDiscoveries::AnyFailures);
-    let builder = match most {
-        Some(most) => builder.target_state_count(most),
+    let builder = match state_limit {
+        Some(state_limit) => builder.target_state_count(state_limit),
         None => builder,
     };
     let checker = builder.spawn_bfs().join();
@@ -63,7 +61,8 @@ where
         let property = checker.model().property(name);
         property.expectation != Expectation::Sometimes
     });
-    let complete = !failed && most.is_none_or(|most| checker.state_count() < most);
+    let complete =
+        !failed && state_limit.is_none_or(|state_limit| checker.state_count() < state_limit);
 
     let mut broken = Vec::new();
     for property in checker.model().properties() {

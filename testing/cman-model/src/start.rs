@@ -1,7 +1,7 @@
 //! The states from which the model explores a view change. In each of them a view has formed, two
 //! messages are in transit, and the view is about to change.
 //!
-//! The node with index 0 is the coordinator. A *token* is the time after which a silent member
+//! `TOKEN` is the time after which a silent member
 //! counts as dead. `world.send(sender, content)` sends a message of one byte, which is 1 or 2.
 
 use cman_wire::Frame;
@@ -13,12 +13,16 @@ use crate::{
     world::{NODES, TOKEN, World, node_id},
 };
 
+const COORDINATOR: NodeIndex = 0;
+const SECOND: NodeIndex = 1;
+const LAST: NodeIndex = NODES - 1;
+
 /// The cause of the view change.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Start {
-    /// The last node has been silent for a token, and the coordinator is about to notice.
+    /// The last node has been silent for `TOKEN`, and the coordinator is about to notice.
     MemberDead,
-    /// The coordinator has been silent for a token, and another node is about to take over.
+    /// The coordinator has been silent for `TOKEN`, and another node is about to take over.
     CoordinatorDead,
     /// A member has asked to leave.
     MemberLeaves,
@@ -48,11 +52,11 @@ impl Start {
     #[must_use]
     pub fn world(self, fault: Fault) -> World {
         match self {
-            Self::MemberDead => about_to_lose(2, [0, 1], fault),
-            Self::CoordinatorDead => about_to_lose(0, [1, 2], fault),
+            Self::MemberDead => about_to_lose(LAST, [COORDINATOR, SECOND], fault),
+            Self::CoordinatorDead => about_to_lose(COORDINATOR, [SECOND, LAST], fault),
             Self::NodeJoins => about_to_join(fault),
-            Self::MemberLeaves => about_to_leave(2, fault),
-            Self::CoordinatorLeaves => about_to_leave(0, fault),
+            Self::MemberLeaves => about_to_leave(LAST, fault),
+            Self::CoordinatorLeaves => about_to_leave(COORDINATOR, fault),
             Self::MemberEvicted => about_to_evict(fault),
         }
     }
@@ -85,9 +89,9 @@ fn formed(nodes: usize, fault: Fault) -> World {
     world.reset_histories();
     world.fault = fault;
 
-    let view = world.engine(0).and_then(|engine| engine.view());
+    let view = world.engine(COORDINATOR).and_then(|engine| engine.view());
     let coordinator = view.map(|view| view.id.coordinator.node);
-    assert_eq!(coordinator, Some(node_id(0)), "starts mean the first node");
+    assert_eq!(coordinator, Some(node_id(COORDINATOR)), "starts mean the first node");
     world
 }
 
@@ -104,14 +108,17 @@ fn about_to_leave(leaving: NodeIndex, fault: Fault) -> World {
 /// Puts two messages in transit, at different stages. The first one has reached all nodes, but its
 /// sequence number from the coordinator has not. The second one has reached nobody.
 fn send_messages(world: &mut World) {
-    world.send(1, 1);
+    world.send(SECOND, 1);
     world.deliver_all(|frame| matches!(frame, Frame::Data(_)));
-    world.send(2, 2);
+    world.send(LAST, 2);
 }
 
+/// The coordinator is told that the last node is too slow, and has just proposed a view without it.
 fn about_to_evict(fault: Fault) -> World {
     let mut world = formed(NODES, fault);
-    world.command(0, |engine, now| engine.evict_unsynced(now, &[node_id(2)].into_iter().collect()));
+    world.command(COORDINATOR, |engine, now| {
+        engine.evict_unsynced(now, &[node_id(LAST)].into_iter().collect())
+    });
     run_until_just_before_proposal(&mut world, TOKEN);
     send_messages(&mut world);
     assert!(world.pass(), "the proposal is not sent");
@@ -130,13 +137,14 @@ fn about_to_lose(dead: NodeIndex, senders: [NodeIndex; 2], fault: Fault) -> Worl
     world
 }
 
-/// Two nodes have messages in transit, as in [`send_messages`], when the third one starts.
+/// Two nodes have messages in transit, as in [`send_messages`], when the third one starts. Only the
+/// coordinator gets its first announcement, so that no other node forwards a copy.
 fn about_to_join(fault: Fault) -> World {
     let mut world = formed(NODES - 1, fault);
-    world.send(0, 1);
+    world.send(COORDINATOR, 1);
     world.deliver_all(|frame| matches!(frame, Frame::Data(_)));
-    world.send(1, 2);
-    world.start_unrelayed(NODES - 1, 0);
+    world.send(SECOND, 2);
+    world.start_unrelayed(LAST, COORDINATOR);
     world
 }
 

@@ -11,7 +11,7 @@
 //! The nodes begin with a vote for all three, and then ask for other members. The store executes
 //! their requests in any order. A write may report an error before or after it is executed, and the
 //! store may be emptied. A voter or its machine may restart while its writes are on their way. The
-//! model assumes that a daemon lets a vote expire as R-172 says.
+//! model assumes that a daemon lets a vote expire soon after its last confirmation.
 //!
 //! Each test also runs on a store that answers like a shared disk, which [`crate::disk`] models in
 //! detail. There, a late write stands for a proposed record that another node completes.
@@ -30,6 +30,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// and only the second one offers to write for it.
 const FIRST: usize = 0;
 const SECOND: usize = 1;
+
+/// The node id of [`FIRST`].
+const FIRST_ID: NodeId = NodeId::MIN;
 
 /// The id of the witness.
 const ID: &str = "m";
@@ -136,7 +139,10 @@ impl Describe for Cluster {
 
 fn question((epoch, members): Asked, log: &Log) -> Option<Question> {
     let members: NodeSet = members.iter().copied().filter_map(NodeId::new).collect();
+    // A *ring* is a series of views with the same members. Here each view begins a new one.
     let ring = ViewName { epoch: Epoch(epoch), coordinator: members.iter().next()? };
+    // The exact times do not matter. The wait covers an ordinary hold, but not that of a
+    // maintenance.
     let hold = if log.maintenance_epochs.contains(&epoch) { POLL * 30 } else { POLL * 3 };
     let config = ConfigId::default();
     let wait = POLL * 4;
@@ -173,10 +179,13 @@ impl Cluster {
             return None;
         }
         let answer = match (request, self.objects.last_key_value()) {
+            // The disk has been emptied.
             (_, None) => Answer::Gone,
+            // The record has been overwritten by a later one.
             (Request::Read(number), Some((last, bytes))) if number < last => {
                 Answer::Later(*last, bytes.clone())
             }
+            // The very same record is there already.
             (Request::Create(number, bytes), last) if last == Some((number, bytes)) => {
                 Answer::Created
             }
@@ -212,16 +221,16 @@ impl Cluster {
     }
 
     /// Whether `sender` may create this record. The previous record must name `sender`, or the
-    /// first node must have consented. The new record must also be for a newer view, and must make
-    /// its readers wait for the hold of the previous one.
+    /// first node must have consented. The new record must also be for a newer view (`stamp`), and
+    /// must make its readers wait (`earlier`) for the hold of the previous one.
     fn check_record(&mut self, sender: usize, number: u64, record: &Record) -> bool {
         let Some((previous, _)) = self.history.get(&(number - 1)) else { return false };
 
         let names_sender = previous.members.iter().any(|node| node.get() as usize == sender + 1);
         let consent = Consent { after: number - 1, stamp: record.stamp };
         let has_consent = self.consents.contains(&consent)
-            && previous.members.contains(NodeId::MIN)
-            && record.members.contains(NodeId::MIN);
+            && previous.members.contains(FIRST_ID)
+            && record.members.contains(FIRST_ID);
         self.has_handed_over |= has_consent && !names_sender;
 
         // A node that is named alone may repeat its record for the same view, to get a sole vote.
@@ -284,7 +293,8 @@ impl Cluster {
 
     fn serve_all(&mut self, index: usize, log: &Log) -> Option<()> {
         while !self.nodes[index].requests.is_empty() {
-            self.apply(Step::Serve(index, 0), log)?;
+            let oldest = 0;
+            self.apply(Step::Serve(index, oldest), log)?;
         }
         Some(())
     }
@@ -327,15 +337,16 @@ impl Cluster {
                 self.advance(FIRST);
             }
             Step::Consent(consent) => {
-                self.nodes[SECOND].voter.on_consent(NodeId::MIN, consent);
+                self.nodes[SECOND].voter.on_consent(FIRST_ID, consent);
                 self.advance(SECOND);
             }
             Step::Empty => self.objects.clear(),
             Step::Restart | Step::Boot => {
                 self.restarts = self.restarts.checked_sub(1)?;
                 let node = &mut self.nodes[FIRST];
+                // The daemon keeps its sole vote if only the voter restarts.
                 node.is_sole &= step == Step::Restart;
-                node.voter = voter(NodeId::MIN, node.is_sole);
+                node.voter = voter(FIRST_ID, node.is_sole);
                 self.abandon_requests(FIRST);
                 self.advance(FIRST);
             }
@@ -355,9 +366,10 @@ impl Log {
         let question = question(ALL, self)?;
         let now = Instant::ZERO;
         let first = Record::first(question.members.clone());
+        let is_sole = false;
         let node = |id| Node {
-            voter: voter(id, false),
-            is_sole: false,
+            voter: voter(id, is_sole),
+            is_sole,
             question: question.clone(),
             asked: 0,
             requests: Vec::new(),
@@ -426,9 +438,10 @@ impl Model for Log {
                 steps.push(Step::Ask(index));
             }
             for (position, (_, request)) in node.requests.iter().enumerate() {
-                // For a handover, the first node has lost the store while it is with its partner.
-                // The requests from that time never end, so only its newest one is served later.
-                // The tests without a handover explore its late writes.
+                // With `hands_over`, the first node cannot reach the store while it asks for a view
+                // with its partner. Its requests from that time are never answered. Once it is
+                // alone again, only its newest request is served. The other tests cover its late
+                // writes.
                 let is_with_partner = node.question.members.len() > 1;
                 let is_newest = position + 1 == node.requests.len();
                 if self.hands_over && index == FIRST && (is_with_partner || !is_newest) {
@@ -483,6 +496,8 @@ mod tests {
     use super::*;
     use crate::report::explore;
 
+    /// No questions and no faults. The tests list the questions of nodes 1, 2 and 3, each as
+    /// (epoch, members).
     const CALM: Log = Log {
         questions: [&[]; 3],
         maintenance_epochs: &[],
@@ -522,6 +537,8 @@ mod tests {
     fn a_new_vote_waits_for_the_longest_hold() {
         let questions: [&[Asked]; 3] = [&[(2, &[1, 2]), (3, &[1, 2])], &[(4, &[2])], &[]];
         assert_safe(Log { questions, maintenance_epochs: &[2], ..CALM });
+
+        // Node 1 is alone during the maintenance, which ends as node 2 joins.
         let questions: [&[Asked]; 3] = [&[(2, &[1]), (3, &[1]), (4, &[1, 2])], &[], &[]];
         assert_safe(Log { questions, maintenance_epochs: &[3], settled: 1, faults: 1, ..CALM });
     }
@@ -540,8 +557,12 @@ mod tests {
         let survivor: &[Asked] = &[(2, &[1]), (3, &[1, 2]), (4, &[1])];
         let partner: &[Asked] = &[(3, &[1, 2]), (5, &[2])];
         let log = Log { settled: 1, hands_over: true, ..CALM };
+
+        // After the join, node 2 continues alone.
         assert_safe(Log { questions: [&survivor[..2], partner, &[]], ..log });
+        // Node 1 continues alone.
         assert_safe(Log { questions: [survivor, &partner[..1], &[]], ..log });
+        // They stay together, and node 1 restarts.
         assert_safe(Log { questions: [&survivor[..2], &partner[..1], &[]], restarts: 1, ..log });
     }
 }

@@ -46,7 +46,6 @@ enum Arrival {
     LoseUnexplored,
 }
 
-/// A node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Node {
     /// None before it starts, and when it is dead or has left.
@@ -60,17 +59,16 @@ pub struct Node {
 pub struct World {
     /// The present time at all nodes.
     pub now: Instant,
-    /// The nodes.
     pub nodes: [Node; NODES],
     /// The explored frames that are in transit. Equal frames count as one.
     pub packets: BTreeSet<Packet>,
     /// Sent messages: sender and content.
     pub sent: Vec<(NodeIndex, u8)>,
-    /// The deliberate fault.
+    /// A corruption of frames, with which tests show that the model can detect a violation.
     pub fault: Fault,
     /// Packets that are about to arrive at once.
     queue: VecDeque<Packet>,
-    /// If set, only this node receives hellos.
+    /// If set, only this node receives *hellos*, with which nodes announce themselves.
     hello_receiver: Option<NodeIndex>,
 }
 
@@ -87,6 +85,7 @@ pub fn node_id(index: NodeIndex) -> NodeId {
 pub fn incarnation_of(index: NodeIndex) -> MemberId {
     let node = node_id(index);
     let mut salt = Salt::default();
+    // The salt is normally random. Here it only has to differ between the nodes.
     salt.0[15] = u8::try_from(index).unwrap_or(0);
     MemberId { node, incarnation: Incarnation(u64::from(node.get())), salt }
 }
@@ -99,7 +98,8 @@ fn address(index: NodeIndex) -> SocketAddr {
 fn config(index: NodeIndex) -> Config {
     let me = Member { id: incarnation_of(index), address: address(index) };
     let cluster = ClusterConfig::plain(u32::try_from(NODES).unwrap_or(0), TOKEN);
-    Config::plain(me, cluster, u64::from(node_id(index).get()))
+    let seed = u64::from(node_id(index).get());
+    Config::plain(me, cluster, seed)
 }
 
 fn deliver_frame(engine: &mut Engine, now: Instant, from: NodeIndex, via: Via, frame: Frame) {
@@ -151,7 +151,8 @@ impl World {
     fn start_with(&mut self, index: NodeIndex, arrival: Arrival) {
         let mut engine = Engine::new(self.now, config(index));
         // A node without a majority normally waits for its silent members. That takes
-        // longer than the model explores, so the wait is switched off.
+        // longer than the model explores, so the wait is switched off by claiming that a program
+        // urgently needs the next view.
         engine.set_view_demand(ViewDemand { is_urgent: true, ..ViewDemand::default() });
         self.nodes[index].engine = Some(Arc::new(engine));
         self.run_node(index, arrival);
@@ -233,7 +234,7 @@ impl World {
     }
 
     /// Time passes until a node sends a new explored frame or a client observes something, for two
-    /// tokens at most. Returns false if neither happens.
+    /// token timeouts at most. Returns false if neither happens.
     pub fn pass(&mut self) -> bool {
         let end = self.now + TOKEN * 2;
         let before = self.packets.clone();

@@ -218,6 +218,8 @@ impl Model for Mirroring {
             Step::Operator(_, step) => transition.run_operator(step)?,
         }
 
+        // After any step, DRBD stores its state, and each keeper may have a change of its disk to
+        // read.
         transition.update_metadata();
         for (before, node) in pair.0.iter().zip(&mut next.0) {
             if node.power == Power::On {

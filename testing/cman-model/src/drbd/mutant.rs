@@ -17,12 +17,13 @@ pub enum Mutant {
     DrbdIsReadBeforeToken,
     /// A node's own reading confirms its own token (DR-05).
     NodeConfirmsItself,
-    /// A candidate does not check its copy again after the grant (DR-06).
+    /// A node that has asked for the service does not check its copy again when it gets it (DR-06).
     NoSecondCheck,
     /// A disk that is only `Consistent` allows a start (DR-06).
     ConsistentDiskCounts,
-    /// The handler agrees to the promotion of a node that was merely connected (DR-07). The wait of
-    /// DR-06 covers that mistake, so this mutant includes [`Self::ConnectedNodeDoesNotWait`].
+    /// The handler agrees to the promotion of a node that was merely connected (DR-07). A connected
+    /// node normally waits before it starts (DR-06), which would hide that mistake. So this mutant
+    /// includes [`Self::ConnectedNodeDoesNotWait`].
     HandlerAllowsEachPromotion,
     /// The handler agrees without taking the partner's copy lock (DR-07).
     HandlerTakesNoLock,

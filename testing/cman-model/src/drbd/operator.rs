@@ -5,9 +5,12 @@
 //! cannot run the service with its old data. It is trusted again when its *keeper*, the program
 //! that runs the service there, reports that it is in sync.
 //!
-//! `--accept-data-loss` is a single step here: nothing happens between its check of the reports and
-//! its effects. The permission ends at the moment when either node uses the service. A step returns
-//! `None` if it is impossible in the current state.
+//! The command also gives the keeper of the remaining copy a *permission* (`is_loss_accepted`) to
+//! start the service although that copy may lack writes. The permission ends as soon as either node
+//! uses the service.
+//!
+//! `--accept-data-loss` is a single step here: nothing happens between its check of the keepers'
+//! reports and its effects. A step returns `None` if it is impossible in the current state.
 
 use super::{
     Node, Power, Transition,
@@ -21,11 +24,13 @@ use super::{
 pub enum OperatorStep {
     /// `--accept-data-loss` names this node, so the other copy is discarded.
     AcceptLoss,
-    /// `drbdadm connect --discard-my-data` repairs the split brain, on the discarded node.
+    /// The two copies have diverged. `drbdadm connect --discard-my-data` on the discarded node has
+    /// its copy overwritten with the other one.
     Overwrite,
     /// The keeper of the discarded copy reports whether that is in sync.
     Report,
-    /// The operator removes `discarded_copy`, relying on that report, however old it is.
+    /// The operator removes the discarded copy's entry from the configuration, relying on that
+    /// report, however old it is.
     TrustAgain,
 }
 
@@ -75,6 +80,7 @@ impl Transition<'_> {
             OperatorStep::Report => {
                 require(self.own.trust != Trust::Trusted)?;
                 let own = &self.own.drbd;
+                // `has_met` means that it is connected to a peer that has a disk.
                 let is_in_sync = own.disk() == Disk::UpToDate && own.has_met(&self.partner.drbd);
                 self.own.trust = if is_in_sync { Trust::ReportedInSync } else { Trust::Discarded };
             }
@@ -89,9 +95,12 @@ impl Transition<'_> {
     }
 }
 
-/// Whether `--accept-data-loss` is refused because this node has the service, or is known to have a
-/// current copy. DRBD's own mark that the peer is outdated is no reason, because the keeper that
-/// would report the mark may be down.
+/// Whether this node makes the command refuse `--accept-data-loss`. It does if it has the service,
+/// or if its copy is known to be current: its keeper has reported it as in sync, or has seen the
+/// partner confirm that.
+///
+/// A third sign of a current copy is deliberately not tested here: DRBD's mark that the peer is
+/// outdated. The command would learn of that mark only from the node's keeper, which may be down.
 fn forbids_loss(node: &Node) -> bool {
     node.keeper.service.has_lock()
         || node.trust == Trust::ReportedInSync

@@ -63,6 +63,8 @@ pub(super) fn all(operator: Operator) -> Vec<Property<Mirroring>> {
             Property::sometimes("a primary whose disk has failed goes on writing", |_, pair| {
                 on_either(pair, |node, _| runs(node) && node.drbd.lacks_write)
             }),
+            // The last two are traps that the rules must survive, so the model has to reach them.
+            // The *handler* is the program that DRBD asks before it goes on without its peer.
             Property::sometimes("DRBD calls an old copy up to date when it connects", |_, pair| {
                 on_either(pair, |node, _| {
                     let drbd = &node.drbd;
@@ -77,7 +79,8 @@ pub(super) fn all(operator: Operator) -> Vec<Property<Mirroring>> {
                 })
             }),
         ],
-        // A write that the operator has agreed to lose no longer counts as acknowledged.
+        // A write that the operator has agreed to lose no longer counts as acknowledged. The first
+        // two properties divide the losses by the copy on which they happen.
         Operator::AcceptsLoss => vec![
             Property::always(DISCARDED_COPY_STAYS_DOWN, |_, pair| {
                 !on_either(pair, |node, peer| is_discarded(node) && runs_on_old_data(node, peer))

@@ -1,16 +1,19 @@
 //! The argument of `docs/safety.md` as a whole: there are never two writers.
 //!
-//! Two or three nodes compete for the lock of one service, which is fenced by the watchdog. A pair
-//! has a witness. Each node decides only by its own timers, by the nodes with which it exchanges
-//! frames, and by the witness's log. The [`steps`] follow the numbered steps of that page.
+//! Two or three nodes compete for the lock of one service, and a *writer* is a node that runs that
+//! service. A writer that loses quorum is reset by its watchdog. A pair has a *witness*, a log on
+//! shared storage that gives one of the two a deciding vote. Each node decides only by its own
+//! timers, by the nodes with which it exchanges frames, and by the witness's log. The [`steps`]
+//! follow the numbered steps of that page.
 //!
 //! Any step may happen whenever its rules allow it, and none but the watchdog's ever has to. So
 //! the model needs no network: a node that is cut off, paused or switched off is one that takes no
 //! steps for a while. It needs no token timeout either, because a view may change at any time.
 //!
 //! Time passes in ticks. Every timer counts down to zero, so the states are finite although a run
-//! may be of any length, with any number of reboots and changes of the tolerance. Clocks drift by
-//! missing a tick now and then.
+//! may be of any length, with any number of reboots and changes of the *tolerance*, the setting
+//! that lengthens the nodes' leases (their permissions to act). Clocks drift by missing a tick now
+//! and then.
 //!
 //! This is a model of the rules, and runs none of the daemon's code. The page lists what it omits.
 
@@ -74,7 +77,8 @@ impl Model for Safety {
             }
             for member in 0..self.size {
                 steps.push(Step::RenewLate { hub: node, member });
-                // Without a delay, it makes no difference which of the two is the hub.
+                // The hub is the node that hands out the lease. If the member gets its lease
+                // without a delay, it makes no difference which of the two is the hub.
                 if node <= member {
                     steps.push(Step::Renew { hub: node, member });
                 }
@@ -96,8 +100,9 @@ impl Model for Safety {
         let mut properties =
             vec![Property::always(ONE_WRITER, |_, cluster: &Cluster| cluster.writers() <= 1)];
 
-        // The search ends at the first broken property. With a broken rule or assumption, it has
-        // to get past two sides with quorum to show that the data is really in danger.
+        // The search ends at the first broken property. If a rule is removed, two sides with quorum
+        // usually come before two writers. The search must not stop there, because only two writers
+        // show that the data is really in danger.
         if self.removed.is_none() {
             properties
                 .push(Property::always("only one side has quorum", |_, cluster: &Cluster| {

@@ -1,11 +1,17 @@
 //! The rules that the model obeys, in the order of the steps of `docs/safety.md`.
+//!
+//! A *lease* is a node's permission to act, and rests on the *promises* of other nodes. The
+//! *tolerance* sets its length. The *witness* gives a deciding vote to the nodes that the last
+//! *record* of its log names, and a record's *hold* is how long they may act after they have lost
+//! that vote. A machine's *guard* lets the watchdog reset it if it writes without quorum. Each node
+//! has a copy of the *table* of lock holders.
 
 /// A rule that a test can remove from the model.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rule {
     /// Not a rule, but the first assumption: a clock may drift, but never stands still.
     ClocksRun,
-    /// Step 1: a lease counts from a sending, however late its heartbeat is read.
+    /// Step 1: a lease counts from when it was sent, however late the node reads it.
     LeaseCountsFromSending,
     /// Steps 1, 4 and 7: each wait is longer than what it waits for, in case the clocks drift.
     MarginForDrift,

@@ -1,4 +1,9 @@
-//! What the nodes and the witness's store know. All times are ticks that are still left.
+//! The state of the model of `docs/safety.md`: what the nodes and the witness know. All times are
+//! the ticks that are still left.
+//!
+//! A *lease* is a node's permission to act. The *witness* is a log of records on shared storage,
+//! and gives a deciding vote to the nodes that its last record names. A machine's *guard* lets the
+//! watchdog reset it if it writes without quorum.
 
 use crate::report::Describe;
 use core::fmt;

@@ -1,4 +1,11 @@
-//! What can happen, in the order of the steps of `docs/safety.md`.
+//! What can happen in the model of safety. "Step 1" and so on refer to the proof in
+//! `docs/safety.md`.
+//!
+//! A *lease* is a node's permission to act. A member *grants* by promising not to leave the *hub*,
+//! the node that hands out leases, for a while. The *tolerance* sets the length of a lease. A pair
+//! of nodes has a *witness*, a log whose last *record* names the nodes that have its vote. A
+//! record's *hold* is how long they may act after the next record was written. A machine's *guard*
+//! lets the watchdog reset it if it writes without quorum.
 //!
 //! Each function changes the cluster, or returns `None` if its step is not allowed now. The times
 //! are small, to keep the states few. No wait has a tick to spare, apart from its margin for drift,
@@ -120,7 +127,7 @@ impl Safety {
     /// Steps 1 and 2: a lease ends before the promises behind it, and needs a majority. Returns
     /// the lease that the hub's next heartbeat carries.
     fn renew(&self, cluster: &mut Cluster, hub: usize, member: usize) -> Option<u8> {
-        // Two nodes are a majority of two and of three.
+        // The hub and one other member are a majority, both of two nodes and of three.
         require(hub != member || !self.obeys(Rule::Majority))?;
         let Node { view, tolerance, .. } = cluster.nodes[hub];
         require(view.has(member) && cluster.nodes[member].view == view)?;
@@ -155,7 +162,8 @@ impl Safety {
                 node.lease = 0;
             }
 
-            // The wait for the guards starts over when a member is lost (step 7).
+            // The wait for the guards starts over when a member is lost, and is not running while
+            // no node is absent (step 7).
             if node.view.without(members).count() > 0 || absent.count() == 0 {
                 node.guard_wait = self.with_margin(RESET);
             }
@@ -173,9 +181,11 @@ impl Safety {
     fn write_log(&self, cluster: &mut Cluster, writer: usize) -> Option<()> {
         let (members, hold) = self.question(cluster, writer);
         let last = cluster.record;
+        // The writer must have read the last record, and must want something else than it says.
         let wait_left = cluster.nodes[writer].witness_wait?;
         require(members.has(writer) && (last.members, last.hold) != (members, hold))?;
 
+        // A new vote has to wait for the last record's hold, and for what remains of earlier ones.
         let earlier = self.with_margin(last.hold).max(wait_left);
         cluster.record = Record { members, hold, earlier };
         for node in &mut cluster.nodes {
@@ -184,7 +194,8 @@ impl Safety {
         self.read_log(cluster, writer)
     }
 
-    /// A node learns of the last record, and renews its vote if that record is for its question.
+    /// A node learns of the last record, and renews its vote if that record has the members and the
+    /// hold that the node wants.
     fn read_log(&self, cluster: &mut Cluster, reader: usize) -> Option<()> {
         // A node that the record leaves out gets no vote from it, and must not write the next one.
         let record = cluster.record;
@@ -197,14 +208,15 @@ impl Safety {
         };
         cluster.nodes[reader].witness_wait.get_or_insert(wait);
 
-        // A node that still has the view of the whole pair, and is still named, has lost the vote
-        // to nobody. So it need not wait here, although the daemon sometimes does.
+        // A node that still has the view of the whole pair, and that the record still names, has
+        // never lost the vote. So its vote counts without a wait, although the real daemon
+        // sometimes waits. That it is still named is certain only if the check above applies.
         let is_whole_pair = cluster.nodes[reader].view == self.all_nodes();
-        let continues = is_whole_pair && self.obeys(Rule::OnlyNamedNodesWrite);
-        let counts = continues || cluster.nodes[reader].witness_wait == Some(0);
+        let has_kept_vote = is_whole_pair && self.obeys(Rule::OnlyNamedNodesWrite);
+        let vote_counts = has_kept_vote || cluster.nodes[reader].witness_wait == Some(0);
 
         // The node gets at once the longest lease that this renewal of its vote could support.
-        if counts && self.question(cluster, reader) == (record.members, record.hold) {
+        if vote_counts && self.question(cluster, reader) == (record.members, record.hold) {
             let node = &mut cluster.nodes[reader];
             let unlimited = VOTE + lease_for(node.tolerance);
             let lease = if self.obeys(Rule::LeaseWithinHold) { record.hold } else { unlimited };

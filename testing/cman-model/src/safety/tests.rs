@@ -1,3 +1,9 @@
+//! Runs the model of `docs/safety.md`. A *writer* is a node that runs the service.
+//!
+//! With all rules there must never be two writers. Without any one rule there must be a run with
+//! two, which shows that the rule is needed. The last tests check that a failover is possible at
+//! all.
+
 use super::*;
 use crate::report::explore;
 
@@ -12,13 +18,13 @@ fn assert_safe(model: Safety) {
     assert!(report.complete && report.broken.is_empty(), "{model}: {report}");
 }
 
-/// INV-QUORUM, INV-LOCK.
+/// The model also checks that only one side has quorum (INV-QUORUM, INV-LOCK).
 #[test]
 fn pair_never_has_two_writers() {
     assert_safe(Safety::PAIR);
 }
 
-/// INV-QUORUM, INV-LOCK.
+/// The model also checks that only one side has quorum (INV-QUORUM, INV-LOCK).
 #[test]
 fn three_nodes_never_have_two_writers() {
     assert_safe(Safety::THREE_NODES);
@@ -38,13 +44,16 @@ impl Model for Narrowed {
 
     fn actions(&self, cluster: &Cluster, steps: &mut Vec<Step>) {
         self.0.actions(cluster, steps);
-        let is_about = |rules: &[Rule]| rules.iter().any(|&rule| !self.0.obeys(rule));
+
+        // Some kinds of step are kept only if the removed rule is one that protects against them.
+        let lacks_any_of = |rules: &[Rule]| rules.iter().any(|&rule| !self.0.obeys(rule));
         steps.retain(|step| match *step {
-            Step::RenewLate { .. } => is_about(&[Rule::LeaseCountsFromSending]),
-            Step::Reboot(_) => is_about(&[Rule::WaitAfterBoot, Rule::StoredPromiseLength]),
+            Step::RenewLate { .. } => lacks_any_of(&[Rule::LeaseCountsFromSending]),
+            Step::Reboot(_) => lacks_any_of(&[Rule::WaitAfterBoot, Rule::StoredPromiseLength]),
             Step::Install(_, Tolerance::Low) => {
-                is_about(&[Rule::PromisesKeepTheirLength, Rule::StoredPromiseLength])
+                lacks_any_of(&[Rule::PromisesKeepTheirLength, Rule::StoredPromiseLength])
             }
+            // The worst case is an old holder that has a slow clock, and never stops writing.
             Step::TickWithout(node) => node == OLD_HOLDER,
             Step::TakeLock(node) => node == OLD_HOLDER || node == STANDBY,
             Step::StopWriting(_) => false,

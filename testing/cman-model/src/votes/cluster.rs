@@ -21,7 +21,6 @@ use crate::world::{TOKEN, incarnation_of, node_id};
 /// No ballot has this epoch. It is also the default.
 const NO_VIEW: Epoch = Epoch(0);
 
-/// A node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Node {
     pub(super) up: bool,
@@ -97,8 +96,8 @@ impl Cluster {
             .filter(move |&index| self.nodes[index].up && self.nodes[index].view == view)
     }
 
-    /// Proposes `nodes` as a view, which only the nodes in `stored` confirm. Both are sets with one
-    /// bit for each node.
+    /// Proposes `nodes` as a view, which only the nodes in `stored` store and confirm. Both are
+    /// sets with one bit for each node.
     pub(super) fn propose(&mut self, nodes: u16, stored: u16) -> bool {
         let indices = |bits: u16| (0..self.nodes.len()).filter(move |index| bits >> index & 1 == 1);
         let nodes: Vec<usize> = indices(nodes).collect();
@@ -118,13 +117,13 @@ impl Cluster {
     /// Lets the running nodes on each side form one view, and grant in it where they can.
     pub(super) fn merge_sides(&mut self) {
         for far_side in [false, true] {
-            let up =
+            let is_up_on_side =
                 |index: &usize| self.nodes[*index].up && self.nodes[*index].far_side == far_side;
-            let members: Vec<usize> = (0..self.nodes.len()).filter(up).collect();
+            let members: Vec<usize> = (0..self.nodes.len()).filter(is_up_on_side).collect();
             let Some(&first) = members.first() else { continue };
 
-            // Pending views come first. A new ballot is needed only if the nodes are not yet a
-            // view.
+            // The nodes first install the views that they have confirmed. A new ballot is needed
+            // only if that does not put them all into one view.
             for &index in &members {
                 self.install(index);
             }
@@ -234,7 +233,9 @@ impl Cluster {
         if is_decided {
             let departing = &changes.departing;
             let members = ids.iter().filter(|&id| !departing.contains(id)).collect();
-            // The departure affects the votes only if this ballot has changed the vote state.
+            // Departing members have stored the new state, so their votes are deducted from what a
+            // majority by the old votes needs. That applies only if this ballot has changed the
+            // vote state.
             let counted = if vote_state.version == version { departing } else { &NodeSet::new() };
             let vote_state = self.rules.after_departure(&vote_state, counted);
             let departed = departing.clone();
@@ -278,7 +279,8 @@ impl Cluster {
         if self.has_quorum(epoch)
             && let Some(view) = self.views.get_mut(&epoch)
         {
-            // The first majority is the one by the new votes.
+            // The change is complete. Only the first majority stays, which is the one by the new
+            // votes, and this node stores that.
             view.votes.majorities.truncate(1);
             let complete = self.rules.complete(&view.agreement.vote_state);
             let known = &mut self.nodes[index].vote_state;
@@ -301,14 +303,16 @@ impl Cluster {
         grants.forget_grants(now);
         let heartbeat = grants.next_heartbeat(now);
 
-        let renew = |a: usize, b: usize| !self.nodes[a].left_out.contains(node_id(b));
+        let supports =
+            |node: usize, other: usize| !self.nodes[node].left_out.contains(node_id(other));
         let granted = present.iter().filter(|&&index| view.granted.contains(node_id(index)));
-        for &index in granted.filter(|&&index| renew(index, hub) && renew(hub, index)) {
+        for &index in granted.filter(|&&index| supports(index, hub) && supports(hub, index)) {
             grants.record_reply(now, incarnation_of(index), Some(heartbeat), &view.votes, &timing);
         }
 
-        // The hub's own grant is among the replies. So the table is told that the hub is a node
-        // which does not exist and may not grant.
+        // `update_lease` would add the hub's own grant, but that is among the replies already if
+        // the hub has granted. So it is told that the hub is a node which does not exist and may
+        // not grant.
         let nobody = incarnation_of(self.nodes.len());
         let may_grant = false;
         grants.update_lease(now, nobody, may_grant, &view.votes, &timing)
@@ -328,6 +332,8 @@ impl Cluster {
     /// Whether any remaining member of this view would get a lease as its hub.
     fn has_quorum(&self, epoch: Epoch) -> bool {
         let present: Vec<usize> = self.present(epoch).collect();
+        // The model has no time, so `lease_end` always takes `Instant::ZERO + TOKEN` as the
+        // present.
         let ends = |view| present.iter().map(|&hub| self.lease_end(view, hub, &present)).max();
         self.views.get(&epoch).and_then(ends).is_some_and(|end| end > Instant::ZERO + TOKEN)
     }

@@ -21,8 +21,8 @@ pub use cluster::Cluster;
 pub enum Pace {
     /// All connected nodes form a view, and grant in it, before the next step.
     Whole,
-    /// Any set of nodes proposes a view. Each of them stores its vote state, installs it, and
-    /// grants in it at some time, or never.
+    /// Any set of nodes proposes a view. Each of them confirms the view, installs it, and grants in
+    /// it in separate steps, which may come at any time or never.
     Single,
 }
 
@@ -55,7 +55,6 @@ pub enum Action {
 pub struct Counting {
     /// Votes of each node.
     pub votes: Vec<u32>,
-    /// How much happens in one step.
     pub pace: Pace,
     /// The most votes that an administrator gives to a node. With 0, votes are never changed.
     pub most_votes: u32,
@@ -102,15 +101,16 @@ impl Model for Counting {
         let nodes = 0..self.votes.len();
         let set_count = 1 << nodes.len();
         match self.pace {
-            // The two sides are interchangeable, so only sets without the last node are needed.
+            // The two sides are interchangeable, so only the sets without the last node are needed.
+            // That node has the highest bit, so they are the lower half of all sets.
             Pace::Whole => actions.extend((0..set_count / 2).map(Action::Cut)),
             Pace::Single => {
                 let up = nodes.clone().filter(|&node| cluster.is_up(node));
-                let up = up.fold(0, |up, node| up | 1 << node);
+                let up_bits = up.fold(0, |bits, node| bits | 1 << node);
 
                 // Any non-empty set of running nodes may be proposed, and any non-empty subset of
                 // it may confirm.
-                for members in (1..set_count).filter(|members| members & up == *members) {
+                for members in (1..set_count).filter(|members| members & up_bits == *members) {
                     let confirming =
                         (1..=members).filter(|confirming| confirming & members == *confirming);
                     actions
@@ -162,19 +162,21 @@ impl Model for Counting {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let one: fn(&Self, &Cluster) -> bool = |_, cluster| cluster.quorate_views() <= 1;
+        let at_most_one_quorum: fn(&Self, &Cluster) -> bool =
+            |_, cluster| cluster.quorate_views() <= 1;
 
-        // With `Pace::Single`, the members of a view may not have granted yet.
-        let whole: fn(&Self, &Cluster) -> bool = |model, cluster| {
+        // A view of all nodes must have quorum. That is not checked with `Pace::Single`, where its
+        // members may not have granted yet.
+        let all_together_have_quorum: fn(&Self, &Cluster) -> bool = |model, cluster| {
             model.pace == Pace::Single
                 || !cluster.is_one_view_of_all()
                 || cluster.quorate_views() == 1
         };
-        let lost: fn(&Self, &Cluster) -> bool = |_, cluster| cluster.quorate_views() == 0;
+        let no_quorum: fn(&Self, &Cluster) -> bool = |_, cluster| cluster.quorate_views() == 0;
         vec![
-            Property::always("one quorum", one),
-            Property::always("all nodes together are quorate", whole),
-            Property::sometimes("quorum is lost", lost),
+            Property::always("one quorum", at_most_one_quorum),
+            Property::always("all nodes together are quorate", all_together_have_quorum),
+            Property::sometimes("quorum is lost", no_quorum),
         ]
     }
 }

@@ -5,6 +5,9 @@
 //! views. So this hash sorts the nodes into a canonical order that does not depend on their ids,
 //! and replaces each epoch by its rank. A few equivalent states in a thousand still get different
 //! hashes, which only costs time.
+//!
+//! A *vote state* says whose votes were removed or changed, and which majorities quorum needs. Its
+//! version is the epoch of the view that made it.
 
 use cman_types::{Epoch, Majority, NodeSet};
 use core::hash::{BuildHasher, BuildHasherDefault, Hash, Hasher};
@@ -88,16 +91,20 @@ impl Cluster {
                 (granted.contains(id), votes.eligible, granted.len(), agreement.members.len())
             })
         });
-        // Nodes that break ties are not equivalent.
+        // Ties are broken by an order of preference, and nodes with different places in it are not
+        // interchangeable.
         let preference = self.rules.options.tie_breakers.iter().position(|&node| node == id);
         let votes = (self.rules.votes_of(id), preference);
         (*up, rank(known_epochs, vote_state.version.epoch), votes, views)
     }
 
     /// The indices of the nodes, sorted by a *signature* that does not depend on their ids. It
-    /// starts as the hash of a node's own state. Each round adds the signatures of the nodes that
-    /// it knows to have given up their votes, of those that know this of it, and of those on its
-    /// side of the network.
+    /// starts as the hash of a node's own state. Each round then adds the signatures of three
+    /// groups:
+    ///
+    /// - the nodes that have given up their votes, as far as this node knows;
+    /// - the nodes which know that this node has given up its votes;
+    /// - the nodes on its side of the network.
     fn canonical_order(&self, known_epochs: &[Epoch]) -> Vec<usize> {
         let nodes = 0..self.nodes.len();
         let knows_removed =
@@ -111,14 +118,14 @@ impl Cluster {
                     nodes.clone().filter(|&other| knows_removed(index, other)),
                     &signatures,
                 );
-                let aware = sorted_signatures(
+                let aware_of_own_removal = sorted_signatures(
                     nodes.clone().filter(|&other| knows_removed(other, index)),
                     &signatures,
                 );
                 let same_side =
                     |other: &usize| self.nodes[*other].far_side == self.nodes[index].far_side;
                 let same_side = sorted_signatures(nodes.clone().filter(same_side), &signatures);
-                hash_of(&(signatures[index], removed, aware, same_side))
+                hash_of(&(signatures[index], removed, aware_of_own_removal, same_side))
             });
             signatures = refined.collect();
         }
