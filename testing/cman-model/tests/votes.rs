@@ -34,11 +34,13 @@ fn assert_safe(counting: Counting, state_limit: Option<usize>) -> Report {
 #[test]
 fn three_nodes_have_at_most_one_quorum() {
     let report = assert_safe(cluster(&[1, 1, 1], Pace::Whole), None);
+    // The number of states shows that the model does not get stuck early.
     assert!(report.complete && report.states > 400, "{report}");
 }
 
 #[test]
 fn changes_of_votes_allow_only_one_quorum() {
+    // An administrator may give each node one or two votes.
     assert_safe(Counting { most_votes: 2, ..cluster(&[1, 1, 1], Pace::Whole) }, STATE_LIMIT);
 }
 
