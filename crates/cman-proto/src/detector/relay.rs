@@ -95,7 +95,7 @@ impl Engine {
         if is_hub_coordinator {
             monitor.troubled_at.insert(from.node, now);
 
-            // Of the coordinator, more is is_known_relay: whether it has acknowledged a recent
+            // Of the coordinator, more is known: whether it has acknowledged a recent
             // reply, and whether its heartbeats arrive without a relay.
             in_contact &= monitor.contact >= limit && monitor.last_direct >= limit;
         }
