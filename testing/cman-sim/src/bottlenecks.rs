@@ -20,10 +20,15 @@ use crate::{
     world::{World, clients::pid},
 };
 
-/// The rates of slow links in Mbit/s. The manual promises nothing below 10.
+/// Makes the random numbers differ from those of other generators with the same seed.
+const SEED_SALT: u64 = 0x736c_6f77;
+
+/// The rates of slow links in Mbit/s. The manual promises nothing below 10. That rate is listed
+/// twice, to be drawn more often.
 const MEGABITS: [u64; 4] = [10, 10, 20, 100];
 
-/// A short queue drops datagrams before it delays them much, and a long one does the reverse.
+/// How long a datagram may wait in the queue of a slow link. A short queue drops datagrams before
+/// it delays them much, and a long one does the reverse.
 const QUEUES: [Duration; 3] =
     [Duration::from_millis(10), Duration::from_millis(200), Duration::from_secs(2)];
 
@@ -38,6 +43,8 @@ const FLOOD_BYTES_MAX: usize = 600_000;
 
 /// The client session of the simulated program that reads and sends in [`GROUP`] on each host.
 const PROGRAM: Session = Session(1 << 30);
+
+/// The process group in which the programs exchange their messages.
 const GROUP: &[u8] = b"slow readers";
 
 /// While a member of a process group reads slowly, the group is *paused*: a program may send only
@@ -63,14 +70,14 @@ impl Bottlenecks {
     pub fn draw(options: &RunOptions) -> Self {
         let is_eligible = !options.silent && options.only.is_none();
         Self {
-            prng: Prng::new(options.seed ^ 0x736c_6f77),
+            prng: Prng::new(options.seed ^ SEED_SALT),
             has_slow_links: is_eligible && options.seed % 5 == 1,
             has_slow_readers: is_eligible && options.seed % 7 == 1,
         }
     }
 
     /// Changes the bottlenecks, and sends messages that run into them. The links stay slow until
-    /// the world is healed, and the readers until [`Self::check_pauses_end`].
+    /// the run ends all faults of the network, and the readers until [`Self::check_pauses_end`].
     pub fn step(&mut self, world: &mut World) {
         if self.has_slow_links && world.cluster().heartbeat_interval() >= HEARTBEAT_INTERVAL_MIN {
             match self.prng.below(4) {
@@ -130,15 +137,17 @@ impl Bottlenecks {
     }
 
     /// Lets all readers catch up, once the cluster is in one view again. Every node must then
-    /// accept a complete burst within a token timeout, even if the group was paused by a node that
-    /// has since crashed or been cut off.
+    /// accept a complete burst within a token timeout (the time after which a silent node counts as
+    /// dead), even if the group was paused by a node that has since crashed or been cut off
+    ///
     pub fn check_pauses_end(&self, world: &mut World) -> Check {
         if !self.has_slow_readers {
             return Ok(());
         }
         for host in world.running_hosts() {
             join(world, host);
-            set_slow(world, host, false);
+            let is_slow = false;
+            set_slow(world, host, is_slow);
         }
 
         for host in world.running_hosts() {

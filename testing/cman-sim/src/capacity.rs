@@ -33,6 +33,7 @@ pub struct Cable {
 #[derive(Clone, Debug)]
 pub struct Direction {
     capacity: Capacity,
+    /// The simulated time, in nanoseconds, at which the last queued datagram has been transmitted.
     busy_until: Real,
     /// The bytes that were not dropped, including headers.
     pub carried_bytes: u64,
@@ -75,6 +76,7 @@ mod tests {
         // With its headers each datagram has 1000 bytes, which take 1 ms at this rate.
         let arrivals = [0, 0, 0, MS].map(|now| cable.outgoing.carry(now, 958));
 
+        // The third would arrive after 3 ms, but the queue allows only 2 ms.
         assert_eq!(arrivals, [Some(MS), Some(2 * MS), None, Some(3 * MS)]);
         assert_eq!(cable.outgoing.carried_bytes, 3000);
     }

@@ -20,11 +20,13 @@ use crate::{
     },
 };
 
+/// The token timeout of [`Cluster::plain`]: a node that is silent for so long is evicted.
 const TOKEN: Duration = Duration::from_secs(2);
 
 /// Starts a cluster, and lets it run until the effects of its start are over.
 fn settled_cluster(nodes: usize) -> World {
-    let mut world = World::new(Cluster::plain(nodes), Options::quiet(1));
+    let seed = 1;
+    let mut world = World::new(Cluster::plain(nodes), Options::quiet(seed));
     form(&mut world).unwrap();
     world.run_for(TOKEN * 3).unwrap();
     world
@@ -77,9 +79,10 @@ fn a_cluster_that_stays_partitioned_is_noticed() {
 /// the last one is cut off until it is evicted, but at most for `limit`. Then the network heals.
 /// Returns the world, and how long the host was cut off.
 fn cut_off_last_host(limit: Duration) -> (World, Duration) {
-    // The rejoin delay after the eviction is as long as this token timeout.
+    // An evicted node must wait before it may rejoin. That delay is as long as this token timeout.
     let token = Duration::from_secs(1);
-    let mut world = World::new(Cluster { token, ..Cluster::plain(7) }, Options::quiet(2));
+    let seed = 2;
+    let mut world = World::new(Cluster { token, ..Cluster::plain(7) }, Options::quiet(seed));
     for host in 0..3 {
         world.start(host);
     }
@@ -87,6 +90,7 @@ fn cut_off_last_host(limit: Duration) -> (World, Duration) {
     world.run_for(token).unwrap();
 
     let began = world.now;
+    // `installed` lists the installations of views, so its next entry is the eviction.
     world.cut(&all_paths_of(&world, 2));
     world.installed.clear();
     world.run_while(began + nanos(limit), |world| world.installed.is_empty()).unwrap();
@@ -124,18 +128,20 @@ fn a_wrong_view_an_extra_view_or_lost_quorum_after_a_crash_is_noticed() {
     let cut: fn(&World, usize) -> Vec<Action> =
         |world, host| vec![Action::Cut(all_paths_of(world, host))];
 
-    // The crash is detected within a token and 300 ms, and the cluster is watched for another
-    // token.
+    // The crash is detected within `TOKEN` plus 300 ms, and the check then watches the cluster for
+    // another `TOKEN`. This moment lies in that second period.
     let after_detection = TOKEN * 130 / 100;
     let at_once = Duration::ZERO;
 
     assert_eq!(violated_invariant(&time_crash_while(at_once, |_, _| Vec::new())), "nothing");
+    // Host 1 is cut off, so the expected view of all four survivors never comes.
     assert_eq!(violated_invariant(&time_crash_while(at_once, cut)), "detection time");
+    // The restart of host 1 causes a further view.
     assert_eq!(
         violated_invariant(&time_crash_while(after_detection, restart)),
         "one view for a crash"
     );
-    // The lease of a member ends before the member is evicted.
+    // Host 1 is cut off, and loses quorum even before the others evict it.
     assert_eq!(
         violated_invariant(&time_crash_while(after_detection, cut)),
         "a majority keeps quorum"
@@ -148,6 +154,8 @@ fn too_many_views_are_noticed() {
     let began = world.now;
     world.installed.clear();
     world.run_for(Duration::from_secs(60)).unwrap();
+    // No fault is injected. `OneWay` only stands for the fault of the run, during which no view may
+    // be installed.
     let forbids_views = true;
     let check = |world: &mut World| {
         violated_invariant(&check_view_changes(world, began, PermanentFault::OneWay, forbids_views))

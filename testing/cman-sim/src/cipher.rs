@@ -78,20 +78,26 @@ pub struct SimCipher {
 
 impl Cipher for SimCipher {
     fn derive(&self, key: Option<u8>, sender: &MemberId, lane: u8) -> Box<dyn Seal> {
-        // `None` means that encryption is off. It must differ from all 256 key ids.
+        // `key` says which of the cluster's keys is in use, and `None` means that encryption is
+        // off. Each of these 257 cases must result in a different `cluster_key`.
         const NO_KEY: u16 = 0x100;
         let cluster_key = self.key ^ u64::from(key.map_or(NO_KEY, u16::from)) << 32;
 
-        let mut key = Checksum::new(cluster_key);
-        key.add(&sender.node.get().to_be_bytes());
-        key.add(&sender.incarnation.0.to_be_bytes());
-        key.add(&sender.salt.0);
-        key.add(&[lane]);
+        let mut derived = Checksum::new(cluster_key);
+        derived.add(&sender.node.get().to_be_bytes());
+        derived.add(&sender.incarnation.0.to_be_bytes());
+        derived.add(&sender.salt.0);
+        derived.add(&[lane]);
 
         let key_id = (cluster_key, *sender, lane);
         let key_index =
             self.ledger.lock().unwrap_or_else(PoisonError::into_inner).key_index(key_id);
-        Box::new(SimSeal { key: key.end(), key_id, key_index, ledger: Arc::clone(&self.ledger) })
+        Box::new(SimSeal {
+            key: derived.end(),
+            key_id,
+            key_index,
+            ledger: Arc::clone(&self.ledger),
+        })
     }
 }
 
@@ -106,7 +112,8 @@ struct SimSeal {
 }
 
 impl SimSeal {
-    /// The checksum of a datagram.
+    /// The checksum of a datagram. `clear` is its header, which is never encrypted, and `plain` is
+    /// the content that a real cipher would encrypt.
     fn sum(&self, counter: u64, clear: &[u8], plain: &[u8]) -> u64 {
         let mut sum = Checksum::new(self.key ^ counter.rotate_left(32));
         sum.add(clear);
@@ -142,6 +149,7 @@ impl Seal for SimSeal {
 struct Checksum(u64);
 
 impl Checksum {
+    /// An odd number with well-mixed bits: 2^64 divided by the golden ratio.
     const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
 
     fn new(key: u64) -> Self {
@@ -205,13 +213,14 @@ mod tests {
             seal.open(counter, clear, &mut copy).map(<[u8]>::to_vec)
         };
 
+        // The datagram was sealed with salt 1, on lane 0, with counter 7.
         assert_eq!(open(&cipher, 1, 0, 7, b"clear"), Some(b"plain text".to_vec()));
         assert_eq!(open(&cipher, 2, 0, 7, b"clear"), None, "another salt");
         assert_eq!(open(&cipher, 1, 1, 7, b"clear"), None, "another lane");
         assert_eq!(open(&cipher, 1, 0, 8, b"clear"), None, "another counter");
         assert_eq!(open(&cipher, 1, 0, 7, b"cleaR"), None, "another header");
         let other = SimCipher { key: 6, ..cipher };
-        assert_eq!(open(&other, 1, 0, 7, b"clear"), None);
+        assert_eq!(open(&other, 1, 0, 7, b"clear"), None, "another cluster key");
     }
 
     #[test]
@@ -226,6 +235,7 @@ mod tests {
         cipher.derive(Some(1), &member(2), 0).seal(1, b"", b"another life", &mut Vec::new());
         assert_eq!(cipher.ledger.lock().unwrap().broken(), None);
 
+        // The first incarnation uses counter 3 again, for another content.
         cipher.derive(Some(1), &member(1), 0).seal(3, b"", b"y", &mut Vec::new());
         assert!(cipher.ledger.lock().unwrap().broken().is_some());
     }

@@ -27,11 +27,9 @@ pub const REJOIN_DELAY_MAX: Duration = Duration::from_secs(60);
 /// A configured cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Cluster {
-    /// The name of the cluster.
     pub name: String,
     /// A number that stands for the cluster's secret key.
     pub key: u64,
-    /// The version of the configuration.
     pub config_version: u64,
     /// The votes of its nodes, ascending by node id.
     pub votes: Vec<(NodeId, u32)>,
@@ -51,8 +49,9 @@ pub struct Cluster {
     pub device_poll: Duration,
     /// Further options for quorum.
     pub vote_options: VoteOptions,
-    /// The token timeout of `<totem>`, which sets the pace of the heartbeats. A tolerance can make
-    /// a death take longer to detect: see [`Self::silence_limit`].
+    /// The token timeout, as the element `<totem>` of `cluster.conf` gives it: how long a node may
+    /// be silent before it counts as dead. It also sets the pace of the heartbeats. A tolerance can
+    /// make a death take longer to detect: see [`Self::silence_limit`].
     pub token: Duration,
     /// How long an interruption may last without any effect. Zero if none is configured.
     pub tolerance: Duration,
@@ -153,14 +152,16 @@ impl Cluster {
         }
     }
 
-    /// The fewest votes that can give quorum after nodes with `removed` votes have been removed.
+    /// The fewest votes that can give quorum after nodes have left and given up `removed` votes in
+    /// total.
     #[must_use]
     pub fn needed(&self, removed: u32) -> u32 {
         self.fewest(self.expected_votes() - removed)
     }
 
     /// Whether the nodes certainly have enough votes for quorum, without the quorum device, when no
-    /// node is removed.
+    /// node has given up its vote. The device's votes count towards the total even if they are not
+    /// configured, because the device may register at any time.
     #[must_use]
     pub fn suffices(&self, nodes: impl Iterator<Item = NodeId>) -> bool {
         let votes = nodes.map(|node| self.votes_of(node)).sum::<u32>();
@@ -234,6 +235,7 @@ impl Cluster {
     #[must_use]
     pub fn node_config(&self, me: NodeId, key: Option<u8>) -> NodeConfig {
         if let Some(parsed) = self.parsed() {
+            // In a cluster with a file, node n runs on host n - 1.
             let own = address(me.get() as usize - 1).ip();
             return cman_node_config::node_config(parsed, self.config_id(key), key, me, own);
         }
@@ -279,7 +281,8 @@ impl Cluster {
         }
     }
 
-    /// The setup with which the node `me` starts on host `host`.
+    /// The setup with which the node `me` starts on host `host`. `keys` lists the ids of the
+    /// cluster keys that it has, beginning with the one in use. `None` stands for no encryption.
     #[must_use]
     pub fn setup(
         &self,
@@ -295,6 +298,7 @@ impl Cluster {
             seed: start.seed,
             address: address(host),
             cluster_name: self.name.clone(),
+            // Any number will do, as long as all nodes have the same.
             cluster_id: 7,
             config: self.node_config(me, keys.first().copied().flatten()),
             wire_versions: WIRE_VERSIONS,
@@ -326,11 +330,12 @@ pub struct NodeStart {
     pub seed: u64,
     /// The upper bound of the view numbers used so far, as found on disk.
     pub epoch_ceiling: Option<Epoch>,
-    /// The wall clock.
+    /// The wall clock, in seconds.
     pub wall_seconds: u64,
-    /// Until when a lease may run that an earlier incarnation helped to give, on the host's clock.
+    /// An earlier run of the daemon may have helped other nodes to renew their leases. This is the
+    /// time on the host's clock by which those leases have ended.
     pub promised_until: Instant,
-    /// The vote state found on disk.
+    /// The removed nodes and changed votes, as found on disk.
     pub vote_state: VoteState,
 }
 
@@ -348,8 +353,11 @@ mod tests {
     #[test]
     fn needed_votes_depend_on_removed_nodes_tie_breaker_and_two_node() {
         let mut cluster = Cluster::plain(5);
+        // The argument is the number of removed votes: a majority of five is 3, and of three it is
+        // 2.
         assert_eq!((cluster.needed(0), cluster.needed(2)), (3, 2));
 
+        // With a tie-breaker, 2 of the remaining four votes are enough.
         cluster.vote_options.tie_breakers = vec![cluster.votes[0].0];
         assert_eq!((cluster.needed(0), cluster.needed(1)), (3, 2));
 

@@ -24,8 +24,10 @@ const WIDTH: usize = 9;
 #[derive(Debug)]
 pub struct Columns {
     is_on: bool,
+    /// Whether each line is printed at once, instead of being kept in `lines`.
     is_live: bool,
     lines: VecDeque<String>,
+    /// The line with the titles of the columns.
     head: String,
 }
 
@@ -89,7 +91,8 @@ pub fn print_line(line: &str) {
 
 /// The column of one host, such as `m42!`. It consists of `Z` if the host is stalled, a letter for
 /// its role, the last five digits of its view's epoch, and `!` with quorum or `.` without. A host
-/// without a daemon shows `--`, and also `!` while its last lease still runs.
+/// without a daemon shows `--`, and also `!` while its last lease, which is its permission to act
+/// with quorum, has not yet expired.
 fn cell(host: &Host, now: Real) -> String {
     let Some(running) = &host.running else {
         return if host.claims_quorum(now) { "--!".to_owned() } else { "--".to_owned() };

@@ -25,7 +25,8 @@ impl Cluster {
         let parsed = cman_config::parse(FILE_NAME, text.as_bytes())?;
         let config = parsed.config.clone();
         let (_, two_node) = config.quorum_rule();
-        // A witness has one vote, which is not a part of the expected votes.
+        // A witness is a quorum device on a shared disk. It has one vote, which is not a part of
+        // the expected votes, so `device_configured` is false with a witness.
         let witness_votes = config.witness.is_some().into();
         Ok(Self {
             config_version: config.config_version,
@@ -45,6 +46,7 @@ impl Cluster {
             multicast: config.transport == Transport::Multicast,
             feature_level: config.feature_level,
             conf: Some(Arc::new(Conf { text, parsed })),
+            // All other fields get their defaults. The number of nodes only affects `votes`.
             ..Self::plain(0)
         })
     }

@@ -1,7 +1,8 @@
 //! Counts how often simulated runs reach interesting situations, called *coverage points*.
 //!
 //! Runs that pass prove little if they never get into the difficult situations. So each point has a
-//! minimum, and a large batch of seeds fails if it stays below that.
+//! minimum, and a large batch of runs fails if it stays below that. Each run has its own *seed*,
+//! which determines its faults.
 
 use core::fmt;
 
@@ -141,7 +142,7 @@ coverage_points! {
     Disallowed, 20, "nodes with state that were away, and ended";
     StateApart, 5, "healed clusters in partitions that each carry state";
 
-    // The end of a random run.
+    // The recovery after the faults of a random run.
     LiveAfterHeal, 990, "clusters whole again after the faults";
 
     // Deployments with services, fencing and an operator.
@@ -161,7 +162,7 @@ coverage_points! {
     LoneWriters, 500, "answers of the fence-peer handler that let DRBD go on without its peer";
     AcceptedLosses, 20, "starts with an old DRBD copy that an operator has allowed";
 
-    // The last phase of a random run.
+    // The last phase of a random run, in which the recovered cluster must detect a crash in time.
     TimedCrashes, 300, "crashes in a quiet cluster, timed";
 }
 
@@ -174,6 +175,7 @@ impl CoveragePoint {
             Self::DiskConflicts => matches!(kind, RunKind::Services | RunKind::DiskWitness),
             // In other runs too few clusters have such a disk for a minimum to be reliable.
             Self::DiskTornWrites => matches!(kind, RunKind::DiskWitness),
+            // These occur only in runs with services.
             Self::FollowedReadiness
             | Self::StepsStoppedByHand
             | Self::ToleratedOutages
@@ -192,7 +194,8 @@ impl CoveragePoint {
     }
 
     /// Whether only runs in which the nodes send messages all the time can reach the minimum.
-    /// Silent runs reach the other points about messages, because some schedules send a few.
+    /// *Silent* runs lack that traffic. They still reach the other points about messages, because
+    /// some fixed sequences of faults send a few messages themselves.
     #[must_use]
     pub const fn needs_messages(self) -> bool {
         matches!(

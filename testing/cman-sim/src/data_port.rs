@@ -80,6 +80,7 @@ impl DataPorts {
             return true;
         }
 
+        // The firewall admits the datagram only as a reply in a flow that the receiver has opened.
         match self.last_traffic.get_mut(&(to, from)) {
             Some(last) if belongs_to_flow && now - *last <= nanos(FLOW_TIMEOUT) => {
                 *last = now;
@@ -94,16 +95,24 @@ impl DataPorts {
 mod tests {
     use super::*;
 
+    /// Whether a unicast between two data ports gets through. In the tests, the three numbers after
+    /// `ports` are the time, the sending host and the receiving host.
     fn unicast(ports: &mut DataPorts, now: Real, from: usize, to: usize) -> bool {
-        ports.carry(now, (from, to), false, false)
+        let is_multicast = false;
+        let is_from_control_port = false;
+        ports.carry(now, (from, to), is_multicast, is_from_control_port)
     }
 
     fn multicast(ports: &mut DataPorts, now: Real, from: usize, to: usize) -> bool {
-        ports.carry(now, (from, to), true, false)
+        let is_multicast = true;
+        let is_from_control_port = false;
+        ports.carry(now, (from, to), is_multicast, is_from_control_port)
     }
 
     fn from_control_port(ports: &mut DataPorts, now: Real, from: usize, to: usize) -> bool {
-        ports.carry(now, (from, to), false, true)
+        let is_multicast = false;
+        let is_from_control_port = true;
+        ports.carry(now, (from, to), is_multicast, is_from_control_port)
     }
 
     #[test]

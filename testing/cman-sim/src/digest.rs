@@ -134,12 +134,15 @@ impl fmt::Display for Digest {
 /// Prints one line for each named scenario, except the slow ones, and for the first `seeds` seeds
 /// of each kind of random run.
 ///
-/// The line of a seed also has a fingerprint of its coverage table. So it changes as well if the
-/// simulator no longer notices a situation that it used to count.
+/// The line of a seed also has a fingerprint of its coverage table, which counts the interesting
+/// situations that the run has reached. So it changes as well if the simulator no longer notices a
+/// situation that it used to count.
 pub fn print_all(seeds: u64, with_scenarios: bool) {
     if with_scenarios {
         for scenario in scenarios::all().iter().filter(|scenario| !scenario.is_slow()) {
-            let outcome = scenarios::run(scenario, 1, false);
+            let seed = 1;
+            let is_verbose = false;
+            let outcome = scenarios::run(scenario, seed, is_verbose);
             let result = if outcome.check.is_ok() { "passed" } else { "failed" };
             print_line(&format!("scenario {} {result} {}", scenario.name, outcome.digest));
         }
@@ -154,7 +157,8 @@ pub fn print_all(seeds: u64, with_scenarios: bool) {
     ];
     let schedules = schedules::ALL.map(|schedule| (schedule.name, RunKind::Schedule(schedule)));
     for (name, kind) in kinds.into_iter().chain(schedules) {
-        // A schedule is a fixed sequence of faults, so its seeds differ less from each other.
+        // A schedule is a fixed sequence of faults, so its seeds differ less from each other, and a
+        // tenth of them is enough.
         let count = if matches!(kind, RunKind::Schedule(_)) { seeds.div_ceil(10) } else { seeds };
         for seed in 0..count {
             let outcome = runner::run_seed(kind, &RunOptions { seed, ..RunOptions::default() });
@@ -180,6 +184,7 @@ impl fmt::Display for Fingerprint {
 
 impl Fingerprint {
     fn mix(&mut self, word: u64) {
+        // The factor is 2^64 divided by the golden ratio, a usual choice for spreading the bits.
         let mixed = (self.0.rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.0 = mixed ^ (mixed >> 32);
     }
@@ -192,6 +197,7 @@ impl Hasher for Fingerprint {
             self.mix(u64::from_le_bytes(*word));
         }
         if !rest.is_empty() {
+            // The remaining bytes form one more little-endian word.
             self.mix(rest.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)));
         }
     }

@@ -32,6 +32,7 @@ impl DirtyClients {
     /// One run in four has programs that mark their nodes as dirty.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
+        // The constant makes the numbers differ from those of other generators with this seed.
         let mut prng = Prng::new(seed ^ 0x6469_7274_7900);
         let once_in = if prng.below(4) == 0 { 1 + prng.below(12) } else { 0 };
         Self { prng, once_in }
@@ -44,11 +45,12 @@ impl DirtyClients {
             return;
         }
 
-        let token = nanos(world.cluster().silence_limit());
+        // `silence_limit` is the time after which a silent node counts as dead.
+        let restart_delay_max = nanos(world.cluster().silence_limit()) * 8;
         for host in 0..world.hosts.len() {
             if world.hosts[host].disallowed {
                 world.hosts[host].disallowed = false;
-                let after = Duration::from_nanos(self.prng.below(token * 8));
+                let after = Duration::from_nanos(self.prng.below(restart_delay_max));
                 world.later(after, Action::Start(host));
             }
         }
@@ -73,7 +75,8 @@ impl DirtyClients {
         }
         wait_for_merges(world, within)?;
 
-        // A node that was stalled or lagged until now may still be evicted for that.
+        // A node that was stalled or lagged until now may still be evicted for that. So let such an
+        // eviction happen, and wait for the merges again.
         world.installed.clear();
         world.run_for(world.cluster().silence_limit() * 3)?;
         wait_for_merges(world, within)?;
@@ -151,6 +154,7 @@ fn is_dirty_without_quorum(world: &World, view: &View, hosts: &[usize]) -> bool 
         .any(|&host| world.hosts[host].running.as_ref().is_some_and(|running| running.dirty));
     let has_quorum = hosts.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
 
+    // A node that abstains, because it may have lost its stored state, adds no vote.
     let mut voters = view.clone();
     voters.members.retain(|member| !world.abstains(member.id.node));
     is_dirty && !world.votes.must_suffice(&world.cluster(), &voters) && !has_quorum

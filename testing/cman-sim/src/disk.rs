@@ -16,7 +16,7 @@ pub struct StoredState {
     pub incarnation: Incarnation,
     /// Which nodes were removed, and whose votes were changed at run time.
     pub vote_state: VoteState,
-    /// Whether the node does not vote, because it may have lost a newer vote state.
+    /// Whether the node does not vote, because it may have lost a newer `vote_state`.
     pub abstains: bool,
     /// What the node remembers about fencing.
     pub memory: Vec<u8>,
@@ -60,7 +60,8 @@ pub struct Disk {
     write_failed: bool,
     /// The newest state that the running node could not write. It tries again.
     unwritten: Option<Store>,
-    /// The newest memory that the running node has not written yet, with its number.
+    /// The newest memory that the running node has not written yet, with the number by which the
+    /// node identifies that write.
     pub(crate) unwritten_memory: Option<(u64, Vec<u8>)>,
     /// Writes of the state are numbered. This is the number of the last one that has begun.
     last_begun: u64,
@@ -172,7 +173,8 @@ impl Disk {
         let Store { epoch_ceiling, vote_state, abstains } = store;
         let epoch_ceiling = Some(epoch_ceiling);
 
-        // The real daemon writes a waiting memory before the state, so it reaches the disk too.
+        // The real daemon writes a waiting memory before the state, so that memory reaches the disk
+        // too.
         let memory = match (&self.unwritten_memory, &self.content) {
             (Some((_, waiting)), _) => waiting.clone(),
             (None, Some(content)) => content.memory.clone(),
@@ -183,7 +185,8 @@ impl Disk {
 
     /// Writes the waiting memory, and returns its number if the node may regard it as stored. If
     /// writes fail, the daemon deletes the old memory instead, so that it cannot later be taken for
-    /// up to date (FR-18).
+    /// up to date (FR-18). That is as safe as a write, so the number is returned then too. The new
+    /// memory keeps waiting.
     pub(crate) fn write_memory(&mut self) -> Option<u64> {
         let (number, memory) = match self.mode {
             DiskMode::Works(_) => self.unwritten_memory.take()?,
@@ -236,6 +239,8 @@ impl Disk {
 mod tests {
     use super::*;
 
+    const ABSTAINS: bool = false;
+
     fn store(epoch: u64) -> Store {
         Store { epoch_ceiling: Epoch(epoch), vote_state: VoteState::default(), abstains: false }
     }
@@ -243,7 +248,7 @@ mod tests {
     #[test]
     fn rolling_back_restores_an_older_state_until_the_next_start() {
         let mut disk = Disk::default();
-        disk.store_incarnation(Incarnation(1), false);
+        disk.store_incarnation(Incarnation(1), ABSTAINS);
         disk.write(store(16));
         disk.write(store(32));
 
@@ -251,7 +256,7 @@ mod tests {
         assert_eq!(disk.content().unwrap().epoch_ceiling, Some(Epoch(16)));
         assert_eq!(disk.integrity(), StateIntegrity::RolledBack);
 
-        disk.store_incarnation(Incarnation(2), false);
+        disk.store_incarnation(Incarnation(2), ABSTAINS);
         assert_eq!(disk.integrity(), StateIntegrity::Intact);
         assert_eq!(disk.content().unwrap().incarnation, Incarnation(2));
     }
@@ -261,7 +266,7 @@ mod tests {
         let mut disk = Disk::default();
         disk.lose();
         assert_eq!(disk.integrity(), StateIntegrity::Intact, "there was nothing to lose");
-        disk.store_incarnation(Incarnation(1), false);
+        disk.store_incarnation(Incarnation(1), ABSTAINS);
         disk.lose();
         assert_eq!((disk.content(), disk.integrity()), (None, StateIntegrity::Lost));
     }

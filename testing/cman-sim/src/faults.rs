@@ -2,7 +2,8 @@
 //!
 //! Most faults are temporary: injecting one also schedules its end. Victims are often the
 //! *coordinator*, which proposed the current view, or its *deputy*, which would take over from it,
-//! because their faults are the hardest for the protocol.
+//! because their faults are the hardest for the protocol. Durations are drawn in percent of the
+//! *token timeout*, after which a silent node counts as dead.
 
 use cman_node::Command;
 use cman_types::{Prng, VoteChange};
@@ -81,8 +82,8 @@ fault_kinds! {
 }
 
 impl FaultKind {
-    /// Whether this fault changes votes. Few runs draw such a kind, because fewer checks apply
-    /// afterwards.
+    /// Whether this fault changes votes. Few runs draw such a kind, because the simulator then no
+    /// longer knows the votes for sure, and fewer checks apply.
     #[must_use]
     pub const fn changes_votes(self) -> bool {
         matches!(self, Self::Votes | Self::Expected)
@@ -218,6 +219,7 @@ impl Faults {
             }
             FaultKind::Drift => {
                 let victim = self.victim(world)?;
+                // Any rate within the error that the protocol allows.
                 let rate = PERFECT - ERROR_MAX + self.prng.below(2 * ERROR_MAX);
                 world.apply(Action::Rate(victim, rate));
             }
@@ -226,7 +228,8 @@ impl Faults {
         Some(())
     }
 
-    /// Simulates a small MTU on the paths of one host. The largest datagrams have 1400 bytes.
+    /// Simulates a small MTU on the paths of one host. The limit is between 400 bytes and 1400, the
+    /// size of the largest datagrams.
     fn limit_size(&mut self, world: &mut World) -> Option<()> {
         let victim = self.victim(world)?;
         let paths = self.draw_paths_of(world, victim)?;
@@ -244,10 +247,13 @@ impl Faults {
 
     /// Delays 2 % to 8 % of all datagrams by up to 0.6 token timeouts, and adds jitter to all.
     fn delay_datagrams(&mut self, world: &mut World) {
-        let late = 20_000 + self.prng.below(60_000);
+        let per_million = 20_000 + self.prng.below(60_000);
         let late_max = self.token * 6 / 10;
         let jitter = Duration::from_micros(self.prng.below(40_000));
-        self.change_network(world, Quality { late, late_max, jitter, ..world.options.quality });
+        self.change_network(
+            world,
+            Quality { late: per_million, late_max, jitter, ..world.options.quality },
+        );
     }
 
     /// Blocks incoming multicast for a while, on one host or on all.
@@ -265,11 +271,13 @@ impl Faults {
         let host = &mut world.hosts[dead];
         match self.prng.below(8) {
             // A node notices that its state is missing only if a cluster has agreed on its
-            // configuration. Otherwise it would take itself for a new node.
+            // configuration. Otherwise it would take itself for a new node. In that case the file
+            // is damaged instead, which every node notices.
             0 if host.config_agreed && self.one_in(2) => host.disk.lose(),
             0 => host.disk.damage(),
             // Once votes have changed, an out-of-date copy of the state can cause a split brain.
-            // Users are warned of that in `docs/manual/backup.md`, "Back up".
+            // So the state is then not rolled back. Users are warned of that in
+            // `docs/manual/backup.md`, "Back up".
             _ if world.votes.may_differ(&host.cluster) => {}
             1 => host.disk.roll_back(1 + self.prng.index(12)),
             2 => host.disk.roll_back(1),
@@ -282,6 +290,7 @@ impl Faults {
         }
 
         let after = match self.prng.below(4) {
+            // Faster than a heartbeat, which is sent every twelfth of the token timeout.
             0 => {
                 world.coverage.count_one(CoveragePoint::FastRestarts);
                 self.percent_of_token(0..8)
@@ -333,8 +342,8 @@ impl Faults {
     }
 
     /// Reboots a host while it is cut off, with its wall clock one to two hours behind. The epochs
-    /// of its views must still grow, although neither other nodes nor the clock can tell it the
-    /// last one.
+    /// (numbers) of its views must still grow, although neither other nodes nor the clock can tell
+    /// it the last one.
     fn restart_alone(&mut self, world: &mut World) -> Option<()> {
         let victim = self.victim(world)?;
         let duration = self.percent_of_token(300..500);
@@ -400,9 +409,10 @@ impl Faults {
     }
 
     fn impair_disk(&mut self, world: &mut World) -> Option<()> {
-        // A failed write leaves an out-of-date state on the disk. Once votes may have changed, the
-        // guarantees exclude that (decision 16). The manual warns of such a state only where it
-        // comes from a backup (`docs/manual/backup.md`, "Back up").
+        // A failed write leaves an out-of-date state on the disk. Once votes may have changed, such
+        // a state can cause a split brain, and the guarantees do not cover it (decision 16). The
+        // manual warns of such a state only where it comes from a backup (`docs/manual/backup.md`,
+        // "Back up").
         if world.votes.may_differ(&world.cluster()) {
             return None;
         }
@@ -467,8 +477,9 @@ impl Faults {
         let node_votes: u32 = status.nodes.iter().map(|node| node.votes).sum();
         let member_votes = status.votes.max(1);
 
-        let lowers = self.one_in(2) && cluster.device_votes == 0;
-        let votes = if lowers { member_votes } else { cluster.expected_votes().max(node_votes) };
+        let lowers_to_members = self.one_in(2) && cluster.device_votes == 0;
+        let votes =
+            if lowers_to_members { member_votes } else { cluster.expected_votes().max(node_votes) };
         Some(VoteChange::Expected { votes: votes + extra })
     }
 
@@ -479,6 +490,7 @@ impl Faults {
     /// Arms a trigger that hits the next `times` nodes that propose a view, and then injects a
     /// fault that causes a view change. Crashes are listed twice, to make them more likely.
     fn hit_proposer(&mut self, world: &mut World, times: u8) -> Option<()> {
+        // The point is the step of the view change at which the fault strikes.
         let point = self.prng.choose(TriggerPoint::ALL.as_slice())?;
         let duration = self.percent_of_token(20..400);
         let back_after = if self.one_in(4) { None } else { Some(self.percent_of_token(4..500)) };

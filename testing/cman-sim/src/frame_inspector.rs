@@ -3,8 +3,8 @@
 //!
 //! A datagram holds *frames*, which are the messages of the protocol. A frame that is too long for
 //! one datagram is sent in *parts*. A view change has three steps: a node proposes a *ballot* (the
-//! next view) and collects flush replies, sends a recovery plan that says which messages the
-//! members must still deliver, and finally tells them to install the view.
+//! next view) and collects the members' *flush replies*, sends a recovery plan that says which
+//! messages the members must still deliver, and finally tells them to install the view.
 
 use cman_types::{MemberId, NodeId, ViewId};
 use cman_wire::{
@@ -20,15 +20,19 @@ use crate::cipher::TAG;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum FrameKind {
     Heartbeat,
+    /// A heartbeat of a member that stands in for a silent coordinator.
     ActingHeartbeat,
     HeartbeatReply,
     Relay,
     Hello,
     Reject,
+    /// A `Reject` that only tells a node to wait before it joins.
     RejoinDelayed,
     Propose,
     FlushReply,
     Nack,
+    /// A `Nack` (refusal of a ballot) that makes its proposer wait, for example because it has
+    /// recently failed as coordinator.
     NackDelayed,
     InstallPending,
     RecoveryPlan,
@@ -74,7 +78,7 @@ impl FrameKind {
         Self::Other,
     ];
 
-    /// Whether frames of this kind are so frequent that the column log leaves them out.
+    /// Whether frames of this kind are so frequent that the log of a run leaves them out.
     #[must_use]
     pub const fn is_frequent(self) -> bool {
         matches!(
@@ -120,7 +124,6 @@ impl FrameKinds {
 /// The content of a datagram, as far as the simulator uses it.
 #[derive(Clone, Debug, Default)]
 pub struct DatagramContent {
-    /// The sender.
     pub sender: Option<MemberId>,
     /// The kinds of its frames, relayed ones included.
     pub kinds: FrameKinds,
@@ -132,8 +135,9 @@ pub struct DatagramContent {
     pub continues: bool,
     /// The ballot of the last view change frame in it.
     pub ballot: Option<ViewId>,
-    /// Whether the sender supports a lease: as a member by a grant in its reply to a heartbeat, or
-    /// as a hub by announcing its own lease.
+    /// Whether the sender supports a *lease*, a node's permission to act with quorum. A member does
+    /// so by a grant in its reply to a heartbeat, and a hub (see below) by announcing its own
+    /// lease.
     pub grants: bool,
     /// Whether its sender is a *hub*, which is a member that sends heartbeats and hands out leases.
     pub hub: bool,
@@ -156,7 +160,7 @@ pub fn inspect(bytes: &[u8]) -> DatagramContent {
         return content;
     };
     content.sender = Some(header.sender);
-    // All simulated releases have the same layouts.
+    // Nodes of all simulated releases encode frames alike, so one version decodes them all.
     let Ok(decoded) = codec::decode(WIRE_VERSION, plain) else {
         return content;
     };
@@ -174,7 +178,8 @@ pub fn inspect(bytes: &[u8]) -> DatagramContent {
     content
 }
 
-/// The header and the frames of a sealed datagram.
+/// The header and the encoded frames of a datagram as it is sent (*sealed*), without the
+/// authentication tag at its end.
 pub(crate) fn open(bytes: &[u8]) -> Option<(Header, &[u8])> {
     let (header, sealed) = Header::parse(bytes).ok()?;
     Some((header, sealed.get(..sealed.len().saturating_sub(TAG))?))
@@ -290,6 +295,7 @@ mod tests {
             had_quorum: false,
             dirty: false,
             given_leases: Vec::new(),
+            // This long list makes the reply need three datagrams.
             promises: (1..200).map(|id| (node(id), Duration::ZERO)).collect(),
             grants_after: Default::default(),
             acts_early: false,
@@ -299,7 +305,8 @@ mod tests {
 
         let mut long_frames = LongFrames::default();
         let mut seen = Vec::new();
-        Packer::new(1000).pack(&[Frame::FlushReply(reply.clone())], |plain| {
+        let datagram_bytes = 1000;
+        Packer::new(datagram_bytes).pack(&[Frame::FlushReply(reply.clone())], |plain| {
             seen.push(long_frames.add_plain(member(2), plain).and_then(|content| content.flush));
         });
 

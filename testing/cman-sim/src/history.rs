@@ -17,7 +17,6 @@ use crate::clock::Real;
 /// A member that installed a view, and the view that it came from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Installer {
-    /// The member.
     pub member: MemberId,
     /// The view it had installed before.
     pub previous: Option<ViewId>,
@@ -37,9 +36,7 @@ pub struct ViewRecord {
 /// One incarnation of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct IncarnationRecord {
-    /// When it began.
     pub started_at: Real,
-    /// When it ended.
     pub stopped_at: Option<Real>,
     /// The view it installed last.
     pub view: Option<ViewId>,
@@ -53,7 +50,6 @@ pub struct History {
     /// The ring of each view, as its first installer reported it. A ring is a series of consecutive
     /// views with the same members.
     pub rings: BTreeMap<ViewId, ViewId>,
-    /// All incarnations.
     pub incarnations: BTreeMap<MemberId, IncarnationRecord>,
     /// For each ballot, the members that have sent a confirmation, and when they first did.
     pub confirmed: BTreeMap<ViewId, BTreeMap<MemberId, Real>>,
@@ -69,9 +65,11 @@ pub struct History {
     dirty: BTreeMap<MemberId, Option<ViewId>>,
     /// Views that some member named in a reply as its last installed view.
     origins: BTreeSet<ViewId>,
-    /// When each incarnation last granted a lease, or announced its own as a hub.
+    /// When each incarnation last supported a *lease*, the permission to act with quorum: as a
+    /// member by granting it, or as a hub by announcing its own.
     pub granted: BTreeMap<MemberId, Real>,
-    /// When each incarnation last sent a heartbeat, which only a hub does.
+    /// When each incarnation last sent a heartbeat, which only a *hub* does: the member that
+    /// collects the grants and hands out the leases.
     pub spoke_as_hub: BTreeMap<MemberId, Real>,
 }
 
@@ -102,9 +100,9 @@ impl History {
         self.confirmed_in.contains_key(&(ballot, *member))
     }
 
-    /// Whether `current` is the view in which the member confirmed the ballot. If it is not, the
-    /// member has moved on, and can no longer install the ballot. This is also true if the member
-    /// has not confirmed the ballot at all.
+    /// Returns false if the member has confirmed the ballot while it was in another view than
+    /// `current`. It has then moved on, and can no longer install the ballot. Returns true
+    /// otherwise, even if the member has not confirmed the ballot at all.
     #[must_use]
     pub fn is_still_in_view(
         &self,
@@ -140,6 +138,7 @@ impl History {
     /// Whether a member was already dirty when it answered this ballot, or proposed it.
     #[must_use]
     pub fn was_dirty(&self, member: &MemberId, ballot: ViewId) -> bool {
+        // It was, if it had answered only lower ballots by the time that it became dirty.
         self.dirty.get(member).is_some_and(|promised| *promised < Some(ballot))
     }
 
@@ -163,7 +162,7 @@ impl History {
 
     /// The last ballot between two views for which a member has sent a confirmation. Returns `None`
     /// if the member has afterwards sent the recovery plan of a later ballot of its own in that
-    /// range.
+    /// range, because that plan supersedes the confirmed ballot.
     #[must_use]
     pub fn last_confirmed_between(
         &self,
@@ -183,7 +182,8 @@ impl History {
         if has_own_plan { None } else { Some(last) }
     }
 
-    /// When the first member confirmed a ballot. All its members were running shortly before.
+    /// When the first member confirmed a ballot. All members of the ballot had replied to the
+    /// proposal by then.
     #[must_use]
     pub fn first_confirmed(&self, ballot: ViewId) -> Option<Real> {
         self.confirmed.get(&ballot)?.values().min().copied()

@@ -29,19 +29,16 @@ use crate::{
 pub struct Datagram {
     /// The sending host; `None` for forged datagrams.
     pub host: Option<usize>,
-    /// When it was sent.
     pub sent_at: Real,
     /// The link on which it travels.
     pub link: u8,
-    /// The address it comes from.
     pub from: SocketAddr,
     /// The destination port.
     pub lane: Lane,
-    /// Whether it was sent by multicast.
     pub multicast: bool,
     /// Whether it is for the data port and comes from the control port.
     pub from_control_port: bool,
-    /// The sealed bytes.
+    /// The bytes on the wire, with the authentication tag.
     pub bytes: Vec<u8>,
     /// The decoded content.
     pub content: DatagramContent,
@@ -51,7 +48,8 @@ pub struct Datagram {
 }
 
 impl Datagram {
-    /// Notes that a copy reached the host; true if it is the first one.
+    /// Notes that a copy reached the host, and returns whether it is the first one. Hosts from 64
+    /// on have no bit, so each copy counts as the first there.
     pub fn first_at(&self, host: usize) -> bool {
         let bit = u32::try_from(host).ok().and_then(|host| 1u64.checked_shl(host)).unwrap_or(0);
         let before = self.reached.replace(self.reached.get() | bit);
@@ -62,9 +60,7 @@ impl Datagram {
 /// Counters of the traffic through a socket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Traffic {
-    /// Datagrams.
     pub datagrams: u64,
-    /// Their bytes.
     pub bytes: u64,
     /// Frames, and fragments of long frames: the units that a node processes.
     pub frames: u64,
@@ -161,13 +157,11 @@ pub enum StopReason {
 /// A node that runs.
 #[derive(Debug)]
 pub struct RunningNode {
-    /// The node.
     pub node: Node,
-    /// The operator's file, which the node proposes when it has quorum.
+    /// The `cluster.conf` that the operator has put there. The node proposes it to the cluster when
+    /// it has quorum.
     pub file: Option<Rc<Cluster>>,
-    /// Its member id.
     pub me: MemberId,
-    /// When it started.
     pub started_at: Real,
     /// The frames that it is sending in parts.
     pub long_frames: LongFrames,
@@ -189,11 +183,13 @@ pub struct RunningNode {
     /// Writes of the state, each with whether it succeeded, of which the node will be told when its
     /// stall ends.
     pub stored: Vec<(Store, bool)>,
-    /// The number of a finished write of the fencing memory, of which the node has yet to be told.
+    /// The node stores what it knows about fencing, in numbered writes. This is the number of a
+    /// finished write of which it has yet to be told.
     pub remembered: Option<u64>,
     /// It was requested to leave or killed by an administrator, so a stop is expected.
     pub stop_expected: bool,
-    /// Whether this incarnation has sent a `Reject`.
+    /// Whether this run of the daemon has sent a `Reject` frame, with which it refuses another
+    /// node.
     pub has_rejected: bool,
     /// It was requested to leave.
     pub leaving: bool,
@@ -201,9 +197,8 @@ pub struct RunningNode {
     pub is_handing_over: bool,
     /// Its clients hold state that must not be merged with that of another partition.
     pub dirty: bool,
-    /// It was requested to leave with `remove`.
+    /// It was requested to leave and to give up its votes.
     pub removing: bool,
-    /// Its clients.
     pub clients: Clients,
 }
 
@@ -221,7 +216,6 @@ pub enum ProposalStage {
 /// A configuration on the disk of a host that its node may switch to.
 #[derive(Clone, Debug)]
 pub struct NextConfig {
-    /// The configuration.
     pub cluster: Rc<Cluster>,
     /// The id of the cluster key that belongs to it.
     pub key: Option<u8>,
@@ -234,9 +228,12 @@ pub struct NextConfig {
 pub struct Host {
     /// The node that runs on it.
     pub node: NodeId,
+
+    // Configurations and keys.
     /// The configuration on its disk, with which its node started.
     pub cluster: Rc<Cluster>,
-    /// The operator's file, if it was replaced.
+    /// The `cluster.conf` in which the operator makes changes, if it has been replaced by another
+    /// one.
     pub file: Option<Rc<Cluster>>,
     /// Whether its configuration is *agreed*: a cluster has had quorum with it.
     pub config_agreed: bool,
@@ -249,6 +246,8 @@ pub struct Host {
     pub unwritten_config: Option<NextConfig>,
     /// The ids of the cluster keys that it has, the current one first. `None` means no encryption.
     pub keys: Vec<Option<u8>>,
+
+    // The address, clocks, disk and cable of the machine.
     /// Its control address.
     pub address: SocketAddr,
     /// Its monotonic clock.
@@ -264,6 +263,8 @@ pub struct Host {
     pub cable: crate::world::Cable,
     /// When that connection last failed.
     pub unplugged_at: Real,
+
+    // The process of the daemon.
     /// The node, while it runs.
     pub running: Option<RunningNode>,
     /// How often a node was started here.
@@ -278,7 +279,8 @@ pub struct Host {
     pub stalled_until: Real,
     /// When that stall began.
     pub stalled_since: Instant,
-    /// Its published lease page.
+
+    // What a daemon leaves behind when it ends.
     pub lease_page: LeasePage,
     /// The notice that a companion process sends to the other nodes if the daemon dies while the
     /// machine keeps running.
@@ -289,34 +291,38 @@ pub struct Host {
     /// The value that `promised_until` had before the last reboot. The real daemon estimates it
     /// from the longest token timeout on its disk.
     pub forgotten_promise: Instant,
+
+    // Notes of the simulator, for its checkers and statistics.
     /// The latest end of any lease that a node on this host has had, published or not.
     pub claimed_until: Real,
-    /// Members of a separate cluster that have had quorum at the same time as this host, in a
-    /// situation that the checkers allow. An entry lasts while both keep their quorum.
+    /// Members of a separate cluster that have had quorum at the same time as this host, because
+    /// their configurations were too different for them to know of each other. The checker
+    /// `quorum_exclusion` excuses that. An entry lasts while both keep their quorum.
     pub other_clusters: BTreeSet<MemberId>,
-    /// Whether the last node stopped because it was dirty and was therefore not allowed to rejoin.
+    /// Whether the last node stopped because it was [dirty](RunningNode::dirty), and was therefore
+    /// not allowed to rejoin.
     pub disallowed: bool,
     /// For each node, when the newest datagram that proves it alive reached the socket.
     pub last_evidence: BTreeMap<NodeId, Instant>,
     /// The view that its node is proposing, and how far it has come.
     pub proposing: Option<(ViewId, ProposalStage)>,
-    /// Traffic that it sent.
     pub sent: Traffic,
-    /// Traffic that it read.
     pub read: Traffic,
     /// Whether the checkers examine this host. They ignore hosts of foreign clusters.
     pub observed: bool,
+
+    // What a new daemon is told about earlier fencings and services.
     /// The id of the machine. It grows when the machine is replaced by another one (FR-16).
     pub machine: u64,
     /// For each node, the epoch of the last view in which this host saw it (FR-13).
     pub last_seen: BTreeMap<NodeId, cman_types::Epoch>,
-    /// The locks of the units that may run here, which a new daemon inherits (LK-07).
+    /// The locks of the systemd units that may run here, which a new daemon inherits (LK-07).
     pub unit_files: BTreeSet<cman_types::lock::LockName>,
 }
 
 impl Host {
-    /// Whether its node has put off a view without quorum since its last view, to wait for silent
-    /// members to return.
+    /// Whether, since its last view, its node has waited for silent members to return, instead of
+    /// installing a view that would have no quorum.
     pub(crate) fn has_waited(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.node.has_waited())
     }
@@ -435,9 +441,10 @@ impl Host {
         self.view().is_some_and(|view| Some(view.id.coordinator) == self.me())
     }
 
-    /// Called when the node resumes from a stall at `local`. If its timers are hardly late, it
-    /// cannot notice the stall, and takes the datagrams that arrived during it for new. So
-    /// `last_evidence` is moved forward too, or the checkers would blame the node for that.
+    /// Called when the node resumes from a stall at `local`. If its next timer is at most two
+    /// heartbeats overdue, it cannot notice the stall, and takes the datagrams that arrived during
+    /// it for new. So `last_evidence` is moved forward too, or the checkers would blame the node
+    /// for that.
     pub fn ignore_short_stall(&mut self, local: Instant) {
         let due =
             self.running.as_ref().and_then(|running| running.node.poll_timeout()).unwrap_or(local);

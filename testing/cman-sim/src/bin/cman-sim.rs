@@ -24,7 +24,8 @@ use std::{
     process::ExitCode,
 };
 
-/// A seed takes a million small allocations: this allocator makes them in half the time.
+/// The run of one seed makes a million small allocations. This allocator makes them in half the
+/// time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -177,6 +178,7 @@ fn main() -> ExitCode {
 }
 
 /// Parses the value of `--only`.
+/// Besides the kinds of faults, it can name a *schedule*: a prepared sequence of faults.
 fn kind_of(only: Option<&str>) -> Result<RunKind, String> {
     match only {
         None => Ok(RunKind::RandomFaults(None)),
@@ -295,7 +297,7 @@ fn print_summary(args: &RunArgs, summary: &Summary) {
     }
 
     print_line(summary.coverage.to_string().trim_end());
-    for (invariant, count) in by_invariant(summary) {
+    for (invariant, count) in failures_by_invariant(summary) {
         print_text!("{count:>12}  BROKEN {invariant}");
     }
     print_text!(
@@ -307,7 +309,7 @@ fn print_summary(args: &RunArgs, summary: &Summary) {
     );
 }
 
-fn by_invariant(summary: &Summary) -> BTreeMap<&'static str, usize> {
+fn failures_by_invariant(summary: &Summary) -> BTreeMap<&'static str, usize> {
     let mut counts = BTreeMap::new();
     for failure in &summary.failures {
         *counts.entry(failure.violation.invariant).or_insert(0) += 1;

@@ -2,7 +2,8 @@
 //!
 //! A view is a list of members with an id. All nodes that ever install a view with the same id must
 //! have the same list. They must also report the same *ring*, which is the series of consecutive
-//! views with the same members to which the view belongs.
+//! views with the same members to which the view belongs. A ring is named by the id of its first
+//! view.
 
 use cman_types::{MemberId, View, ViewId};
 
@@ -50,6 +51,8 @@ pub fn check_ring(history: &mut History, me: &MemberId, view: ViewId, ring: View
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::{member, view};
 
@@ -58,7 +61,8 @@ mod tests {
         let mut history = History::default();
         let first = view(5, &[1, 2, 3]);
         assert_eq!(check(&history, &member(1), &first), Ok(()));
-        history.install(9, member(1), first.id, first.ids());
+        let now = 9;
+        history.install(now, member(1), first.id, first.ids());
         assert_eq!(check(&history, &member(2), &first), Ok(()));
 
         let other = view(5, &[1, 2]);
@@ -74,6 +78,7 @@ mod tests {
 
         assert!(report_ring(first, first).is_ok());
         assert!(report_ring(second, first).is_ok());
+        // The second view has already been reported as a part of the first ring.
         assert!(report_ring(second, second).is_err());
     }
 

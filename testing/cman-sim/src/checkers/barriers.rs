@@ -20,9 +20,8 @@ use crate::{
 /// The view in which a client receives an event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BarrierView {
-    /// The view.
     pub view: ViewId,
-    /// Members that have installed no newer view.
+    /// Its members, without those that have already installed a newer view.
     pub members: Vec<MemberId>,
 }
 
@@ -34,7 +33,7 @@ pub enum ClientState {
     Idle,
     /// The client has sent a request other than a wait, and has no reply yet.
     Requested,
-    /// Such a request has succeeded.
+    /// A request other than a wait, such as the registration of the barrier, has succeeded.
     Registered,
     /// The client is waiting at the barrier.
     Waiting,
@@ -73,6 +72,7 @@ impl Barriers {
     pub fn request(&mut self, me: MemberId, session: Session, request: &BarrierRequest) {
         let state = match request {
             BarrierRequest::Wait { .. } => ClientState::Waiting,
+            // A number of nodes other than 0 makes it a barrier for that fixed number.
             BarrierRequest::Register { name, nodes: 1.., .. }
             | BarrierRequest::Change { name, change: BarrierChange::Nodes(1..) } => {
                 self.for_fixed_number.insert(name.clone());
@@ -195,6 +195,7 @@ mod tests {
         barriers.request(member(node), Session(1), &BarrierRequest::Wait { name: name() });
     }
 
+    /// At the time `now`, the client on `node` is told that its request has succeeded.
     fn reply_ok(barriers: &mut Barriers, now: Real, node: u32) -> Check {
         let event = BarrierEvent { name: name(), result: Ok(()) };
         barriers.reply(now, member(node), Some(&view_of_two()), Session(1), &event)
@@ -209,7 +210,7 @@ mod tests {
             assert_eq!(reply_ok(&mut barriers, 10 * round, 2), Ok(()));
             assert_eq!(reply_ok(&mut barriers, 10 * round + 1, 1), Ok(()));
         }
-        assert_eq!(barriers.ended, (6, 0));
+        assert_eq!(barriers.ended, (6, 0), "six waits succeeded, and none failed");
     }
 
     #[test]
@@ -261,6 +262,6 @@ mod tests {
         let mut reply_again = || barriers.reply(1, member(1), None, Session(1), &event);
         assert_eq!(reply_again(), Ok(()));
         assert!(reply_again().is_err(), "twice");
-        assert_eq!(barriers.ended, (0, 1));
+        assert_eq!(barriers.ended, (0, 1), "no wait succeeded, and one failed");
     }
 }

@@ -20,6 +20,7 @@ use crate::{
 /// The member `me` is about to install `view`. Checks that the required confirmations were sent.
 pub fn check(history: &History, me: &MemberId, view: &View) -> Check {
     let is_coordinator = *me == view.id.coordinator;
+    // This is the exception that is described at the top of the file.
     let installs_late = history.has_newer_ballot(me, view.id) && history.was_installed(view.id);
     if is_coordinator && installs_late {
         return Ok(());
@@ -45,6 +46,8 @@ pub fn check(history: &History, me: &MemberId, view: &View) -> Check {
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::{member, view};
 
@@ -61,8 +64,8 @@ mod tests {
         assert!(check(&history, &member(1), &view).is_ok());
     }
 
-    /// Node 2 completes a view without node 3, while the coordinator, node 1, is stalled. The seeds
-    /// 17197 and 19771 led to this.
+    /// Node 2 completes a view without node 3, while the coordinator, node 1, is stalled. The
+    /// random runs with the seeds 17197 and 19771 reached this situation.
     #[test]
     fn a_coordinator_completes_its_own_view_after_others() {
         let old = view(5, &[1, 2, 3]);
@@ -73,7 +76,9 @@ mod tests {
             history
         };
 
-        // The only evidence of the installation is that a reply names the view as its origin.
+        // Node 1 takes part in a higher ballot, which `promise` records. The only evidence that the
+        // old view was installed is a reply to that ballot, in which node 2 names it as its last
+        // view (`note_origin`).
         let mut history = confirmed_only_by_node_2();
         history.promise(member(1), later.id);
         assert!(check(&history, &member(1), &old).is_err(), "no node has installed the view");

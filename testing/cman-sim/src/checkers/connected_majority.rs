@@ -2,10 +2,11 @@
 //!
 //! Suppose that all members of a view but one are running, reach each other, and are a majority.
 //! They must then keep quorum, whatever happens to the remaining member. The check runs whenever a
-//! host loses quorum. It looks back over the last few token timeouts, finds the members that were
-//! healthy and connected in all that time, and fails if the invariant applied to them.
-//!
-//! Hosts are given as indices into `hosts`.
+//! host loses quorum. It looks back over the last few token timeouts (the time after which a silent
+//! node counts as dead), finds the members that were healthy and connected in all that time, and
+//! fails if the invariant applied to them. A node has quorum only while its *lease* lasts, which a
+//! majority must keep renewing. Hosts are given as indices into `hosts`. A host is *observed* if it
+//! belongs to the cluster under test.
 
 use cman_types::MemberId;
 
@@ -66,8 +67,8 @@ pub fn check(
 
     // A view change can wait a long time for the vote of a quorum device. The fault that caused the
     // view change happened before that wait, so the period is counted back from its start.
-    let span = nanos(host.cluster.silence_limit()) * UNDISTURBED_TOKENS;
-    let Some(since) = running.device_asked_at.unwrap_or(now).checked_sub(span) else {
+    let look_back = nanos(host.cluster.silence_limit()) * UNDISTURBED_TOKENS;
+    let Some(since) = running.device_asked_at.unwrap_or(now).checked_sub(look_back) else {
         return Ok(());
     };
     let period = Period { hosts, losses, just_lost, since };
@@ -88,6 +89,7 @@ pub fn check(
     if ids.len() < 2 || ids.len() + 1 < view_size {
         return Ok(());
     }
+    // The host itself may have been dropped from `members` for its disturbed paths.
     if !ids.contains(&running.me) || !is_majority(&ids) {
         return Ok(());
     }
@@ -172,12 +174,13 @@ impl Period<'_> {
     }
 }
 
-/// The number of members in the view of a host. All but one of them must be healthy.
+/// The number of members in the view of a host. The invariant applies only if all but one of this
+/// number are healthy.
 ///
 /// A new view does not renew the leases until its first heartbeat, so the faults that ended the
 /// previous view can still cost quorum. For that time, the number also includes the members that
 /// were removed because they were cut off, and the previous coordinator if it has stopped or is
-/// leaving.
+/// leaving. A larger number makes the check more lenient.
 fn size_of_view(
     now: Real,
     hosts: &[Host],

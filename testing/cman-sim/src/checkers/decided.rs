@@ -4,9 +4,9 @@
 //! crashes. n1 may have installed the view alone, and n2 and n3 cannot find out whether it has. So
 //! they must install that view too, before they go on to a view without n1.
 //!
-//! The next proposer can arrange this only if that ballot is the last one that it has confirmed,
-//! and if all remaining members are still in the view in which they confirmed. Other cases are not
-//! checked.
+//! The node that proposes the next view can arrange this only if n1's ballot is the last one that
+//! it has confirmed, and if all remaining members are still in the view in which they confirmed.
+//! Other cases are not checked.
 
 use cman_types::{MemberId, View, ViewId};
 
@@ -31,12 +31,15 @@ pub fn check(history: &History, me: &MemberId, previous: Option<ViewId>, view: &
     if view.contains(&skipped.coordinator) {
         return Ok(());
     }
-    // A node also confirms the ballot with which it leaves, but does not install that view.
+    // A node that leaves the cluster confirms the ballot that removes it, but is no member of that
+    // view and does not install it.
     if !record.members.contains(me) {
         return Ok(());
     }
 
     let can_complete = |member: &MemberId| {
+        // The member has confirmed the skipped ballot while it was in `previous`, and is still
+        // there.
         let current = history.incarnations.get(member).and_then(|running| running.view);
         history.has_confirmed(member, skipped)
             && history.is_still_in_view(member, skipped, current)
@@ -55,6 +58,8 @@ pub fn check(history: &History, me: &MemberId, previous: Option<ViewId>, view: &
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::{member, view};
 
@@ -83,11 +88,14 @@ mod tests {
         assert!(check(&decided_alone(&[2, 3]), &member(2), old, &next).is_err());
         assert!(check(&decided_alone(&[2]), &member(2), old, &next).is_ok(), "3 did not confirm");
 
+        // Node 2 has installed view 6 first, so it skips nothing.
         let completed = Some(view(6, &[1, 2, 3]).id);
         assert!(check(&decided_alone(&[2, 3]), &member(2), completed, &next).is_ok());
 
+        // Since it confirmed, node 2 has sent the recovery plan of a ballot of its own. That ballot
+        // supersedes the one of node 1.
         let mut history = decided_alone(&[2, 3]);
         history.plan(view(6, &[2, 3]).id);
-        assert!(check(&history, &member(2), old, &next).is_ok(), "it led another ballot since");
+        assert!(check(&history, &member(2), old, &next).is_ok());
     }
 }

@@ -1,10 +1,10 @@
 //! Checks that the epochs of the views that a node installs only grow, even across restarts
 //! (INV-VIEWS).
-//!
-//! Clients identify a view only by its epoch and the node id of its coordinator, so a running node
-//! must never use an epoch twice. To remember its epochs across a restart, a node stores an upper
-//! bound for them, the *ceiling*. It may start with a lower epoch only if its disk was lost or
-//! rolled back, or if it crashed before a higher ceiling had reached the disk.
+//! The *epoch* is the number of a view. Clients identify a view only by its epoch and the node id
+//! of its coordinator, so a running node must never use an epoch twice. To remember its epochs
+//! across a restart, a node stores an upper bound for them, the *ceiling*. It may start with a
+//! lower epoch only if its disk was lost or rolled back, or if it crashed before a higher ceiling
+//! had reached the disk.
 
 use cman_types::{Epoch, MemberId, ViewId};
 use std::collections::BTreeMap;
@@ -29,9 +29,9 @@ impl Epochs {
         }
     }
 
-    /// Records that a node starts although the last write of its previous run has not reached the
-    /// disk. Nodes do not wait for that write, so this node cannot know of epochs above the
-    /// ceiling that it finds. The real daemon has the same limit
+    /// Records that a node starts although the ceiling that its previous run wrote last has not
+    /// reached the disk. Nodes do not wait for that write, so this node cannot know of
+    /// epochs above the ceiling that it finds. The real daemon has the same limit
     /// (`docs/manual/concepts.md`, "A new view with the same members").
     pub fn forget_above(&mut self, host: usize, stored_ceiling: Epoch) {
         if let Some(highest) = self.highest.get_mut(&host) {
@@ -54,6 +54,8 @@ impl Epochs {
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::{member, view};
 
@@ -64,9 +66,11 @@ mod tests {
         assert!(epochs.check(0, &member(1), view(5, &[1, 2]).id).is_err(), "equal is not growing");
         assert!(epochs.check(1, &member(2), view(3, &[2]).id).is_ok(), "another host");
 
+        // Host 0 restarts with its stored state, so epoch 4 is too low after epoch 5.
         epochs.begin(0, StateIntegrity::Intact);
         assert!(epochs.check(0, &member(1), view(4, &[1]).id).is_err());
 
+        // It restarts with an empty disk, and cannot know of its earlier epochs.
         epochs.begin(0, StateIntegrity::Lost);
         assert!(epochs.check(0, &member(1), view(4, &[1]).id).is_ok());
     }

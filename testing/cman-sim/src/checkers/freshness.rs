@@ -5,8 +5,9 @@
 //! particular, datagrams that waited in the socket while the node was stalled count as old, and a
 //! duplicate or a replay is no evidence.
 //!
-//! A node cannot notice a stall of about one heartbeat. After such a short stall, the simulator
-//! therefore moves its own record of the arrivals (`Host::last_evidence`) to the time of reading.
+//! A node cannot notice a stall of about one heartbeat. It then takes the waiting datagrams for new
+//! ones. To allow that, the simulator's record of arrivals (`Host::last_evidence`) has the time at
+//! which the node read such datagrams.
 
 use core::time::Duration;
 

@@ -6,8 +6,8 @@
 //! end of a view, and they are compared with the logs of the nodes that meet these conditions.
 //!
 //! Two clients that were present for the whole view must have equal logs. The log of a client that
-//! joined during the view must match their end, and that of a client that left must match their
-//! beginning.
+//! joined during the view must match the end of such a complete log, and the log of a client that
+//! left must match its beginning.
 
 use cman_types::{MemberId, ViewId};
 use core::fmt::Debug;
@@ -29,7 +29,9 @@ pub(super) enum PastEntry {
     View(ViewId),
 }
 
-/// Tracks with which other nodes a node shares its replicated state.
+/// Tracks with which other nodes a node shares its replicated state. At the start of each view, the
+/// members bring each other up to date in a *state transfer*, which the next view change can
+/// interrupt.
 #[derive(Debug)]
 pub(super) struct SyncState {
     /// The past that this node shared with others when its view began.
@@ -165,6 +167,8 @@ fn first_difference<E: PartialEq>(a: &EventLog<E>, b: &EventLog<E>) -> Option<us
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::{member, view};
 

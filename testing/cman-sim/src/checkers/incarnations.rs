@@ -15,8 +15,9 @@ use crate::{
 };
 
 /// For this many token timeouts after a node has crashed, the others may still confirm a proposed
-/// view that contains it. They first have to detect the crash, which stalls can delay. The proposer
-/// may then be slow, and be stalled, for up to four token timeouts each.
+/// view that contains it. They first have to detect the crash, which takes one token timeout unless
+/// stalls delay it. After that, the node that proposes the view may be slow for up to four token
+/// timeouts, and stalled for another four.
 pub const DEAD_LINGER_TOKENS: u64 = 12;
 
 /// Checks the view that the member `me` is about to install after the view `previous`. `token` is
@@ -88,6 +89,8 @@ fn check_reported_ends(
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::{member, node, view};
     use cman_node::MemberChange;
@@ -137,15 +140,19 @@ mod tests {
         }
         let old = view(5, &[1, 3]);
         history.install(0, member(1), old.id, old.ids());
+
+        // The next view replaces node 3, which is still running.
         let event = event(vec![MemberChange {
             node: node(3),
             reason: MembershipReason::Restarted,
             evidence: String::new(),
         }]);
 
-        assert!(check(&history, 9, TOKEN, &member(1), Some(old.id), &event).is_err());
+        let now = 9;
+        assert!(check(&history, now, TOKEN, &member(1), Some(old.id), &event).is_err());
 
-        history.end(&member(3), 5);
-        assert!(check(&history, 9, TOKEN, &member(1), Some(old.id), &event).is_ok());
+        let stopped_at = 5;
+        history.end(&member(3), stopped_at);
+        assert!(check(&history, now, TOKEN, &member(1), Some(old.id), &event).is_ok());
     }
 }

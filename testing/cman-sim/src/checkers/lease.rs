@@ -51,15 +51,18 @@ pub fn rests_on_grants(
         ));
     };
 
-    // This is how long a promise lasts in real time if the fastest clock measures it.
-    let promise = nanos(host.cluster.lease()) * PERFECT / (PERFECT + ERROR_MAX) + SLACK;
-    let since = host.lease_page.until.saturating_sub(promise);
+    // This is how long a promise lasts in real time if the fastest clock measures it. `PERFECT` is
+    // the rate of an exact clock, and `ERROR_MAX` the largest deviation from that rate.
+    let shortest_promise = nanos(host.cluster.lease()) * PERFECT / (PERFECT + ERROR_MAX) + SLACK;
+    let since = host.lease_page.until.saturating_sub(shortest_promise);
     let fresh = history.granted.iter().filter(|&(_, &at)| at >= since);
     let mut granters: Vec<NodeId> = fresh.map(|(member, _)| member.node).collect();
 
-    // A hub counts its own vote without sending a grant, so the history has no record of it.
-    let recently = since.saturating_sub(2 * nanos(host.cluster.heartbeat_interval()));
-    let was_hub = history.spoke_as_hub.get(&me).is_some_and(|&at| at >= recently);
+    // A hub counts its own vote without sending a grant, so the history may have no record of it.
+    // The node is taken for a hub if it coordinates the view, or has recently sent a hub's
+    // heartbeat.
+    let hub_since = since.saturating_sub(2 * nanos(host.cluster.heartbeat_interval()));
+    let was_hub = history.spoke_as_hub.get(&me).is_some_and(|&at| at >= hub_since);
     if view.id.coordinator == me || was_hub {
         granters.push(me.node);
     }
@@ -106,6 +109,8 @@ pub fn reported_correctly(now: Real, host: &Host) -> Check {
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::{
         clock::Clock,
@@ -136,6 +141,8 @@ mod tests {
             history.granted.insert(member(id), 10 * second);
         }
 
+        // Three votes are needed. A promise lasts between 1 and 2 s here, so grants sent at 10 s
+        // back a lease until 11 s, but not until 12 s.
         assert_eq!(rests_on_grants(&history, &host(11 * second), 3, one_vote), Ok(()));
         assert!(rests_on_grants(&history, &host(12 * second), 3, one_vote).is_err(), "too old");
 
@@ -155,6 +162,7 @@ mod tests {
         let mut host = host(1_000);
         assert!(rests_on_grants(&history, &host, 1, one_vote).is_err());
 
+        // Node 2 now coordinates its view, so its own vote counts without a grant.
         host.lease_page.view = Some(Rc::new(view(7, &[2])));
         assert_eq!(rests_on_grants(&history, &host, 1, one_vote), Ok(()));
     }

@@ -28,8 +28,10 @@ pub fn check(
 
     let mine = Installer { member: *me, previous };
     for other in record.installers.iter().filter(|other| other.member != *me) {
+        // Either of the two may be the one that has missed a view.
         check_needless_departure(history, &mine, other, event)?;
         check_needless_departure(history, other, &mine, event)?;
+        // Two nodes in their first view both come from `None`, but have not been together.
         if previous.is_some() {
             check_transitional(me, previous, other, event)?;
         }
@@ -52,12 +54,14 @@ fn check_lists(
     if !event.transitional.contains(&me.node) {
         return fail(format!("{:?}: not among those that come with itself", view.id));
     }
+    // Each member must be in exactly one of the two lists.
     if let Some(node) =
         view.nodes().find(|node| event.transitional.contains(node) == event.joined.contains(node))
     {
         return fail(format!("{:?}: {node:?} must either come along or join", view.id));
     }
 
+    // A member of the previous view has left, unless the same run of its daemon is transitional.
     let left = before
         .iter()
         .filter(|member| !(event.transitional.contains(&member.node) && view.contains(member)));
@@ -71,9 +75,10 @@ fn check_lists(
     Ok(())
 }
 
-/// Suppose that `ahead` comes from a view that `behind` belongs to and has confirmed, but has never
-/// installed. They then come from different views, and each reports that the other has left and
-/// joined. That must not happen, because `behind` has to install the missed view first.
+/// Suppose that `ahead` comes from a view of which `behind` is a member too. `behind` has confirmed
+/// the proposal of that view, but has never installed it. The two then come from different views,
+/// and each reports that the other has left and joined. That must not happen, because `behind` has
+/// to install the missed view first.
 fn check_needless_departure(
     history: &History,
     ahead: &Installer,
@@ -125,10 +130,13 @@ fn check_transitional(
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::{member, node, view};
     use cman_types::View;
 
+    /// A view event. The three lists of nodes are, in this order: transitional, joined, left.
     fn event(view: View, transitional: &[u32], joined: &[u32], left: &[u32]) -> ViewEvent {
         let list = |ids: &[u32]| ids.iter().map(|&id| node(id)).collect::<Vec<_>>();
         ViewEvent {
@@ -201,8 +209,8 @@ mod tests {
     }
 
     /// Node 2 has completed a view that node 1 proposed. Node 1 cannot follow if it lacks messages
-    /// that node 2 delivered before that view, and has therefore not confirmed it. The seed 1183065
-    /// led to this.
+    /// that node 2 delivered before that view, and has therefore not confirmed it. The random run
+    /// with the seed 1183065 reached this situation.
     #[test]
     fn a_coordinator_may_skip_its_own_view_only_if_it_has_not_confirmed_it() {
         for has_confirmed_own in [false, true] {
@@ -238,6 +246,7 @@ mod tests {
         };
 
         assert_eq!(violated_by(event(view(6, &[1, 2]), &[1, 2], &[], &[])), None);
+        // Node 3 is reported as left, although the previous view had only node 1.
         assert_eq!(violated_by(event(view(6, &[1, 2]), &[1], &[2], &[3])), Some("view event"));
     }
 
@@ -257,6 +266,8 @@ mod tests {
         assert!(install(&mut history, 1, &event(view(5, &[1]), &[1], &[], &[])).is_ok());
         assert!(install(&mut history, 2, &event(view(5, &[2]), &[2], &[], &[])).is_ok());
 
+        // Each was alone, but both report the other as transitional. The checker can tell that only
+        // when the second one installs the view.
         assert!(install(&mut history, 1, &event(view(6, &[1, 2]), &[1, 2], &[], &[])).is_ok());
         let result = install(&mut history, 2, &event(view(6, &[1, 2]), &[1, 2], &[], &[]));
         assert_eq!(result.unwrap_err().invariant, "transitional members");

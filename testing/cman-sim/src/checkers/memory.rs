@@ -10,12 +10,13 @@ use crate::violation::{Check, Violation};
 
 const MIB: usize = 1 << 20;
 
-/// The limit for held messages. It covers the buffer from which lost messages are resent, the send
-/// windows of all members, and a margin for what arrives while a window is already full.
+/// The limit for held messages. It covers the buffer from which lost messages are resent (64 MiB),
+/// the messages that are still in flight (32 MiB), and a margin for what arrives while that space
+/// is already full.
 const HELD_MAX: usize = 64 * MIB + 32 * MIB + MIB;
 
-/// The limit for queued messages. It covers the size of the queue and one large message, because an
-/// empty queue accepts a message of any size.
+/// The limit for queued messages. It covers the size of the queue (8 MiB) and the largest message
+/// (16 MiB), because an empty queue accepts a message of any size.
 const QUEUED_MAX: usize = 8 * MIB + 16 * MIB;
 
 /// Checks the sizes that a node reports for its buffers.

@@ -68,6 +68,7 @@ pub struct Ports {
 /// The binders of one running node.
 #[derive(Debug)]
 struct Binders {
+    /// With which nodes this one shares its replicated state. Only their events are comparable.
     sync_state: SyncState,
     binders: BTreeMap<Session, Binder>,
     /// The ports and events of the binders that have disconnected during the current view.
@@ -143,7 +144,8 @@ impl Binder {
     }
 
     /// When nodes drop out of the view, their ports are closed without an event (G-10). So this
-    /// forgets the ports and message numbers of all nodes but those in `transitional`.
+    /// forgets the ports and message numbers of all nodes but those in `transitional`, which go on
+    /// to the next view together with this node.
     fn forget_absent(&mut self, transitional: &BTreeSet<NodeId>) {
         for (_, bound) in self.bound.iter_mut().filter(|(node, _)| !transitional.contains(node)) {
             *bound = false;
@@ -205,7 +207,7 @@ impl Ports {
         transitional: &[NodeId],
     ) -> Check {
         let binders = self.binders(me);
-        let step = binders.sync_state.install(previous, view);
+        let change = binders.sync_state.install(previous, view);
         let transitional: BTreeSet<NodeId> =
             transitional.iter().copied().chain([me.node]).collect();
 
@@ -215,9 +217,10 @@ impl Ports {
             logs.extend(binder.log.as_mut().map(|log| (binder.port, log.end_view())));
         }
 
-        let Some(step) = step else { return Ok(()) };
+        // The first view of a node has no predecessor whose events could be compared.
+        let Some(change) = change else { return Ok(()) };
         for (port, log) in logs {
-            self.histories.check(&me, &step, &port, log)?;
+            self.histories.check(&me, &change, &port, log)?;
         }
         Ok(())
     }
@@ -225,6 +228,7 @@ impl Ports {
     /// Checks, after a node has handled an input, that it lists no port of a node outside its view
     /// (G-03).
     pub fn check_node(&mut self, me: MemberId, view: Option<&View>, node: &Node) -> Check {
+        // After a view change, the members exchange their state. Note when that transfer has ended.
         if view.is_some() && !node.is_syncing() {
             self.binders(me).sync_state.mark_synced();
         }
@@ -295,11 +299,12 @@ mod tests {
         PortEvent::Message { node: node(2), port: 12, payload: message.encode(40).into() }
     }
 
+    /// The port is opened on the node `id`.
     fn opened(id: u32) -> PortEvent {
         PortEvent::Opened { node: node(id) }
     }
 
-    /// Whether a binder at node 1 may receive this event after these.
+    /// Whether a binder of port 11 at node 1 may receive `event` after the earlier `events`.
     fn accepts(events: &[PortEvent], event: PortEvent) -> bool {
         let mut ports = Ports::default();
         let me = member(1);
@@ -332,6 +337,7 @@ mod tests {
         assert!(accepts(&[opened(1), message(3, None)], message(4, None)));
         assert!(!accepts(&[opened(1), message(3, None)], message(3, None)), "twice");
         assert!(!accepts(&[opened(1), message(3, None)], message(5, None)), "one is missing");
+        // Messages to one node are numbered separately from those to all nodes.
         assert!(accepts(&[opened(1), message(3, None)], message(9, Some(node(1)))));
     }
 
@@ -339,9 +345,11 @@ mod tests {
     fn a_message_must_have_the_right_receiver_and_source_port() {
         assert!(!accepts(&[opened(1)], message(1, Some(node(3)))), "not for this node");
 
+        // The payload is all zeros and just long enough to decode, so it names port 0 as its
+        // source.
         let wrong_port =
             PortEvent::Message { node: node(2), port: 13, payload: [0; 21][..].into() };
-        assert!(!accepts(&[opened(1)], wrong_port), "from a port that is not bound");
+        assert!(!accepts(&[opened(1)], wrong_port), "the event names another port");
     }
 
     #[test]

@@ -34,8 +34,8 @@ pub fn merged(history: &History, me: &MemberId, previous: Option<ViewId>, view: 
 }
 
 /// The node on the host `index` stops because the node `by` has disallowed it. Checks that this was
-/// justified: the node is dirty, `by` has had quorum for longer, and the two are not in the same
-/// view.
+/// justified: the node is dirty, `by` has had quorum until a later time, and the two are not in the
+/// same view.
 pub fn ended(hosts: &[Host], index: usize, by: NodeId) -> Check {
     let Some(host) = hosts.get(index) else { return Ok(()) };
     let Some(running) = &host.running else { return Ok(()) };
@@ -47,19 +47,21 @@ pub fn ended(hosts: &[Host], index: usize, by: NodeId) -> Check {
     let Some(rejecter) = hosts.iter().find(|other| other.observed && other.node == by) else {
         return fail(format!("disallowed by {by:?}, which does not exist"));
     };
-    // The rejection may arrive late, when `by` has already stopped. It is still justified, so past
-    // leases count too (seed 622263). `claimed_until` is the latest end that a node's lease ever
-    // had, and the lease page has the real end, which is earlier if the node gave its lease up.
-    let had_quorum_longer = rejecter.claimed_until > host.claimed_until
+    // A node has quorum until its *lease* ends. The rejection may arrive late, when `by` has
+    // already stopped. It is still justified, so past leases count too (seed 622263). Either of two
+    // ends may show it: `claimed_until` is the latest end that a node's lease ever had, and
+    // `lease_page.until` is the real end, which is earlier if the node gave its lease up.
+    let had_quorum_later = rejecter.claimed_until > host.claimed_until
         || rejecter.lease_page.until > host.lease_page.until;
     // With `two_node`, both nodes may have quorum at the same time.
-    if !had_quorum_longer && !host.cluster.two_node {
+    if !had_quorum_later && !host.cluster.two_node {
         return fail(format!("disallowed by {by:?}, which did not hold quorum after it"));
     }
 
-    // The view of `by` matters only if its running daemon has sent the rejection, and not an
-    // earlier one. The stopped node must also have installed that view itself, because it can be
-    // listed in a view although it went on with other members (seed 1896).
+    // A node must not disallow a member of its own view. But the present view of `by` matters only
+    // if the rejection came from the daemon that runs there now, and not from an earlier run. The
+    // stopped node must also have installed that view itself, because it can be listed in a view
+    // although it went on with other members (seed 1896).
     let is_sender = rejecter.running.as_ref().is_some_and(|rejecter| rejecter.has_rejected);
     let theirs = rejecter.view().filter(|view| is_sender && view.contains(&running.me));
     if theirs.is_some_and(|theirs| host.view().is_some_and(|own| own.id == theirs.id)) {
@@ -99,6 +101,7 @@ mod tests {
 
     #[test]
     fn dirty_nodes_from_different_views_must_not_merge() {
+        // The nodes come from the views 5 and 6, and each became dirty there.
         assert_eq!(merge(6, &[(1, 5), (2, 6)]).unwrap_err().invariant, "state is not merged");
         assert_eq!(merge(5, &[(1, 5), (2, 5)]), Ok(()), "they were together");
         assert_eq!(merge(6, &[(1, 5)]), Ok(()), "only node 1 is dirty");

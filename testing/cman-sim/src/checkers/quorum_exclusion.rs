@@ -1,10 +1,11 @@
 //! Checks that there is no split brain: two nodes may have quorum at the same instant only if one
 //! is in the other's view (INV-QUORUM).
 //!
-//! A node has quorum for as long as the lease on its *lease page* lasts. Clients read that page, so
-//! it counts even after the daemon has crashed. The check runs whenever a lease is extended or
-//! moves to another view, because no conflict can arise at any other moment. The *side* of a node
-//! is the set of hosts in the view on its page.
+//! A node has quorum for as long as its *lease* lasts. It publishes the end of the lease and its
+//! view on the *lease page*, in shared memory. Clients read that page, so the lease counts even
+//! after the daemon has crashed. The check runs whenever a lease is extended or moves to another
+//! view, because no conflict can arise at any other moment. The *side* of a node is the set of
+//! hosts in the view on its page.
 //!
 //! An operator can give hosts configurations that differ so much that they form two separate
 //! clusters, which cannot know of each other. The checker excuses both for having quorum in these
@@ -140,9 +141,10 @@ fn side<'a>(hosts: &'a [Host], host: &'a Host) -> impl Iterator<Item = &'a Host>
 }
 
 /// Whether the side of `other` has different votes, and had crashed completely before the side of
-/// `mine` started. This never excuses sides that have a node in common, because that node is
-/// running.
+/// `mine` started. This never excuses sides that have a node in common: all of `mine`'s side must
+/// be running, and all of the other side must be down.
 fn started_after_side_crashed(hosts: &[Host], mine: &Host, other: &Host) -> bool {
+    // `None` sorts first, so the minimum is `Some(None)` if any host of the side is not running.
     let starts =
         side(hosts, mine).map(|host| host.running.as_ref().map(|running| running.started_at));
     let Some(Some(first_start)) = starts.min() else { return false };
@@ -154,6 +156,7 @@ fn started_after_side_crashed(hosts: &[Host], mine: &Host, other: &Host) -> bool
 /// Whether any node on the side of `from` sends its discovery datagrams to the side of `to`. It
 /// does so if it uses multicast, or if its configuration names a node there.
 fn sends_to_side(hosts: &[Host], from: &Host, to: &Host) -> bool {
+    // Without both views nothing proves that the sides are separate, so they are not excused.
     let (Some(_), Some(receivers)) = (&from.lease_page.view, &to.lease_page.view) else {
         return true;
     };
@@ -201,6 +204,8 @@ fn check_pair(a: &Host, b: &Host) -> Check {
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::{
         clock::{Clock, PERFECT},
@@ -210,7 +215,7 @@ mod tests {
     };
 
     /// The host of the node `id`, whose lease lasts until `until`, in a view with this epoch and
-    /// these members.
+    /// these members. In the tests, `check(50, &hosts, 0)` checks the first host at the time 50.
     fn host(id: u32, epoch: u64, members: &[u32], until: Real) -> Host {
         let me = member(id);
         let cluster = Rc::new(Cluster::plain(5));
@@ -239,6 +244,7 @@ mod tests {
     #[test]
     fn files_that_name_no_node_of_each_other_are_two_clusters() {
         let mut hosts = [host(1, 5, &[1, 2], 100), host(4, 6, &[4, 5], 100)];
+        // A configuration file that lists the nodes from `from` to `to`.
         let file = |from, to| {
             let votes = (from..=to).map(|id| (member(id).node, 1)).collect();
             Rc::new(Cluster { votes, multicast: false, ..Cluster::plain(5) })
@@ -247,6 +253,7 @@ mod tests {
         hosts[1].cluster = file(3, 5);
         assert_eq!(check(50, &hosts, 0), Ok(()));
 
+        // Now the second file names node 2, which is on the other side.
         hosts[1].cluster = file(2, 5);
         assert!(check(50, &hosts, 0).is_err());
     }
@@ -270,6 +277,7 @@ mod tests {
             "the new member inherits the excuse"
         );
 
+        // The lease of node 4 ends, and it then gets a new one.
         hosts[2].lease_page.until = 60;
         forget_ended_pairs(60, &mut hosts);
         hosts[2].lease_page.until = 200;
@@ -279,6 +287,7 @@ mod tests {
     #[test]
     fn two_clusters_that_have_met_are_one() {
         let mut hosts = former_clusters();
+        // Node 4 shares a view with the others, and is then alone again.
         hosts[2].lease_page.view = Some(Rc::new(view(8, &[1, 2, 4])));
         forget_ended_pairs(50, &mut hosts);
         hosts[2].lease_page.view = Some(Rc::new(view(9, &[4])));
@@ -288,6 +297,8 @@ mod tests {
     #[test]
     fn a_side_cannot_know_one_with_another_file_that_crashed_before_its_start() {
         let mut world = World::new(Cluster::plain(2), Options::quiet(1));
+        // Node 1 starts at 20, with a file of two nodes. Node 2 had a file of five and crashed at
+        // 10, but its lease still runs.
         world.now = 20;
         world.start(0);
         world.hosts[0].lease_page = host(1, 6, &[1], 100).lease_page;

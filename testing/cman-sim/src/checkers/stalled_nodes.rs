@@ -1,7 +1,7 @@
 //! Checks that a node does not blame others for its own stall.
-//!
-//! While a node is stalled, it hears nothing, so all other members seem silent when it resumes. It
-//! must wait for two heartbeats before it evicts any of them for their silence.
+//! A node is *stalled* while its daemon does not get to run. It then hears nothing, so all other
+//! members seem silent when it resumes. It must wait for two heartbeats before it evicts any of
+//! them for their silence.
 
 use cman_node::ViewEvent;
 use cman_types::MemberId;
@@ -75,7 +75,8 @@ impl StalledNodes {
         event: &ViewEvent,
     ) -> Check {
         let Some(resumed) = self.stall_of(host).resumed_at else { return Ok(()) };
-        // The node's clock may run fast, so the checker demands less than two heartbeats.
+        // The node's clock may run fast, so the checker demands only one and a half of the two
+        // heartbeats.
         let has_waited = now - resumed >= heartbeat_interval * 3 / 2;
         if has_waited || event.view.id.coordinator != *me {
             return Ok(());

@@ -64,8 +64,9 @@ impl VoteCount {
     /// Whether these members have more than half of the expected votes, and more votes than the
     /// absent nodes. A tie-breaker or a quorum device is ignored, because it could only help them.
     ///
-    /// A removed node has no vote even if it is a member again. It stays removed if the view that
-    /// took it back was a majority only with the quorum device.
+    /// A *removed* node has left and given up its vote. It normally gets the vote back when it
+    /// rejoins, but stays removed if the view that took it back was a majority only with the quorum
+    /// device. So even a member may be removed, and is then not counted.
     fn is_majority(&self, members: &[NodeId]) -> bool {
         let mut present = 0;
         let mut absent = 0;
@@ -81,7 +82,9 @@ impl VoteCount {
 }
 
 impl Votes {
-    /// Whether the votes may differ from the configured ones. If so, a run must not destroy the
+    /// Whether the votes may differ from the configured ones. Besides an administrator, a quorum
+    /// device that registers at run time changes them, and so does `last_man_standing`, which
+    /// lowers the expected votes after failures. If they may differ, a run must not destroy the
     /// disk of a node, because the changed votes are stored there.
     #[must_use]
     pub fn may_differ(&self, cluster: &Cluster) -> bool {
@@ -92,7 +95,8 @@ impl Votes {
     /// The fewest votes with which a node may have quorum, or 0 if the simulator cannot know.
     #[must_use]
     pub fn needed(&self, cluster: &Cluster) -> u32 {
-        if self.may_differ(cluster) { 0 } else { cluster.needed(0) }
+        let removed_votes = 0;
+        if self.may_differ(cluster) { 0 } else { cluster.needed(removed_votes) }
     }
 
     /// Whether the members of `view` must have quorum when nothing disturbs them: they are all
@@ -154,6 +158,8 @@ fn has_all_nodes(cluster: &Cluster, view: &View) -> bool {
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::{member, view};
 
@@ -191,6 +197,7 @@ mod tests {
         assert!(!suffice(count([1; 5], &[5], 2)), "half of the votes of the nodes");
         assert!(!suffice(count([1; 5], &[2, 4, 5], 2)), "a member is still removed");
 
+        // Only node 1 has a count. Node 2 is still in the middle of the change.
         let only_first = |me: &MemberId| (*me == two[0]).then(|| count([1; 5], &[4, 5], 3));
         assert!(!votes.suffice(&cluster, &two, only_first), "the change is not complete");
     }

@@ -11,15 +11,17 @@ use crate::{
 /// Timers that may fire at one host within one instant before it counts as spinning.
 const SAME_INSTANT_MAX: u32 = 64;
 
-/// Datagrams are counted in windows of one token timeout, but of no more than these two seconds.
+/// Datagrams are counted in windows of one token timeout (the time after which a silent node counts
+/// as dead), but of no more than these two seconds.
 const WINDOW_MAX: Real = 2_000_000_000;
 
-/// A host may send this many control datagrams in a window, plus [`DATAGRAMS_PER_NODE`].
+/// A host may send this many control datagrams in a window, plus [`DATAGRAMS_PER_NODE`] for each
+/// node of the cluster.
 const DATAGRAMS_BASE: u64 = 400;
 
 /// A view change costs three datagrams in each direction for each node, which may be repeated every
-/// 40 to 60 ms. In two seconds a host then sends about 100 to each node, and relays can double
-/// that.
+/// 40 to 60 ms. In two seconds a host then sends about 100 to each node, and forwarding datagrams
+/// for other nodes can double that. The rest is a margin.
 const DATAGRAMS_PER_NODE: u64 = 300;
 
 /// Recent activity of one host.
@@ -123,6 +125,8 @@ mod tests {
         const TOKEN: Real = 1000;
         let mut work = Work::new(3);
 
+        // Host 0 fires one timer per instant, and sends 100 datagrams per token timeout. With three
+        // nodes, 1300 are allowed in a window.
         for at in 0..1000 {
             assert!(work.timer(at, 0, node(1)).is_ok());
             assert!(work.sends(at * TOKEN, TOKEN, 0, node(1), 100).is_ok());

@@ -1,4 +1,5 @@
-//! Rounds in which the operator breaks an assumption on which the safety of locks rests (INV-LOCK).
+//! Rounds of a simulation in which the operator breaks an assumption on which the safety of locks
+//! rests (INV-LOCK).
 //!
 //! For example, the operator declares with `cman node confirm-off` that the absent nodes are off,
 //! although they are running. Two parts of the cluster then have quorum, and a lock can get two
@@ -17,8 +18,8 @@ use crate::{
     violation::Check,
 };
 
-/// How long work may still run twice after the network is repaired. This covers the longest rejoin
-/// delay and the slowest stop.
+/// How long a service or job may still run twice after the network is repaired. This covers the
+/// longest time that a lost node must wait before it may rejoin, and the slowest stop of a service.
 pub(super) const OVERLAP_MAX: Duration = Duration::from_secs(100);
 /// The longest that one phase of a breach lasts.
 const BREACH_MAX: Duration = Duration::from_secs(30);
@@ -26,8 +27,10 @@ const BREACH_MAX: Duration = Duration::from_secs(30);
 const ROLLED_BACK_WRITES_MAX: usize = 8;
 
 impl Deployment<'_> {
+    /// Runs one such round, which centres on `host`.
     pub(super) fn break_assumption(&mut self, host: usize) -> Check {
-        // A unit that cannot be stopped would outlast any limit, so such faults have to end first.
+        // An earlier round may have left a systemd unit that cannot be stopped. It would make the
+        // overlap outlast any limit, so such faults have to end first.
         self.wait_until(OVERLAP_MAX * 2, |this| !this.keepers.has_faulty_units(this.world))?;
 
         self.begin_breach();
@@ -42,6 +45,9 @@ impl Deployment<'_> {
     /// Suspends the checkers that rely on the assumptions. For such a breach, the manual promises
     /// only an alarm (`docs/manual/alarms.md`, "service-overlap" and "lock-conflict").
     pub(super) fn begin_breach(&mut self) {
+        // `keepers` simulates the programs that run services under locks, and their machines. It
+        // now accepts two holders of a lock, and a running machine that the cluster counts as
+        // fenced.
         self.keepers.expects_rivals = true;
         self.keepers.machines.may_be_wrong = true;
         self.keepers.machines.known_off.clear();
@@ -52,7 +58,7 @@ impl Deployment<'_> {
     fn declare_falsely(&mut self, host: usize) -> Check {
         self.world.log(host, || "will get a false declaration".to_owned());
         self.world.votes.may_split_brain = true;
-        // Either all fence agents work, or none does.
+        // With 0 no fence agent fails, and with 1 every agent does.
         self.keepers.machines.fails_once_in = self.prng.below(2);
         split(self.world, &[host]);
         self.wait_until(BREACH_MAX, |this| {
@@ -62,6 +68,7 @@ impl Deployment<'_> {
         self.confirm_absent_off(host, Purpose::Continue)?;
         self.run_for_up_to(BREACH_MAX / 2)?;
 
+        // Each host may drain a node or rotate the key. Both commands change the configuration.
         for on in self.living_hosts() {
             let about = self.draw_host();
             match self.prng.below(4) {
@@ -77,6 +84,7 @@ impl Deployment<'_> {
     /// the two parts of the cluster merge, so the rivals never meet.
     pub(crate) fn stop_rival_before_merge(&mut self) -> Check {
         let holder = self.keepers.holder(MAIN_SERVICE).unwrap_or_default();
+        // Host 0, or host 1 if host 0 is the holder.
         let rival = usize::from(holder == 0);
         self.keepers.expects_rivals = true;
         self.keepers.machines.may_be_wrong = true;
@@ -90,6 +98,7 @@ impl Deployment<'_> {
             self.wait_until(OVERLAP_MAX, |this| this.keepers.copies(MAIN_SERVICE) == 2)?;
         expect(self.world, has_started, "the service runs twice")?;
 
+        // The operator drains the rival, which stops the second instance.
         self.drain(rival, rival)?;
         self.run_for(BREACH_MAX)?;
         self.end_breach()
@@ -106,7 +115,7 @@ impl Deployment<'_> {
         self.recover()?;
 
         self.world.votes.may_split_brain = true;
-        // Either all fence agents work, or none does.
+        // With 0 no fence agent fails, and with 1 every agent does.
         self.keepers.machines.fails_once_in = self.prng.below(2);
         split(self.world, &[host]);
         for &other in &others {
@@ -138,7 +147,8 @@ impl Deployment<'_> {
         }
         self.recover()?;
 
-        // The remaining holder needs the highest fencing token, or a data store would refuse it.
+        // Each holder of a lock gets a number, its *fencing token*. The remaining holder needs the
+        // highest one, or a data store that has seen the rival's token would refuse it.
         if !self.wait_until(OVERLAP_MAX, |this| !this.keepers.has_outranked_holder(this.world))? {
             return self.fail("tokens grow", "the remaining holder keeps a lower token".to_owned());
         }

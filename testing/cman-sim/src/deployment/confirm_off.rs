@@ -1,7 +1,8 @@
 //! Simulates `cman node confirm-off`, with which an operator declares that the absent nodes are
 //! off, so that the remaining nodes can continue without them.
 //!
-//! The steps are planned by the code of the real command. This module carries them out.
+//! The steps are planned by the code of the real command. This module carries them out. A parameter
+//! `on` is the host on which the operator gives the command.
 
 use cman_failover_plan::recovery::{AbsentNode, Purpose, Situation, Step, TieBreaker};
 use cman_node::Command;
@@ -16,7 +17,8 @@ use crate::{
 };
 
 /// After each step, the command waits for quorum. Its timeout is this multiple of the token
-/// timeout, or of the polling period of the witness if that is longer.
+/// timeout, or of the polling period of the witness (a tie-breaker on shared storage) if that is
+/// longer.
 const WAIT_FACTOR: u32 = 6;
 
 impl Deployment<'_> {
@@ -30,11 +32,12 @@ impl Deployment<'_> {
         let hosts = situation.absent.iter().filter_map(|node| self.world.host_of(node.id));
         self.declared_off.extend(hosts);
         // A checker forbids fencing a host that the members have stored as off. After a
-        // declaration, the nodes that continue may never have stored that.
+        // declaration, the nodes that continue may never have stored that, so the checker must
+        // forget those hosts.
         self.keepers.machines.known_off.clear();
 
-        // The first steps gain quorum, and are skipped once the node has it. The others need
-        // quorum.
+        // The steps in `for_quorum` gain quorum, and are skipped once the node has it. Those in
+        // `with_quorum` are skipped unless it has quorum.
         for (steps, needs_quorum) in [(plan.for_quorum, false), (plan.with_quorum, true)] {
             for step in steps {
                 // A node may have joined or failed during an earlier step.
@@ -58,6 +61,7 @@ impl Deployment<'_> {
                 }
             }
             Step::LowerVotes => {
+                // The ticket only matches a reply to its command, and no reply is read here.
                 let change = VoteChange::Expected { votes: current.votes };
                 _ = self.world.command(on, Command::ChangeVotes { ticket: 1, change });
             }
@@ -69,8 +73,8 @@ impl Deployment<'_> {
         }
 
         self.run_for(POLL_INTERVAL)?;
-        // The real command asks the daemon for the token timeout, because the tolerance may have
-        // lengthened the configured one.
+        // The real command asks the daemon for the token timeout, because the setting `tolerance`
+        // may have made it longer than the configured one.
         let token =
             status(self.world, on).map_or(token_timeout(self.world), |own| own.timing.token);
         let period = token.max(self.world.hosts[on].in_force().device_poll);
@@ -108,6 +112,8 @@ impl Deployment<'_> {
             None
         };
 
+        // The quorum rests on the witness if the members are no majority without its vote.
+        let device_votes = 0;
         Some(Situation {
             absent: absent.map(describe).collect(),
             quorate: fencing.quorate,
@@ -116,7 +122,7 @@ impl Deployment<'_> {
             tie_breaker,
             rests_on_witness: has_witness
                 && own.quorate
-                && !own.view_votes.is_majority(&members, 0),
+                && !own.view_votes.is_majority(&members, device_votes),
         })
     }
 }

@@ -31,7 +31,8 @@ struct Wait {
 type Deadlines = BTreeMap<Wait, Real>;
 
 impl Deployment<'_> {
-    /// Like [`Self::wait_until`], but reads the status on every host meanwhile.
+    /// Lets time pass until `is_over`, but no longer than `most`, and checks the status on every
+    /// host meanwhile. Returns whether `is_over` holds.
     pub(super) fn watch_failover(
         &mut self,
         most: Duration,
@@ -77,6 +78,7 @@ impl Deployment<'_> {
             let wait = Wait { host, service: service.name, view };
             let announced = match forecast.outlook {
                 Outlook::EndsWithin(left) => Some(now + nanos(left)),
+                // The status asks for an operator, although the failover needs none.
                 Outlook::NeedsAttention if service.state == ServiceState::Down => {
                     return self
                         .fail("no needless advice", format!("{wait:?}: {}", service.reason));
@@ -84,6 +86,7 @@ impl Deployment<'_> {
                 Outlook::Ends | Outlook::NeedsAttention => None,
             };
 
+            // A later announcement must not postpone the end, so the earliest one counts.
             let known = earlier.get(&wait).copied();
             let Some(deadline) = known.into_iter().chain(announced).min() else { continue };
             if now > deadline {

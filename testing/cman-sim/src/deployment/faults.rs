@@ -2,7 +2,8 @@
 //!
 //! None of these faults breaks an assumption on which the safety of locks rests, so no service may
 //! ever run twice because of them (INV-LOCK). The *keeper* is the program that runs the services of
-//! a node.
+//! a node, as systemd *units*. The *witness* is a tie-breaker that keeps a log on shared storage,
+//! its *store*.
 
 use cman_node::Command;
 use cman_replicated::locks::{LockKind, wait_after_loss};
@@ -51,6 +52,7 @@ impl Deployment<'_> {
     pub(super) fn inject_network_fault(&mut self, host: usize) {
         let other = self.draw_host();
         match self.prng.below(8) {
+            // In each such `match`, a case with several numbers is drawn more often.
             0 | 1 => _ = self.faults.inject(self.world, one_of(&mut self.prng, &NETWORK_FAULTS)),
             // `split` cuts the given hosts off from all others.
             2 => drop(split(self.world, &[host, other])),
@@ -88,6 +90,7 @@ impl Deployment<'_> {
                 4 => self.world.kill_daemon(host),
                 5 => self.world.stall(host, span),
                 6 => leave(self.world, host),
+                // The guard is the program that feeds the watchdog.
                 7 => self.keepers.machines.kill_guard(self.world, host),
                 _ => {
                     self.shut_down(host)?;
@@ -113,13 +116,15 @@ impl Deployment<'_> {
         self.wait_until(HAND_OVER_TIME, |this| !this.world.hosts[host].is_alive()).map(drop)
     }
 
-    /// The keeper, systemd or a unit fails, or readiness changes.
+    /// The keeper, systemd or a unit fails, or the hosts' readiness checks change their results.
+    /// Such a check says whether a host is fit to run a service.
     pub(super) fn inject_work_fault(&mut self, host: usize) {
+        // The index of a random service or job.
         let index = self.draw_work();
         let keeper_span = self.seconds_up_to(KEEPER_FAULT_SECONDS_MAX);
         let kind = self.prng.below(10);
-        let most = one_of(&mut self.prng, &UNIT_FAULT_SECONDS_MAX);
-        let span = self.seconds_up_to(most);
+        let seconds_max = one_of(&mut self.prng, &UNIT_FAULT_SECONDS_MAX);
+        let span = self.seconds_up_to(seconds_max);
         let until = self.world.hosts[host].clock.local(self.world.now) + span;
 
         let system = self.keepers.system(host);
@@ -142,8 +147,9 @@ impl Deployment<'_> {
         self.world.log(host, || what);
     }
 
-    /// The quorum device, the store of the witness or its program fails. A cluster without a
-    /// witness also gets a fault of the network.
+    /// The tie-breaker fails: a quorum device, the store of the witness, or the program that asks
+    /// the witness. A cluster without a witness gets a fault of the network in place of the last
+    /// two.
     pub(super) fn inject_arbiter_fault(&mut self, host: usize) {
         let span = self.seconds_up_to(STORE_FAULT_SECONDS_MAX);
         let token = self.world.cluster().token;
@@ -189,7 +195,8 @@ impl Deployment<'_> {
         self.repair_replication();
         for host in 0..self.layout.nodes {
             set_store_access(self.world, host, StoreAccess::default());
-            self.set_ready(host, true);
+            let is_ready = true;
+            self.set_ready(host, is_ready);
         }
         self.start_daemons();
     }
@@ -218,6 +225,7 @@ impl Deployment<'_> {
     pub(super) fn lose_for_good(&mut self, victim: usize) -> Check {
         let mut others = self.living_hosts();
         others.retain(|host| *host != victim);
+        // `disturb` is a random series of faults and commands.
         let Some(survivor) = self.prng.choose(&others) else { return self.disturb(victim) };
         match self.prng.below(6) {
             0 => self.shut_down(victim)?,
@@ -230,7 +238,8 @@ impl Deployment<'_> {
             3 => self.keepers.machines.reboot(self.world, survivor, Duration::from_secs(5)),
             _ => {}
         }
-        // Changes of the file may have removed nodes meanwhile.
+        // A change of the configuration may have removed the survivor meanwhile. No machine dies in
+        // that case.
         if self.is_configured(survivor) {
             if self.once_in(3) {
                 others.retain(|host| *host != survivor);
@@ -265,7 +274,9 @@ impl Deployment<'_> {
 
         let version = |number: u64| format!("config_version=\"{number}\"");
         let old = conf.parsed.config.config_version;
-        let text = conf.text.replace(&version(old), &version(old + 7));
+        let higher = old + 7;
+        let text = conf.text.replace(&version(old), &version(higher));
+        // Each service gets the prefix `my-`.
         let Ok(file) = Cluster::of_conf(text.replace("<service name=\"", "<service name=\"my-"))
         else {
             return self.fail("the file is usable", text);

@@ -4,6 +4,8 @@
 //! Most rounds repair their faults before they expect the services back. These rounds judge *while
 //! the fault lasts*, and by what a client would get rather than by what the nodes report. The
 //! *holder* is the host that runs a service, and the *standby* is the host that would take it over.
+//! A service consists of addresses and *steps*, such as systemd units, and may have a health
+//! *check*. The *witness* is a tie-breaker with a log on shared storage, its *store*.
 //!
 //! The time limits follow the table in `docs/manual/partial-failures.md`, "How long it takes".
 
@@ -66,7 +68,7 @@ const UNWRITABLE_STATE_TOLERATED: Duration = seconds(11);
 /// Both include a margin of 2 s.
 const STOP_TIMEOUT: Duration = seconds(62);
 const START_TIMEOUT: Duration = seconds(122);
-/// After this time, a failback that was pending has begun.
+/// After this time, a pending *failback*, the return of a service to its preferred node, has begun.
 const FAILBACK_DELAY: Duration = seconds(65);
 /// Each node may try the service once, but the service must then stay on a healthy one.
 const STARTS_MAX: u64 = 3;
@@ -93,7 +95,8 @@ pub(crate) enum Fault {
     Network(Cable),
     /// The service crashes while one machine cannot write to its state directory.
     StateDirectory,
-    /// The store of the witness hangs for one machine or for all, and the gateway may be down too.
+    /// The store of the witness hangs for one machine or for all. The gateway, which the nodes ping
+    /// to test their own network, may be down too.
     Store,
     /// The two copies of a DRBD resource lose their connection, but the cluster does not.
     Replication,
@@ -193,7 +196,8 @@ pub(super) struct Target {
 }
 
 impl Deployment<'_> {
-    /// A round with a random lasting fault.
+    /// A round with a random lasting fault. If the cluster does not suit that fault, `victim` gets
+    /// a series of ordinary faults instead.
     pub(super) fn break_some_part(&mut self, victim: usize) -> Check {
         let is_of_drbd = self.layout.has_drbd && self.once_in(8);
         let fault =
@@ -207,8 +211,8 @@ impl Deployment<'_> {
         let Some(target) = self.prepare_target(fault)? else { return Ok(false) };
         self.world.coverage.count_one(CoveragePoint::LastingFaults);
         self.world.log(target.holder, || format!("holds {} at {fault:?}", target.service.name));
-        let fencings = self.keepers.machines.fenced.len();
-        let starts = self.keepers.starts[target.index];
+        let fencings_before = self.keepers.machines.fenced.len();
+        let starts_before = self.keepers.starts[target.index];
 
         let broken = match fault {
             Fault::Network(_) | Fault::StateDirectory => {
@@ -219,6 +223,8 @@ impl Deployment<'_> {
         self.inject(fault, &target, broken)?;
         let aftermath = self.seconds_up_to(AFTERMATH_MAX.as_secs());
         if let Fault::Array(_) = fault {
+            // No node can run the service while the array is down. The time limit begins with its
+            // repair.
             let array_outage = seconds(20) + aftermath * 2;
             self.watch(fault, array_outage, Outage::Unavoidable)?;
             self.repair_parts();
@@ -235,7 +241,7 @@ impl Deployment<'_> {
             Fault::Array(_) | Fault::DiskOfStandby(_) | Fault::Store | Fault::Replication
         );
         let may_be_fenced = |host: usize| host == broken && fault.may_need_fencing();
-        let mut fenced = self.keepers.machines.fenced[fencings..].iter().copied();
+        let mut fenced = self.keepers.machines.fenced[fencings_before..].iter().copied();
         if let Some(host) = fenced.find(|host| !may_be_fenced(*host)) {
             self.fail("nothing is made worse", format!("{fault:?} got host {host} fenced"))?;
         }
@@ -243,7 +249,7 @@ impl Deployment<'_> {
             self.fail("nothing is made worse", format!("{fault:?} moved the service"))?;
         }
 
-        let restarts = self.keepers.starts[target.index] - starts;
+        let restarts = self.keepers.starts[target.index] - starts_before;
         if restarts > STARTS_MAX {
             self.fail("nothing is made worse", format!("{fault:?} caused {restarts} starts"))?;
         }
@@ -273,6 +279,7 @@ impl Deployment<'_> {
             return Ok(None);
         }
 
+        // In the simulation, the services with fencing are those that use a disk.
         let suits: fn(&ServiceConfig) -> bool = if fault.needs_disk() || fault == Fault::Replication
         {
             |service| service.fencing
@@ -295,6 +302,7 @@ impl Deployment<'_> {
         let Some(service) = services.find(|current| current.name == service.name) else {
             return Ok(None);
         };
+        // The cluster has a reserve if it says that it would survive the loss of a node.
         let has_reserve =
             self.redundancy(on).is_some_and(|facts| Loss::smallest(&facts).reserve() > 0);
         let lacks_check = fault == Fault::FailingCheck && service.check.is_none();
@@ -306,6 +314,8 @@ impl Deployment<'_> {
             });
         let is_ready = has_reserve && !lacks_check && !lacks_ping && self.looks_healthy(on);
 
+        // The standby is the first node that waits for the lock of the service. The empty prefix
+        // selects the requests for all locks.
         let requests = self.requests(on, "");
         let next = reports::Reports::of(&service.name, &requests).waiting().next();
         let standby = next.and_then(|report| self.world.host_of(report.node()));
@@ -347,6 +357,7 @@ impl Deployment<'_> {
                 if target.service.check.is_some() {
                     self.defects(holder).programs[index].is_unresponsive = true;
                 } else {
+                    // Without a check, a restart of the daemon makes the service lose its lock.
                     restart(&self.keepers, self.world, holder);
                 }
             }
@@ -357,14 +368,16 @@ impl Deployment<'_> {
             Fault::CrashOnLastNode => self.crash_on_last_node(target)?,
             Fault::Network(cable) => self.break_network(broken, cable),
             Fault::StateDirectory => {
-                self.world.set_state_unwritable(broken, true);
+                let is_unwritable = true;
+                self.world.set_state_unwritable(broken, is_unwritable);
                 self.crash(target);
             }
             Fault::Replication => self.cut_replication(),
             Fault::Store => {
                 let hosts = if self.once_in(2) { self.living_hosts() } else { vec![holder] };
+                let is_hanging = true;
                 for host in hosts {
-                    self.world.set_store_hanging(host, true);
+                    self.world.set_store_hanging(host, is_hanging);
                 }
                 let is_gateway_down = self.once_in(2);
                 self.world.set_gateway_down(is_gateway_down);
@@ -373,7 +386,8 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// The service crashes while all other nodes are drained. A back-off is pointless without
+    /// The service crashes while all other nodes are drained, and so may run no services. A
+    /// *back-off*, in which a node leaves a failed service to the others, is pointless without
     /// another node, so the service must be restarted at once.
     fn crash_on_last_node(&mut self, target: &Target) -> Check {
         let mut others = self.living_hosts();
@@ -387,6 +401,7 @@ impl Deployment<'_> {
         let starts = self.keepers.starts[target.index];
         let has_started = |this: &Self| this.keepers.starts[target.index] > starts;
         self.crash(target);
+        // The limit for the restart counts from the moment at which the service has stopped.
         self.wait_until(STOP, |this| has_started(this) || this.keepers.copies(target.index) == 0)?;
         let restart_delay_max = seconds(2);
         if !self.wait_until(restart_delay_max, has_started)? {
@@ -437,6 +452,7 @@ impl Deployment<'_> {
         let end = self.world.now + nanos(span);
         let outage_max = self.outage_max(fault);
         let mut down_since = BTreeMap::new();
+        // Since when the cluster has looked healthy although the fault has an effect.
         let mut hidden_since = None;
         while self.world.now < end {
             self.run_for(POLL_INTERVAL)?;

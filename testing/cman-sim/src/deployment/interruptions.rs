@@ -3,8 +3,9 @@
 //!
 //! The tolerance is a setting: the longest outage of the network, or pause of a machine, that the
 //! cluster must ride out. It applies to a *calm* cluster, in which all living hosts are members
-//! with a full lease. The exemptions refer to `docs/manual/failover-times.md`, "Limits of the
-//! tolerance".
+//! with a full *lease*, which is a node's renewable permission to act. The *witness* is a
+//! tie-breaker with a log on shared storage, its *store*. The cases that are exempt from the check
+//! are listed in `docs/manual/failover-times.md`, "Limits of the tolerance".
 
 use cman_config::combinations::Arbiter;
 use cman_node::Status;
@@ -52,7 +53,7 @@ pub(crate) enum Kind {
 /// The facts about membership that an interruption must not change.
 #[derive(PartialEq, Eq, Debug)]
 struct Membership {
-    /// The view of each living host.
+    /// The *ring* of each living host, which identifies a series of views with the same members.
     rings: Vec<Option<ViewName>>,
     quorum_losses: usize,
 }
@@ -60,9 +61,11 @@ struct Membership {
 /// The facts about a service that an interruption must not change.
 #[derive(PartialEq, Eq, Debug)]
 struct Holding {
-    /// The node that holds its lock, and the fencing token of that grant.
+    /// The node that holds its lock, and the fencing token, a number that grows with each new
+    /// holder.
     holder: Option<(NodeId, u64)>,
-    /// How often it has been started. `None` if it has an address.
+    /// How often it has been started. `None` if it has an address, for which the count is not
+    /// reliable.
     unit_starts: Option<u64>,
 }
 
@@ -120,6 +123,8 @@ impl Deployment<'_> {
         self.kill_machine(victim);
 
         self.run_for(tolerance + DETECTION_MARGIN + further_wait)?;
+        // `common_member` returns a host only if all living hosts share a view without the dead
+        // one.
         expect(self.world, self.common_member().is_some(), "the tolerance is paid for only once")?;
         self.recover()?;
         self.interrupt_everything()
@@ -131,7 +136,9 @@ impl Deployment<'_> {
         self.run_for(SETTLING_TIME)?;
         let tolerance = self.world.hosts[0].in_force().timing().tolerance;
         let between_deaths = tolerance / 4;
-        let after_second_death = tolerance + DETECTION_MARGIN + REPAIR_TIME / 5;
+        let slack = REPAIR_TIME / 5;
+        let after_second_death = tolerance + DETECTION_MARGIN + slack;
+        // Each pass kills a member other than the coordinator, and then waits.
         for delay in [between_deaths, after_second_death] {
             let coordinating_host = coordinator(self.world);
             let victim = self
@@ -207,6 +214,8 @@ impl Deployment<'_> {
 
         self.run_for(AFTERMATH)?;
         let after = self.holdings(on);
+        // If a daemon has restarted, for example by a fencing from an earlier round, services may
+        // move.
         if self.daemons() == daemons && after != before {
             let what = format!("{series:?} turned {before:?} into {after:?}");
             return self.fail("a tolerated interruption stops no service", what);
@@ -248,6 +257,7 @@ impl Deployment<'_> {
                 Vec::new()
             }
         };
+        // For the same reason as above, nodes that need the witness keep their access to its store.
         for host in cut_off {
             split(self.world, &[host]);
             set_store_access(
@@ -272,6 +282,7 @@ impl Deployment<'_> {
         self.world.coverage.count_one(CoveragePoint::ToleratedOutages);
         let deliveries =
             self.world.logged_deliveries().iter().filter(|delivery| Some(delivery.key) == key);
+        // A missing delivery is a violation only if the cluster has had time to catch up.
         let is_held_back = deliveries.count() < hosts.len() && gap >= REPAIR_TIME;
         let after = self.membership();
         if after != before || is_held_back {
@@ -288,7 +299,8 @@ impl Deployment<'_> {
         self.living_hosts().into_iter().map(|host| status(self.world, host))
     }
 
-    /// Whether all living hosts are members with a full lease, and none is late.
+    /// Whether all living hosts are members with a full lease, and none is late with its
+    /// heartbeats.
     pub(super) fn is_calm(&self) -> bool {
         let is_calm = |status: Status| {
             status.working && status.patience.has_long_lease && status.patience.late.is_empty()
@@ -300,6 +312,7 @@ impl Deployment<'_> {
             && self.statuses().all(|status| status.is_some_and(is_calm))
     }
 
+    /// The id of each host's daemon. It changes with each restart.
     fn daemons(&self) -> Vec<Option<MemberId>> {
         self.world.hosts.iter().map(|host| host.me()).collect()
     }

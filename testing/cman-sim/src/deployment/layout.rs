@@ -1,8 +1,9 @@
 //! Draws a random `cluster.conf`.
 //!
 //! The table [`SIMULATED`] lists the combinations of cluster size, fencing and *arbiter* that are
-//! to be simulated. The arbiter is whatever decides an even split, such as a witness or a preferred
-//! node. A [`Layout`] is one such combination, from which the text of the file is generated.
+//! to be simulated. The arbiter is whatever decides an even split, such as a *witness* (a vote on
+//! shared storage) or a preferred node. A [`Layout`] is one such combination, from which the text
+//! of the file is generated.
 
 use cman_config::{
     Diagnostics, GuardConfig,
@@ -25,9 +26,9 @@ const SIZE_WEIGHT: usize = 24;
 struct Times {
     token_ms: u64,
     poll_ms: u64,
-    /// `post_fail_delay`, in seconds.
+    /// `post_fail_delay`: the wait before a failed node is fenced, in seconds.
     fail_delay: u64,
-    /// `post_join_delay`, in seconds.
+    /// `post_join_delay`: the wait after a join before absent nodes are fenced, in seconds.
     join_delay: u64,
 }
 
@@ -62,7 +63,8 @@ pub(crate) struct Layout {
     pub(crate) fencing: FenceKind,
     /// Whether a witness has its log on a shared disk.
     pub(crate) has_disk: bool,
-    /// The feature level at the start. A maintenance may raise it later.
+    /// The feature level at the start, which says which features the cluster may use. A command
+    /// that needs a newer feature may raise it later.
     pub(crate) level: FeatureLevel,
     /// Whether the first service has its data on a DRBD resource of the first two hosts.
     pub(crate) has_drbd: bool,
@@ -72,7 +74,8 @@ pub(crate) struct Layout {
     pub(crate) tolerance_ms: Option<u64>,
 }
 
-/// The guard as `cman fence watchdog` sets it up, with a timeout that fits the tolerance.
+/// The element for the *guard*, the program that lets the watchdog reset a node without quorum. It
+/// is as `cman fence watchdog` writes it, with a timeout that fits the tolerance.
 fn guard_element(tolerance_ms: Option<u64>) -> String {
     let timeout = GuardConfig::timeout_for(Duration::from_millis(tolerance_ms.unwrap_or(0)));
     if timeout == GuardConfig::TIMEOUT_DEFAULT {
@@ -110,6 +113,7 @@ impl Layout {
     /// Draws a layout. `nodes` prescribes the number of nodes, and `only` the arbiter.
     pub(super) fn draw(prng: &mut Prng, nodes: Option<usize>, only: Option<Arbiter>) -> Self {
         let rows = SIMULATED.iter().filter(|row| only.is_none_or(|only| row.arbiter == only));
+        // Each row is repeated by its weight, so that a uniform draw follows the weights.
         let rows = rows.flat_map(|row| core::iter::repeat_n(row, row.percent));
         let row = one_of(prng, &rows.collect::<Vec<_>>());
 
@@ -123,6 +127,7 @@ impl Layout {
         let counts = row.nodes.clone().flat_map(|count| core::iter::repeat_n(count, weight(count)));
         let nodes = nodes.unwrap_or(one_of(prng, &counts.collect::<Vec<_>>()));
 
+        // A prescribed number of nodes may not fit the row, and the cluster then gets no arbiter.
         let arbiter = if row.nodes.contains(&nodes) { row.arbiter } else { Arbiter::Majority };
         Self::new(nodes, arbiter, one_of(prng, row.fencing))
     }
@@ -154,10 +159,12 @@ impl Layout {
         let nodes: String = (0..self.nodes).map(|host| self.node(host, prng)).collect();
         let Times { token_ms, poll_ms, fail_delay, join_delay } =
             if self.has_default_times { Times::DEFAULT } else { Times::draw(prng) };
-        let is_drawn = !self.has_default_times && self.level >= FeatureLevel::TOLERANCE;
-        let tolerance_ms = if is_drawn { draw_tolerance_ms(prng) } else { self.tolerance_ms };
+        let draws_tolerance = !self.has_default_times && self.level >= FeatureLevel::TOLERANCE;
+        let tolerance_ms =
+            if draws_tolerance { draw_tolerance_ms(prng) } else { self.tolerance_ms };
         let tolerance = tolerance_ms.map(|ms| format!(r#" tolerance="{ms}""#)).unwrap_or_default();
 
+        // The witness may name an address that the nodes ping to test their own network.
         let ping =
             if self.level >= FeatureLevel::WITNESS_PING { r#" ping="10.0.0.254""# } else { "" };
         let settings = format!(r#"id="sim" poll="{poll_ms}"{ping}"#);
@@ -199,7 +206,7 @@ impl Layout {
         let id = host + 1;
         let start = format!(r#"<clusternode name="{name}" nodeid="{id}""#);
 
-        // The third node sometimes only votes, or has two votes.
+        // The third node sometimes only votes and runs no services, or has two votes.
         let votes = match prng.below(6) {
             0 if host == 2 => return format!("{start} votes_only=\"1\"/>\n"),
             1 if host == 2 && self.arbiter != Arbiter::Device => 2,

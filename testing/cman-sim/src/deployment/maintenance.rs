@@ -2,8 +2,9 @@
 //!
 //! `cman maintenance begin --outage` changes the configuration, so that the cluster has *long
 //! timeouts* and rides out the announced outage. The maintenance ends by a command or at a given
-//! time. The long timeouts stay in effect after that until the leases that were granted under them
-//! have expired.
+//! time. The long timeouts stay in effect after that until the *leases*, the nodes' permissions to
+//! act, that were granted under them have expired. A parameter `on` is the host on which a command
+//! is given.
 
 use cman_config::{Covered, Maintenance, combinations::Arbiter};
 use cman_node::Command;
@@ -57,6 +58,7 @@ impl Deployment<'_> {
                 && let Some(next) = self.changed(on, cman_edit::end_maintenance)
             {
                 self.world.coverage.count_one(CoveragePoint::MaintenancesExpired);
+                // The cluster key stays the one in use, which is the first in `keys`.
                 let file = self.world.config_file(&next, self.world.hosts[on].keys[0]);
                 _ = self.world.command(on, Command::ProposeConfig(file));
             }
@@ -85,7 +87,8 @@ impl Deployment<'_> {
 
     /// Begins a short maintenance, or ends the present one. The other nodes may miss that change.
     pub(super) fn toggle_maintenance(&mut self, on: usize) -> Check {
-        // A maintenance raises the level to 3. Most runs that start below it should stay there.
+        // A maintenance raises the cluster's feature level to 3. Most runs that start at a lower
+        // level should stay there, so that the lower levels are tested too.
         if !self.has_level_3(on) && !self.once_in(6) {
             return Ok(());
         }
@@ -101,6 +104,7 @@ impl Deployment<'_> {
                 })
             }
         };
+        // `switch_alone` tries to keep the change from reaching the other nodes.
         if self.once_in(2) { self.switch_alone(on, toggle) } else { toggle(self).map(drop) }
     }
 
@@ -125,8 +129,8 @@ impl Deployment<'_> {
     /// A round with a maintenance that goes as planned. The announced outage must have no effect,
     /// the maintenance must end, and a short outage just after the end must have no effect either.
     pub(super) fn maintain(&mut self, on: usize) -> Check {
-        // Below level 3, the command would have to raise the feature level, which fails while a
-        // node is absent (CF-11).
+        // Below feature level 3, the command would have to raise the feature level, which fails
+        // while a node is absent (CF-11).
         if !self.has_level_3(on) {
             return Ok(());
         }
@@ -139,6 +143,7 @@ impl Deployment<'_> {
         }
 
         let outage = if self.once_in(LONGEST_OUTAGE_ONCE_IN) { OUTAGE_MAX } else { OUTAGE_MIN };
+        // The maintenance either expires by itself, or lasts so long that a command has to end it.
         let expires = self.once_in(2);
         self.begin_maintenance(on, outage, if expires { outage } else { DAY })?;
         let length = if self.once_in(2) { outage } else { up_to(&mut self.prng, outage) };
@@ -160,7 +165,7 @@ impl Deployment<'_> {
         self.wait_until(outage * 2, |this| !this.has_long_timeouts(on)).map(drop)
     }
 
-    /// The holder of a service dies during a maintenance. Its fencing must begin once the long
+    /// The node that runs a service dies during a maintenance. Its fencing must begin once the long
     /// timeout and `fence_delay` have passed, and its services must move without a further wait.
     /// The remaining nodes must be able to end the maintenance, and to go through another one.
     pub(crate) fn die_in_maintenance(&mut self, fence_delay: Duration) -> Check {
@@ -185,6 +190,7 @@ impl Deployment<'_> {
             self.wait_until(AGENT_AND_START_TIME, |this| this.has_taken_over(victim))?;
         expect(self.world, has_moved, "the services wait for no further lease")?;
 
+        // From here on, no node may lose quorum. `kept_quorum` checks that at the end.
         self.world.lost_quorum.clear();
         let on = self.draw_host();
         let has_ended = self.edit(on, "maintenance end", cman_edit::end_maintenance)?;
@@ -195,7 +201,8 @@ impl Deployment<'_> {
     }
 
     /// One of four machines is off during a maintenance, and another one reboots. The two that are
-    /// left have quorum with the witness, and must keep delivering messages.
+    /// left have quorum with the vote of the witness, a tie-breaker on shared storage, and must
+    /// keep delivering messages.
     pub(crate) fn reboot_beside_absent_node(&mut self) -> Check {
         const OBSERVER: usize = 0;
         const REBOOTING: usize = 2;
@@ -214,7 +221,9 @@ impl Deployment<'_> {
         self.shut_down(REBOOTING)?;
         self.keepers.machines.reboot(self.world, REBOOTING, REBOOT_TIME);
 
-        // No message is delivered during a ballot, which is the vote on a new view.
+        // No message is delivered during a ballot, which is the vote on a new view. So a ballot
+        // must not last longer than `REPAIR_TIME`, the delay that messages may have after an
+        // interruption.
         let is_frozen = |this: &Self| {
             status(this.world, OBSERVER)
                 .is_some_and(|own| own.patience.ballot_age > Some(REPAIR_TIME))

@@ -96,7 +96,7 @@ const BOOT_TIME_MAX: Duration = Duration::from_secs(8);
 /// The state of one run.
 pub(crate) struct Deployment<'a> {
     world: &'a mut World,
-    /// The machines, with the programs that run services and jobs on them.
+    /// The machines, with their *keepers*: the programs that run services and jobs under locks.
     keepers: Keepers,
     /// The world has one spare host, which is off at first. `layout.nodes` counts the spare host
     /// once it has become a node.
@@ -109,12 +109,14 @@ pub(crate) struct Deployment<'a> {
     names: u32,
     /// The state with which each daemon decides when to end a maintenance.
     maintenance_ends: BTreeMap<MemberId, MaintenanceEnd>,
-    /// Set if the partner of the last DRBD node that died knew that its own copy was current.
+    /// When one of the two hosts with a DRBD copy dies, this records whether the other one knew
+    /// that its own copy was current.
     surviving_proof: Option<replication::CopyProof>,
 }
 
-/// Runs one seed. If the cluster has a witness, that is on a shared disk for odd seeds. With
-/// `only_disks`, every cluster has a witness on a shared disk.
+/// Runs one seed. If the cluster has a *witness*, a tie-breaker with a log on shared storage, that
+/// log is on a shared disk for odd seeds. With `only_disks`, every cluster has a witness on a
+/// shared disk.
 pub(crate) fn run(run_options: &RunOptions, only_disks: bool) -> Outcome {
     // The constant keeps these draws apart from those of other kinds of runs with the same seed.
     let mut prng = Prng::new(run_options.seed ^ 0x6465_706c_6f79);
@@ -122,7 +124,8 @@ pub(crate) fn run(run_options: &RunOptions, only_disks: bool) -> Outcome {
     let layout = Layout::draw(&mut prng, run_options.nodes, required_arbiter);
 
     let has_disk = only_disks || run_options.seed % 2 == 1;
-    // Clusters that were upgraded from 0.3.0 stay at level 2, which has no witness on a disk.
+    // Clusters that were upgraded from 0.3.0 stay at feature level 2, which has no witness on a
+    // disk.
     let is_upgraded = !has_disk && run_options.seed % 4 == 2;
     // Of the other clusters, one in seven has level 4.
     let level = match run_options.seed % 7 {
@@ -136,6 +139,7 @@ pub(crate) fn run(run_options: &RunOptions, only_disks: bool) -> Outcome {
 
 /// Runs one seed whose first service has its data on DRBD.
 pub(crate) fn run_with_drbd(run_options: &RunOptions) -> Outcome {
+    // As in `run`, the constant gives this kind of run its own random numbers.
     let mut prng = Prng::new(run_options.seed ^ 0x6472_6264);
     let layout = Layout::draw_for_drbd(&mut prng, run_options.nodes);
     run_layout(run_options, layout, prng)
@@ -144,6 +148,7 @@ pub(crate) fn run_with_drbd(run_options: &RunOptions) -> Outcome {
 fn run_layout(run_options: &RunOptions, layout: Layout, mut prng: Prng) -> Outcome {
     let cluster = layout.cluster(&mut prng);
     let RunOptions { log, live, frames, .. } = *run_options;
+    // In half of the runs, the clocks drift.
     let drift = prng.below(2) == 0;
 
     // Checking the status of every node is slow, so most runs skip it. A simulated quorum device
@@ -151,6 +156,7 @@ fn run_layout(run_options: &RunOptions, layout: Layout, mut prng: Prng) -> Outco
     let check_states = layout.arbiter == Arbiter::Device || prng.below(8) == 0;
     let options =
         Options { check_states, log, live, frames, drift, ..Options::quiet(prng.next_u64()) };
+    // If the file is unusable, a world of one node is built only to report that violation.
     let mut world = World::new(cluster.clone().unwrap_or_else(|_| Cluster::plain(1)), options);
 
     let check = match cluster {
@@ -202,7 +208,7 @@ impl<'a> Deployment<'a> {
     /// Starts all machines, and adds the services.
     pub(crate) fn install(&mut self) -> Check {
         self.recover()?;
-        // Work 0 is a job.
+        // There are `RESOURCES` indices of work. Index 0 is a job, and the others are services.
         for index in MAIN_SERVICE..RESOURCES {
             if index == MAIN_SERVICE || self.once_in(2) {
                 self.introduce_service(index)?;
@@ -233,9 +239,9 @@ impl<'a> Deployment<'a> {
         let victim = self.draw_victim();
         // The width of each range is the weight of that kind of round.
         match self.prng.below(TOTAL_WEIGHT) {
-            // With DRBD, some kinds are replaced. They could give a lock two holders, which the
-            // protection of the copies assumes never to happen (INV-LOCK, INV-COPY), or they check
-            // times that are longer with DRBD.
+            // With DRBD, this first arm replaces some of the kinds below. Those either could give a
+            // lock two holders, which the protection of the copies assumes never to happen
+            // (INV-LOCK, INV-COPY), or check time limits that are longer with DRBD.
             0..3 | 13..18 | 58.. if self.layout.has_drbd => self.disturb_replication(victim),
             0 | 1 => self.break_assumption(victim),
             2 => self.reinstall(victim),
@@ -290,7 +296,8 @@ impl<'a> Deployment<'a> {
         }
         if self.once_in(8) {
             let host = self.draw_host();
-            self.world.set_state_unwritable(host, true);
+            let is_unwritable = true;
+            self.world.set_state_unwritable(host, is_unwritable);
         }
     }
 
@@ -303,6 +310,7 @@ impl<'a> Deployment<'a> {
         } else {
             split(self.world, &[victim]);
         }
+        // Give the others time to notice that the victim is gone.
         self.run_for(self.world.cluster().token + self.world.cluster().timing().usual_token)?;
 
         for _ in 0..self.prng.below(EVENTS_MAX) {
@@ -325,7 +333,8 @@ impl<'a> Deployment<'a> {
 
         for number in 0..=self.prng.below(EVENTS_MAX) {
             let host = if self.once_in(4) { self.draw_host() } else { victim };
-            // The first event must not be a repair, so it is drawn from the numbers 0 to 5 only.
+            // The first event is drawn from the numbers 0 to 5 only: a fault of the network or of a
+            // machine, or a command. In particular, it is never a repair.
             let choices = if number == 0 { 6 } else { 12 };
             match self.prng.below(choices) {
                 0..3 => self.inject_network_fault(host),
@@ -373,7 +382,8 @@ impl<'a> Deployment<'a> {
         self.run_observing(span, |_| {})
     }
 
-    /// Lets time pass, and calls `observe` at least once a second.
+    /// Lets time pass, and calls `observe` at least once a second. At each full second, the daemons
+    /// check whether a maintenance has expired.
     fn run_observing(&mut self, span: Duration, mut observe: impl FnMut(&Self)) -> Check {
         let end = self.world.now + nanos(span);
         let interval = nanos(maintenance::END_CHECK_INTERVAL);

@@ -4,7 +4,8 @@
 //! A single server without cman would simply wait for such a problem to end. So these rounds count
 //! the *cost* that cman adds: the starts and kills of the service, and the machines that are
 //! fenced. The limits follow `docs/manual/partial-failures.md`, "When cman intervenes" and "Stops".
-//! The *holder* is the host that runs the service.
+//! The *holder* is the host that runs the service, and an *array* is the shared storage of all
+//! hosts.
 
 use cman_config::combinations::FenceKind;
 use cman_service::check_result::FailureKind;
@@ -26,8 +27,9 @@ use crate::{
 const INVARIANT: &str = "no harm";
 /// Long enough for a service that moves in circles to come around twice.
 const LONG: Duration = seconds(450);
-/// How often a node can take a service within [`LONG`]. Its back-offs of 10, 20, 40, 80 and 160 s
-/// fit into that time, but the next one of 300 s does not.
+/// How often a node can take a service within [`LONG`]. After each failure it must wait before it
+/// takes the service again. These *back-offs* of 10, 20, 40, 80 and 160 s fit into that time, but
+/// the next one of 300 s does not.
 const TURNS_WITHIN_LONG: u64 = 6;
 /// How long a program needs to recover. That is longer than cman waits for a health check to pass,
 /// so the recovery would never finish if cman kept moving the service.
@@ -64,13 +66,14 @@ pub(crate) enum SharedProblem {
     Freeze,
     /// An operator moves the service while a backup has frozen its file system.
     MoveDuringFreeze,
-    /// The array is so slow that the checks time out, but the probes still get through.
+    /// The array is so slow that the checks time out, but cman's own test reads of the disk still
+    /// get through.
     SlowArray,
     /// The array hangs for longer than the storage timeout, and returns for the holder last.
     StaggeredArray,
     /// The program is broken on every node, so that it neither starts nor stops.
     WrongStop,
-    /// The holder can start no process.
+    /// The holder is so short of resources that it can start no process.
     Shortage,
     /// The holder loses quorum, and its program is too slow to stop before the watchdog fires.
     SlowStopWithoutQuorum,
@@ -106,6 +109,7 @@ impl SharedProblem {
         Self::Shutdown,
     ];
 
+    /// The highest cost that is allowed in a cluster of `nodes` nodes. `u32::MAX` means no limit.
     const fn cost_max(self, nodes: u64) -> Cost {
         let nothing = Cost { starts: 0, kills: 0, fencings: 0 };
         match self {
@@ -139,7 +143,8 @@ impl SharedProblem {
 }
 
 impl Deployment<'_> {
-    /// A round with a random problem.
+    /// A round with a random problem. If the cluster does not suit that problem, `victim` gets a
+    /// series of ordinary faults instead.
     pub(super) fn suffer_some_shared_problem(&mut self, victim: usize) -> Check {
         let problem = one_of(&mut self.prng, SharedProblem::ALL);
         if self.suffer_shared(problem)? { Ok(()) } else { self.disturb(victim) }
@@ -164,7 +169,8 @@ impl Deployment<'_> {
         let before = self.cost_so_far(&target);
         self.run_problem(problem, &target)?;
         let after = self.cost_so_far(&target);
-        // A machine that its watchdog resets may be switched off as well, for the same loss.
+        // A machine that its watchdog resets may be switched off as well, for the same loss. That
+        // counts as one fencing.
         let mut fenced = self.keepers.machines.fenced[before.fencings..].to_vec();
         fenced.dedup();
         let cost = Cost {
@@ -174,7 +180,8 @@ impl Deployment<'_> {
         };
 
         let mut allowed = problem.cost_max(self.layout.nodes as u64);
-        // An operator who asks for a failback accepts one more move.
+        // With `failback`, a service that has moved returns to its preferred node. That is one more
+        // start, which the operator has asked for.
         allowed.starts += u64::from(target.service.failback && allowed.starts > 0);
         if cost.starts > allowed.starts
             || cost.kills > allowed.kills
@@ -229,6 +236,7 @@ impl Deployment<'_> {
                 self.break_on_all_hosts(index, kind, |program| {
                     program.overloaded_after = Some(after)
                 });
+                // cman leaves a busy program running, so its alarm lasts.
                 if kind == FailureKind::Busy {
                     self.expect_alarm(problem, LONG)?;
                 } else {
@@ -256,10 +264,13 @@ impl Deployment<'_> {
                     self.move_service(holder, &target.service.name, MoveTarget::Elsewhere);
                 }
                 self.expect_alarm(problem, length)?;
-                let chain = &mut self.keepers.system(holder).units[index];
-                let was_thawed_by_cman = !chain.is_frozen;
-                chain.is_frozen = false;
-                if was_thawed_by_cman || chain.is_stopping() {
+
+                // The backup ends. Until now, cman must neither have thawed the file system nor
+                // have begun to stop the service.
+                let units = &mut self.keepers.system(holder).units[index];
+                let was_thawed_by_cman = !units.is_frozen;
+                units.is_frozen = false;
+                if was_thawed_by_cman || units.is_stopping() {
                     return self
                         .fail(INVARIANT, "a frozen file system was not left alone".to_owned());
                 }
@@ -314,6 +325,7 @@ impl Deployment<'_> {
         }
     }
 
+    /// For the time [`LONG`], the last unit of the service can neither start nor stop on any host.
     fn break_program_everywhere(&mut self, target: &Target) -> Check {
         let last_step = target.service.steps.len() - 1;
         let set_broken_until = |this: &mut Self, until| {

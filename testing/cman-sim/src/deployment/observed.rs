@@ -3,8 +3,8 @@
 //!
 //! The simulator runs the protocol of each node, but not the daemon around it. Real daemons
 //! exchange *announcements* about their own state. Here these are computed directly from the status
-//! of the other members, and the reports of the witness are derived from whether a node has its
-//! vote.
+//! of the other members, and the reports about the *witness*, a tie-breaker on shared storage, are
+//! derived from whether a node has its vote.
 
 use cman_config::Config;
 use cman_diagnosis::{Announced, LongWaits, Machine, Observations, alarms, maintenance, replies};
@@ -19,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Deployment;
 use crate::{scenarios::helpers::status, world::World};
 
-/// The status of a host, in which every node is shown as running its fence service. The simulated
-/// fence services always run, but do not report that.
+/// The status of a host, in which every node is shown as running its fence service, the program
+/// that fences other nodes. The simulated fence services always run, but do not report that.
 pub(crate) fn status_with_fencers(world: &World, on: usize) -> Option<Status> {
     let mut own = status(world, on)?;
     for node in &mut own.nodes {
@@ -29,7 +29,7 @@ pub(crate) fn status_with_fencers(world: &World, on: usize) -> Option<Status> {
     Some(own)
 }
 
-/// The status of each member of a node's view whose daemon is running.
+/// The status of each member of the view in `own`, except those whose daemon is not running.
 pub(crate) fn member_statuses(world: &World, own: &Status) -> BTreeMap<NodeId, Status> {
     let members = own.view.iter().flat_map(|view| view.nodes());
     members.filter_map(|node| Some((node, status(world, world.host_of(node)?)?))).collect()
@@ -91,8 +91,10 @@ impl Deployment<'_> {
             config: &parsed.config,
             fencing: &parsed.fencing,
             status: &own,
+            // The empty prefix selects the requests for all locks.
             locks: &self.requests(on, ""),
             expected_requests: BTreeSet::new(),
+            // Every configured node counts as having been seen, and each absent one as silent.
             seen_nodes: own.nodes.iter().map(|node| node.id).collect(),
             silent_nodes: own
                 .nodes
@@ -117,6 +119,7 @@ impl Deployment<'_> {
 
     /// Whether `cman check` on a host would say OK.
     pub(super) fn looks_healthy(&self, on: usize) -> bool {
+        // No past outages are passed in.
         let health =
             |seen: Observations<'_>| with_facts(&seen, &[], |facts| Verdict::of(facts).health);
         self.observe(on, health) == Some(Health::Good)

@@ -31,8 +31,9 @@ use cman_types::{
 use core::time::Duration;
 use std::{rc::Rc, sync::Arc};
 
+/// The client session in which the operator's requests reach a daemon.
 const OPERATOR: Session = Session(1 << 31);
-/// The index of the service that has only addresses, and no unit.
+/// The index of the service that has only addresses, and no systemd unit.
 const ADDRESS_ONLY_SERVICE: usize = 2;
 /// For how long the operator waits for a change to come into force.
 const CHANGE_TIME: Duration = Duration::from_secs(2);
@@ -88,6 +89,7 @@ impl Deployment<'_> {
     ) -> Result<bool, Violation> {
         let Some(next) = self.changed(on, change) else { return Ok(false) };
         self.world.log(on, || format!("runs `cman {command}`"));
+        // The first key is the one in use, and it stays so.
         self.submit(on, &next, self.world.hosts[on].keys[0])
     }
 
@@ -99,14 +101,16 @@ impl Deployment<'_> {
         self.submit(on, &next, newest_key.map(|id| id.wrapping_add(1)))
     }
 
-    /// `cman node drain`
+    /// `cman node drain`, after which `host` runs no services.
     pub(super) fn drain(&mut self, on: usize, host: usize) -> Result<bool, Violation> {
-        self.set_drained(on, host, true)
+        let drains = true;
+        self.set_drained(on, host, drains)
     }
 
     /// `cman node resume`
     pub(super) fn undrain(&mut self, on: usize, host: usize) -> Result<bool, Violation> {
-        self.set_drained(on, host, false)
+        let drains = false;
+        self.set_drained(on, host, drains)
     }
 
     fn set_drained(&mut self, on: usize, host: usize, drains: bool) -> Result<bool, Violation> {
@@ -138,6 +142,7 @@ impl Deployment<'_> {
         }
 
         let has_fencing = index == MAIN_SERVICE && self.layout.fencing != FenceKind::Unfenced;
+        // `None` tells `add_service` that the service has no unit.
         let fencing = if has_unit { Some(has_fencing) } else { None };
         let is_added = self.add_service(on, index, fencing)?;
         if is_added {
@@ -160,6 +165,8 @@ impl Deployment<'_> {
         let name = node_name(about);
         let id = self.world.hosts[about].node;
         let service = config.services.get(self.prng.index(config.services.len().max(1)));
+        // A node may be removed, or be limited to voting, only if two others can still run
+        // services.
         let has_spare_node = config.working_nodes().count() > 2 && self.living_hosts().len() > 2;
 
         // If the drawn command does not apply, the node is drained or resumed instead.
@@ -208,6 +215,7 @@ impl Deployment<'_> {
                 let target = one_of(&mut self.prng, &targets);
                 self.move_service(on, name, target);
             }
+            // Renames the service, by appending an `x`.
             3 => _ = self.replace(on, &format!("name=\"{name}\""), &format!("name=\"{name}x\""))?,
             _ => {
                 let command = format!("service remove {name}");
@@ -216,6 +224,7 @@ impl Deployment<'_> {
                     let fencing = if service.steps.is_empty() {
                         None
                     } else {
+                        // The service sometimes comes back with the opposite setting for fencing.
                         let toggles_fencing = self.once_in(5);
                         Some(service.fencing != toggles_fencing)
                     };
@@ -226,7 +235,9 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Changes the tolerance, the polling period of the witness or the token timeout.
+    /// Changes one of three times: the tolerance for outages, the polling period of the witness (a
+    /// tie-breaker on shared storage), or the token timeout, after which a silent node counts as
+    /// dead.
     fn change_times(&mut self, on: usize, conf: &Conf) -> Check {
         let config = &conf.parsed.config;
         if config.feature_level >= FeatureLevel::TOLERANCE
@@ -249,7 +260,8 @@ impl Deployment<'_> {
         self.switch_alone(on, |this| this.replace(on, &old, &new))
     }
 
-    /// Changes the time that the guard gives programs to stop after a loss of quorum.
+    /// Changes the time that the guard, which feeds the watchdog, gives programs to stop after a
+    /// loss of quorum.
     fn change_guard(&mut self, on: usize, conf: &Conf) -> Check {
         let Some(guard) = &conf.parsed.config.guard else { return Ok(()) };
         let element = |seconds| format!("<guard stop_time=\"{seconds}\"");
@@ -282,6 +294,7 @@ impl Deployment<'_> {
         change(self)?;
         if is_missed {
             split(self.world, &[on]);
+            // This removes the filter with which `withhold_installs` has dropped the messages.
             self.world.script = None;
         }
         Ok(())
@@ -294,6 +307,8 @@ impl Deployment<'_> {
         let step = FenceStep::Done {
             at,
             agent: "administrator".into(),
+            // The period says which loss of the node is meant. A special value names a former
+            // machine.
             period: match machine {
                 FencedMachine::Current => None,
                 FencedMachine::Former => Some(FORMER_MACHINE),

@@ -3,7 +3,8 @@
 //! A service must come back without an operator if the healthy nodes could have quorum, could fence
 //! the others, and could run it. This module decides that from the injected faults and the
 //! configuration, not from what the nodes claim. The *holder* is the host on which a service runs
-//! or is stuck.
+//! or is stuck. A [`Mishap`] is one injected fault, and the *witness* is a tie-breaker with a log
+//! on shared storage, its *store*.
 //!
 //! The outages that are accepted nevertheless are in `docs/manual/partial-failures.md`, in the
 //! table "Two things at once", unless a comment names another place.
@@ -86,9 +87,9 @@ impl Deployment<'_> {
     /// Whether the vote of a connected host cannot be expected.
     ///
     /// A node whose service cannot be stopped leaves the cluster in order to be fenced. It cannot
-    /// foresee that a second fault will take away another vote. That is no excuse if the second
-    /// fault is a hang too, because nodes must leave one at a time. A node that cannot write its
-    /// state is never counted on.
+    /// foresee that a second fault will take away another vote. So its absence is excused, unless
+    /// the second fault also keeps a service from stopping: two such nodes must leave one at a
+    /// time. A node that cannot write its state is never counted on.
     fn has_reason_to_be_absent(&self, situation: &Situation, host: usize) -> bool {
         let [(_, first_victim), (second, _)] = situation.mishaps;
         let has_left = self.keepers.machines.has_dropped_out(host) && host == first_victim;
@@ -105,7 +106,8 @@ impl Deployment<'_> {
         let all_votes: u32 = cluster.votes.iter().map(|(_, votes)| votes).sum();
 
         if self.layout.arbiter == Arbiter::Device {
-            // The simulated server gives its vote only while it reaches a single side.
+            // The simulated server of the quorum device gives its one vote only while it reaches a
+            // single side. A firewall between the nodes leaves it connected to both.
             let device_votes = u32::from(!situation.includes(Mishap::FIREWALLS));
             let all_votes_with_device = all_votes + 1;
             return (votes + device_votes) * 2 > all_votes_with_device;
@@ -159,20 +161,23 @@ impl Deployment<'_> {
             return false;
         }
 
-        // Without a health check, nothing but a failback stops such a service. That is a planned
-        // stop, which has no time limit, because it looks like the slow stop of a large database
-        // (KP-28; section "Stops" of the manual page).
+        // Suppose that the service would hang in its stop. Without a health check, only a failback
+        // (its return to the preferred node) tries to stop it. That is a planned stop, which has no
+        // time limit, because it looks like the slow stop of a large database (KP-28; section
+        // "Stops" of the manual page).
         let never_stops = holder.is_some_and(|host| situation.hits(host, &[Mishap::EndlessStop]));
         if never_stops && service.failback && service.check.is_none() {
             return false;
         }
 
+        // A service with fencing starts only if no host stands in its way.
         !service.fencing
             || (0..self.layout.nodes)
                 .all(|host| self.could_stop_blocking(situation, quorate, holder, host))
     }
 
-    /// Whether a host is no obstacle to the start of a service with fencing, or could be removed.
+    /// Whether a host does not block the start of a service with fencing, or could be fenced or
+    /// leave so that it no longer does.
     fn could_stop_blocking(
         &self,
         situation: &Situation,
@@ -185,7 +190,8 @@ impl Deployment<'_> {
         }
 
         // A holder whose service cannot be stopped has to leave and be fenced. It may stay if that
-        // is impossible or would do more harm, but only with an alarm that tells the operator.
+        // is impossible or would do more harm, but only with an alarm that tells the operator. So
+        // without an alarm, the outage counts as needless in any case.
         if holder == Some(host) && situation.hits(host, Mishap::HANGS) {
             let has_alarm =
                 departure::with_facts(self.world, host, |facts| facts.alarm()).is_some();
@@ -217,9 +223,10 @@ impl Deployment<'_> {
 
     /// Whether a pair was split, and the node that could run a service has lost to one that cannot.
     ///
-    /// That counts only where the tie-breaker considers the services. A witness considers all
-    /// obstacles, and `two_node` only a drain. Both nodes must also have had time to learn of the
-    /// obstacle before the split.
+    /// That counts only where the tie-breaker considers the services. A witness considers every
+    /// *obstacle*, which is a reason why a node would not take a service. `two_node` considers only
+    /// whether the operator has drained the node. Both nodes must also have had time to learn of
+    /// the obstacle before the split.
     fn has_wrong_side_won(
         &self,
         situation: &Situation,
@@ -294,7 +301,8 @@ impl Deployment<'_> {
 
     /// Whether a host is intact for a service, and may also use the storage of that service.
     fn could_run(&self, situation: &Situation, host: usize, service: &ServiceConfig) -> bool {
-        // A node restores a SCSI key that the array has forgotten. But after a break in its quorum
+        // Access to the storage array needs a registered SCSI key, and fencing removes that key. A
+        // node restores a key that the array has merely forgotten. But after a break in its quorum
         // it must not, because it cannot tell the loss of the key from a fencing (FR-15).
         let may_restore_key =
             self.keepers.keeper_tenure(self.world, host) == situation.tenures[host];

@@ -27,6 +27,7 @@ use crate::{
     violation::{Check, Violation},
 };
 
+/// The name of the invariant.
 const REPORTED: &str = "an overlap is reported";
 
 /// Most of the drawn pauses are longer than a failover.
@@ -77,8 +78,9 @@ struct Aftermath {
 
 impl Aftermath {
     /// Whether cman had a chance to detect an overlap. Only the resumed machine can do so, and it
-    /// loses all evidence if it is reset before it has heard from anybody. The witness reveals only
-    /// those services with fencing that are still running (`docs/manual/alarms.md`,
+    /// loses all evidence if it is reset before it has learnt of the takeover. It learns that from
+    /// the members, or from the *witness*, a tie-breaker on shared storage. In the second case it
+    /// reports only services with fencing that it is still running (`docs/manual/alarms.md`,
     /// "service-overlap").
     fn could_be_known(&self, overlap: &RealOverlap, is_shared_data: bool) -> bool {
         match self.told {
@@ -93,9 +95,11 @@ impl Aftermath {
 impl Deployment<'_> {
     /// A round with a random pause.
     pub(super) fn suffer_some_pause(&mut self, host: usize) -> Check {
-        // A unit that cannot be stopped would outlast any limit, so such faults have to end first.
+        // An earlier round may have left a systemd unit that cannot be stopped. It would make the
+        // overlap outlast any limit, so such faults have to end first.
         self.wait_until(OVERLAP_MAX * 2, |this| !this.keepers.has_faulty_units(this.world))?;
 
+        // A value that is repeated is drawn more often.
         let timers = [Timers::AllStandStill, Timers::AllStandStill, Timers::WatchdogStandsStill];
         let is_cut_off = self.once_in(3);
         let pause = Pause {
@@ -135,10 +139,12 @@ impl Deployment<'_> {
 
     /// Pauses a host, and returns when the pause is over.
     fn begin_pause(&mut self, host: usize, pause: Pause) -> Check {
+        // Suspend the checkers that forbid two holders of a lock, until `end_breach`.
         self.begin_breach();
 
-        // A lease that is measured by a stopped clock lasts beyond its real end, beside the leases
-        // of the other nodes. The checkers of votes and leases must therefore be suspended.
+        // A *lease* is a node's permission to act until a certain time. If a stopped clock measures
+        // it, it lasts beyond its real end, while the other nodes already have new leases. The
+        // checkers of votes and leases must therefore be suspended.
         let stops_clock = pause.timers == Timers::AllStandStill;
         self.world.votes.may_split_brain = stops_clock;
         self.world.rules_vary |= stops_clock;
@@ -181,7 +187,8 @@ impl Deployment<'_> {
             }
         }
 
-        // A time server corrects the wall clock, on which later fencing tokens rely (LK-14).
+        // A time server corrects the wall clock. The fencing tokens, numbers that must grow with
+        // each new holder of a lock, rely on that clock (LK-14).
         let seconds = self.world.wall_ms(host) / 1000;
         let _no_daemon = self.world.command(host, Command::SetWallClock { seconds });
         Ok(aftermath)
@@ -256,6 +263,8 @@ impl Deployment<'_> {
                 continue;
             }
 
+            // No alarm is required for an overlap that is too short to detect, or that left no
+            // evidence.
             let length = overlap.last_seen_at.saturating_sub(overlap.taken_over_at);
             let drift = merged_at.saturating_sub(overlap.taken_over_at) / DRIFT_DIVISOR;
             if length < nanos(MERGE_TIME) + drift

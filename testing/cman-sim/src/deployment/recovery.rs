@@ -1,9 +1,10 @@
-//! The end of a round: the faults are repaired, and the living machines must run each service
-//! again.
+//! The end of a *round*, which is one episode of faults in a simulated cluster. The faults are
+//! repaired, and the living machines must run each service again.
 //!
 //! The cluster may rightly wait for an operator, for example to confirm that a dead machine is off.
 //! The simulated operator then gives the command that the status asks for, but never states
-//! anything false. So the run fails only in a dead end, from which no honest command leads out.
+//! anything false. So the run fails only in a dead end, from which no honest command leads out. A
+//! parameter `on` is the host on which the operator gives commands and reads the status.
 
 use cman_config::{Parsed, ServiceConfig, combinations::Arbiter};
 use cman_failover_plan::recovery::Purpose;
@@ -39,12 +40,15 @@ impl Deployment<'_> {
     /// Repairs all faults except dead machines, and lets time pass until the cluster works again.
     pub(super) fn recover(&mut self) -> Check {
         self.heal();
+        // Fence agents no longer fail, and a quorum device waits for the nodes to agree before it
+        // votes.
         self.keepers.machines.fails_once_in = 0;
         if let Some(device) = &mut self.world.quorum_device {
             device.is_patient = true;
         }
 
         let began = self.world.now;
+        // The last time at which the living hosts did not share a view.
         let mut last_split_at = began;
         let mut last_command_at = began;
         let mut last_problem_at = began;
@@ -68,6 +72,8 @@ impl Deployment<'_> {
                 return self.fail("no dead end", format!("the cluster lacks {missing}"));
             }
 
+            // The operator helps only when the hosts have shared a view for a while, and leaves the
+            // same time between two attempts.
             match member {
                 None => last_split_at = now,
                 Some(on) if now >= last_split_at.max(last_command_at) + nanos(OPERATOR_DELAY) => {
@@ -103,7 +109,7 @@ impl Deployment<'_> {
     }
 
     /// Once a node with quorum has a configuration without a machine, the operator switches that
-    /// machine off after a random time.
+    /// machine off after a random time: with a chance of 1 in 20 at each call.
     fn retire_removed(&mut self) {
         for host in self.living_hosts() {
             let node = self.world.hosts[host].node;
@@ -151,15 +157,17 @@ impl Deployment<'_> {
             return Some(format!("the second copy: {:?}", self.keepers.mirror));
         }
 
-        let mut due = parsed.config.services.iter().filter(|service| self.may_run(parsed, service));
-        let name = &due.find(|service| !self.runs(service))?.name;
+        let mut expected =
+            parsed.config.services.iter().filter(|service| self.may_run(parsed, service));
+        let name = &expected.find(|service| !self.runs(service))?.name;
         let requests = self.requests(on, &format!("service/{name}")).into_iter();
         let requests: Vec<_> =
             requests.map(|request| (request.node, request.terms.note, request.hindrance)).collect();
         Some(format!("the service {name}: {requests:?}"))
     }
 
-    /// Whether the configuration lets a living host run a service, perhaps after `node resume`.
+    /// Whether the configuration lets a living host run a service. A drained host counts too,
+    /// because the operator will resume it.
     fn may_run(&self, parsed: &Parsed, service: &ServiceConfig) -> bool {
         self.living_hosts().into_iter().any(|host| {
             let plan = Plan::of(service, parsed, self.world.hosts[host].node);
@@ -179,7 +187,8 @@ impl Deployment<'_> {
         self.running_host(service).is_some()
     }
 
-    /// The host that holds the lock of a service, and is the only one to run all of its work.
+    /// The host that holds the lock of a service, and is the only one to have all of its addresses
+    /// and steps (units and mounts).
     pub(super) fn running_host(&self, service: &ServiceConfig) -> Option<usize> {
         let index = index_of(&Work::of(service));
         let mut parts = Vec::new();
@@ -248,7 +257,8 @@ impl Deployment<'_> {
     }
 
     /// Confirms that the dead nodes for whose fencing a lock is waiting are off. If the cluster has
-    /// already stored that, it must stop waiting by itself before it `is_overdue`.
+    /// already stored that a node is off, it gets no confirmation and must stop waiting by itself.
+    /// The run fails if it still waits when the recovery `is_overdue`.
     fn confirm_awaited_fencings(&mut self, on: usize, is_overdue: bool) -> Check {
         let awaited: BTreeSet<_> =
             self.living_hosts().into_iter().flat_map(|host| self.awaited_nodes(host)).collect();
@@ -273,6 +283,7 @@ impl Deployment<'_> {
         let Some(own) = status(self.world, on) else { return };
         for node in own.former_machines {
             let Some(host) = self.world.host_of(node) else { continue };
+            // If the node is still configured, another machine has taken its place.
             let was_replaced = self.is_configured(host);
             if was_replaced || !self.living_hosts().contains(&host) {
                 self.confirm_fenced(on, node, FencedMachine::Former);
@@ -305,6 +316,8 @@ impl Deployment<'_> {
     fn note_known_off(&mut self) {
         self.declared_off.retain(|host| self.keepers.machines.dead.contains(host));
         let Some(on) = self.common_member() else { return };
+        // After a declaration that nodes are off, the remaining nodes may not have stored their
+        // state.
         if !self.declared_off.is_empty() || !self.remembers_absent_nodes(on) {
             return;
         }

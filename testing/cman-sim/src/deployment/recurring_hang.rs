@@ -26,15 +26,18 @@ const BACK_OFFS: [Duration; 5] = [seconds(10), seconds(20), seconds(40), seconds
 const BACK_OFF_MAX: Duration = seconds(300);
 
 impl Deployment<'_> {
+    /// Runs the round. If no service suits it, `victim` gets a series of ordinary faults instead.
     pub(super) fn hang_some_service(&mut self, victim: usize) -> Check {
         if self.hang_repeatedly()? { Ok(()) } else { self.disturb(victim) }
     }
 
     /// Runs the round in a healthy cluster. Returns false if the cluster has no suitable service.
     pub(crate) fn hang_repeatedly(&mut self) -> Result<bool, Violation> {
+        // This selects a service and gives it a health check. The named fault is not injected.
         let Some(target) = self.prepare_target(Fault::FailingCheck)? else { return Ok(false) };
         self.world.coverage.count_one(CoveragePoint::LastingFaults);
         self.world.log(target.holder, || format!("holds {}, which will hang", target.service.name));
+        // An overloaded program stops answering its check, which simulates the hang.
         self.break_on_all_hosts(target.index, FailureKind::Unexplained, |program| {
             program.overloaded_after = Some(HANGS_AFTER);
         });
@@ -59,6 +62,8 @@ impl Deployment<'_> {
                 this.keepers.starts[target.index] > starts
                     && this.running_host(&target.service).is_some()
             };
+            // The holder may keep the hanging service for as long as the other nodes are in their
+            // back-offs.
             let has_left =
                 self.wait_until(HANGS_AFTER + FAILED_CHECKS + BACK_OFF_MAX + STOP, leaves)?;
             last_run[holder] = Some(self.world.now);
@@ -70,7 +75,7 @@ impl Deployment<'_> {
             holder = self.running_host(&target.service).unwrap_or(holder);
             let Some(left_at) = last_run[holder] else { continue };
             let absence = Duration::from_nanos(self.world.now - left_at);
-            // The clock that measures the back-off may be a little fast.
+            // The clock that measures the back-off may be a little fast, so allow 2 %.
             if absence < BACK_OFFS[returns[holder]].mul_f64(0.98) {
                 let what = format!("{name} is back on host {holder} after only {absence:?}");
                 return self.fail("no harm", what);

@@ -33,7 +33,7 @@ use crate::{
 const EVENTS_MAX: u64 = 6;
 /// The limits for the pause after each fault or command. A repeated value is drawn more often.
 const EVENT_GAP_SECONDS_MAX: [u64; 4] = [1, 4, 4, 16];
-/// In the scenarios, the first two hosts have the copies.
+/// A host without a copy. In the fixed scenarios, the first two hosts have the copies.
 const THIRD_HOST: usize = 2;
 /// Longer than a failover with the slowest fencing.
 const TAKEOVER_TIME: Duration = Duration::from_secs(90);
@@ -47,6 +47,7 @@ const DIVERGENCE_TIME: Duration = Duration::from_secs(6);
 pub(super) struct CopyProof {
     host: usize,
     service: String,
+    /// Identifies the keeper's connection, and the present uninterrupted stretch of quorum.
     keeper_tenure: (Session, u64),
 }
 
@@ -65,7 +66,7 @@ pub(crate) enum Sequel {
 impl Deployment<'_> {
     pub(super) fn add_drbd_service(&mut self, on: usize) -> Result<bool, Violation> {
         // `cman service add` demands that both copies are in sync (DR-02). They are when the run
-        // begins.
+        // begins, and `names`, the number of services added so far, is still 0.
         let is_new = self.names == 0;
         if !is_new && !self.keepers.mirror.as_ref().is_some_and(Mirror::is_in_sync) {
             return Ok(false);
@@ -127,7 +128,7 @@ impl Deployment<'_> {
 
     /// Whether a host can know that its copy is current. Either it still has its partner's
     /// confirmation, or DRBD has recorded that the partner is outdated. That record is void if the
-    /// operator has discarded the copy.
+    /// operator has discarded the host's own copy (`is_discarded`).
     fn could_prove_copy(&self, host: usize, is_discarded: bool) -> bool {
         let Some(mirror) = &self.keepers.mirror else { return false };
         let is_still_confirmed =
@@ -203,7 +204,8 @@ impl Deployment<'_> {
         self.keepers.mirror.as_ref().is_some_and(|mirror| mirror.has_intact_copy(host))
     }
 
-    /// Whether both machines of a DRBD service are alive, but it is not protected by two copies.
+    /// Whether both machines of a DRBD service are alive, and one has an intact copy, but the
+    /// service is not protected by two current copies.
     pub(super) fn lacks_second_copy(&self, parsed: &Parsed) -> bool {
         let services = &parsed.config.services;
         let Some(service) = services.iter().find(|service| service.drbd().is_some()) else {
@@ -228,6 +230,8 @@ impl Deployment<'_> {
         }
         self.repair_replication();
 
+        // Once the discarded copy has been overwritten from the other, the operator trusts it
+        // again.
         if discarded.is_some_and(|host| self.shown_copy(on, host).is_in_sync()) {
             let name = &service.name;
             self.edit(on, &format!("service start {name}"), |file| {
@@ -235,6 +239,7 @@ impl Deployment<'_> {
             })?;
         }
 
+        // Help each host whose partner is dead.
         let [first, second] = self.copy_hosts();
         for (host, partner) in [(first, second), (second, first)] {
             if !self.keepers.machines.dead.contains(&partner) {
@@ -285,6 +290,7 @@ impl Deployment<'_> {
     /// keeps the quorum throughout.
     pub(crate) fn lose_newer_copy(&mut self, sequel: Sequel) -> Check {
         let primary = self.keepers.holder(WORK).unwrap_or_default();
+        // The copies are on the hosts 0 and 1.
         let standby = 1 - primary;
         self.cut_replication();
         self.run_for(DIVERGENCE_TIME)?;
@@ -308,10 +314,12 @@ impl Deployment<'_> {
                 self.expect_holder(Some(primary))?;
             }
             Sequel::Override => {
+                // The operator accepts the loss, so the service starts on the old copy.
                 self.follow_copy_alarms(THIRD_HOST)?;
                 self.expect_holder(Some(standby))?;
                 self.kill_machine(standby);
                 self.revive(primary);
+                // The copy of the former primary has been discarded, and must not be used.
                 self.expect_holder(None)?;
                 self.revive(standby);
             }
@@ -326,18 +334,22 @@ impl Deployment<'_> {
         let discarded = 0;
         let chosen = 1;
 
+        // The first node runs alone, and raises the version three times.
         self.kill_machine(chosen);
         self.recover()?;
         for _ in 0..3 {
             self.retry_edit(discarded, "config edit", cman_edit::raise_version)?;
         }
 
+        // The second node runs alone. In `recover`, the operator discards the copy of the dead
+        // node.
         self.kill_machine(discarded);
         self.revive(chosen);
         self.run_for(DIVERGENCE_TIME * 3)?;
         self.confirm_absent_off(chosen, Purpose::Continue)?;
         self.recover()?;
 
+        // Both boot, one shortly after the other.
         self.kill_machine(chosen);
         self.revive(discarded);
         self.run_for(DIVERGENCE_TIME)?;
@@ -355,8 +367,10 @@ impl Deployment<'_> {
         self.kill_machine(victim);
 
         let began = self.world.now;
+        let survivor = 1 - victim;
+        // Forget the writes from before the power cut.
         self.take_last_writer();
-        while self.take_last_writer() != Some(1 - victim) {
+        while self.take_last_writer() != Some(survivor) {
             let is_in_time = self.world.now < began + nanos(limit);
             expect(self.world, is_in_time, format!("the survivor writes within {limit:?}"))?;
             self.run_for(Duration::from_millis(100))?;

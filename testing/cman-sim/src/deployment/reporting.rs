@@ -64,19 +64,24 @@ const INCIDENT_EXTRA_SECONDS_MAX: u64 = 80;
 pub(crate) enum Incident {
     Move,
     Crash,
-    /// It stops answering, which only its check notices.
+    /// It stops answering, which only its health check notices.
     Hang,
     /// It crashes, and for a while cannot be started on any node.
     BrokenEverywhere,
+    /// The machine that runs it reboots.
     HolderReboots,
+    /// All machines reboot at once.
     PowerCut,
 }
 
 /// What the daemon and the sender of one host remember.
 struct Reporter {
     daemon: Option<MemberId>,
+    /// Its own records of outages.
     log: OutageLog,
+    /// The part of those records that it announces to the other nodes.
     shared: SharedOutages,
+    /// Decides when an alert is due.
     schedule: Schedule,
 }
 
@@ -94,7 +99,7 @@ struct Watch {
     noticed_at: Option<Real>,
     /// The alerts that were sent, with their times.
     messages: Vec<(Real, Report)>,
-    /// The verdicts and the alerts so far.
+    /// A hash of the verdicts and the alerts so far, by which two runs can be compared.
     digest: Digest,
 }
 
@@ -151,7 +156,7 @@ impl Deployment<'_> {
         self.cause_incident(watch, &target);
 
         // A move may be too quick to be seen. There is then nothing to compare, and waiting longer
-        // could mistake a failback for the move.
+        // could mistake a failback, the return of the service to its preferred node, for the move.
         self.follow(watch, &target, ERROR_MAX, |watch| watch.down_at.is_some())?;
         if watch.down_at.is_none() {
             return Ok(true);
@@ -245,8 +250,9 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Runs the daemon of a host once, and its sender if it is the first host with quorum. Returns
-    /// an error if the verdict is not critical although a failure is on record and still lasts.
+    /// Runs the daemon of a host once, and its sender if it is the first host with quorum.
+    /// `has_sender` says whether an earlier host has already taken that role. Returns an error if
+    /// the verdict is not critical although a failure is on record and still lasts.
     fn report_on(
         &self,
         host: usize,
@@ -266,6 +272,8 @@ impl Deployment<'_> {
 
         let result = self.observe(host, |seen| {
             let mut seen = Observations { config: &watch.config, ..seen };
+            // Merge the records that the other members announce, add the own observations, and
+            // publish the result.
             for (node, announced) in &mut seen.announced {
                 let shared = self.shared_by(*node, &watch.reporters).unwrap_or_default();
                 announced.outage_digest = Some(shared.digest);
@@ -352,13 +360,16 @@ impl Deployment<'_> {
     /// also be announced while it lasts, and must not be declared resolved before it is.
     fn judge_alerts(&mut self, watch: &Watch, back_at: Real) -> Check {
         let Watch { incident, service, messages, .. } = watch;
+        // The outages of a service are numbered from 1, so the first is that of this incident.
         let outages = messages.iter().flat_map(|(_, report)| &report.outages);
         let count =
             outages.filter(|outage| outage.service == *service && outage.number == 1).count();
-        if count != usize::from(*incident != Incident::Move) {
+        let expected_count = usize::from(*incident != Incident::Move);
+        if count != expected_count {
             return self.fail(ALERTS, format!("{incident:?} was reported {count} times"));
         }
 
+        // When the first alert was sent in which the problem "service down" has this change.
         let first_with = |change| {
             let has_change = |report: &Report| {
                 report.problems.iter().any(|entry| {
@@ -372,9 +383,9 @@ impl Deployment<'_> {
 
         // After a reboot, the node that sends may not have been the sender since the outage began,
         // so its alert may be later.
-        let is_steady = !matches!(incident, Incident::HolderReboots | Incident::PowerCut);
+        let has_same_sender = !matches!(incident, Incident::HolderReboots | Incident::PowerCut);
         let due_at = watch.noticed_at.map(|at| at + nanos(ANNOUNCED_WITHIN));
-        if is_steady
+        if has_same_sender
             && due_at.is_some_and(|due| back_at > due && announced_at.is_none_or(|at| at > due))
         {
             return self

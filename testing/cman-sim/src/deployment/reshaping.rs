@@ -1,7 +1,10 @@
-//! Rounds in which the cluster gets a further node, or gains or loses its witness.
+//! Rounds in which the cluster gets a further node, or gains or loses its *witness*, a tie-breaker
+//! with a log on shared storage.
 //!
 //! These changes alter who votes, so they are dangerous if only some nodes know of them. Random
-//! faults therefore follow each change at once, and the other nodes may miss it.
+//! faults therefore follow each change at once, and the other nodes may miss it. `switch_alone`
+//! tries to keep a change from reaching them, and `disturb` causes the faults. `on` is the host on
+//! which the operator gives the command.
 
 use cman_config::combinations::Arbiter;
 use cman_edit::{EditableFile, NewNode};
@@ -17,7 +20,8 @@ impl Deployment<'_> {
             Arbiter::Majority | Arbiter::Witness if adds_node => {
                 return self.add_node(on, victim);
             }
-            // A world has only one store, and a new witness must not get the log of an old one.
+            // The simulator has storage for only one log, and a new witness must not get the log of
+            // a removed one. So only a cluster that never had a witness gets one.
             Arbiter::Majority if self.world.witness.is_none() => self.add_witness(on)?,
             Arbiter::Witness => self.switch_alone(on, |this| {
                 this.edit(on, "witness remove", cman_edit::remove_witness)
@@ -44,6 +48,7 @@ impl Deployment<'_> {
     /// Creates the simulated store of a witness, and adds the witness to the configuration.
     fn add_witness(&mut self, on: usize) -> Check {
         witness::add(self.world);
+        // Start the programs with which the hosts poll the witness.
         for host in self.living_hosts() {
             witness::wake(self.world, host, self.world.now);
         }
@@ -79,6 +84,7 @@ impl Deployment<'_> {
             cman_edit::raise_version(&EditableFile::read(FILE_NAME, text.as_bytes())?)
         })?;
 
+        // The spare now counts as a node, but as a dead one until it is invited below.
         self.layout.nodes += 1;
         self.kill_machine(spare);
         self.disturb(victim)?;

@@ -29,8 +29,9 @@ use core::time::Duration;
 
 /// Each keeper has noticed a change of the configuration or of its readiness within this time.
 const NOTICE_TIME: Duration = Duration::from_secs(3);
-/// A service without steps moves to a ready node within this time. It is shorter than the back-off
-/// after a failure, so that a needless back-off is noticed.
+/// A service without steps moves to a ready node within this time. It is shorter than the
+/// *back-off*, for which a node waits after a failure before it takes the service again, so that a
+/// needless back-off is noticed.
 const FOLLOW_TIME: Duration = Duration::from_secs(6);
 /// The further delay if the readiness check names no cause. The holder then waits for 12 s, as it
 /// does for a health check, and the ready node may be in its second back-off of 20 s.
@@ -77,6 +78,7 @@ impl Deployment<'_> {
 
         self.names += 1;
         let name = format!("s{}", self.names);
+        // Some services prefer one of the first two hosts. `*` stands for all other nodes.
         let preferred = [node_name(self.prng.index(self.layout.nodes.min(2))), "*".to_owned()];
         let nodes: &[String] = if self.once_in(3) { &preferred } else { &[] };
 
@@ -103,7 +105,8 @@ impl Deployment<'_> {
             values.push((&STOP_TIME, Value::seconds(8)));
         }
         if !self.has_level_3(on) {
-            // The settings above would raise the level to 3, and so would a second address or step.
+            // The cluster has an old feature level, which the run should keep. The settings above
+            // would raise the level to 3, and so would a second address or step.
             values.clear();
             addresses = addresses.get(..1).unwrap_or_default();
             steps = steps.get(..1).unwrap_or_default();
@@ -253,26 +256,29 @@ impl Deployment<'_> {
             return self.disturb(victim);
         };
         let index = index_of(&Work::of(&service));
+        // If readiness is required, the service stops when no node is ready.
         let is_required = service.ready.as_ref().is_some_and(|check| check.is_required);
 
-        let mut most = if service.steps.is_empty() { FOLLOW_TIME } else { STEPS_TIME * 2 };
+        let mut time_limit = if service.steps.is_empty() { FOLLOW_TIME } else { STEPS_TIME * 2 };
         let names_cause = self.once_in(2);
         if !names_cause {
-            most += UNEXPLAINED_DELAY;
+            time_limit += UNEXPLAINED_DELAY;
         }
         for host in self.living_hosts() {
             self.keepers.system(host).explains_unreadiness = names_cause;
         }
 
         for _ in 0..READINESS_CHANGES {
+            // The service must end up on a ready host. If there is none and readiness is not
+            // required, any permitted host will do.
             let mut expected = self.hosts_for(&service);
             let ready = self.draw_readiness();
             if is_required || expected.iter().any(|host| ready.contains(host)) {
                 expected.retain(|host| ready.contains(host));
             }
 
-            // If the holder's keeper dies now, the successor is chosen by outdated results of the
-            // check.
+            // Sometimes the holder's keeper dies at this moment. The successor is then chosen by
+            // outdated results of the check, and the service must still reach a ready node.
             if let Some(holder) = self.keepers.holder(index)
                 && self.once_in(3)
             {
@@ -284,7 +290,7 @@ impl Deployment<'_> {
                 Some(holder) => expected.contains(&holder) && this.runs(&service),
                 None => expected.is_empty(),
             };
-            if !self.wait_until(most, has_followed)? {
+            if !self.wait_until(time_limit, has_followed)? {
                 let what = format!("{} is not on one of the hosts {expected:?}", service.name);
                 return self.fail("a service follows readiness", what);
             }
@@ -318,7 +324,8 @@ impl Deployment<'_> {
         self.retry_edit(on, "maintenance begin", |file| {
             cman_edit::begin_maintenance(file, &maintenance)
         })?;
-        // A failback may have begun just before the maintenance, and has to finish first.
+        // A failback, the return of the service to its preferred node, may have begun just before
+        // the maintenance, and has to finish first.
         self.run_for(NOTICE_TIME)?;
         self.wait_until(STEPS_TIME, |this| this.runs(&service))?;
         self.run_for(NOTICE_TIME)?;
@@ -326,6 +333,8 @@ impl Deployment<'_> {
         let holder = self.keepers.holder(index).unwrap_or(on);
         self.world.log(holder, || format!("stops {} by hand", work.steps[step]));
         self.keepers.system(holder).units[index].stop(&work, step);
+        // Not even a change of readiness may move the service. Only the steps before the stopped
+        // one stay active, so their number is its index.
         self.draw_readiness();
         self.expect_steps(holder, index, step)?;
         self.run_for_up_to(STEPS_TIME)?;

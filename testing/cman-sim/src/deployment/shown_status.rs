@@ -17,6 +17,7 @@ use crate::{scenarios::helpers::status, violation::Check};
 impl Deployment<'_> {
     /// Lets a quiet period pass. Fails if a node shows the same wrong status throughout it.
     pub(super) fn pass_quiet_period(&mut self) -> Check {
+        // Begin with the present differences, and drop each one as soon as it disappears.
         let mut lasting = self.wrong_statuses();
         self.run_observing(QUIET, |deployment| {
             if !lasting.is_empty() {
@@ -30,7 +31,8 @@ impl Deployment<'_> {
         }
     }
 
-    /// What the daemon of a host reports about the services.
+    /// What the daemon of a host reports about the services: the status and the forecast of each,
+    /// in the order of the configuration.
     pub(super) fn shown_services(&self, on: usize) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
         self.observe(on, |seen| seen.services()).unwrap_or_default()
     }
@@ -65,13 +67,14 @@ impl Deployment<'_> {
         let ServiceStatus { name, state, node, .. } = shown;
         let real_host = self.running_host(service);
         let real_node = real_host.map(|host| self.world.hosts[host].node);
-        // A program whose writes are frozen still runs, but for its clients it is down.
+        // A program whose writes are frozen still runs, but for its clients it is down. So a status
+        // "down" that names its node is correct too.
         let is_frozen =
             real_host.is_some_and(|host| !self.keepers.serves_clients(host, &Work::of(service)));
-        let claims_work =
+        let shows_it_on_node =
             *state == ServiceState::Running || (*state == ServiceState::Down && is_frozen);
 
-        let shown_node = if claims_work { *node } else { None };
+        let shown_node = if shows_it_on_node { *node } else { None };
         if shown_node == real_node {
             return None;
         }

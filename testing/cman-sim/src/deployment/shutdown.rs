@@ -2,8 +2,8 @@
 //!
 //! On each machine, systemd first stops the *keeper*, which runs the services, and then the daemon.
 //! If the daemon's departure would end the quorum, the other nodes would have only seconds to stop
-//! their services before their watchdogs fire. So it first asks them to stop, and waits for that
-//! (LK-17).
+//! their services before their watchdogs fire. So the daemon first asks them to stop, and waits for
+//! that (LK-17).
 
 use cman_diagnosis::last_departure::{LastStep, next_step};
 use cman_ipc::problems::ProblemCode;
@@ -59,15 +59,16 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// One of three machines dies during a maintenance, and stays a member because of the long
-    /// timeouts. When a second one is shut down, the third is about to lose quorum, and must stop
-    /// its services first.
+    /// One of three machines dies during a maintenance that has lengthened the timeouts, and so
+    /// stays a member. When a second one is shut down, the third is about to lose quorum, and must
+    /// stop its services first.
     pub(crate) fn shut_down_beside_dead_member(&mut self, dead: usize) -> Check {
         const OUTAGE: Duration = seconds(120);
         const DAY: Duration = seconds(86_400);
         let leaving = (dead + 1) % 3;
         let survivor = (dead + 2) % 3;
 
+        // Move all services to the survivor, and announce an outage.
         self.run_for(SETTLING_TIME)?;
         let names: Vec<_> =
             self.services(survivor).into_iter().map(|service| service.name).collect();
@@ -83,6 +84,8 @@ impl Deployment<'_> {
         let was_working = has_work(self);
         expect(self.world, was_working, "the survivor runs a unit")?;
 
+        // The shutdown begins long before the dead machine is evicted. Follow it until the daemon
+        // leaves.
         self.kill_machine(dead);
         self.run_for(seconds(3))?;
         let mut stage = Stage::BeginsAt(self.world.now);
@@ -95,9 +98,9 @@ impl Deployment<'_> {
         expect(self.world, has_stopped, "the units stop before the quorum ends")
     }
 
-    /// One node of a pair has just rebooted, so the witness's vote for it does not count yet. If
-    /// its partner is shut down now, that must wait long enough for the first node to keep its
-    /// quorum.
+    /// One node of a pair has just rebooted, so the vote that it gets from the *witness*, the
+    /// tie-breaker on shared storage, does not count yet. If its partner is shut down now, the
+    /// partner must wait long enough for the first node to keep its quorum.
     pub(crate) fn shut_down_after_reboot_of_partner(&mut self) -> Check {
         const FIRST: usize = 0;
         const SECOND: usize = 1;
@@ -124,6 +127,7 @@ impl Deployment<'_> {
         });
         expect(self.world, is_warned == Some(true), "the partner knows that the vote is new")?;
 
+        // From here on, the first node must not lose quorum.
         self.world.lost_quorum.clear();
         self.run_shutdown(vec![(SECOND, Stage::BeginsAt(self.world.now))])?;
         self.run_for(seconds(10))?;
@@ -181,6 +185,7 @@ impl Deployment<'_> {
         match with_facts(self.world, host, |facts| Some(next_step(facts, waited))) {
             None | Some(LastStep::Leave) => true,
             Some(LastStep::AwaitOwnNotice | LastStep::AwaitVotes) => false,
+            // Other nodes still run services.
             Some(LastStep::AwaitWorkOf(_)) => {
                 let notice = DepartureNotice::EndsQuorum;
                 _ = self

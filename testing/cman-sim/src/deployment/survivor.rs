@@ -1,6 +1,9 @@
 //! Rounds in which machines stay dead for a long time. The survivors must remain a fully usable
 //! cluster: they must accept every change of the configuration that does not alter the votes
 //! (CF-13). In the end, new machines may replace the dead ones.
+//!
+//! A parameter `on` is the host on which a command is given. The *witness* is a tie-breaker that
+//! keeps a log on shared storage, its *store*.
 
 use cman_config::{
     ServiceConfig,
@@ -57,6 +60,7 @@ impl Deployment<'_> {
         others.retain(|host| *host != victim);
         let survivor = self.prng.choose(&others).unwrap_or(victim);
         if self.once_in(2) {
+            // A drained node runs no services, so the operator will have to resume it.
             self.drain(survivor, survivor)?;
         }
         let dying = [victim].into_iter().chain(others).filter(|host| *host != survivor);
@@ -147,11 +151,15 @@ impl Deployment<'_> {
             return Ok(());
         };
 
-        self.retry_edit(on, "service stop", |file| cman_edit::enable_service(file, name, false))?;
+        let is_enabled = false;
+        self.retry_edit(on, "service stop", |file| {
+            cman_edit::enable_service(file, name, is_enabled)
+        })?;
         if self.layout.arbiter == Arbiter::Device || steps.iter().any(|step| step.drbd().is_some())
         {
+            let is_enabled = true;
             return self.retry_edit(on, "service start", |file| {
-                cman_edit::enable_service(file, name, true)
+                cman_edit::enable_service(file, name, is_enabled)
             });
         }
 
@@ -195,6 +203,7 @@ impl Deployment<'_> {
         if self.once_in(2) {
             witness::restart(self.world, host);
         }
+        // A change of the configuration during the outage must not cost the quorum either.
         self.rotate_key(host)?;
         self.run_for_up_to(STORE_OUTAGE_MAX / 2)?;
 
@@ -243,7 +252,8 @@ impl Deployment<'_> {
             self.confirm_dead_machines(survivor);
             self.run_for(ATTEMPT_PAUSE)?;
 
-            // There is only one spare host. The other nodes are reinstalled under their old ids.
+            // There is only one spare host, and it replaces the last dead node. The other nodes are
+            // reinstalled under their old ids.
             let new = if number == dead.len() { self.replace_node(survivor, host)? } else { host };
             self.invite(survivor, new);
             self.recover()?;
@@ -316,6 +326,7 @@ impl Deployment<'_> {
                 id.and_then(|id| this.world.hosts[on].in_force().position(id)).is_some();
             let is_done = has_place || this.edit(on, "node replace", replace)?;
             if !is_done {
+                // Before the next attempt, the operator declares that the absent nodes are off.
                 this.confirm_absent_off(on, Purpose::Retire)?;
             }
             Ok(is_done)
@@ -325,6 +336,7 @@ impl Deployment<'_> {
         if let Some(mirror) = &mut self.keepers.mirror {
             mirror.replace_host(dead, spare);
         }
+        // The spare now counts as a node, but as a dead one until the caller invites it.
         self.layout.nodes += 1;
         self.kill_machine(spare);
         if self.once_in(3) {

@@ -1,10 +1,12 @@
 //! Rounds in which two things go wrong together, and stay that way.
 //!
 //! Each service has to return without an operator, unless [`super::outages`] finds that the healthy
-//! nodes cannot run it. The checkers of safety run throughout, and accept no such reason.
+//! nodes cannot run it. The checkers of safety run throughout, and no fault excuses a violation of
+//! theirs.
 //!
 //! The *holder* is the host that runs a service, and the *standby* the one that would take it over.
-//! The *guard* is the program that lets the watchdog reset a machine without quorum.
+//! The *guard* is the program that lets the watchdog reset a machine without quorum. The *witness*
+//! is a tie-breaker with a log on shared storage, its *store*.
 
 use cman_config::{
     ServiceConfig,
@@ -50,12 +52,13 @@ const SAMPLE_INTERVAL: Duration = seconds(1);
 /// The index of the address and the units that a second service with fencing uses.
 const SECOND_WORK: usize = 3;
 
-/// A lasting fault or a planned operation on one machine.
+/// A lasting fault or a planned operation on one machine. "It" is that machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Mishap {
     Death,
     /// It is shut down in an orderly way.
     Absence,
+    /// The operator moves all services away from it.
     Drain,
     /// It begins a maintenance with long timeouts, which covers all services.
     Maintenance,
@@ -65,6 +68,7 @@ pub(crate) enum Mishap {
     /// It drops only those of the cluster's datagrams that it receives.
     InboundFirewall,
     Disk(DiskPath),
+    /// It cannot write to its state directory.
     StateDirectory,
     /// Its requests to the store of the witness hang.
     Store,
@@ -72,8 +76,11 @@ pub(crate) enum Mishap {
     Crash,
     /// Its services fail, and nothing but a reboot or the end of the round can stop them.
     HungBackend,
+    /// The service stops answering its health check there.
     FailingCheck,
+    /// The service never finishes starting there.
     EndlessStart,
+    /// The service fails its health check there, if it has one, and never finishes stopping.
     EndlessStop,
     /// Its guard dies, and its watchdog resets it.
     DeadGuard,
@@ -117,8 +124,8 @@ impl Mishap {
     pub(super) const HANGS: &[Self] = &[Self::HungBackend, Self::Disk(DiskPath::Hangs)];
 
     /// Whether this can only be the first event. An operator plans work only on a healthy cluster.
-    /// And fencing by the watchdog assumes that it does not fail while its node is cut off
-    /// (INV-FENCED).
+    /// And fencing by the watchdog assumes that the watchdog does not fail while its node is cut
+    /// off (INV-FENCED).
     const fn must_come_first(self) -> bool {
         matches!(self, Self::Absence | Self::Drain | Self::Maintenance | Self::DeadWatchdog)
     }
@@ -150,18 +157,19 @@ impl Deployment<'_> {
     }
 
     fn draw_coincidence(&mut self) -> Coincidence {
+        // A value that is repeated is drawn more often.
         let victims =
             [Victim::Holder, Victim::Holder, Victim::Standby, Victim::Standby, Victim::Any];
         let first_victim = one_of(&mut self.prng, &victims);
         let second_victim = one_of(&mut self.prng, &victims);
-        let later: Vec<_> =
+        let may_come_second: Vec<_> =
             Mishap::ALL.iter().copied().filter(|mishap| !mishap.must_come_first()).collect();
 
         // Two interesting cases would be rare with independent draws, so they are drawn on purpose:
         // one cause that hits two nodes, and a split after which only one side can run the service.
         match self.prng.below(4) {
             0 => {
-                let choice = if self.once_in(2) { Mishap::HANGS } else { &later };
+                let choice = if self.once_in(2) { Mishap::HANGS } else { &may_come_second };
                 let cause = self.draw_mishap(choice);
                 Coincidence {
                     first: (cause, Victim::Holder),
@@ -181,7 +189,7 @@ impl Deployment<'_> {
                 Coincidence {
                     first: (self.draw_mishap(Mishap::ALL), first_victim),
                     gap: self.seconds_up_to(gap_max),
-                    second: (self.draw_mishap(&later), second_victim),
+                    second: (self.draw_mishap(&may_come_second), second_victim),
                 }
             }
         }
@@ -236,7 +244,8 @@ impl Deployment<'_> {
         }
 
         self.end_mishaps(&situation)?;
-        // The time limits of the other rounds are those for one service with fencing.
+        // Remove the busy standby's service again, because the time limits of the other rounds
+        // assume that only one service has fencing.
         if coincidence.second.1 == Victim::BusyStandby && target.index != SECOND_WORK {
             self.recover()?;
             self.remove_second_service(target.holder)?;
@@ -262,7 +271,10 @@ impl Deployment<'_> {
 
     fn remove_second_service(&mut self, on: usize) -> Check {
         let Some(ServiceConfig { name, .. }) = &self.second_service(on) else { return Ok(()) };
-        self.retry_edit(on, "service stop", |file| cman_edit::enable_service(file, name, false))?;
+        let is_enabled = false;
+        self.retry_edit(on, "service stop", |file| {
+            cman_edit::enable_service(file, name, is_enabled)
+        })?;
         self.wait_until(OUTAGE_MAX, |this| this.keepers.copies(SECOND_WORK) == 0)?;
         self.run_for(seconds(1))?;
         self.retry_edit(on, "service remove", |file| cman_edit::remove_service(file, name))
@@ -270,7 +282,8 @@ impl Deployment<'_> {
 
     fn start_second_service(&mut self, on: usize) -> Check {
         self.remove_second_service(on)?;
-        self.add_service(on, SECOND_WORK, Some(true))?;
+        let fencing = Some(true);
+        self.add_service(on, SECOND_WORK, fencing)?;
         self.recover()?;
         self.second_service(on).map_or(Ok(()), |service| self.bring_service(&service, on))
     }
@@ -324,7 +337,8 @@ impl Deployment<'_> {
             Mishap::DeadWatchdog => {
                 self.keepers.machines.set_watchdog(host, Watchdog::Broken);
                 self.keepers.machines.kill_guard(self.world, host);
-                // The node hands its services over, because it expects a reset. Bring one back.
+                // The node hands its services over, because it expects a reset. Bring one back, so
+                // that the second fault finds it on the node with the broken watchdog.
                 self.run_for(MOVE_TIME)?;
                 self.bring_service(&target.service, host)?;
             }
@@ -381,6 +395,7 @@ impl Deployment<'_> {
     fn check_distrusted(&mut self, host: usize) -> Check {
         let node = self.world.hosts[host].node;
         let mut statuses = self.living_hosts().into_iter().filter_map(|on| observe(self.world, on));
+        // `guard_ms` is the time within which the node's guard has promised to stop the machine.
         if statuses.any(|status| status.of(node).is_some_and(|state| state.guard_ms.is_some())) {
             return self.fail(
                 "machines are reset in time",
@@ -449,6 +464,8 @@ impl Deployment<'_> {
         let is_writing = self.keepers.holder(MAIN_SERVICE) == Some(partner);
         expect(self.world, is_writing, "the partner has started the service")?;
 
+        // The first node boots with its outdated record, and cannot reach its partner. The checkers
+        // of safety fail the run if it starts the service without a fencing.
         split(self.world, &[stale]);
         self.world.set_state_unwritable(stale, false);
         self.keepers.machines.reboot(self.world, stale, Duration::ZERO);

@@ -7,10 +7,11 @@ use core::time::Duration;
 use super::Deployment;
 use crate::{coverage::CoveragePoint, violation::Check};
 
-/// Within this time, the faults of the last round have ended, and new votes of a witness or a
-/// quorum device have begun to count.
+/// Within this time, the faults of the last round have ended, and new votes of a tie-breaker (a
+/// witness or a quorum device) have begun to count.
 pub(super) const QUIET: Duration = Duration::from_secs(15);
-/// Longer than detection, fencing, the stop time of a service and a back-off in a row.
+/// Longer than all of these in a row: the detection of the death, the fencing, the time that a
+/// service gets to stop, and the wait of a node on which the service has failed before.
 const TAKEOVER_MAX: Duration = Duration::from_secs(300);
 
 impl Deployment<'_> {
@@ -18,10 +19,10 @@ impl Deployment<'_> {
         self.pass_quiet_period()?;
         self.recover()?;
 
-        let asked = self.draw_host();
+        let asked_host = self.draw_host();
         let victim = self.draw_victim();
         // The reserve is the number of nodes that may fail without stopping a service.
-        let facts = self.redundancy(asked).filter(|facts| Loss::smallest(facts).reserve() > 0);
+        let facts = self.redundancy(asked_host).filter(|facts| Loss::smallest(facts).reserve() > 0);
         let Some(facts) = facts else { return Ok(()) };
         self.world.coverage.count_one(CoveragePoint::PromisedFailures);
 

@@ -5,8 +5,9 @@
 //! for a known reason or may still be booting (INV-PATIENCE). Such machines have power here, so
 //! that a needless fencing is noticed.
 //!
-//! No operator helps while a service waits, and each fence agent takes a known time. The cases are
-//! described in `docs/manual/failover-times.md`.
+//! A node is fenced by a *fence agent*, which talks to a device, or by its *guard*, a program that
+//! lets the watchdog reset the machine. No operator helps while a service waits, and each fence
+//! agent takes a known time. The cases are described in `docs/manual/failover-times.md`.
 
 use cman_config::{
     ServiceConfig,
@@ -28,7 +29,8 @@ use crate::{
 const OVERHEAD: Duration = Duration::from_millis(1500);
 /// Machines that have booted get their quorum within this time.
 const BOOT_MAX: Duration = Duration::from_secs(120);
-/// Longer than the longest `post_join_delay`, with `post_fail_delay` and the start of an agent.
+/// Longer than the configured delays before a fencing (`post_join_delay` and `post_fail_delay`) and
+/// the start of an agent together.
 const ALL_DELAYS: Duration = Duration::from_secs(200);
 /// The times that a fence agent may take.
 const AGENT_SECONDS: [u64; 4] = [0, 3, 6, 20];
@@ -77,17 +79,20 @@ impl Deployment<'_> {
             return Ok(false);
         };
         let config = &conf.parsed.config;
-        let remembers = self.remembers_absent_nodes(holder);
+        let remembers_absent = self.remembers_absent_nodes(holder);
         let is_failover = matches!(case, Case::PowerCut { .. } | Case::SlowDevice { .. });
 
         // The cases with a reboot have a promised time only if the nodes can trust what they have
         // stored. A quorum device is another program, whose timing cman does not know.
-        let has_promise = remembers || (is_failover && self.layout.arbiter != Arbiter::Device);
+        let has_promise =
+            remembers_absent || (is_failover && self.layout.arbiter != Arbiter::Device);
+        // A reserve of 0 means that the cluster does not claim to survive the loss of a node.
         if !has_promise || Loss::smallest(&facts).reserve() == 0 {
             return Ok(false);
         }
 
-        // If the holder has half of the votes, the others have to wait for the vote of the witness.
+        // If the holder has half of the votes, the others have to wait for the vote of the witness,
+        // the tie-breaker on shared storage.
         let all_votes: u32 = config.nodes.iter().map(|node| node.votes).sum();
         let host = &self.world.hosts[holder];
         let has_half_of_votes = host.in_force().votes_of(host.node) * 2 >= all_votes;
@@ -97,7 +102,7 @@ impl Deployment<'_> {
         self.world.log(holder, || format!("holds {} at {case:?}: {times:?}", service.name));
         self.keepers.machines.agent_time = Some(Duration::ZERO);
         self.run_case(case, &service, holder, &times)?;
-        if remembers && case != Case::Restore {
+        if remembers_absent && case != Case::Restore {
             self.reboot_survivors(&service, &times)?;
         }
         self.keepers.machines.agent_time = None;
@@ -118,6 +123,8 @@ impl Deployment<'_> {
                 let has_agent = self.layout.fencing != FenceKind::Guard;
                 let agent = Duration::from_secs(if has_agent { agent_seconds } else { 0 });
                 self.keepers.machines.agent_time = Some(agent);
+                // The promised times leave out the agent. With `two_node`, its time adds to the
+                // whole wait. Otherwise it only delays the end of the fencing.
                 let mut promised = match self.layout.arbiter {
                     Arbiter::TwoNode => times.services + agent,
                     _ => times.services.max(times.fencing.unwrap_or_default() + agent),
@@ -126,6 +133,8 @@ impl Deployment<'_> {
                     self.leave_idle(holder);
                 } else {
                     self.kill_machine(holder);
+                    // The device has no power either, so the fencing may have to fall back on the
+                    // guard.
                     promised = promised.max(times.guard_fallback.unwrap_or_default());
                 }
 
@@ -161,6 +170,7 @@ impl Deployment<'_> {
                 let survivor = self.draw_host();
                 let new = self.replace_node(survivor, holder)?;
                 self.leave_idle(new);
+                // The run fails if a machine in `known_off` is fenced.
                 self.keepers.machines.known_off.insert(new);
             }
             Case::Restore => self.restore_from_backup(holder)?,
@@ -208,14 +218,15 @@ impl Deployment<'_> {
         others.retain(|&host| host != first);
         self.run_for(BOOT_MAX)?;
 
+        // The host is installed anew, with the configuration and the key that it had before.
         self.invite(first, first);
         self.wait_until(BOOT_MAX, |this| this.common_member().is_some())?;
         self.confirm_absent_off(first, Purpose::Continue)?;
         self.keepers.machines.known_off.extend(&others);
 
         for (index, &host) in others.iter().enumerate() {
-            // The first two nodes run alone for long enough to show that they fence none of the
-            // rest.
+            // Before the third node is invited, the first two run alone for long enough to show
+            // that they fence none of the rest.
             if index == 1 {
                 self.run_for(ALL_DELAYS)?;
             }

@@ -14,8 +14,9 @@ fn fail(world: &mut World, hosts: [usize; 2], invariant: &'static str, detail: &
     world.fail(Violation::new(invariant, &nodes, detail.to_owned()));
 }
 
-/// A loss is identified by the node and its membership period (FR-01). The other fields depend on
-/// the moment at which a member has read them, so they can differ between two fencers.
+/// A loss is identified by the node and its membership *period*, a number that changes with each
+/// join (FR-01). The other fields depend on the moment at which a member has read them, so they can
+/// differ between two fencers.
 fn is_same_loss(one: &NodeFencing, other: &NodeFencing) -> bool {
     one.node == other.node && one.period == other.period
 }
@@ -28,8 +29,9 @@ impl Machines {
         self.machines[host].is_mounted && self.has_storage(host) && !self.may_be_wrong
     }
 
-    /// Fails the run if `observer` regards a node as fenced that can still write (INV-FENCED). Its
-    /// `status` counts only while it has quorum and has finished the state transfer of its view.
+    /// Fails the run if `observer` regards a node as fenced that can still write (INV-FENCED). The
+    /// observer's `status` counts only while it has quorum, and has finished exchanging its state
+    /// with the other members of its view.
     pub(super) fn check_fenced(&self, world: &mut World, observer: usize, status: &FencingStatus) {
         let Some(view) = world.hosts[observer].view() else { return };
         if !status.quorate || !status.is_synced {
@@ -38,10 +40,11 @@ impl Machines {
 
         let can_write = |host: usize| {
             // Besides services, the simulator has plain programs that write without a lock. They
-            // stand for clusters below feature level 3, where the members can miss that a fenced
-            // node has been back if all who saw it are absent or have restarted. So these writes
-            // count only if the view has a daemon with which the node last had quorum (FR-13). See
-            // "Below level 3" in `docs/manual/releases.md`.
+            // stand for clusters below feature level 3, which have a known gap. Suppose that a
+            // fenced node rejoins, and that all daemons that saw it return are later absent or
+            // restarted. The others then still regard it as fenced. So these writes count only if
+            // the observer's view has one of the daemons with which the writing node last had
+            // quorum (FR-13). See "Below level 3" in `docs/manual/releases.md`.
             let mut last_quorum = self.machines[host].writes_with.iter().flatten();
             self.has_writing_service(host) || last_quorum.any(|member| view.contains(member))
         };
@@ -52,10 +55,10 @@ impl Machines {
         }
     }
 
-    /// A node can be fenced without a device if its guard has promised to end its programs, by a
-    /// watchdog reset if necessary, within a certain time after its lease ends. `fencer` has waited
-    /// that long, and is about to report `victim` as fenced. Fails the run if the victim can still
-    /// write (FR-09).
+    /// A node can be fenced without a device if its *guard* program has promised to end the node's
+    /// writing programs within a certain time after the node loses quorum, by a watchdog reset if
+    /// necessary. `fencer` has waited that long, and is about to report `victim` as fenced. Fails
+    /// the run if the victim can still write (FR-09).
     pub(super) fn check_reset(&self, world: &mut World, fencer: usize, victim: usize) {
         if self.machines[victim].writes_with.is_some() || self.has_writing_service(victim) {
             fail(world, [fencer, victim], "machines are reset in time", "its programs write");
@@ -78,7 +81,8 @@ impl Machines {
         }
 
         // A claim ends when its holder leaves the view, so an attempt in another view is no
-        // violation. Nor is one whose daemon does not answer, or that is about to be cancelled.
+        // violation. Nor is an attempt whose daemon does not answer, or one that is about to be
+        // cancelled.
         let view_of = |host: usize| world.hosts[host].view().map(|view| view.id);
         let is_duplicate = self.claims().any(|(other, other_decision)| {
             let other_may_continue = observe(world, other)

@@ -2,9 +2,10 @@
 //! (LK-16).
 //!
 //! A node blocks the others if it cannot stop a service that should move, or if it cannot write to
-//! its state directory. Several nodes may have such a reason at once, and the cluster could lose
-//! quorum if all of them left. So a node first announces that it wants to leave, and waits until it
-//! is its turn. It then hands its services over, and ends its daemon.
+//! its state directory, where each start of a service with fencing has to be stored. Several nodes
+//! may have such a reason at once, and the cluster could lose quorum if all of them left. So a node
+//! first announces that it wants to leave, and waits until it is its turn. It then hands its
+//! services over, and ends its daemon.
 //!
 //! The product's [`DepartureFacts`] makes the decisions. This file collects the facts, and carries
 //! the decisions out.
@@ -39,9 +40,11 @@ pub(super) struct Departure {
     next_check_at: Real,
     /// Whether the node has announced that it wants to leave.
     has_asked_for_turn: bool,
-    /// The daemon that is handing its work over, and when it stops waiting for that.
+    /// The daemon that is handing its work over, and the time at which it leaves even if the
+    /// handover is incomplete.
     handover: Option<(MemberId, Real)>,
-    /// The daemon has ended without an error, so systemd does not start it again.
+    /// Whether the daemon has left because of a service that it cannot stop. It then ends without
+    /// an error, so systemd does not start it again.
     pub(super) has_dropped_out: bool,
 }
 
@@ -61,6 +64,8 @@ impl Departure {
             return;
         }
 
+        // A daemon runs here, so an earlier departure is over. A `handover` counts only if this
+        // daemon has begun it.
         self.has_dropped_out = false;
         if let Some((_, end)) = self.handover.filter(|(leaving, _)| *leaving == daemon) {
             if world.now >= end || has_handed_over(world, host) {
@@ -68,6 +73,8 @@ impl Departure {
             }
         } else if world.now >= self.next_check_at {
             self.next_check_at = world.now + nanos(CHECK_INTERVAL);
+            // A node that has asked for its turn must go on deciding, to withdraw if the reason is
+            // gone.
             if self.has_asked_for_turn || may_block_others(world, host) {
                 self.take_next_step(world, host, daemon);
             }
@@ -97,7 +104,8 @@ impl Departure {
             host.in_force().parsed().is_some_and(|parsed| parsed.config.survivor_acts);
         self.has_dropped_out = !host.left_for_broken_disk;
         // In a pair that decides by fencing, the partner may continue alone only after it has
-        // fenced this node. So the daemon ends without leaving (FR-20).
+        // fenced this node. So the daemon ends as in a crash, without announcing that it leaves
+        // (FR-20).
         if decides_by_fencing && host.left_for_broken_disk {
             world.kill_daemon(index);
         } else {

@@ -68,23 +68,24 @@ pub(super) struct SimulatedGuard {
 }
 
 impl SimulatedGuard {
+    /// Makes the watchdog fire later by `span`, as if it had stood still for that long.
     pub(super) fn delay_watchdog(&mut self, span: Duration) {
         self.renewed_at += span;
     }
 
     /// Makes the promise, if the running daemon does not have it yet. If the configured times have
     /// changed, the guard first withdraws its old promise and waits for the reply, as the real
-    /// guard does.
+    /// guard does. It changes its times only while the node has quorum.
     fn update_promise(&mut self, world: &mut World, host: usize, configured: Times) {
         let Some(daemon) = world.hosts[host].me() else { return };
         if world.is_stalled(host) {
             return;
         }
-        let may_change = world.hosts[host].claims_quorum(world.now);
+        let has_quorum = world.hosts[host].claims_quorum(world.now);
 
         if self.promise == Promise::Made(daemon) {
             if configured != self.times
-                && may_change
+                && has_quorum
                 && withdraw_promise(world, host, WITHDRAWAL_SESSION)
             {
                 self.promise = Promise::BeingWithdrawn(daemon);
@@ -92,7 +93,7 @@ impl SimulatedGuard {
             return;
         }
         if self.promise == Promise::BeingWithdrawn(daemon) {
-            if !may_change || !take_reply(world, host, WITHDRAWAL_SESSION) {
+            if !has_quorum || !take_reply(world, host, WITHDRAWAL_SESSION) {
                 return;
             }
             self.promise = Promise::None;
@@ -149,7 +150,8 @@ impl Machines {
         }
     }
 
-    /// What `cman-services` on a host can find out about the guard from the guard's files.
+    /// What `cman-services`, the program that runs the services of a host, can find out about the
+    /// guard from the guard's files.
     pub(crate) fn guard_signs(&self, host: usize) -> GuardSigns {
         let guard = self.machines[host].guard.as_ref();
         GuardSigns {
@@ -171,6 +173,7 @@ impl Machines {
             None => Times { stop_time: self.stop_time, timeout: WATCHDOG },
         };
 
+        // A guard starts at the first step after a boot.
         let simulated = machine.guard.get_or_insert_with(|| SimulatedGuard {
             guard: Guard::new(now.before(INTERVAL), times.stop_time, times.timeout),
             times,
@@ -184,6 +187,7 @@ impl Machines {
         // The watchdog fires by itself, even if the guard would have renewed it at this moment.
         let is_expired = now.since(simulated.renewed_at) >= simulated.times.timeout;
         if is_expired && machine.watchdog == Watchdog::Works {
+            // The reset after the death of a guard is expected, and is not counted.
             self.watchdog_resets += u32::from(!simulated.is_dead);
             return self.reset(world, index);
         }
@@ -197,14 +201,18 @@ impl Machines {
 
         if now >= simulated.next_check_at && !simulated.is_dead {
             simulated.next_check_at = now + if is_quorate { INTERVAL } else { SHORT_INTERVAL };
+            // A service still runs although the others have counted this node as fenced (FR-22).
             if machine.has_outlived_fencing {
                 simulated.guard.on_replaced();
             }
+            // The programs are the units of services, or plain writers that `writes_with` stands
+            // for.
             let programs_run = || machine.has_protected_units || machine.writes_with.is_some();
             let decision = simulated.guard.decide(now, simulated.quorate_at, programs_run);
             if decision.renews() {
                 simulated.renewed_at = now;
             } else if decision == Decision::Kill && !self.unstoppable.contains(&index) {
+                // The kill ends the plain writers.
                 machine.writes_with = None;
             }
         }

@@ -78,12 +78,13 @@ struct Machine {
     has_protected_units: bool,
     /// Whether a service has the shared disk mounted.
     is_mounted: bool,
-    /// Whether such a unit is still running although the node has been counted as fenced. The guard
-    /// reacts to this at its next check (FR-22).
+    /// Whether a unit of a service is still running although the node has been counted as fenced.
+    /// The guard reacts to this at its next check (FR-22).
     has_outlived_fencing: bool,
     /// If the plain programs are writing, the members with which the node last had quorum. These
     /// programs start when the node has quorum, and never stop by themselves.
     writes_with: Option<Vec<MemberId>>,
+    /// The fence service, which fences other nodes.
     service: Option<Service>,
     guard: Option<SimulatedGuard>,
     /// The condition of the watchdog. A reboot does not change it.
@@ -103,16 +104,18 @@ pub(crate) struct Machines {
     machines: Vec<Machine>,
     /// How all nodes are fenced, unless a `cluster.conf` sets the methods.
     method: Method,
-    /// Whether each guard tells the cluster how long it needs to stop its machine. If not, the
-    /// fence agents are assumed to know this time, because the simulation has no operator who could
-    /// confirm a fencing.
+    /// Whether each guard tells the cluster how long it needs to stop its machine. At the base
+    /// feature level, guards do not. The fence agents are then assumed to know this time, because
+    /// the simulation has no operator who could confirm a fencing.
     reports_promises: bool,
     prng: Prng,
     /// The commands that fence devices have received, and not yet carried out.
     commands: Vec<DeviceCommand>,
     /// The number of client sessions that the fence services have opened for their attempts.
     sessions: u64,
+    /// The settings of the fence services, unless a `cluster.conf` sets them.
     pub(crate) settings: Settings,
+    /// How long a guard lets programs stop by themselves, unless a `cluster.conf` sets that.
     pub(crate) stop_time: Duration,
     /// The hosts whose programs survive even SIGKILL.
     pub(crate) unstoppable: Vec<usize>,
@@ -128,7 +131,7 @@ pub(crate) struct Machines {
     pub(crate) watchdog_resets: u32,
     /// The hosts that have lost their power for any reason, in this order.
     pub(crate) power_cuts: Vec<usize>,
-    /// The hosts that stay off.
+    /// The hosts that do not boot by themselves, until they are taken out of this set.
     pub(crate) dead: BTreeSet<usize>,
     /// The hosts in `dead` that have power but run no daemon, as during a repair.
     pub(crate) idle: BTreeSet<usize>,
@@ -317,6 +320,7 @@ impl Machines {
             ..Machine::default()
         };
 
+        // What the daemon has left behind in memory does not survive the loss of power either.
         world.crash(index);
         world.hosts[index].lease_page = LeasePage::default();
         world.hosts[index].forget_promises();
@@ -338,13 +342,16 @@ impl Machines {
     /// Brings the switch port of a machine up or down.
     pub(crate) fn plug(&mut self, world: &mut World, index: usize, is_plugged: bool) {
         self.machines[index].is_unplugged = !is_plugged;
-        let paths = world.paths_of(index, true, true);
+        let outgoing = true;
+        let incoming = true;
+        let paths = world.paths_of(index, outgoing, incoming);
         if is_plugged { world.repair(&paths) } else { world.cut(&paths) }
     }
 
     /// Keeps starting all machines until all nodes are in one view with quorum, and no fencing is
     /// in progress. Fails if that takes too long.
     pub(crate) fn restore(&mut self, world: &mut World) -> Check {
+        // `liveness_bound` is the time in which a cluster without faults must form one view.
         let end = world.now + nanos(liveness_bound(self.settings.token) * 2 + ATTEMPT_MAX);
         let is_complete = |world: &World| {
             world.running_hosts().len() == world.hosts.len() && is_fully_formed(world)
@@ -417,6 +424,8 @@ pub(crate) fn observe(world: &World, index: usize) -> Option<FencingStatus> {
     }
     let running = host.running.as_ref()?;
     let mut status = running.node.fencing_status(host.clock.local(world.now));
+    // The node itself does not fill in this field. A peer counts as restarting if only its daemon
+    // has ended, and its machine has reported that.
     for node in &mut status.nodes {
         node.is_restarting = running.left.get(&node.node) == Some(&MembershipReason::Ended);
     }

@@ -21,7 +21,8 @@ use crate::{
 const ROUNDS: u32 = 2;
 /// The most faults in one series.
 const FAULTS_MAX: u64 = 10;
-/// A node whose switch port is back needs at most this many token timeouts to join.
+/// A node whose switch port is back needs at most this many token timeouts (the time after which a
+/// silent node counts as dead) to join.
 const JOIN_TOKENS: u32 = 2;
 /// If a fence device takes this long to answer, the node concludes that it was out of reach.
 const SLOW_PROBE: Duration = Duration::from_secs(3);
@@ -29,12 +30,14 @@ const SLOW_PROBE: Duration = Duration::from_secs(3);
 /// Simulates the reboot of a switch: all ports go down, and return one by one. The nodes that
 /// return first must not fence the others (INV-PATIENCE).
 pub(crate) fn outage(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {
+    // Begin at a random moment, and count only the fencings from then on.
     machines.run(world, token_timeout(world) + up_to(prng, token_timeout(world)))?;
     machines.fenced.clear();
 
     let mut down: Vec<usize> = (0..world.hosts.len()).collect();
     for &host in &down {
-        machines.plug(world, host, false);
+        let is_plugged = false;
+        machines.plug(world, host, is_plugged);
     }
     let outage_length = token_timeout(world) * 3 + up_to(prng, Duration::from_secs(20));
     machines.run(world, outage_length)?;
@@ -42,12 +45,14 @@ pub(crate) fn outage(machines: &mut Machines, world: &mut World, prng: &mut Prng
     // Each port returns early enough for its node to join before the others stop waiting for it. In
     // a pair, the ports may also return much later.
     let is_late = machines.is_pair() && prng.below(2) == 0;
-    let in_time = machines.settings.after_join.saturating_sub(token_timeout(world) * JOIN_TOKENS);
+    let timely_gap_max =
+        machines.settings.after_join.saturating_sub(token_timeout(world) * JOIN_TOKENS);
     let mut last_gap = Duration::ZERO;
     while !down.is_empty() {
-        last_gap = up_to(prng, if is_late { ATTEMPT_MAX } else { in_time });
+        last_gap = up_to(prng, if is_late { ATTEMPT_MAX } else { timely_gap_max });
         machines.run(world, last_gap)?;
-        machines.plug(world, down.swap_remove(prng.index(down.len())), true);
+        let is_plugged = true;
+        machines.plug(world, down.swap_remove(prng.index(down.len())), is_plugged);
     }
     // Wait until all nodes are in one view, and the devices have carried out all commands.
     machines.run_until(world, ATTEMPT_MAX, |machines, world| {
@@ -76,8 +81,10 @@ pub(crate) fn outage(machines: &mut Machines, world: &mut World, prng: &mut Prng
 /// all lost nodes must get fenced, and the cluster must recover.
 pub(crate) fn random_faults(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {
     let count = world.hosts.len();
+    // On about half of the machines, the programs survive even SIGKILL.
     machines.unstoppable = (0..count).filter(|_| prng.below(2) == 0).collect();
     for _ in 0..ROUNDS {
+        // Some attempts at fencing fail, and fenced machines boot again.
         machines.fails_once_in = 4;
         machines.boots_within = Some(Duration::from_secs(8));
 
@@ -95,7 +102,8 @@ pub(crate) fn random_faults(machines: &mut Machines, world: &mut World, prng: &m
 
         machines.fails_once_in = 0;
         heal(machines, world);
-        wait_fenced(machines, world, 2)?;
+        let attempts = 2;
+        wait_fenced(machines, world, attempts)?;
         machines.restore(world)?;
     }
     Ok(())

@@ -34,7 +34,8 @@ use crate::{
 const DEVICE_MAX: Duration = Duration::from_millis(1500);
 /// An agent tries for at most this time to reach its device.
 const RETRIES_MAX: Duration = Duration::from_secs(30);
-/// A slow agent ends at most this time after its success, as with `power_wait`.
+/// A slow agent ends at most this time after its success, as a real one does with the option
+/// `power_wait`.
 const LINGER_MAX: Duration = Duration::from_secs(25);
 /// In a pair, the second node waits this long before it fences, so that the two do not switch each
 /// other off.
@@ -58,6 +59,7 @@ pub(super) struct Service {
     /// The configuration that it follows.
     config: Option<ConfigId>,
     needs_unfencing: bool,
+    /// Decides when to check that the node still has access to the storage.
     storage: StorageChecks,
     next_report_at: Real,
 }
@@ -70,6 +72,7 @@ struct Attempt {
     victim: usize,
     session: Session,
     stage: Stage,
+    /// Measures how long the attempt has waited for the victim's guard.
     reset_wait: ResetWait,
 }
 
@@ -206,6 +209,8 @@ impl Machines {
         let parsed = world.hosts[host].in_force().parsed();
         let configured = parsed.and_then(|parsed| cman_failover_plan::fence_settings(parsed, node));
         configured.unwrap_or_else(|| {
+            // Without a `cluster.conf`, the first node of a pair fences at once, and the second
+            // waits.
             let wait = if host == 0 { Duration::ZERO } else { PAIR_WAIT };
             let turn = Turn { wait, delay: Duration::ZERO, round: PAIR_WAIT * 2 };
             Settings { pair: self.is_pair().then_some(turn), ..self.settings.clone() }
@@ -221,7 +226,8 @@ impl Machines {
     }
 
     /// Unfences the node once after each start of its daemon. After that, checks regularly that the
-    /// storage still has the node's key, and tells the members the result.
+    /// storage still has the node's *key*, the registration that gives it access, and tells the
+    /// members the result.
     fn unfence(
         &mut self,
         world: &mut World,
@@ -233,9 +239,11 @@ impl Machines {
             world.log(host, || "unfences itself".to_owned());
             self.machines[host].is_cut_from_storage = false;
             service.needs_unfencing = false;
+            // Report the change at once.
             service.next_report_at = 0;
         }
         let now = world.hosts[host].clock.local(world.now);
+        // The tenure identifies the node's present uninterrupted stretch of quorum.
         let tenure = world.hosts[host].running.as_ref().and_then(|running| running.node.tenure());
         let parsed = world.hosts[host].in_force().parsed();
         let is_two_node = parsed.map_or(self.is_pair(), |parsed| parsed.config.two_node);
@@ -279,6 +287,7 @@ impl Machines {
                 let step = FenceStep::Settle { unknown: nodes.into_iter().collect() };
                 return send(world, host, SESSION, world.hosts[host].node, step);
             }
+            // In a pair, one expected vote gives the survivor quorum alone, and two end that.
             Action::ActAlone => return expect_votes(world, host, 1),
             Action::ActTogether => return expect_votes(world, host, 2),
         };
@@ -340,7 +349,8 @@ impl Machines {
 
         match &mut attempt.stage {
             Stage::Claiming => {
-                // Wait for the daemon's reply.
+                // Wait for the daemon's reply. A requested fencing goes on even if the claim is
+                // refused.
                 claim_reply?;
                 self.check_begin(world, host, victim, &decision);
                 if matches!(method, Method::Guard | Method::Unfenced) {
@@ -439,8 +449,9 @@ impl Machines {
     }
 }
 
-/// Whether a member of this host's view has installed a later one. The real fence service finds
-/// that out with a safe message, and then does not restore its key (FR-15).
+/// Whether a member of this host's view has installed a later one. The node may then have been
+/// fenced, so it must not restore its key (FR-15). The real fence service finds that out with a
+/// message that all members must receive.
 fn is_left_behind(world: &World, host: usize) -> bool {
     let Some(own_view) = world.hosts[host].view() else { return true };
     let members =

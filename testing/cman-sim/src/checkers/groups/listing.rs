@@ -1,9 +1,9 @@
 //! Checks that the events that one client receives in a process group are consistent (G-04 to
 //! G-06).
-//!
-//! The first event must report the client's own join. Each later change of the members must say
-//! exactly who has left and who has joined. Messages must come from members, and the messages of
-//! each sender must be numbered without a gap.
+//! A *process group* is a set of client processes on any nodes that exchange messages. The first
+//! event must report the client's own join. Each later change of the members must say exactly who
+//! has left and who has joined. Messages must come from members, and the messages of each sender
+//! must be numbered without a gap.
 
 use cman_node::{GroupEvent, Process};
 use cman_replicated::{GroupConfig, GroupMessage};
@@ -105,7 +105,7 @@ mod tests {
         Process { node: NodeId::new(node).unwrap(), pid: 7 }
     }
 
-    /// A change of the members. Each process is given as the id of its node.
+    /// The event for a change of the members. Each process is given as the id of its node.
     fn config(members: &[u32], left: &[u32], joined: &[u32]) -> GroupEvent {
         let with_reason = |nodes: &[u32], reason| -> Vec<_> {
             nodes.iter().map(|&node| (process(node), reason)).collect()
@@ -144,10 +144,13 @@ mod tests {
             events.iter().map(|event| listing.event(event)).last().unwrap()
         };
 
+        // Process 2 joins and sends two messages. `Ok(false)` means that the client is still a
+        // member.
         assert_eq!(
             last_result(&[config(&[1, 2], &[], &[2]), message(2, 1), message(2, 2)]),
             Ok(false)
         );
+        // The client sends a message and leaves.
         assert_eq!(last_result(&[message(1, 1), config(&[], &[1], &[])]), Ok(true));
 
         assert!(last_result(&[message(2, 1)]).is_err(), "not from a member");

@@ -1,6 +1,6 @@
 //! Checks process groups, which clients on any node can join in order to exchange messages.
 //!
-//! The world reports here each group event that a client receives, and each view that a node
+//! The simulator reports here each group event that a client receives, and each view that a node
 //! installs. An event is checked at once against the earlier events of the same client. When a view
 //! ends, the events that clients received in it are also compared between the nodes.
 //!
@@ -25,6 +25,7 @@ use listing::Listing;
 /// The checker for all groups of a world.
 #[derive(Debug, Default)]
 pub struct Groups {
+    /// The clients of each run of a daemon.
     incarnations: BTreeMap<MemberId, Clients>,
     histories: Histories<GroupName, GroupEvent>,
     /// The number of events that clients have received.
@@ -34,6 +35,7 @@ pub struct Groups {
 /// The clients of one running node.
 #[derive(Debug)]
 struct Clients {
+    /// With which nodes this one shares its replicated state. Only their events are comparable.
     sync_state: SyncState,
     memberships: BTreeMap<(Session, GroupName), Membership>,
     /// The events of clients that have left a group during the current view.
@@ -43,7 +45,9 @@ struct Clients {
 /// A client in a group.
 #[derive(Debug)]
 struct Membership {
+    /// The members and message numbers that the client has been told of.
     listing: Listing,
+    /// Its events in the current view.
     log: EventLog<GroupEvent>,
 }
 
@@ -106,25 +110,29 @@ impl Groups {
     /// the same events in `previous` as those of the other nodes that make this change.
     pub fn install(&mut self, me: MemberId, previous: Option<ViewId>, view: ViewId) -> Check {
         let clients = self.clients(me);
-        let step = clients.sync_state.install(previous, view);
+        let change = clients.sync_state.install(previous, view);
         let mut logs = core::mem::take(&mut clients.ended);
         for ((_, group), membership) in &mut clients.memberships {
             logs.push((group.clone(), membership.log.end_view()));
         }
 
-        let Some(step) = step else { return Ok(()) };
+        // The first view of a node has no predecessor whose events could be compared.
+        let Some(change) = change else { return Ok(()) };
         for (group, log) in logs {
-            self.histories.check(&me, &step, &group, log)?;
+            self.histories.check(&me, &change, &group, log)?;
         }
         Ok(())
     }
 
     /// Checks, after a node has handled an input, that its groups list no process that is gone.
     pub fn check_node(&mut self, me: MemberId, view: Option<&View>, node: &Node) -> Check {
+        // After a view change, the members exchange their state. Note when that transfer has ended.
         if view.is_some() && !node.is_syncing() {
             self.clients(me).sync_state.mark_synced();
         }
 
+        // Compare the groups with the view that the simulator has seen, and then ask the node
+        // itself for entries of absent nodes.
         stale_entries::check(me.node, view, node.groups())?;
         node.stale_group_entries().next().map_or(Ok(()), |(group, who)| {
             let what = format!("{group:?} lists {who:?}, which the services do not list");

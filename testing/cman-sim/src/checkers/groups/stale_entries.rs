@@ -26,6 +26,8 @@ pub(super) fn check<'a>(
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::view;
 
@@ -41,6 +43,6 @@ mod tests {
 
         assert!(check_process_on(2, Some(&view)).is_ok());
         assert!(check_process_on(3, Some(&view)).is_err());
-        assert!(check_process_on(1, None).is_err());
+        assert!(check_process_on(1, None).is_err(), "without a view, no node is a member");
     }
 }

@@ -22,6 +22,7 @@ pub(super) struct Agreement {
 
 #[derive(Debug, Default)]
 struct Sequence {
+    /// The message at each position. A `Key` identifies a message by its sender and number.
     positions: BTreeMap<Position, Key>,
     /// The last position that each member delivered before the view began to end.
     reached: BTreeMap<MemberId, Position>,
@@ -46,6 +47,7 @@ impl Agreement {
         phase: Phase,
     ) -> Check {
         let fail = |what| Err(Violation::new("one sequence", &[me.node], what));
+        // A sequence number of 0 in `last` means that there is no earlier position to compare with.
         if position <= last && last.0 > 0 {
             return fail(format!("{key:?} at {position:?} after {last:?}"));
         }
@@ -65,6 +67,7 @@ impl Agreement {
             sequence.positions.insert(position, *key);
         }
 
+        // While the view is ending, a member may skip messages.
         if phase != Phase::Working {
             return Ok(());
         }
@@ -81,6 +84,8 @@ impl Agreement {
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::{member, view};
 
@@ -96,7 +101,8 @@ mod tests {
             agreement.check(&member(me), id, last, position, &key(number), Phase::Working)
         };
 
-        // Node 1 establishes a sequence of three messages.
+        // The arguments are the node, its previous position, the new position, and the message's
+        // number. Node 1 establishes a sequence of three messages.
         assert!(deliver(1, (0, 0), (1, 0), 1).is_ok());
         assert!(deliver(1, (1, 0), (1, 1), 2).is_ok());
         assert!(deliver(1, (1, 1), (3, 0), 3).is_ok());

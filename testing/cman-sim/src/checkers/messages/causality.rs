@@ -28,6 +28,8 @@ pub(super) fn check(
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::{member, view};
 

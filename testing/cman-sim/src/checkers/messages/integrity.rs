@@ -15,7 +15,7 @@ use crate::violation::Violation;
 const HEADER_LENGTH: usize = 9;
 
 /// The first byte of a message says which part of the node handles it, such as groups or locks. No
-/// part has this tag, so nodes only deliver the test messages.
+/// part has this tag, so a node delivers a test message without acting on it.
 const TAG: u8 = 255;
 
 /// Builds the payload of a test message. It has `length` bytes, but at least a complete header.
@@ -36,6 +36,7 @@ pub(super) fn payload(key: &Key, length: usize) -> Vec<u8> {
 /// messages are compared many times.
 fn is_payload(bytes: &[u8], key: &Key, length: usize) -> bool {
     let Some((received, rest)) = bytes.split_first_chunk() else { return false };
+    // After the header come whole words of eight bytes, and then the beginning of one more word.
     let (words, last) = rest.as_chunks();
     let mut filler = filler(key);
     bytes.len() == length.max(HEADER_LENGTH)
@@ -50,6 +51,7 @@ fn header(key: &Key) -> [u8; HEADER_LENGTH] {
     header
 }
 
+/// The endless pseudo-random words that follow the header.
 fn filler(key: &Key) -> impl Iterator<Item = [u8; 8]> {
     let mut prng = Prng::new(key.number ^ key.sender.incarnation.0);
     iter::repeat_with(move || prng.next_u64().to_be_bytes())
@@ -66,7 +68,8 @@ pub(super) fn number_of(deliver: &Deliver) -> Option<u64> {
 }
 
 /// Compares a delivery with the message that was sent, and returns the key of that message. `sent`
-/// looks up a message of the sender by its number, and returns its length and its flag `safe`.
+/// looks up a message of the sender by its number, and returns its length and its flag `safe`,
+/// which asks for delivery only when all members have the message.
 pub(super) fn check(
     me: &MemberId,
     deliver: &Deliver,
@@ -113,7 +116,9 @@ mod tests {
             assert!(check(&member(1), &deliver(bad), sent).is_err(), "byte {at}");
         }
 
+        // The last byte is missing.
         assert!(check(&member(1), &deliver(good[..39].to_vec()), sent).is_err());
+        // The message was never sent.
         assert!(check(&member(1), &deliver(good), |_| None).is_err());
     }
 }

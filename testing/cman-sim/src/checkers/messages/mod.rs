@@ -28,7 +28,6 @@ use crate::violation::{Check, Violation};
 /// Identifies a test message.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Key {
-    /// The sender.
     pub sender: MemberId,
     /// Counts the messages that this run of the sender's daemon has accepted, from 1.
     pub number: u64,
@@ -39,6 +38,7 @@ pub struct Key {
 struct Sent {
     /// Length of its payload.
     length: usize,
+    /// Whether it may be delivered only when all members have it.
     safe: bool,
     /// The last message that the sender had delivered by then, and the view of that delivery.
     after: Option<(ViewId, Key)>,
@@ -78,8 +78,8 @@ pub struct Messages {
 }
 
 /// The phase of a view in which a message is delivered. When a view ends, the node delivers the
-/// remaining messages. In between it reports the *transitional event*, after which the messages may
-/// no longer reach all members of the old view.
+/// remaining messages. At some point among them it reports the *transitional event*. The messages
+/// after that event may no longer reach all members of the old view.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Phase {
     /// The view is working normally.
@@ -148,6 +148,7 @@ impl Messages {
         }
 
         let sent = self.sent.get(&deliver.sender).map_or(&[][..], Vec::as_slice);
+        // Messages are numbered from 1.
         let find_sent = |number: u64| sent.get(usize::try_from(number.checked_sub(1)?).ok()?);
         let key = integrity::check(&me, deliver, |number| {
             find_sent(number).map(|sent| (sent.length, sent.safe))
@@ -160,9 +161,11 @@ impl Messages {
             return Err(Violation::new("delivered in its view", &[me.node], what));
         }
         causality::check(&me, mine, &key, deliver.view, after)?;
-        let last = self.newest_ever.insert((me, key.sender), key.number);
-        self.senders.check(&me, mine, &key, deliver.view, last)?;
+        let last_of_sender = self.newest_ever.insert((me, key.sender), key.number);
+        self.senders.check(&me, mine, &key, deliver.view, last_of_sender)?;
 
+        // `deliver.number` is the sequence number of the data frame, and not that of the message in
+        // `key`. Several small messages can share a frame.
         let position = if deliver.number == mine.position.0 {
             (deliver.number, mine.position.1 + 1)
         } else {
@@ -179,6 +182,7 @@ impl Messages {
         mine.newest.insert(key.sender, key.number);
         self.delivered += 1;
 
+        // After the transitional event, the guarantee for safe messages no longer holds.
         if deliver.safe && phase != Phase::Transitional {
             let delivered_before_leaving = |member: &MemberId| {
                 self.in_past_views.get(&(deliver.view, *member)).map(|keys| keys.contains(&key))

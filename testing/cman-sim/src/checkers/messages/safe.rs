@@ -2,9 +2,10 @@
 //! (P4).
 //!
 //! If any member has delivered a safe message, every member that goes on to a later view must have
-//! delivered it in the same view. The delivery and the view change can happen in either order, so
-//! the check runs at both. The caller leaves out the deliveries after the transitional event, with
-//! which a node announces that the guarantee no longer holds for the view that is ending.
+//! delivered it in the same view. The first member's delivery and the other member's view change
+//! can happen in either order, so the check runs at both. The caller leaves out the deliveries
+//! after the transitional event, with which a node announces that the guarantee no longer holds for
+//! the view that is ending.
 
 use cman_types::{MemberId, ViewId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,12 +42,17 @@ impl Safe {
         Ok(())
     }
 
-    /// The member `me` leaves `view`, in which it has delivered `set`. Checks that this includes
-    /// all safe messages that were delivered there so far.
-    pub(super) fn leave(&mut self, me: &MemberId, view: ViewId, set: &BTreeSet<Key>) -> Check {
+    /// The member `me` leaves `view`, in which it has delivered `delivered_by_me`. Checks that this
+    /// includes all safe messages that were delivered there so far.
+    pub(super) fn leave(
+        &mut self,
+        me: &MemberId,
+        view: ViewId,
+        delivered_by_me: &BTreeSet<Key>,
+    ) -> Check {
         self.left.entry(view).or_default().insert(*me);
         let safe = self.delivered.get(&view).into_iter().flatten();
-        if let Some(missed) = safe.into_iter().find(|key| !set.contains(key)) {
+        if let Some(missed) = safe.into_iter().find(|key| !delivered_by_me.contains(key)) {
             let what = format!("leaves {view:?} without {missed:?}, delivered as safe elsewhere");
             return Err(Violation::new("safe messages", &[me.node], what));
         }
@@ -56,6 +62,8 @@ impl Safe {
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::{member, view};
 

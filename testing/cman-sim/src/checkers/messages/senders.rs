@@ -41,6 +41,7 @@ impl Senders {
                 fail("no gap within a view", format!("{key:?} after {newest}"))
             }
             Some(_) => Ok(()),
+            // This is the first message of this sender that `me` delivers in this view.
             None => {
                 let first = *self.first.entry((view, key.sender)).or_insert(key.number);
                 if first == key.number {
@@ -54,6 +55,8 @@ impl Senders {
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::{member, view};
 
@@ -67,6 +70,8 @@ mod tests {
         let id = view(5, &[1, 2]).id;
         let mut senders = Senders::default();
         let mut mine = Delivered::default();
+        // Node 1 begins the view with message 4. The last argument is the number of its previous
+        // delivery from node 2.
         assert!(senders.check(&member(1), &mine, &key(4), id, None).is_ok());
 
         mine.newest.insert(member(2), 4);

@@ -44,6 +44,8 @@ impl Synchrony {
 
 #[cfg(test)]
 mod tests {
+    //! `view(5, &[1, 2])` has the epoch 5 and the nodes 1 and 2, of which the first coordinates.
+
     use super::*;
     use crate::testing::{member, view};
 
@@ -57,6 +59,7 @@ mod tests {
         assert!(synchrony.check(&member(1), old, new, &[key(1), key(2)]).is_ok());
         assert!(synchrony.check(&member(2), old, new, &[key(1)]).is_err());
         assert!(synchrony.check(&member(2), old, new, &[key(2), key(1)]).is_err());
+        // Node 2 goes on to another view than node 1, so it may have delivered less.
         assert!(synchrony.check(&member(2), old, view(7, &[2]).id, &[key(1)]).is_ok());
     }
 }
