@@ -5,7 +5,7 @@
 //! comments, text between tags, and everything that it does not understand, because a secret could
 //! be there, and a setting cannot.
 
-use cman_types::secret::{HIDDEN as BLANK, is_secret};
+use cman_types::secret::{HIDDEN, is_secret};
 
 /// Returns the configuration without its secrets.
 #[must_use]
@@ -31,12 +31,13 @@ fn push_between(safe: &mut String, text: &str) {
     if text.trim().is_empty() {
         safe.push_str(text);
     } else {
-        safe.push_str(BLANK);
+        safe.push_str(HIDDEN);
         safe.extend(text.chars().filter(|c| *c == '\n'));
     }
 }
 
-/// Copies a tag up to its `>`, ignoring one inside a quoted value. Returns the rest.
+/// Copies a tag, given without its `<`, and returns the text after it. A `>` inside a quoted value
+/// does not end the tag.
 fn push_tag<'a>(safe: &mut String, tag: &'a str) -> &'a str {
     safe.push('<');
     let mut rest = tag;
@@ -44,12 +45,13 @@ fn push_tag<'a>(safe: &mut String, tag: &'a str) -> &'a str {
         let Some(at) = rest.find(['=', '>', '<', '"', '\'']) else {
             return push_broken(safe);
         };
-        let (name, from_mark) = rest.split_at(at);
-        match from_mark.as_bytes().first() {
+        let (name, from_delimiter) = rest.split_at(at);
+        match from_delimiter.as_bytes().first() {
             Some(b'=') => {
                 safe.push_str(name);
                 safe.push('=');
-                let Some(after) = push_value(safe, name, from_mark.get(1..).unwrap_or_default())
+                let Some(after) =
+                    push_value(safe, name, from_delimiter.get(1..).unwrap_or_default())
                 else {
                     return push_broken(safe);
                 };
@@ -58,7 +60,7 @@ fn push_tag<'a>(safe: &mut String, tag: &'a str) -> &'a str {
             Some(b'>') => {
                 safe.push_str(name);
                 safe.push('>');
-                return from_mark.get(1..).unwrap_or_default();
+                return from_delimiter.get(1..).unwrap_or_default();
             }
             _ => return push_broken(safe),
         }
@@ -75,17 +77,19 @@ fn push_value<'a>(safe: &mut String, name: &str, text: &'a str) -> Option<&'a st
     if value.contains('<') {
         return None;
     }
+    // Before the first attribute, `name` also contains the name of the element.
     let name = name.split_whitespace().next_back().unwrap_or_default();
-    let value = if is_secret(name, value) { BLANK } else { value };
+    let value = if is_secret(name, value) { HIDDEN } else { value };
     safe.push(quote);
     safe.push_str(value);
     safe.push(quote);
     Some(after)
 }
 
-/// Removes the rest of a text whose quotes are not paired.
+/// Ends the output with a note that the quotes are not paired. Returns an empty text as the rest,
+/// so that nothing more is copied.
 fn push_broken(safe: &mut String) -> &'static str {
-    safe.push_str(BLANK);
+    safe.push_str(HIDDEN);
     safe.push_str(" [the rest is left out: its quotes do not pair]\n");
     ""
 }

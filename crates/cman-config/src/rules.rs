@@ -15,6 +15,7 @@ use core::net::IpAddr;
 use roxmltree::Node;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// `cman` and `nodes` are what has been read from the elements `<cman>` and `<clusternode>`.
 pub(crate) fn check(cman: &Cman<'_, '_>, nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) {
     node_count(nodes, findings);
     unique_ids(nodes, findings);
@@ -77,7 +78,8 @@ fn unique_addresses(nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) {
     for node in nodes {
         let Some(host) = node.host() else { continue };
         let Some(owner) = owners.insert(comparable(host), node) else { continue };
-        // Two equal names have already been reported.
+        // A node without `address` is reached by its name. If that is true of both nodes, they have
+        // the same name, which `unique_names` has reported.
         if node.address.or(owner.address).is_none() {
             continue;
         }
@@ -90,9 +92,10 @@ fn unique_addresses(nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) {
     }
 }
 
+/// Reports a multicast address in a file that asks for unicast, which is called `udpu`.
 fn transport(element: Node<'_, '_>, findings: &mut Findings<'_>) {
-    // This looks at the attribute, and not at the resulting transport. A broadcast also results in
-    // unicast, but has its own warning.
+    // `Transport::Unicast` is not tested here, because a file that asks for broadcast also gets
+    // unicast, and has a warning of its own.
     let is_udpu = |given: &str| given.trim().eq_ignore_ascii_case("udpu");
     if attribute(element, "transport").is_some_and(|given| is_udpu(given.value()))
         && let Some(address) =

@@ -5,8 +5,8 @@
 //! unknown names, the list of [later settings](crate::later_settings), and a test of the manual are
 //! all derived from this schema.
 //!
-//! A new element or attribute needs a new feature level, because earlier releases ignore it
-//! (CF-10).
+//! The *feature level* of a file says which features all nodes support. A new element or attribute
+//! needs a new level, because earlier releases ignore it (CF-10).
 
 use crate::{
     cluster_settings::{self as settings, Setting},
@@ -28,12 +28,13 @@ pub(crate) enum Treatment {
     /// It is for a feature or program that this version lacks, and gets a note with this text.
     NotUsedYet(&'static str),
     /// It is ignored. These values ask for what cman does anyway, so they are accepted silently.
-    /// Any other value gets the second treatment.
+    /// Any other value gets the treatment in the second field.
     SilentFor(&'static [&'static str], &'static Self),
 }
 
 impl Treatment {
-    /// Resolves [`Self::SilentFor`] for an attribute with this value.
+    /// Resolves [`Self::SilentFor`] for an attribute with this value. An accepted value gives
+    /// [`Self::Read`], the treatment that causes no message.
     pub(crate) fn with_value(self, value: &str) -> Self {
         let Self::SilentFor(accepted, &otherwise) = self else { return self };
         let is_accepted = accepted.iter().any(|word| value.eq_ignore_ascii_case(word));
@@ -70,7 +71,6 @@ pub(crate) enum Child {
 }
 
 impl Child {
-    /// The name of the element.
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Checked(element) => element.name,
@@ -80,7 +80,6 @@ impl Child {
 }
 
 impl Element {
-    /// The child element with this name.
     pub(crate) fn child(&self, name: &str) -> Option<&'static Child> {
         self.children.iter().find(|child| child.name() == name)
     }
@@ -96,7 +95,7 @@ impl Element {
     }
 }
 
-/// Returns the entry of an attribute that is declared in the table of settings.
+/// Returns the entry of an attribute whose name and feature level `cluster_settings` declares.
 const fn entry<T>(setting: &Setting<T>) -> (&'static str, Treatment) {
     (setting.name, ReadFrom(setting.level))
 }
@@ -378,7 +377,6 @@ pub(crate) static CMAN: Element = Element {
     ..PLAIN
 };
 
-/// The multicast address.
 pub(crate) static MULTICAST: Element = Element {
     name: "multicast",
     attributes: &[
@@ -403,7 +401,7 @@ const RINGS: Treatment = NoEffect("nothing is needed instead: every path is prob
 const ENCRYPTION: Treatment =
     NoEffect("encryption is on, unless `<cman encryption=\"off\"/>` switches it off");
 
-/// The settings of corosync's protocol, of which only two still have a meaning.
+/// The settings of corosync's protocol, of which only `token` and `rrp_mode` still have a meaning.
 pub(crate) static TOTEM: Element = Element {
     name: "totem",
     attributes: &[
@@ -462,7 +460,6 @@ pub(crate) static TOTEM: Element = Element {
     ..PLAIN
 };
 
-/// The list of nodes.
 pub(crate) static CLUSTERNODES: Element = Element {
     name: "clusternodes",
     attributes: &[("highest_nodeid", Read)],
@@ -470,7 +467,6 @@ pub(crate) static CLUSTERNODES: Element = Element {
     ..PLAIN
 };
 
-/// One node.
 pub(crate) static CLUSTERNODE: Element = Element {
     name: "clusternode",
     attributes: &[
@@ -530,11 +526,9 @@ pub(crate) static DEVICE: Element = Element {
 pub(crate) static UNFENCE: Element =
     Element { name: "unfence", children: &[Checked(&DEVICE)], ..PLAIN };
 
-/// The list of fence devices.
 pub(crate) static FENCEDEVICES: Element =
     Element { name: "fencedevices", children: &[Checked(&FENCEDEVICE)], ..PLAIN };
 
-/// One fence device.
 pub(crate) static FENCEDEVICE: Element = Element {
     name: "fencedevice",
     attributes: &[("name", Read), ("agent", Read)],
@@ -592,7 +586,7 @@ mod tests {
         // The manual has one chapter for each treatment.
         let (read, rest) = manual.split_once("## KNOWN, BUT NOT USED").unwrap();
         let (unused, rest) = rest.split_once("## WITHOUT EFFECT").unwrap();
-        let (gone, _) = rest.split_once("## EXAMPLES").unwrap();
+        let (without_effect, _) = rest.split_once("## EXAMPLES").unwrap();
 
         for element in ELEMENTS {
             assert!(read.contains(&format!("\n### {}\n", element.name)), "{}", element.name);
@@ -611,7 +605,7 @@ mod tests {
                         heads.iter().any(|head| read.contains(head))
                     }
                     NotUsedYet(_) => row(unused),
-                    NoEffect(_) => row(gone),
+                    NoEffect(_) => row(without_effect),
                 };
                 assert!(found, "the manual lacks {name} of {}", element.name);
             }

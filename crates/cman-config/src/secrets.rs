@@ -1,4 +1,5 @@
-//! Finds the secrets of a file, and hides them in lines that messages show.
+//! Finds passwords and other secrets in a `cluster.conf`. An error message quotes the faulty line
+//! of the file, so this module also hides the secrets in such a line.
 
 use crate::EditableFile;
 use cman_types::secret::is_secret;
@@ -34,6 +35,8 @@ pub(crate) fn hidden(line: &str) -> Cow<'_, str> {
         // so all attributes of `alert` count as secret, except for the two times.
         let is_alert = alert_start < before.len() && !["delay", "repeat"].contains(&name);
         if is_alert || is_secret(name, value) {
+            // `end` is the position of the closing quotation mark. If that mark is in doubt, the
+            // rest of the line is hidden too.
             if !is_end_of_attribute(line.get(end + 1..).unwrap_or_default()) {
                 end = line.len();
             }
@@ -45,6 +48,7 @@ pub(crate) fn hidden(line: &str) -> Cow<'_, str> {
         from = end;
     }
 
+    // No secret was found.
     if copied == 0 {
         return Cow::Borrowed(line);
     }

@@ -15,7 +15,7 @@ use core::{fmt, net::IpAddr, time::Duration};
 pub const SERVICES_MAX: usize = 256;
 /// The longest name of a service, in bytes.
 pub const SERVICE_NAME_MAX: usize = 64;
-/// The last entry of `nodes` that admits all other nodes.
+/// As the last entry of the attribute `nodes`, this admits all nodes that the list does not name.
 pub const OTHER_NODES: &str = "*";
 
 /// The most addresses of one service.
@@ -38,7 +38,7 @@ pub struct ServiceConfig {
     pub steps: Vec<Step>,
     /// The nodes that are named for it, the best one first.
     pub nodes: Vec<NodeId>,
-    /// Whether nodes that are not named may run it.
+    /// Whether nodes that are not in `nodes` may run it.
     pub admits_others: bool,
     /// The order of preference that cman has chosen to spread services over the nodes. It counts
     /// only while `nodes` is empty.
@@ -50,7 +50,8 @@ pub struct ServiceConfig {
     pub check: Option<ServiceCheck>,
     /// The check that a node must pass to be a candidate for a failover.
     pub ready: Option<ReadyCheck>,
-    /// Whether a failover waits until the lost node is fenced. This is false without steps.
+    /// Whether a failover waits until the lost node is fenced. This is false for a service that has
+    /// only addresses.
     pub fencing: bool,
     /// The time within which a node stops the service after losing its lock. A failover waits for
     /// this time (LK-12). It is [`cman_types::lock::STOP_TIME`], unless fencing is off.
@@ -123,7 +124,8 @@ impl ServiceConfig {
         self.addresses.iter().map(|address| address.ip)
     }
 
-    /// The unit that stands for all steps: the only one, or a generated target.
+    /// The systemd unit that starts all steps. If the only step is a unit, it is that unit.
+    /// Otherwise it is a generated target.
     #[must_use]
     pub fn unit(&self) -> Option<String> {
         match self.steps.as_slice() {
@@ -145,7 +147,8 @@ impl ServiceConfig {
         self.steps.iter().find_map(Step::drbd)
     }
 
-    /// The node with the other copy of its DRBD resource; `None` if `node` has no copy.
+    /// A service with DRBD names the two nodes that have a copy of its data. Returns the one that
+    /// is not `node`, or `None` if `node` has no copy.
     #[must_use]
     pub fn partner_of(&self, node: NodeId) -> Option<NodeId> {
         if self.drbd().is_none() || !self.nodes.contains(&node) {
@@ -192,6 +195,7 @@ impl ServiceConfig {
     pub fn rank(&self, node: &NodeConfig) -> Option<usize> {
         let preferred = self.preferred_nodes();
         let named = preferred.iter().position(|&id| id == node.id);
+        // A node with `votes_only` is in the cluster only for its vote.
         if named.is_none() && self.admits_others && !node.votes_only {
             // All unnamed nodes share the last place.
             return Some(preferred.len());

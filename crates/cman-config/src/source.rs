@@ -56,8 +56,8 @@ impl<'s> Source<'s> {
     /// The line (from 1) without its end.
     pub(crate) fn line(&self, line: usize) -> &'s str {
         let start = self.line_starts.get(line.saturating_sub(1)).copied().unwrap_or(0);
-        let end = self.line_starts.partition_point(|&other| other <= start);
-        let end = self.line_starts.get(end).copied().unwrap_or(self.text.len());
+        let next_line = self.line_starts.partition_point(|&other| other <= start);
+        let end = self.line_starts.get(next_line).copied().unwrap_or(self.text.len());
         self.text.get(start..end).unwrap_or("").trim_end_matches(['\n', '\r'])
     }
 
@@ -80,6 +80,7 @@ mod tests {
         assert_eq!(source.offset_of(2, 4), at);
         assert_eq!(source.line(1), "<a>");
         assert_eq!(source.line(2), " äö<b/>");
+        // A line that does not exist gives the first one.
         assert_eq!(source.line(99), "<a>");
     }
 

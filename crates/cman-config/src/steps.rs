@@ -62,6 +62,7 @@ impl Agent {
     pub fn new(name: &str, mut parameters: Vec<(String, String)>) -> Self {
         // Some of Pacemaker's tools print `ocf::heartbeat:NAME`, with two colons.
         let rest = name.strip_prefix("ocf:").map(|rest| rest.trim_start_matches(':'));
+        // In `ocf:NAME`, which has no further colon, `ocf` is the provider and must stay.
         let name = rest.filter(|rest| rest.contains(':')).unwrap_or(name);
         let (provider, name) = name.split_once(':').unwrap_or((DEFAULT_PROVIDER, name));
         parameters.sort();
@@ -115,7 +116,8 @@ impl Step {
         if let Self::Drbd(resource) = self { Some(resource) } else { None }
     }
 
-    /// The lowest feature level at which all nodes can run it as one of several steps.
+    /// The feature level that `cluster.conf` needs for this step, so that all nodes can run it. A
+    /// unit that is the only step of its service is not covered here, and needs a lower level.
     #[must_use]
     pub fn level(&self) -> FeatureLevel {
         match self {

@@ -15,11 +15,12 @@ pub(crate) fn nearest<'a>(
         return None;
     }
 
-    let apart_max = (name.len() / 3).max(1);
+    let edits_max = (name.len() / 3).max(1);
     candidates
         .map(|candidate| (distance(&name, &lower(candidate)), candidate))
-        .filter(|&(apart, candidate)| apart <= apart_max && apart < candidate.len())
-        .min_by_key(|&(apart, _)| apart)
+        // With as many edits as the candidate has letters, nothing of it need be in `name`.
+        .filter(|&(edits, candidate)| edits <= edits_max && edits < candidate.len())
+        .min_by_key(|&(edits, _)| edits)
         .map(|(_, candidate)| candidate)
 }
 
@@ -62,18 +63,18 @@ fn distance(from: &[char], to: &[char]) -> usize {
 mod tests {
     use super::*;
 
-    fn apart(from: &str, to: &str) -> usize {
+    fn edits_between(from: &str, to: &str) -> usize {
         distance(&lower(from), &lower(to))
     }
 
     #[test]
     fn each_edit_counts_once() {
-        assert_eq!(apart("", "abc"), 3);
-        assert_eq!(apart("abc", ""), 3);
-        assert_eq!(apart("votes", "votes"), 0);
-        assert_eq!(apart("vtoes", "votes"), 1);
-        assert_eq!(apart("vote", "votes"), 1);
-        assert_eq!(apart("kitten", "sitting"), 3);
+        assert_eq!(edits_between("", "abc"), 3);
+        assert_eq!(edits_between("abc", ""), 3);
+        assert_eq!(edits_between("votes", "votes"), 0);
+        assert_eq!(edits_between("vtoes", "votes"), 1);
+        assert_eq!(edits_between("vote", "votes"), 1);
+        assert_eq!(edits_between("kitten", "sitting"), 3);
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Reports the elements and attributes that have no effect, because they are unknown, obsolete or
 //! repeated.
 //!
-//! The recursion follows the [schema](crate::schema), so a deeply nested file cannot deepen it.
+//! The walk enters only the elements that the [schema](crate::schema) knows, so a deeply nested
+//! file cannot overflow the stack.
 
 use crate::{
     code::Code,
@@ -86,6 +87,7 @@ impl Walk<'_, '_> {
 
         let span = attribute.range_qname();
         let Some((known, treatment)) = schema.attribute(name) else {
+            // Any unknown attribute of such an element is an option for a fence agent.
             if schema.takes_options {
                 return;
             }
@@ -150,7 +152,8 @@ impl Walk<'_, '_> {
             Some(Child::Checked(element)) => {
                 let count = seen.entry(name).or_insert(0);
                 *count += 1;
-                // A repetition is reported only at the second occurrence.
+                // An element that may appear only once is reported at its second occurrence, and
+                // not again at later ones.
                 match *count {
                     1 => self.element(node, element),
                     _ if !element.once => self.element(node, element),
@@ -189,8 +192,9 @@ impl Walk<'_, '_> {
     }
 
     fn stray_text(&mut self, node: Node<'_, '_>, schema: &'static Element) {
-        // Use the text of the document and not of the file, because settings of a higher feature
-        // level have been blanked out there.
+        // Before the file was parsed, the settings above its feature level were replaced with
+        // blanks. So the text is taken from the parsed document: in the original file, those
+        // settings would look like stray text.
         let raw = node.document().input_text().get(node.range()).unwrap_or("");
         let text = raw.trim();
         if text.is_empty() {

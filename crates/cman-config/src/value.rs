@@ -103,8 +103,8 @@ pub(crate) enum OutOfRange {
     Refused,
     /// The number 0 selects the default, as in the original cman. Others are errors.
     ZeroIsDefault,
-    /// The number 0 selects the default. The original cman accepted every number from this one on,
-    /// so such a number is replaced by the nearest limit of the range.
+    /// The number 0 selects the default. The original cman accepted all numbers from the given one
+    /// upwards, so these are replaced by the nearest limit of the range. Lower ones are errors.
     ClampedFrom(u64),
 }
 
@@ -147,16 +147,19 @@ impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Number<T> {
     ) -> Option<T> {
         let text = attribute.value().trim();
         let text = text.strip_prefix('+').unwrap_or(text);
-        let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-        let (digits, rest) = text.split_at(digits);
+        let digit_count = text.bytes().take_while(u8::is_ascii_digit).count();
+        let (digits, rest) = text.split_at(digit_count);
 
         // The original cman ignored text after the digits, as in `5405/udp`. That is still allowed,
         // unless it would change the meaning: `10,000` is not 10, and `10 s` is not 10 ms.
-        let is_unit = rest.is_empty() || self.unit.is_empty() || rest.trim() == self.unit.trim();
-        let is_number =
-            !digits.is_empty() && is_unit && !rest.contains(|c: char| c.is_ascii_digit());
+        let is_suffix_harmless =
+            rest.is_empty() || self.unit.is_empty() || rest.trim() == self.unit.trim();
+        let is_number = !digits.is_empty()
+            && is_suffix_harmless
+            && !rest.contains(|c: char| c.is_ascii_digit());
         let number = is_number.then(|| digits.parse::<u64>().unwrap_or(u64::MAX));
         let used = number.and_then(|number| self.used(number));
+        // Only a plain number that is used unchanged needs no message.
         if rest.is_empty() && used.is_some() && used == number.and_then(|n| T::try_from(n).ok()) {
             return used;
         }
@@ -168,6 +171,7 @@ impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Number<T> {
         let high = self.range.end();
         let unit = self.unit;
         let expected = format!("expected a number from {low} to {high}{unit}");
+        // The number is usable, but had a suffix or was clamped.
         if let Some(used) = used {
             let message = format!("{found}, {expected}; {used}{unit} is used");
             findings.report(Code::ValueReplaced, span, message, self.help);
@@ -183,8 +187,8 @@ impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Number<T> {
             return None;
         }
 
-        let is_number = rest.is_empty() && !digits.is_empty() || negative;
-        let code = if is_number { Code::OutOfRange } else { Code::NotANumber };
+        let is_plain_number = rest.is_empty() && !digits.is_empty() || negative;
+        let code = if is_plain_number { Code::OutOfRange } else { Code::NotANumber };
         findings.report(code, span, format!("{found}, {expected}"), self.help);
         None
     }

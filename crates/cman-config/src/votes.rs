@@ -3,7 +3,8 @@
 //! Quorum needs a majority of the expected votes. A quorum disk lends its votes to one part of a
 //! divided cluster, so two parts together have at most the votes of all nodes and of the disk. If
 //! fewer votes than that sum were expected, both parts could have a majority. So a lower value in
-//! the file is raised to the sum. The only exception is `two_node`.
+//! the file is raised to the sum. The only exception is the setting `two_node`, which gives each of
+//! two nodes quorum on its own.
 
 use crate::{
     cluster_settings::EXPECTED_VOTES_MAX,
@@ -65,10 +66,12 @@ struct Disk<'a, 'input> {
     votes: u64,
 }
 
-/// The votes that qdiskd registers. Without a value it is one less than the number of nodes, if
-/// each node has one vote.
+/// The votes of `<quorumd>`. The default is qdiskd's: one less than the number of nodes if each
+/// node has one vote, and otherwise none.
 fn disk_votes(disk: Node<'_, '_>, nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) -> u64 {
     let Some(given) = value::optional(disk, "votes", findings) else {
+        // The element can also describe a quorum device on another machine. One that only decides
+        // even splits needs a single vote.
         if quorum_device::splits_evenly(disk) {
             return 1;
         }
@@ -110,6 +113,8 @@ fn expected_votes(
         _ => format!("the nodes have {sum} votes"),
     };
 
+    // Too few expected votes are raised. So many that all voters together are no majority are only
+    // reported.
     let given = cman.expected_votes.zip(cman.element);
     match given {
         Some((expected, element)) if u64::from(expected) < all => {
@@ -130,7 +135,9 @@ fn expected_votes(
         _ => {}
     }
 
-    // What remains are two hints for a quorum disk, whose votes depend on another program.
+    // The result is now settled: the file's value, or else the sum. The rest of this function only
+    // tells the owner of a quorum disk that the disk's votes are counted, or that they depend on
+    // qdiskd. A device on another machine gets neither hint.
     let Some(disk) = disk.filter(|disk| !quorum_device::is_on_network(disk.element)) else {
         return given.map_or(all_capped, |(expected, _)| expected);
     };
@@ -214,7 +221,9 @@ fn check_two_node(
 mod tests {
     use crate::{Code, Config, parse};
 
-    /// A cluster of `nodes` nodes with one vote each.
+    /// Parses a cluster of `nodes` nodes with one vote each, and returns it with the codes of its
+    /// warnings. `cman` has the attributes of `<cman>`, and `disk` is a `<quorumd>` element or
+    /// empty.
     fn config(nodes: u32, cman: &str, disk: &str) -> (Config, Vec<Code>) {
         let names: String = (1..=nodes)
             .map(|id| format!("<clusternode name=\"n{id}\" nodeid=\"{id}\"/>"))
@@ -258,10 +267,12 @@ mod tests {
     #[test]
     fn a_disk_with_one_vote_helps_only_even_clusters_and_the_default_helps_all() {
         for nodes in 2..=16 {
+            // The expected votes with a disk that has one vote, and with no disk.
             let one = config(nodes, "", "<quorumd votes=\"1\"/>").0.expected_votes;
             let none = config(nodes, "", "").0.expected_votes;
             let half = nodes / 2;
             if nodes % 2 == 0 {
+                // Half of the nodes have quorum only with the vote of the disk.
                 assert!(is_quorate(half + 1, one) && !is_quorate(half, none));
                 let same = |n| is_quorate(n, one) == is_quorate(n, none);
                 assert!((0..=nodes).all(same), "without the disk nothing changes");
@@ -283,6 +294,8 @@ mod tests {
     #[test]
     fn a_disk_is_warned_about_once_and_only_if_its_votes_are_missing() {
         let disk = "<quorumd interval=\"1\" votes=\"4\"/>";
+        // Five nodes and the disk have 9 votes. A file that expects them all gets only the note
+        // about qdiskd.
         assert_eq!(config(5, "expected_votes=\"9\"", disk).1, [Code::NotUsedYet]);
         assert_eq!(config(5, "expected_votes=\"5\"", disk).1, [Code::ExpectedBelowSum]);
         assert_eq!(config(5, "", disk).1, [Code::ExpectedBelowSum]);
@@ -295,6 +308,7 @@ mod tests {
             let (config, codes) = config(nodes, &cman, "");
             ((config.two_node, config.wait_for_all, config.expected_votes), codes)
         };
+        // The arguments are the number of nodes, and the expected votes in the file.
         assert_eq!(read(2, 1), ((true, true, 1), vec![]));
         assert_eq!(read(2, 3), ((true, true, 1), vec![Code::TwoNodeDecides]));
         assert_eq!(read(1, 1), ((false, false, 1), vec![Code::TwoNodeAlone]));

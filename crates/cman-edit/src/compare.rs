@@ -2,7 +2,7 @@
 //!
 //! Only elements and attributes are compared, so comments, whitespace and the order of attributes
 //! do not count. An element of one file corresponds to the element of the other file that has the
-//! same path, as [`steps`] builds it.
+//! same path. A *step* is one component of such a path, as [`steps`] builds it.
 
 use crate::path::steps;
 use cman_config::{Diagnostics, EditableFile, shown};

@@ -164,6 +164,7 @@ impl<'f> Draft<'f> {
             return self.raise_version(root);
         }
 
+        // Nothing has changed, so the result has the present version.
         let config_version = self.next_version(root)?.saturating_sub(1);
         let bytes = self.file.bytes().to_vec();
         Ok(Edited { bytes, config_version, nodes: self.nodes, notes: self.notes })

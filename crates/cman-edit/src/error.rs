@@ -14,9 +14,7 @@ pub enum EditError {
     Exists {
         /// "node", "service" or "fence device".
         what: &'static str,
-        /// Its name.
         name: String,
-        /// The file.
         file: String,
     },
     /// The file has no node, service, fence device or fence method of this name.
@@ -24,9 +22,7 @@ pub enum EditError {
     Unknown {
         /// "node", "service" or "fence device".
         what: &'static str,
-        /// The name.
         name: String,
-        /// The file.
         file: String,
         /// The names that exist.
         known: Vec<String>,
@@ -34,7 +30,6 @@ pub enum EditError {
     /// Another node has this id.
     #[error("node id {id} is already in use by {owner}; leave it out for the next free one")]
     IdInUse {
-        /// The id.
         id: u32,
         /// The name of the other node.
         owner: String,
@@ -48,7 +43,6 @@ pub enum EditError {
     /// An option of a fence agent cannot be stored.
     #[error("option \"{option}\" {problem}")]
     Option {
-        /// The option.
         option: String,
         /// What is wrong with it, and what was expected.
         problem: &'static str,
@@ -68,7 +62,6 @@ pub enum EditError {
          feature_level=\"{level}\" in `<cluster>` if you mean to remove that"
     )]
     LaterStep {
-        /// The file.
         file: String,
         /// The name of the service.
         service: String,
@@ -80,7 +73,6 @@ pub enum EditError {
     /// A line of `corosync.conf` cannot be read.
     #[error("{file}:{line}: {problem}")]
     Corosync {
-        /// The file.
         file: String,
         /// The line, from 1.
         line: usize,

@@ -43,14 +43,16 @@ pub struct NewMethod<'a> {
     pub method: Option<&'a str>,
     /// The name of the device.
     pub device: &'a str,
-    /// With an agent, the device is created or replaced. With `None`, it must exist already.
+    /// The fence agent, which is the program that controls the device. With an agent, the device is
+    /// created or replaced. With `None`, it must exist already.
     pub agent: Option<&'a str>,
     /// The options, each as `NAME=VALUE`. With an agent, they are divided between the device and
     /// the node. Without one, they all belong to the node.
     pub options: &'a [String],
 }
 
-/// Lets a device fence a node. If the node already uses that device, its options are replaced.
+/// Lets a device fence a node. If the node already uses that device, the node's options for it are
+/// replaced.
 ///
 /// A device that fences at the storage is also added to the node's `<unfence>` element, because the
 /// node could not write to its disks without being unfenced.
@@ -90,6 +92,9 @@ pub fn add_fence_method(file: &EditableFile, new: &NewMethod<'_>) -> Result<Edit
     // self-closing `<clusternode/>` only once.
     let mut new_children = Vec::new();
     let reference = Element::new("device").with("name", new.device).with_options(&node_options)?;
+    // The reference goes into the method that the request names. If the request names none, it goes
+    // into the method that uses the device already, or else into one that is named after the
+    // device.
     let method_name = new.method.unwrap_or(new.device);
     let method_with_device = match new.method {
         Some(_) => None,
@@ -224,7 +229,8 @@ fn set_guard_settings(
     let mut timeout = new.timeout.map(u64::from);
     if timeout.is_none() {
         match present {
-            // The old and the new tolerance are the same, because this edit does not change it.
+            // This fits the timeout to the tolerance. The edit does not change the tolerance, so it
+            // is passed as both the old and the new one.
             Some(guard) => watchdog_timeout::adjust(draft, guard, tolerance, tolerance),
             None => timeout = watchdog_timeout::for_new_guard(draft, tolerance),
         }
@@ -307,7 +313,7 @@ fn methods<'a, 'input>(node: Node<'a, 'input>) -> impl Iterator<Item = Node<'a, 
     find::child(node, "fence").into_iter().flat_map(|fence| find::children(fence, "method"))
 }
 
-/// The names of the devices whose agent relies on the guard.
+/// The names of the devices whose agent relies on the guard. `cman` is another name of that agent.
 fn guard_devices<'a>(root: Node<'a, '_>) -> Vec<&'a str> {
     let devices = find::listed(root, LIST, "fencedevice").into_iter();
     let guards = devices
@@ -411,6 +417,7 @@ mod tests {
 
     #[test]
     fn two_nodes_with_one_reservation_key_cause_a_warning() {
+        // For a storage agent, `plug` and `key` both give the key, as a hexadecimal number.
         let file = add(&add(&read(PLAIN), "n1 san fence_mpath - plug=a"), "n2 san - - key=0x0A");
         let parsed = cman_config::parse("cluster.conf", file.bytes()).unwrap();
         let warnings = parsed.warnings.to_string();

@@ -36,6 +36,7 @@ pub fn fill_in_generated(
     let root = document.root_element();
 
     let mut draft = Draft::new(wanted);
+    // Any version will do here. `succeed` later raises it above that of `present`.
     if !root.has_attribute("config_version") {
         draft.set(root, "config_version", 1);
     }
@@ -48,6 +49,8 @@ pub fn fill_in_generated(
     for service in find::listed(root, "services", "service") {
         let name = find::value(service, "name").unwrap_or("");
         let Ok(old) = find_service(present, old_root, name) else { continue };
+        // cman writes these two: the nodes that it has chosen for the service, and the node whose
+        // DRBD copy was given up.
         for setting in [&SPREAD_ORDER, &DISCARDED_COPY] {
             if let Some(value) = find::value(old, setting.name) {
                 draft.set(service, setting.name, value);
@@ -164,11 +167,13 @@ mod tests {
     use super::*;
     use crate::{changed_settings, replace_node, succeed};
 
+    /// A configuration with all generated values.
     const FULL: &str = "<cluster name='a' config_version='7' feature_level='4'><clusternodes>\
         <clusternode name='n1' nodeid='1'/><clusternode name='n2' nodeid='2'/></clusternodes>\
         <witness url='disk:///dev/w' id='a1' poll='1200' slots='1 2'/><services>\
         <service name='ip' address='10.0.0.9' spread_order='n2,n1'/></services></cluster>";
 
+    /// The same cluster without them, as an operator would write it.
     const SHORT: &str = "<cluster name='a'><clusternodes><clusternode name='n1'/>\
         <clusternode name='n2'/></clusternodes><witness url='disk:///dev/w'/><services>\
         <service name='ip' address='10.0.0.9'/></services></cluster>";

@@ -126,11 +126,12 @@ mod tests {
         )
     }
 
-    /// A maintenance of all services that announces an outage.
+    /// A maintenance of all services that announces an outage, by lengthening the token timeout.
     fn of_all() -> Maintenance {
         Maintenance {
             token: Some(Duration::from_secs(1500)),
             tolerance: None,
+            // 2027-01-09T14:30:00Z
             until: 1_799_505_000,
             services: Covered::All,
             reason: "a <new> \"switch\"".to_owned(),
@@ -189,6 +190,7 @@ mod tests {
         let db = begun(&plain(), &of_services(&["db"]));
         let ended = file(end_maintenance(&all).unwrap().bytes);
 
+        // The older file lacks the maintenance, has one that has ended, or has a different one.
         for (present, older) in [(&all, &plain()), (&ended, &all), (&db, &all)] {
             let (kept, notes) = keep_maintenance(present, older).unwrap();
             assert_eq!(changed_settings(present, &kept).unwrap(), []);
@@ -197,7 +199,7 @@ mod tests {
         }
     }
 
-    /// MT-05
+    /// Otherwise the maintenance would name a service that does not exist (MT-05).
     #[test]
     fn a_file_without_the_only_covered_service_ends_the_maintenance() {
         let present = begun(&plain(), &of_services(&["db"]));
@@ -206,9 +208,11 @@ mod tests {
         assert!(!kept.text().contains(ELEMENT));
     }
 
-    /// MT-05
+    /// With a higher version, the backup could supersede the configuration of a running cluster
+    /// (MT-05).
     #[test]
     fn a_restored_backup_loses_its_maintenance_and_keeps_its_version() {
+        // Beginning the maintenance raises the version from 1 to 2.
         let backup = begun(&plain(), &of_all());
         let restored =
             cman_config::parse("", &without_maintenance(&backup).unwrap()).unwrap().config;

@@ -46,6 +46,7 @@ fn check(old: Option<Node<'_, '_>>, new: Node<'_, '_>) -> Result<(), MaskedValue
         }
     }
 
+    // A *step* is the last component of a child's path, and identifies that child in both files.
     let old_children: BTreeMap<_, _> =
         old.into_iter().flat_map(steps).map(|(child, step)| (step, child)).collect();
     for (child, step) in steps(new) {

@@ -217,6 +217,7 @@ fn rename_own_devices(draft: &mut Draft<'_>, root: Node<'_, '_>, node: &str, new
     for &(element, name) in &named_elements {
         let Some(agent) = name.strip_suffix(&format!("-{node}")) else { continue };
         let new_name = format!("{agent}-{new_node}");
+        // A name that another device or method already has is not taken.
         if named_elements.iter().all(|&(_, used)| used != new_name) {
             draft.set(element, "name", new_name);
         }
@@ -233,6 +234,7 @@ fn fence_element(
         return Err(unknown("fence device", fence.device, file, &devices));
     }
     let device = Element::new("device").with("name", fence.device).with_options(fence.options)?;
+    // The name of a method is only a label.
     let method = Element::new("method").with("name", "single").containing(device);
     Ok(Element::new("fence").containing(method))
 }
@@ -286,8 +288,8 @@ pub fn keep_removed_ids(
     draft.content().map(Some)
 }
 
-/// Gives an id to each node that has none, from `first` on, and sets the multicast address if there
-/// is one. If there is nothing to do, the file stays as it is.
+/// Gives an id to each node that has none, from `first` on. If `multicast` is given, it also
+/// becomes the multicast address. If there is nothing to do, the file stays as it is.
 ///
 /// # Errors
 /// There are no free ids.
@@ -394,6 +396,7 @@ mod tests {
         let replaced = replace_node(&file, "n1", "n3", NewAddress::Inherited).unwrap();
 
         let new = String::from_utf8(replaced.bytes).unwrap();
+        // The method, its reference to the device, and the device itself have the new name.
         assert_eq!([new.matches("bmc-n3").count(), new.matches("n1").count()], [3, 0], "{new}");
     }
 }

@@ -33,8 +33,9 @@ const LEVEL_OF_SHORT_FILES: FeatureLevel = FeatureLevel(4);
 /// the file states and by the settings that it uses. Call this before any generated values are
 /// filled in.
 ///
-/// The result is at least level 2. Files for that level did not have to state it, and they must
-/// still be able to remove their last service or their witness.
+/// The result is at least level 2, which has added services and the witness. Files for that level
+/// did not have to state it. If such a file counted as level 1, it could never remove the last
+/// service or the witness.
 pub fn level_written_for(file: &EditableFile) -> Result<FeatureLevel, EditError> {
     let document = file.document()?;
     let root = document.root_element();
@@ -56,7 +57,8 @@ pub fn level_written_for(file: &EditableFile) -> Result<FeatureLevel, EditError>
 /// that lists the copied settings.
 ///
 /// # Errors
-/// `new` is not XML, or lacks a step of a service that its author could not know.
+/// `new` is not XML, or lacks a step of a service, such as a mount, of a kind that its author could
+/// not know.
 pub fn keep_later_settings(
     present: &EditableFile,
     new: &EditableFile,
@@ -71,6 +73,7 @@ pub fn keep_later_settings(
         // A maintenance is a state and not a setting, so it has its own rule (MT-05).
         let is_maintenance = setting.path.starts_with("maintenance");
         let is_known_to_author = setting.level <= written_for;
+        // A setting above the level of `present` has no effect there, so it is not worth keeping.
         let is_above_cluster_level = u32::from(setting.level.0) > level(old_root);
         if is_maintenance || is_known_to_author || is_above_cluster_level {
             continue;
@@ -80,7 +83,9 @@ pub fn keep_later_settings(
         for owner in elements_at(old_root, &parents) {
             let Some(completed) = with_setting(&file, owner, &setting)? else { continue };
             // A setting is not kept if it no longer fits. For example, `check_grace` makes no sense
-            // once the file has removed the service's `check`.
+            // once the file has removed the service's `check`. Both versions get the level of
+            // `present` for this comparison, because the parser ignores settings above a file's
+            // level.
             let before = keep_level(present, &file)?;
             let after = keep_level(present, &completed)?;
             if problem_count(&after) <= problem_count(&before) {
@@ -146,6 +151,7 @@ fn with_setting(
     let mut draft = Draft::new(file);
     match (attribute, child) {
         (Some((name, value)), _) if !target.has_attribute(name) => draft.set(target, name, value),
+        // An element directly below `<cluster>`, such as `<alert>`, can go anywhere.
         (None, Some(child)) if parents.is_empty() => draft.insert(target, &copy_of(child)),
         // This child is a step of a service, such as a mount. It cannot be copied, because its
         // place among the file's steps is unknown. Nor may it be dropped, because a database would
@@ -250,7 +256,8 @@ mod tests {
         OLD.replace("config_version='1'", attributes)
     }
 
-    /// CF-18
+    /// In `PRESENT`, `check_grace` belongs to level 3, the alert, `ping` and `stop_timeout` to
+    /// level 4, and the tolerance to level 5 (CF-18).
     #[test]
     fn a_file_removes_only_the_settings_that_its_author_could_know() {
         assert_eq!(changes(PRESENT, OLD).unwrap(), [""; 0]);
@@ -265,18 +272,19 @@ mod tests {
         assert_eq!(changes(PRESENT, &with_root("")).unwrap(), up_to_fourth);
         assert_eq!(changes(PRESENT, &uses_the_fourth).unwrap()[..5], up_to_fourth);
 
+        // The watchdog's timeout was derived from the tolerance, and goes with it.
         let fifth = changes(PRESENT, &with_root("feature_level='5'")).unwrap();
         assert_eq!(fifth[..2], ["tolerance", "timeout"]);
     }
 
-    /// CF-18
+    /// `check_grace` is newer than the file, but has no effect without `check` (CF-18).
     #[test]
     fn a_later_setting_is_removed_together_with_the_one_that_it_refines() {
         let unchecked = OLD.replace(" check='true'", "");
         assert_eq!(changes(PRESENT, &unchecked).unwrap(), ["check", "check_grace"]);
     }
 
-    /// CF-18
+    /// The service would otherwise start on an empty directory (CF-18).
     #[test]
     fn an_older_file_cannot_take_the_disk_from_a_service() {
         // The service gets a mount, which in turn requires fencing for both nodes.

@@ -2,8 +2,8 @@
 //! config apply`.
 //!
 //! The configuration in force (`present`) contains state that the author of the `new` file cannot
-//! know, such as its version and which nodes are drained. That state must neither count as a
-//! difference nor get lost.
+//! know, such as its version and which nodes are drained (kept free of services). That state must
+//! neither count as a difference nor get lost.
 
 use crate::{
     compare::{Difference, differences},
@@ -140,7 +140,7 @@ mod tests {
         assert_eq!(changed_settings(&present, &file(1, "", 2)).unwrap().len(), 2);
     }
 
-    /// CF-11
+    /// A cluster refuses a configuration with a lower feature level than it has (CF-11).
     #[test]
     fn a_file_can_raise_the_feature_level_but_not_lower_it() {
         let plain = file(9, "", 3);
@@ -154,7 +154,7 @@ mod tests {
         assert_eq!(level(next.unwrap().document().unwrap().root_element()), 2);
     }
 
-    /// R-208
+    /// Without the mark, a node that has lost its state could found the cluster again (R-208).
     #[test]
     fn a_file_without_the_mark_of_a_running_cluster_does_not_remove_it() {
         let marked = EditableFile::read("", &mark::marked(file(9, "", 3).bytes())).unwrap();
@@ -168,8 +168,11 @@ mod tests {
             String::from_utf8(succeed(&present, &new).unwrap().bytes).unwrap().replace('"', "'")
         };
         let kept = " highest_nodeid='5'";
+        // The version rises above the present one, and the highest id is carried over.
         assert_eq!(successor(file(9, kept, 3), file(1, "", 4)), file(10, kept, 4).text());
+        // A higher version in the new file stays, and the id of the removed node 5 is remembered.
         assert_eq!(successor(file(9, "", 5), file(20, "", 4)), file(20, kept, 4).text());
+        // Node 6 has a higher id than the remembered one, so the attribute is not needed.
         assert_eq!(successor(file(9, kept, 3), file(9, "", 6)), file(10, "", 6).text());
     }
 }

@@ -72,7 +72,9 @@ impl NewService<'_> {
         }
     }
 
-    /// The value of the attribute `address`, if the addresses fit the short form.
+    /// The value of the attribute `address`, if the addresses fit the short form. Release 0.3.0
+    /// knows neither a prefix (`/`), nor an interface in the address (`@`), nor link-local
+    /// addresses.
     fn short_address(&self) -> Option<&str> {
         let [only] = self.addresses else { return None };
         let is_link_local = only.parse().is_ok_and(|ip: Ipv6Addr| ip.is_unicast_link_local());
@@ -196,6 +198,7 @@ pub fn change_service(
         }
     }
 
+    // An attribute that gets a new value is overwritten, and must not be removed as well.
     for (name, value) in service.attributes() {
         to_remove.remove(name);
         draft.set(element, name, value);
@@ -319,6 +322,7 @@ pub(crate) fn follow_nodes(
             let order: Vec<_> = node_names(order).filter_map(new_name).collect();
             draft.set(service, SPREAD_ORDER.name, order.join(","));
         }
+        // `discarded_copy` names one node. It follows a rename, and stays as it is after a removal.
         if let Some(node) = find::value(service, DISCARDED_COPY.name).and_then(new_name) {
             draft.set(service, DISCARDED_COPY.name, node);
         }
@@ -473,6 +477,7 @@ mod tests {
         let both = ["10.0.0.8/24", "fe80::1@eth1"];
         let long = change(&short, &both, &["a", "b"]);
 
+        // Swapping the two units makes both positions differ.
         let reordered = change(&long, &both, &["b", "a"]);
         let found = crate::differences(&file(&long.bytes), &file(&reordered.bytes)).unwrap();
         assert_eq!(
@@ -485,7 +490,7 @@ mod tests {
         );
     }
 
-    /// CF-10
+    /// The releases that support only level 2 would ignore these settings (CF-10).
     #[test]
     fn stop_time_and_check_grace_raise_the_feature_level_to_3() {
         let steps = &[Step::Unit("app".to_owned())];
@@ -501,6 +506,7 @@ mod tests {
             (config.feature_level.0, app.stop_time.as_secs(), grace.as_secs())
         };
 
+        // By default the stop time is 2 s, and the grace time 30 s.
         assert_eq!(added(None), (2, 2, 30));
         assert_eq!(added(Some((&STOP_TIME, Value::seconds(15)))), (3, 15, 30));
         assert_eq!(added(Some((&CHECK_GRACE, Value::seconds(0)))), (3, 2, 0));

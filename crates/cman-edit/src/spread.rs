@@ -40,6 +40,7 @@ impl Load {
         *self.services.entry(home).or_default() += 1;
     }
 
+    /// Counts a failover from `home` to the first other node in `order`.
     fn count_failover(&mut self, home: NodeId, order: &[NodeId]) {
         if let Some(&standby) = order.iter().find(|&&node| node != home) {
             *self.failovers.entry((home, standby)).or_default() += 1;
@@ -50,9 +51,10 @@ impl Load {
     fn next_order(&mut self, file: &Parsed, service: &ServiceConfig, home: NodeId) -> Vec<NodeId> {
         let mut others: Vec<_> =
             file.config.working_nodes().filter(|node| node.id != home).collect();
-        // If the services do not divide evenly, the nodes with the lowest ids are home to one more.
-        // To make up for that, the highest id wins a tie here. Ten services that are spread 4/3/3
-        // then end up as 5/5, whichever node dies.
+        // The best standby may run the service, takes over the fewest services from this home, and
+        // has the fewest services of its own, in that order. The highest id wins a remaining tie,
+        // because the lowest ids are preferred as homes. Ten services that are spread 4/3/3 then
+        // end up as 5/5, whichever node dies.
         others.sort_by_key(|node| {
             let taken_over = self.failovers.get(&(home, node.id)).copied().unwrap_or(0);
             (is_excluded(file, service, node), taken_over, self.on(node.id), Reverse(node.id))
@@ -217,6 +219,7 @@ mod tests {
         let without_s2 = read(remove_service(&full, "s2"));
         assert_eq!(services_per_node(&add(&without_s2, 4, &[]), None), [1, 1, 1]);
 
+        // A renamed replacement of n2 inherits its service.
         assert_eq!(
             services_per_node(
                 &read(replace_node(&full, "n2", "m2", crate::NewAddress::Inherited)),
@@ -225,6 +228,7 @@ mod tests {
             [1, 1, 1]
         );
 
+        // A new node has no service yet, so it gets the next one.
         let grown = read(add_node(&full, &NewNode { name: "n4", ..NewNode::default() }));
         assert_eq!(services_per_node(&add(&grown, 4, &[]), None), [1, 1, 1, 1]);
     }
@@ -233,6 +237,7 @@ mod tests {
     fn the_failovers_follow_the_nodes_on_which_services_run() {
         let file = (1..=10).fold(cluster(3), |file, number| add(&file, number, &[]));
         let names: Vec<_> = (1..=10).map(|number| format!("s{number}")).collect();
+        // The services have moved: four run on n3, and three each on n1 and n2.
         let nodes = [3, 3, 3, 3, 1, 1, 1, 2, 2, 2].map(|id| NodeId::new(id).unwrap());
         let homes = names.iter().map(String::as_str).zip(nodes).collect();
 
@@ -246,6 +251,7 @@ mod tests {
 
     #[test]
     fn a_cluster_that_may_have_older_releases_gets_no_orders() {
+        // Orders need feature level 4, and this cluster has level 3.
         assert!(!add(&cluster_at_level(3, 3), 1, &[]).text().contains(SPREAD_ORDER.name));
     }
 }

@@ -109,7 +109,9 @@ fn predecessors(
             let changed =
                 if is_guess { changed_parameters(old_agent, new_agent) } else { BTreeSet::new() };
 
-            // If there are several identifying parameters and all differ, this is another resource.
+            // If there are several identifying parameters and all differ, this is another resource:
+            // a LUN with a new number and a new path, for example. A single change may be a
+            // correction.
             let identifying = identifying_parameters(old_agent, old);
             if identifying.len() > 1 && identifying.is_subset(&changed) {
                 continue;
@@ -222,26 +224,36 @@ mod tests {
         text.split(", ").map(step).collect()
     }
 
-    /// KP-38
+    /// A changed name would give a LUN a new serial number (KP-38).
     #[test]
     fn agents_keep_their_names_when_the_list_changes() {
         let luns = "lun n=1 path=a, lun n=2 path=b";
         // Each case has the old steps, the new steps, and the names of the new agents. A name in
         // parentheses follows from the position, and is not stored.
         for (old, new, expected) in [
+            // No agent moves.
             (luns, luns, "(db-1) (db-2)"),
             (luns, "lun n=1 path=x, lun n=2 path=b, lun n=3", "(db-1) (db-2) (db-3)"),
+            // A step is inserted in front. A new agent there cannot have `db-1`, so it gets the
+            // first name beyond the end of the list.
             (luns, "-, lun n=1 path=a, lun n=2 path=b", "db-1 db-2"),
             (luns, "lun n=0 path=c, lun n=1 path=x, lun n=2 path=b", "db-4 db-1 db-2"),
             (luns, "target, lun n=1 path=a, lun n=2 path=b", "db-4 db-1 db-2"),
+            // The LUNs are swapped, or the first is removed.
             (luns, "lun n=2 path=b, lun n=1 path=a", "db-2 db-1"),
             (luns, "lun n=2 path=b", "db-2"),
+            // One LUN is replaced. The new one avoids the name of the removed one.
             (luns, "lun n=2 path=b, lun n=3 path=c", "db-2 db-3"),
             (luns, "lun n=1 path=a, lun n=3 path=c", "(db-1) db-3"),
+            // `n` tells the old agents apart, so it counts more than `x`.
             ("a n=1 x=old, a n=2 x=old", "a n=0 x=old, a n=1 x=new, a n=2 x=old", "db-4 db-1 db-2"),
+            // A name that the user has written wins.
             (luns, "lun n=1 path=a cman_name=x, lun n=2 path=b", "x (db-2)"),
+            // An agent of another kind may reuse a name.
             ("a", "b", "(db-1)"),
+            // A written name is dropped if the position gives it anyway.
             ("a", "-, a cman_name=db-2", "(db-2)"),
+            // A name that was stored before stays stored.
             ("a x=1 cman_name=own", "-, a x=2", "own"),
             ("-, a cman_name=db-1", "a", "db-1"),
         ] {
@@ -255,7 +267,8 @@ mod tests {
         }
     }
 
-    /// KP-38
+    /// A step after the agent leaves its position alone. One before it makes `cman_name` necessary
+    /// (KP-38).
     #[test]
     fn a_file_that_inserts_a_step_gets_the_names_and_their_level() {
         let file = |steps: &str| {

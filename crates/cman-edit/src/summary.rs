@@ -55,6 +55,7 @@ fn maintenance_clause(old: Option<&Maintenance>, new: Option<&Maintenance>) -> O
     let Some(new) = new else { return Some("maintenance ends".to_owned()) };
 
     let scope = match &new.services {
+        // An announced outage concerns the whole cluster, so no services are named for it.
         Covered::Named(names) if new.outage().is_none() => {
             format!(" of {}", join_limited(names.iter().cloned(), ", "))
         }
@@ -94,6 +95,8 @@ fn join_limited(mut items: impl Iterator<Item = String>, separator: &str) -> Str
 /// The settings of all subjects in a file, by the words that name the subject, such as "node n1".
 fn subjects<'a>(root: Node<'a, 'a>) -> BTreeMap<String, Settings<'a>> {
     let mut subjects = BTreeMap::from([("the cluster".to_owned(), attributes(root))]);
+    // `step` names the element in XPath notation. For a child of the root it is usually just the
+    // tag.
     for (element, step) in steps(root) {
         let Some((_, noun)) = LISTS.iter().find(|(list, _)| *list == step) else {
             subjects.insert(shown(&step), settings(element));

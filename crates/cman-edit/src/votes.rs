@@ -67,7 +67,7 @@ pub(crate) fn is_two_node(cman: Node<'_, '_>) -> bool {
 }
 
 /// Applies `change` to `expected_votes`, if the file sets it to a number that counts all nodes. A
-/// number below the sum of their votes is left alone.
+/// number below the sum of their votes is left alone, because cman then uses that sum anyway.
 fn adjust_expected_votes(
     draft: &mut Draft<'_>,
     cman: Node<'_, '_>,

@@ -6,8 +6,8 @@
 //! only paused.
 //!
 //! The file does not record who wrote the attribute `timeout`. So it counts as chosen unless it is
-//! missing, or is exactly what this module writes for the present tolerance. The default is never
-//! written, which means that `timeout="5"` is always the user's choice.
+//! missing, or is exactly what this module writes for the present tolerance. This module never
+//! writes the default of 5 s, so `timeout="5"` is always the user's choice.
 
 use crate::{draft::Draft, find};
 use cman_config::GuardConfig;
@@ -23,7 +23,8 @@ fn attribute_for(tolerance: Duration) -> Option<u64> {
     (timeout != GuardConfig::TIMEOUT_DEFAULT).then_some(timeout.as_secs())
 }
 
-/// Returns the value of the attribute for a new `guard` element, and notes what it costs.
+/// Returns the value of the attribute for a new `guard` element, and adds a note on how much it
+/// slows a failover.
 pub(crate) fn for_new_guard(draft: &mut Draft<'_>, tolerance: Duration) -> Option<u64> {
     draft.notes.extend(describe_change(GuardConfig::TIMEOUT_DEFAULT, tolerance));
     attribute_for(tolerance)
@@ -50,8 +51,9 @@ pub(crate) fn adjust(
     draft.notes.extend(describe_change(old_timeout, new_tolerance));
 }
 
-/// Lets the timeout go on following the tolerance when a file without one replaces the present
-/// file. `old_root` and `root` are their root elements.
+/// An operator's file (`root`) is to replace the present one (`old_root`). If the present timeout
+/// follows the tolerance, and the operator's `<guard>` has no `timeout`, this writes the timeout
+/// that fits the operator's tolerance.
 pub(crate) fn keep_following(draft: &mut Draft<'_>, old_root: Node<'_, '_>, root: Node<'_, '_>) {
     let fitting = |root| {
         let tolerance_ms = find::number(root, "tolerance").unwrap_or_default();
@@ -123,7 +125,7 @@ mod tests {
         assert_eq!(timeouts, [6, 21, 30, 30, 11, 5, 9]);
     }
 
-    ///
+    /// These timeouts count as chosen, because the tolerance of 5 s would give 6 s.
     #[test]
     fn a_chosen_timeout_survives_adding_the_guard_and_setting_the_tolerance() {
         for chosen in [2, 5, 10, 30] {
@@ -133,7 +135,7 @@ mod tests {
         }
     }
 
-    ///
+    /// The fitting timeout for the tolerance of 5 s is 6 s.
     #[test]
     fn a_guard_gets_the_fitting_timeout_unless_the_command_names_one() {
         for guard in ["", "<guard/>", "<guard timeout='6'/>"] {

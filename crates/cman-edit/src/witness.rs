@@ -16,7 +16,7 @@ use cman_types::{FeatureLevel, NodeId};
 use roxmltree::Node;
 
 /// Adds the witness, or replaces the existing one. Once its trial is over, the witness breaks ties,
-/// so the setting `two_node` is removed.
+/// so the setting `two_node`, which gives each of two nodes quorum on its own, is removed.
 pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
@@ -36,6 +36,7 @@ pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edite
         Some(present) => draft.exchange(present, &element),
         None => draft.insert(root, &element),
     }
+    // The file needs the highest feature level that applies, and the arms are in descending order.
     let level = match witness.ping {
         Some(_) => FeatureLevel::WITNESS_PING,
         None if is_disk => FeatureLevel::DISK_WITNESS,
@@ -95,7 +96,7 @@ mod tests {
         (EditableFile::read("", &edited.bytes).unwrap(), config)
     }
 
-    /// DW-09
+    /// A removed machine might still write to its slot, so no slot is reused (DW-09).
     #[test]
     fn each_new_node_gets_a_new_slot() {
         let text = cman_config::template("a", &[(1, "n1"), (2, "n2")], None);

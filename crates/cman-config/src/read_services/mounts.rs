@@ -1,4 +1,5 @@
-//! Reads the element `mount`.
+//! Reads the element `mount` of `cluster.conf`: a file system that a service mounts on the node
+//! that runs it.
 //!
 //! Only the form of the values is checked here. Whether the device exists is checked on the nodes.
 
@@ -18,7 +19,8 @@ const VALUE_MAX: usize = 1024;
 
 /// The tags of `fstab` for which udev has a directory `/dev/disk/by-TAG`.
 const TAGS: [&str; 5] = ["LABEL", "UUID", "PARTLABEL", "PARTUUID", "ID"];
-/// The tags that `cluster.conf` may contain. Release 0.4.0 would refuse any other (CF-10).
+/// The tags that the attribute `device` may contain. `ID` is missing, because a node that still
+/// runs release 0.4.0 would refuse the file (CF-10).
 const TAGS_IN_FILES: [&str; 4] = ["LABEL=", "UUID=", "PARTLABEL=", "PARTUUID="];
 
 /// The directories that the node itself needs. A mount on one of them, or on a parent, would hide
@@ -93,7 +95,9 @@ impl Mount {
         let mut link = format!("/dev/disk/by-{tag}/");
         let mut characters = value.chars().peekable();
         while let Some(mut c) = characters.next() {
-            // `blkid` puts a backslash before a blank or a quote, and `\x20` is udev's own escape.
+            // A backslash before `x` begins one of udev's own escapes, such as `\x20`, and is kept.
+            // `blkid` puts a backslash before a blank, a quote or another backslash, and that one
+            // is dropped.
             if c == '\\' && characters.peek() == Some(&'x') {
                 link.push(c);
                 continue;
@@ -101,7 +105,7 @@ impl Mount {
                 c = characters.next_if(|next| " \"\\".contains(*next)).unwrap_or(c);
             }
 
-            // udev escapes all other ASCII characters in hexadecimal.
+            // udev keeps the characters of this condition, and escapes all others in hexadecimal.
             if !c.is_ascii() || c.is_ascii_alphanumeric() || "#+-.:=@_".contains(c) {
                 link.push(c);
             } else {
@@ -117,6 +121,7 @@ impl Mount {
         let mut pieces = text.split('\\');
         let mut result = pieces.next().unwrap_or_default().to_owned();
         for piece in pieces {
+            // `from_str_radix` would accept a sign, which an escape cannot have.
             let digits = piece.get(..3).filter(|digits| !digits.starts_with('+'));
             let code = digits.and_then(|digits| u8::from_str_radix(digits, 8).ok());
             match code.filter(|code| code.is_ascii() && *code != 0) {
@@ -163,6 +168,8 @@ fn file_system(text: &str) -> Result<String, Problem> {
 
 fn options(text: &str) -> Result<String, Problem> {
     let has = |any: &[&str]| text.split(',').any(|option| any.contains(&option.trim()));
+    // A node proves that it has unmounted a file system by finding its block device unused. These
+    // options mount something other than a block device.
     if has(&["bind", "rbind", "move", "remount", "loop"]) {
         let help =
             "mount a block device directly: only its release proves that the mount has ended";

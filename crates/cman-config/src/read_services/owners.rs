@@ -58,6 +58,8 @@ impl Owners {
     ) {
         let kind = key.0;
         let Some(owner) = self.all.insert(key, self.claimant.clone()) else { return };
+        // Owners are described by their names, so two services with the same name look like one
+        // owner.
         let (problem, help) = if owner == self.claimant && kind != "name" {
             ("is given twice".to_owned(), "give it once".to_owned())
         } else {
@@ -67,7 +69,8 @@ impl Owners {
         findings.report(Code::ServiceConflict, span.clone(), message, help);
     }
 
-    /// Claims the step at this index of a service.
+    /// Claims the resources of a *step*: one of the units, mounts, agents and so on that a service
+    /// starts in order. `index` is its position among the steps of `service`.
     pub(super) fn claim_step(
         &mut self,
         (service, index): (&str, usize),
@@ -87,8 +90,10 @@ impl Owners {
             // the same.
             Step::Agent(agent) if agent.parameters.iter().any(|(_, value)| value == HIDDEN) => {}
             Step::Agent(agent) => {
-                // One service may have two agents that differ only in their instance name, because
-                // they always run on the same node.
+                // Two agents with the same parameters probably manage the same resource. The key
+                // leaves out labels such as the instance name, which is the parameter `NAME`. One
+                // service may repeat an agent if it gives it such a name, because both then run on
+                // the same node.
                 let key = ("agent", format!("{:?}", agent.without_labels()));
                 if self.all.get(&key) != Some(&self.claimant) || agent.value(NAME).is_none() {
                     self.claim_as(key, &agent.name, span, findings);

@@ -36,6 +36,7 @@ pub(super) fn elements<'a, 'input>(
     service.children().filter(|&child| Step::KINDS.iter().any(|kind| is_named(child, kind)))
 }
 
+/// Returns the valid steps, each with its position in the file, and reports the others.
 pub(super) fn read(service: Node<'_, '_>, findings: &mut Findings<'_>) -> Vec<Placed<Step>> {
     let elements = within_limit(elements(service), STEPS_MAX, "steps", findings);
     let Some(given) = optional(service, "unit", findings) else {
@@ -91,7 +92,8 @@ fn unit(given: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> Option<String
         return Some(unit);
     };
 
-    // Some of cman's own units only get a warning, because earlier releases accepted them.
+    // A malformed name and a template are errors. So are cman's own units, except that those which
+    // earlier releases accepted only get a warning, and remain usable.
     let message = format!("the unit \"{}\" {problem}", shown(text));
     let is_usable = is_name && !stem.ends_with('@') && !is_refused_in_files(&unit);
     let code = if is_usable { Code::OwnUnit } else { Code::BadService };
@@ -127,7 +129,8 @@ fn agent(
 /// For an agent that mounts a disk or adds an address, returns advice on what to use instead.
 ///
 /// cman does not understand the parameters of agents. So it could not notice that another service
-/// or a node uses the same disk or address.
+/// or a node uses the same disk or address. `Filesystem` is accepted only for a file system without
+/// a block device, such as NFS; `level_without_disk` is `None` for all others.
 fn built_in_alternative(agent: &Agent) -> Option<&'static str> {
     match agent.name.as_str() {
         "Filesystem" if agent.level_without_disk().is_none() => {
@@ -138,15 +141,17 @@ fn built_in_alternative(agent: &Agent) -> Option<&'static str> {
     }
 }
 
-/// Checks the instance name, and the list of secret parameters. In a redacted copy of the file,
-/// both are hidden and cannot be checked.
+/// Checks the two parameters that are meant for cman itself: the agent's instance name, and the
+/// list of its secret parameters. In a redacted copy of the file, both values are hidden and cannot
+/// be checked.
 fn check_own_parameters(agent: &Agent, element: Node<'_, '_>, findings: &mut Findings<'_>) {
     if let Some(name) = agent.value(NAME).filter(|&name| name != HIDDEN && !is_name(name, "-_.")) {
         let message = format!("`{NAME}` is \"{}\", which is not a valid name", shown(name));
         let help = "write up to 64 letters, digits, `-`, `_` and `.`, such as lun1";
         findings.report(Code::BadService, tag_span(element), message, help);
     }
-    // The word is not repeated, because the operator may have written the secret itself.
+    // The message does not quote the unknown word, because the operator may have listed a secret in
+    // place of its name.
     if agent.marked_secrets().any(|name| name != HIDDEN && agent.value(name).is_none()) {
         let message = format!("`{SECRET}` has a word that is not a parameter of this step");
         let help = "list the names of the secret parameters, separated by commas";
@@ -155,7 +160,8 @@ fn check_own_parameters(agent: &Agent, element: Node<'_, '_>, findings: &mut Fin
 }
 
 /// Reports an agent that release 0.4.0 cannot run, if the file's feature level still allows nodes
-/// with that release.
+/// with that release. The feature level is the number in `<cluster>` that says which features all
+/// nodes support.
 fn check_level(agent: &Agent, element: Node<'_, '_>, findings: &mut Findings<'_>) {
     let level = element.document().root_element().attribute(LEVEL_ATTRIBUTE);
     if level.and_then(|level| level.trim().parse().ok()).map(FeatureLevel) >= Some(agent.level()) {
@@ -201,7 +207,8 @@ fn parameters(agent: Node<'_, '_>, findings: &mut Findings<'_>) -> Vec<(String, 
     found
 }
 
-/// Whether a text begins with a letter or a digit, and has only those and these other characters.
+/// Whether `text` begins with a letter or a digit, is not too long, and has only letters, digits
+/// and the characters in `others`.
 pub(super) fn is_name(text: &str, others: &str) -> bool {
     text.len() <= NAME_MAX
         && text.starts_with(|c: char| c.is_ascii_alphanumeric())

@@ -1,4 +1,6 @@
-//! Reads single attributes of a service, with the types, limits and defaults of the table.
+//! Reads single attributes of a `<service>` in `cluster.conf`. The [`Setting`] of an attribute
+//! gives its name, type, limits and default. An invalid value is reported to `findings`, and then
+//! treated as missing.
 
 use crate::{
     diagnostic::Findings,

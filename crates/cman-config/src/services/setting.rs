@@ -23,13 +23,14 @@ pub struct Setting {
     pub level: FeatureLevel,
     /// The option of `cman service add` and `set`, if a single one stands for it.
     pub option: Option<CommandOption>,
-    /// Its value in a service; `None` if it does not apply there. The lists have no
-    /// [`Value`]: use their fields in [`ServiceConfig`].
+    /// Its value in a service; `None` if it does not apply there. The lists of addresses, steps and
+    /// nodes have no [`Value`]: use their fields in [`ServiceConfig`].
     pub value_in: fn(&ServiceConfig) -> Option<Value<'_>>,
 }
 
 impl Setting {
-    /// Whether a service has this setting, so that those which need it have an effect.
+    /// Whether a service has this setting. If not, the settings that list it in their `needs` have
+    /// no effect.
     #[must_use]
     pub fn is_present_in(&self, service: &ServiceConfig) -> bool {
         match self.kind {
@@ -40,8 +41,8 @@ impl Setting {
         }
     }
 
-    /// This setting and those that can stand in for it. A service that has any of them meets the
-    /// needs of the settings that depend on this one.
+    /// This setting, and those that can replace it in the `needs` of another setting. There is one
+    /// such case: `check_interval`, for example, needs `check`, but `check_port` will do as well.
     pub fn with_alternatives(&self) -> impl Iterator<Item = &Self> {
         core::iter::once(self).chain((self.name == CHECK.name).then_some(&CHECK_PORT))
     }
@@ -78,7 +79,8 @@ pub struct CommandOption {
 pub enum Kind {
     /// The list of addresses: the attribute for one plain address, and otherwise child elements.
     Addresses,
-    /// The list of steps: the attribute for one unit, and otherwise child elements.
+    /// The list of steps, such as mounts and systemd units: the attribute for one unit, and
+    /// otherwise child elements.
     Steps,
     /// The list of nodes, separated by commas.
     Nodes,
@@ -86,7 +88,7 @@ pub enum Kind {
     SpreadOrder,
     /// The name of one node, which cman writes.
     Node,
-    /// The name of a network interface. The reader makes it a part of each address.
+    /// The name of a network interface. When the file is read, it becomes a part of each address.
     Interface,
     /// A command line for the shell.
     Command,

@@ -4,7 +4,7 @@
 
 use super::{setting::Setting, settings::ALL};
 
-/// A place that lists settings in another order than the table.
+/// A place that lists the settings in another order than [`ALL`].
 #[derive(Clone, Copy, Debug)]
 pub enum Order {
     /// The help, and `cman service show`.
@@ -28,6 +28,7 @@ impl Order {
         settings
     }
 
+    /// The settings that come first. The others follow in the order of [`ALL`].
     const fn leading_names(self) -> &'static [&'static str] {
         match self {
             Self::Display => &[

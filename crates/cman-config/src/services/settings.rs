@@ -1,8 +1,11 @@
 //! The table of the settings of a service.
 //!
+//! A service runs on one node at a time. It consists of IP addresses and *steps*: the systemd
+//! units, mounts, OCF agents and DRBD resource that it starts in order.
+//!
 //! The schema, the feature levels, the reader, the editor, the options of `cman service add` and
-//! `set`, and `cman service show` all follow it. To add a setting, declare it here with a new
-//! feature level and append it to [`ALL`]. Then give [`ServiceConfig`](crate::ServiceConfig) a
+//! `set`, and `cman service show` all follow this table. To add a setting, declare it here with a
+//! new feature level and append it to [`ALL`]. Then give [`ServiceConfig`](crate::ServiceConfig) a
 //! field for the code that acts on it, fill that field in `read_services`, and update the manual.
 
 pub use super::{
@@ -38,7 +41,6 @@ pub const ALL: &[&Setting] = &[
     &DISCARDED_COPY,
 ];
 
-/// The addresses that move with the service.
 pub const ADDRESS: Setting = Setting {
     name: "address",
     kind: Kind::Addresses,
@@ -69,7 +71,7 @@ pub const INTERFACE: Setting = Setting {
     value_in: |service| service.addresses.first()?.interface.as_deref().map(Value::Text),
 };
 
-/// The steps. Wherever another setting needs a unit, a mount or an agent will do as well.
+/// Stands for all steps of a service. So `needs: &[&UNIT]` is met by a step of any kind.
 pub const UNIT: Setting = Setting {
     name: "unit",
     kind: Kind::Steps,
@@ -80,7 +82,6 @@ pub const UNIT: Setting = Setting {
     value_in: |_| None,
 };
 
-/// The nodes that may run the service.
 pub const NODES: Setting = Setting {
     name: "nodes",
     kind: Kind::Nodes,
@@ -148,7 +149,6 @@ pub const CHECK_PORT: Setting = Setting {
     value_in: |service| service.check.as_ref()?.port.map(Value::Port),
 };
 
-/// The pause between two health checks.
 pub const CHECK_INTERVAL: Setting = Setting {
     name: "check_interval",
     kind: Kind::Seconds { min: 1, advice: "write the seconds between two checks, such as 2" },
@@ -163,7 +163,6 @@ pub const CHECK_INTERVAL: Setting = Setting {
     value_in: |service| Some(Value::Time(service.check.as_ref()?.interval)),
 };
 
-/// The time limit of a health check.
 pub const CHECK_TIMEOUT: Setting = Setting {
     name: "check_timeout",
     kind: Kind::Seconds { min: 1, advice: "write the seconds that a check may take, such as 5" },
@@ -197,7 +196,6 @@ pub const CHECK_GRACE: Setting = Setting {
     value_in: |service| Some(Value::Time(service.check.as_ref()?.grace)),
 };
 
-/// Whether a failover waits for fencing.
 pub const FENCING: Setting = Setting {
     name: "fencing",
     kind: Kind::OnOff,
@@ -212,7 +210,7 @@ pub const FENCING: Setting = Setting {
     value_in: |service| (!service.steps.is_empty()).then_some(Value::Switch(service.fencing)),
 };
 
-/// How long a failover waits if [`FENCING`] is off. Otherwise it has no effect.
+/// With [`FENCING`] off, a failover waits for this time instead. With fencing it has no effect.
 pub const STOP_TIME: Setting = Setting {
     name: "stop_time",
     kind: Kind::Seconds {
@@ -234,7 +232,6 @@ pub const STOP_TIME: Setting = Setting {
     },
 };
 
-/// Whether the service returns to a better node.
 pub const FAILBACK: Setting = Setting {
     name: "failback",
     kind: Kind::Switch,
@@ -260,7 +257,6 @@ pub const ENABLED: Setting = Setting {
     value_in: |service| Some(Value::Switch(service.enabled)),
 };
 
-/// Whether the addresses come after the steps.
 pub const ADDRESS_LAST: Setting = Setting {
     name: "address_last",
     kind: Kind::Flag,
@@ -275,7 +271,6 @@ pub const ADDRESS_LAST: Setting = Setting {
     value_in: |service| Some(Value::Switch(service.address_last)),
 };
 
-/// Whether outgoing connections of the active node use the addresses as their source.
 pub const ADDRESS_SOURCE: Setting = Setting {
     name: "address_source",
     kind: Kind::Flag,
@@ -305,7 +300,6 @@ pub const READY: Setting = Setting {
     value_in: |service| Some(Value::Text(&service.ready.as_ref()?.command)),
 };
 
-/// The pause between two readiness checks.
 pub const READY_INTERVAL: Setting = Setting {
     name: "ready_interval",
     kind: Kind::Seconds { min: 1, advice: "write the seconds between two runs, such as 1" },
@@ -320,7 +314,6 @@ pub const READY_INTERVAL: Setting = Setting {
     value_in: |service| Some(Value::Time(service.ready.as_ref()?.interval)),
 };
 
-/// The time limit of a readiness check.
 pub const READY_TIMEOUT: Setting = Setting {
     name: "ready_timeout",
     kind: Kind::Seconds { min: 1, advice: "write the seconds that a run may take, such as 5" },
@@ -335,7 +328,6 @@ pub const READY_TIMEOUT: Setting = Setting {
     value_in: |service| Some(Value::Time(service.ready.as_ref()?.timeout)),
 };
 
-/// Whether the service keeps running while no node is ready.
 pub const IF_NONE_READY: Setting = Setting {
     name: "if_none_ready",
     kind: Kind::Choice(&["stay", "stop"]),
@@ -353,7 +345,6 @@ pub const IF_NONE_READY: Setting = Setting {
     },
 };
 
-/// How long a read from the device of a mount may hang before the storage counts as failed.
 pub const STORAGE_TIMEOUT: Setting = Setting {
     name: "storage_timeout",
     kind: Kind::Seconds {
@@ -368,10 +359,10 @@ pub const STORAGE_TIMEOUT: Setting = Setting {
         placeholder: Some("TIME"),
         help: "How long a disk may hang before the service fails over; by default 60s",
     }),
+    // The setting is meant for services with disks, and a service with a mount must have fencing.
     value_in: |service| service.fencing.then_some(Value::Time(service.storage_timeout)),
 };
 
-/// How long the units of a service may take to stop before they are killed.
 pub const STOP_TIMEOUT: Setting = Setting {
     name: "stop_timeout",
     kind: Kind::Seconds {
@@ -410,7 +401,8 @@ mod tests {
     #[test]
     fn each_value_in_a_file_reaches_the_service() {
         for setting in ALL {
-            // Choose a value that differs from the default.
+            // Choose a value that differs from the default. The lists and `discarded_copy` are
+            // skipped, because `value_in` gives nothing for them.
             let is_on = setting.default != Some(Value::Switch(true));
             let (text, expected) = match setting.kind {
                 Kind::Addresses | Kind::Steps | Kind::Nodes | Kind::SpreadOrder | Kind::Node => {

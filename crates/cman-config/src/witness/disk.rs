@@ -1,8 +1,10 @@
 //! The checks for a witness on a shared disk (DW-09).
 //!
-//! Each node writes to its own *slot* on the disk. A slot never passes to another node, because two
-//! machines could then write to it. The disk must also be out of reach of storage fencing, or a
-//! fenced node could never get the witness's vote again.
+//! A witness is a log on shared storage that gives the deciding vote to one half of a split
+//! cluster. Each node writes to its own *slot* on the disk. A slot never passes to another node,
+//! because two machines could then write to it. The disk must also be out of reach of storage
+//! fencing, which takes a node's access to disks away, or a fenced node could never get the
+//! witness's vote again.
 
 use super::{StoreKind, WitnessConfig};
 use crate::{
@@ -113,8 +115,10 @@ fn check_slots(
 mod tests {
     use super::*;
 
+    /// The slot with the id 7 belongs to a former node.
     const DISK: &str = r#"<witness url="disk:///dev/w" id="a1" slots="1 7 2"/>"#;
 
+    /// Parses a cluster of the nodes 1 and 2. `agent` has the attributes of their fence device.
     fn read(witness: &str, agent: &str) -> Result<Config, String> {
         let node = |id| {
             format!(
@@ -142,16 +146,19 @@ mod tests {
     fn each_node_has_a_slot_that_never_passes_to_another_one() {
         assert!(with_slots("1 7").unwrap_err().contains(r#"write slots="1 7 2""#));
         assert!(with_slots("1 2 1").unwrap_err().contains("distinct node ids"));
+        // These 16 slots leave none for node 1.
         let full: Vec<_> = (2..=17).map(|id| id.to_string()).collect();
         assert!(with_slots(&full.join(" ")).unwrap_err().contains("16 nodes"));
 
         let may =
             |next| with_slots("1 7 2").unwrap().check_next_witness(&with_slots(next).unwrap());
         assert_eq!(may("1 7 2 8"), Ok(()));
+        // A slot is removed, two slots are swapped, or a slot gets another owner.
         for next in ["1 2", "2 7 1", "1 8 2"] {
             assert!(may(next).is_err(), "{next}");
         }
 
+        // Node 2 may be removed while its slot stays, but no node with that id may be added again.
         let both = with_slots("1 2").unwrap();
         let mut only_first = both.clone();
         only_first.nodes.truncate(1);

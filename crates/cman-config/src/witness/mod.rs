@@ -1,4 +1,4 @@
-//! The element `witness`.
+//! Reads and checks the element `witness` of `cluster.conf`.
 //!
 //! A witness is a tie-breaker that needs no server of its own. It is a log on storage that all
 //! nodes can reach: a directory, a disk or a bucket. Its last record says which nodes have its
@@ -205,23 +205,26 @@ impl Config {
         self.witness.as_ref().filter(|witness| witness.trial.is_none())
     }
 
-    /// Whether the cluster may go from this configuration to `next` in one step (W-10).
+    /// Whether the cluster may go from this configuration to `next` in one change (W-10). Such a
+    /// change may add or remove a *voter*, which is a witness or a `<quorumd>`, but not replace it:
+    /// a node that misses the change would ask the old voter, and both halves could get quorum.
     ///
     /// # Errors
     /// The reason against it, as a clause.
     pub fn check_next_witness(&self, next: &Self) -> Result<(), &'static str> {
         // The location is a part of the identity, because a copy of the log can vote differently.
-        let id = |config: &Self| {
+        let identity = |config: &Self| {
             let witness = config.voting_witness()?.clone();
             Some((witness.id, witness.location, witness.endpoint))
         };
-        let has_voter = |config: &Self| id(config).is_some() || config.has_quorumd;
-        if id(self) != id(next) && has_voter(self) && has_voter(next) {
+        let has_voter = |config: &Self| identity(config).is_some() || config.has_quorumd;
+        if identity(self) != identity(next) && has_voter(self) && has_voter(next) {
             return Err("it replaces one deciding vote with another, so a node that misses the \
                         change could act by the old one; remove that in a change of its own");
         }
 
-        // On a disk, slots may only be appended, and a removed node may not return (DW-09).
+        // On a disk, each node writes to a slot of its own, and a removed machine might still do
+        // so. So slots may only be appended, and the id of a removed node may not return (DW-09).
         let both = self.voting_witness().zip(next.voting_witness());
         let returns = |id: &NodeId| self.node(*id).is_none() && next.node(*id).is_some();
         if both.is_some_and(|(present, next)| {
@@ -317,6 +320,7 @@ pub(crate) fn check(
     let (Some(element), Some(witness)) = (child(root, "witness"), &config.witness) else { return };
     disk::check(element, witness, config, fencing, findings);
 
+    // `two_node` may stay while the witness is on trial, because the witness has no vote yet.
     let others = [
         ("`two_node`", config.two_node && witness.trial.is_none()),
         ("`<quorumd>`", config.has_quorumd),
@@ -394,6 +398,7 @@ mod tests {
         for bad in ["", "gateway", "127.0.0.1", "::", "::ffff:127.0.0.1", "ff02::1", "10.0.0.1/8"] {
             assert!(WitnessConfig::parse_ping(bad).is_err(), "{bad}");
         }
+        // `ping` is ignored at feature level 2, which the file of these tests has.
         let below_its_level = read(&DIRECTORY.replace("/>", " ping=\"10.0.0.1\"/>"));
         assert_eq!(below_its_level.unwrap().witness.unwrap().ping, None);
     }
@@ -401,14 +406,20 @@ mod tests {
     #[test]
     fn wrong_settings_are_errors() {
         for bad in [
+            // The bucket has no credentials.
             "url=\"s3://b\" id=\"a\"",
+            // A disk needs a higher feature level than the file has.
             "url=\"disk:///dev/a\" id=\"a\"",
+            // The id has other characters than letters and digits.
             "url=\"file:///a\" id=\"../a\"",
+            // `trial` has a name in place of an id.
             "url=\"file:///a\" id=\"a\" trial=\"n1\"",
+            // Only a bucket has an endpoint.
             "url=\"file:///a\" id=\"a\" endpoint=\"http://h\"",
         ] {
             assert_eq!(read(&format!("<witness {bad}/>")), Err(vec![Code::BadWitness]), "{bad}");
         }
+        // Credentials need encryption.
         let plain =
             "<cman encryption=\"off\"/><witness url=\"s3://b\" id=\"a\" credentials=\"x\"/>";
         assert_eq!(read(plain), Err(vec![Code::BadWitness]));

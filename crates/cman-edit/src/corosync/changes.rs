@@ -43,7 +43,9 @@ pub fn apply_corosync(
     let wanted = config_of(edited)?;
     let merged = merge_change(file, written, edited)?;
 
-    // If the change has taken effect, an export of the result means the same as the tool's file.
+    // If the change has taken effect, an export of the result means the same as the tool's file. It
+    // may not have: a tool that removes `link_mode: passive`, for example, changes nothing if
+    // `cluster.conf` sets that mode under its older name `rrp_mode`.
     let exported = to_corosync(&EditableFile::read(file.name(), &merged.bytes)?)?.text;
     let achieved = config_of(&EditableFile::read("corosync.conf", exported.as_bytes())?)?;
     if (Config { config_version: wanted.config_version, ..achieved }) != wanted {
@@ -58,9 +60,9 @@ fn config_of(corosync_conf: &EditableFile) -> Result<Config, EditError> {
     Ok(cman_config::parse(CONVERTED, text_of(&cluster).as_bytes())?.config)
 }
 
-/// Like [`apply_corosync`], but `file` and the result are in the format of `corosync.conf`. This
-/// lets the daemon export a new version without overwriting a tool's change that it has not applied
-/// yet.
+/// Like [`apply_corosync`], but `file` and the result are in the format of `corosync.conf`. Suppose
+/// that a tool has edited the export, and the daemon has to export a new version before it has
+/// applied that edit. It then repeats the edit on the new export, so that the edit is not lost.
 pub fn repeat_corosync(
     file: &EditableFile,
     written: &EditableFile,
@@ -194,8 +196,8 @@ fn merge_element(draft: &mut Draft<'_>, target: Node<'_, '_>, old: &Element, new
         let old_child = old_child.unwrap_or(&empty);
         match find_child(target, key) {
             Some(child) => merge_element(draft, child, old_child, new_child),
-            // The export spells out defaults that the real file omits, so only the changed parts
-            // are added.
+            // The real file lacks this element. The export may have had it all the same, because it
+            // spells out defaults, so only the parts that the tool has changed are added.
             None => added.extend(new_child.without(old_child)),
         }
     }

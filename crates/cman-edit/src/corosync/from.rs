@@ -46,11 +46,13 @@ pub fn from_corosync(file: &EditableFile) -> Result<Converted, EditError> {
 /// With the same token timeout, cman would tolerate much shorter outages than corosync. The result
 /// needs feature level 5.
 ///
-/// The daemon must not use this function for files that pcs has written. All releases of the daemon
-/// have to convert those files to the same text.
+/// This function is for an operator's import. When a tool such as pcs has written the file, the
+/// daemon of each node converts it by itself, and all releases have to arrive at the same text. So
+/// the daemon must use [`from_corosync`].
 pub fn import_corosync(file: &EditableFile) -> Result<Converted, EditError> {
     let (mut cluster, mut not_converted) = convert(file)?;
     if let Some(tolerance_ms) = Source::of(&Element::parse(file)?).tolerance_ms() {
+        // The tolerance replaces `<totem>`, whose only setting is the token timeout.
         let replaced_settings = ["totem.token", "totem.consensus"];
         not_converted.retain(|note| !replaced_settings.contains(&note.setting.as_str()));
         cluster.children.retain(|child| child.name != "totem");
@@ -129,8 +131,9 @@ impl Source {
         Some(self.number("token", default)?.saturating_add(added))
     }
 
-    /// The longest outage that corosync survives, or `None` if cman has no such tolerance. corosync
-    /// drops a node only after both the token timeout and then `consensus` have expired.
+    /// The longest outage that corosync survives, or `None` if that is outside the range that cman
+    /// allows for a tolerance. corosync drops a node only after both the token timeout and then
+    /// `consensus` have expired.
     fn tolerance_ms(&self) -> Option<u64> {
         let token = self.token_ms()?;
         // By default, `consensus` is 1.2 times the token timeout.

@@ -52,14 +52,17 @@ pub fn to_corosync(file: &EditableFile) -> Result<Converted, Diagnostics> {
     let mut not_converted = Vec::new();
     list_unconverted(root, "/cluster", &unreported, &mut not_converted);
     if let Some(tolerance) = config.tolerance {
-        // corosync waits for its token timeout, and then for `consensus`, which is 1.2 times as
-        // long. So it drops a node after 2.2, or 11/5, token timeouts.
+        // The tolerance is the longest outage that the cluster survives. corosync waits for its
+        // token timeout, and then for `consensus`, which is 1.2 times as long. So it drops a node
+        // after 2.2, or 11/5, token timeouts. That time must cover the outage, and the reconnection
+        // after it.
         let token_ms = (tolerance.as_millis() + u128::from(RECONNECT_MS)) * 5 / 11;
         let reason = format!("is left out: for the same tolerance, set `token: {token_ms}`");
         not_converted.push(NotConverted::new("/cluster/@tolerance", reason));
     }
 
     let networks = exportable_networks(&config, &mut not_converted);
+    // knet is the transport of corosync 3, and has no multicast.
     let needs_knet = config.encryption || !networks.is_empty();
     let is_multicast = config.transport == Transport::Multicast && !needs_knet;
     if config.transport == Transport::Multicast && needs_knet {
@@ -150,6 +153,7 @@ fn totem(config: &Config, networks: &[usize], is_multicast: bool) -> Element {
         .with("config_version", config.config_version)
         .with("transport", if is_multicast { "udp" } else { "knet" })
         .with("token", config.token.as_millis())
+        // Otherwise corosync would lengthen the token timeout for each node after the second.
         .with("token_coefficient", 0)
         .with_some("link_mode", link_mode)
         .with_some("ip_dscp", config.dscp)
@@ -178,6 +182,7 @@ fn node_list(config: &Config, networks: &[usize]) -> Element {
         for (address, key) in [node.host()].into_iter().chain(further).zip(RING_ADDRESSES) {
             section = section.with(key, address);
         }
+        // A name that only repeats `address` means that the node has no name of its own.
         if node.address.as_ref() != Some(&node.name) {
             section = section.with("name", &node.name);
         }
