@@ -1,4 +1,6 @@
-//! Runs the health check and the readiness check of a service.
+//! Runs the two checks of a service: the health check, which tests the running service, and the
+//! readiness check, which tests whether this node could run it. This program, the *keeper*, runs
+//! them in background threads.
 //!
 //! A check consists of a TCP port that must accept connections, a shell command that must succeed,
 //! or both. With two special exit statuses, the command can name the cause of a failure: 198 means
@@ -49,7 +51,8 @@ pub(crate) struct Check {
 }
 
 impl Check {
-    /// A check for a service that runs under the fencing token `token`.
+    /// `work` describes the service. `token` is the fencing token of its lock, a number that grows
+    /// with each new holder. The command gets both in its environment.
     pub(crate) fn new(
         command: Option<String>,
         port: Option<u16>,
@@ -98,8 +101,9 @@ impl Check {
         };
 
         // If the port is closed or overloaded, the command may be able to find out why, so it runs
-        // in any case. It is told the result of the port: a command whose login is refused cannot
-        // judge the service by itself.
+        // in any case. It is told the result of the port, because it may not be able to judge by
+        // itself. If a database refuses its login, for example, an open port shows that the
+        // database is only busy.
         let mut variables = self.variables.clone();
         if let Some(result) = &port_result {
             let verdict = match result {
@@ -164,7 +168,8 @@ impl Runs {
         self.current.take_if(|(own, _)| *own == number).is_some()
     }
 
-    /// Returns the output of a run if it has failed with a different text than the previous one.
+    /// Returns the output of a failed run, unless it is empty or the previous run failed with the
+    /// same output.
     pub(crate) fn new_failure_output<'a>(&mut self, outcome: &'a Outcome) -> Option<&'a str> {
         let output = if outcome.result.is_ok() { "" } else { &outcome.output };
         let is_new = output != self.output && !output.is_empty();

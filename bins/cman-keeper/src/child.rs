@@ -101,11 +101,13 @@ fn execute(
     };
     command.current_dir("/").stdin(Stdio::null()).process_group(0);
     let mut child = command.spawn().map_err(Error::Spawn)?;
-    // The child must not inherit the keeper's protection from the OOM killer.
+    // This program is protected from the OOM killer, and the child must not inherit that.
     let _has_ended = fs::write(format!("/proc/{}/oom_score_adj", child.id()), "0");
     let pid = Pid::from_child(&child);
 
     let waited = wait(pid, deadline, options, &reader, output);
+    // After a timeout or a cancellation, all descendants are killed, even those that have left the
+    // process group.
     if waited.is_err() {
         survivors::kill(&identity, pid);
     }

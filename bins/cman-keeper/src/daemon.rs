@@ -1,5 +1,6 @@
-//! The keeper's calls to the local cluster daemon that wait for a reply. The daemon may hang, so
-//! they run in background threads, which send their results to the main thread.
+//! The *keeper* is this program, which runs the services whose locks this node holds. This module
+//! has its calls to the local cluster daemon that wait for a reply. The daemon may hang, so they
+//! run in background threads, which send their results to the main thread.
 
 use crate::{
     PROGRAM,
@@ -70,10 +71,14 @@ fn follow_connection(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
     report_configuration(run_dir, outbox)?;
     for event in events {
         match event?.event {
+            // With `other`, the event only says that another node has a different version.
             Event::Config(change) if change.other.is_none() => {
                 report_configuration(run_dir, outbox)?;
             }
+            // Only with quorum is the configuration known to be that of the cluster, so the main
+            // thread gets it again.
             Event::Quorum(change) if change.quorate => report_configuration(run_dir, outbox)?,
+            // A view is a new list of members.
             Event::View(view) if !view.joined.is_empty() => outbox.send(Message::Merged),
             _ => {}
         }
@@ -103,7 +108,8 @@ pub(crate) fn open_session(run_dir: &Path, outbox: &Outbox) {
     }
 }
 
-/// Moves a service to this node if it runs on a less preferred one (KP-08).
+/// Moves the service with this lock to this node, if the service runs on a less preferred one
+/// (KP-08).
 pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
     let mut daemon = connect(run_dir)?;
     let config = configuration(&mut daemon)?.config;

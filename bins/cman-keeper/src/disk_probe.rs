@@ -33,9 +33,9 @@ const EXT_STATE_HAS_ERRORS: u16 = 2;
 /// a time.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 
-/// Starts a probe for the service with the number `slot`. The result arrives as
-/// [`Message::DiskProbed`]. The file system is examined only if the service has the disk in use on
-/// this node.
+/// Starts a probe. `slot` is the number by which the main thread knows the service. The result
+/// arrives as [`Message::DiskProbed`]. The file system is examined only if the service has the disk
+/// in use on this node.
 pub(crate) fn start(slot: u64, disk: Disk, is_in_use: bool, outbox: &Outbox) -> io::Result<()> {
     let outbox = outbox.clone();
     let report = move || {
@@ -52,13 +52,15 @@ pub(crate) fn start(slot: u64, disk: Disk, is_in_use: bool, outbox: &Outbox) -> 
 fn probe(disk: &Disk, is_in_use: bool) -> io::Result<DiskState> {
     let mount = if is_in_use { mount_on(&disk.directory)? } else { None };
 
-    // The device comes first. Unlike a call to the file system, its read can be abandoned when the
-    // keeper exits, so a disk that hangs does not delay a restart or a shutdown.
+    // The device is read before the file system is examined. Unlike a call to the file system, that
+    // read can be abandoned when this program exits, so a disk that hangs does not delay a restart
+    // or a shutdown.
     let Some(device) = device_to_read(disk, mount.as_ref())? else {
         return Ok(DiskState::default());
     };
     let opened = DirectDisk::open_for_reading(Path::new(device));
     let first_block = match opened.and_then(|mut device| device.read_start(READ_BYTES)) {
+        // An earlier step of the service may have yet to activate the device.
         Err(error) if disk.may_be_inactive && mount.is_none() && means_inactive(&error) => {
             return Ok(DiskState::default());
         }
@@ -108,16 +110,21 @@ fn device_to_read<'a>(disk: &'a Disk, mount: Option<&'a Entry>) -> io::Result<Op
 
     // A disk that returns after an outage may get a new device, to which the configured path then
     // leads, while the file system still depends on the old device. So a path is used only if it
-    // leads to the mounted device. A virtual device number, as btrfs has, cannot be compared.
+    // leads to the mounted device. A file system such as btrfs has a virtual device number, with
+    // the major number 0, which cannot be compared with that of a device.
     let is_virtual = mount.number.starts_with("0:");
-    let is_mounted = |path: &&str| match number_of(path) {
-        // The configured device may be a broken one that `btrfs replace` has taken out.
+    let leads_to_mounted_device = |path: &&str| match number_of(path) {
+        // The device must still be part of a mounted btrfs, because the configured one may be a
+        // broken one that `btrfs replace` has taken out.
         Some(number) if mount.is_btrfs() => btrfs::uuid_by_number(&number).is_some(),
         Some(number) => is_virtual || number == mount.number,
         None => false,
     };
-    let found = configured.into_iter().chain([mount.mount.device.as_str()]).find(is_mounted);
+    let found =
+        configured.into_iter().chain([mount.mount.device.as_str()]).find(leads_to_mounted_device);
 
+    // Finding no path is an error only if the mounted device is gone. With a virtual number, that
+    // is assumed if the mount names a device at all, as NFS and tmpfs do not.
     let has_vanished = if is_virtual {
         mount.mount.device.starts_with("/dev/")
     } else {
@@ -131,7 +138,8 @@ fn device_to_read<'a>(disk: &'a Disk, mount: Option<&'a Entry>) -> io::Result<Op
 
 /// Examines a mounted file system without writing to it, so that an idle disk stays idle.
 fn file_system_state(mount: &Entry) -> io::Result<FileSystemState> {
-    // The kernel answers this from its cache, but XFS and ext4 refuse it once they have shut down.
+    // The attribute need not exist: only the kind of error matters. The kernel answers from its
+    // cache, but XFS and ext4 return EIO once they have shut down.
     let answer = getxattr(mount.directory(), "user.cman-probe", &mut [0_u8; 0]);
     Ok(if answer == Err(Errno::IO) {
         FileSystemState::ShutDown

@@ -1,4 +1,5 @@
-//! Writes and removes the keeper's files, with errors that name the path.
+//! Writes and removes the files of this program, the *keeper* of services, with errors that name
+//! the path.
 //!
 //! The system's own message, such as "No space left on device", would leave an administrator to
 //! guess which file system is meant.

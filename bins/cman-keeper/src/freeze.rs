@@ -1,10 +1,11 @@
 //! Detects a file system that has been frozen, as by `fsfreeze`, and thaws it (KP-45).
 //!
 //! The test for a freeze blocks in the kernel for as long as the freeze lasts, and no signal
-//! interrupts it. A keeper with such a thread could not exit, and so would not be restarted. The
-//! test therefore runs in a child process, the *tester*. At most one tester is blocked on each
-//! directory. Testers that did not block are reused, because starting one for each test would cost
-//! more than everything else that an idle keeper does.
+//! interrupts it. If a thread of this program, the *keeper* of services, were blocked like that,
+//! the keeper could not exit, and so would not be restarted. The test therefore runs in a child
+//! process, the *tester*. At most one tester is blocked on each directory. Testers that did not
+//! block are reused, because starting one for each test would cost more than everything else that
+//! an idle keeper does.
 
 use crate::log;
 use cman_io::{freeze, lock::Lock};
@@ -47,6 +48,7 @@ impl Tester {
         if let Some(tester) = IDLE.lock().pop() {
             return Ok(tester);
         }
+        // This subcommand of the keeper's own program runs `serve_tests`.
         let mut command = Command::new("/proc/self/exe");
         command.arg("await-thaw").stdin(Stdio::piped()).stdout(Stdio::piped());
         command.stderr(Stdio::null()).spawn().map(Self)
@@ -117,8 +119,8 @@ pub(crate) fn serve_tests() -> io::Result<()> {
     Ok(())
 }
 
-/// Thaws in the background, because a disk may hang. The caller repeats this while the file system
-/// is frozen.
+/// Thaws a file system of a service that has to stop. That is done in the background, because a
+/// disk may hang. The caller repeats the call while the file system is frozen.
 pub(crate) fn thaw(service: &str, directory: &str) {
     if !THAWING.lock().insert(directory.to_owned()) {
         return;

@@ -3,7 +3,8 @@
 //! The guard is the program that feeds the watchdog. It has made a *promise* to the other nodes: if
 //! this node loses quorum, its services end in time, by a reset if necessary. So the others can
 //! count the node as fenced just by waiting. If a reset is due and does not happen, the promise is
-//! false, and the keeper *withdraws* it in the guard's place. [`GuardWatch`] decides when.
+//! false, and this program, the keeper, *withdraws* it in the guard's place. [`GuardWatch`] decides
+//! when.
 
 use crate::{
     Cli, Result, daemon,
@@ -65,12 +66,15 @@ impl LocalGuard {
     }
 }
 
+/// The guard holds a lock on this file while its watchdog is running. So a file without a lock was
+/// left by a guard that has died.
 fn has_died(directory: &Path) -> bool {
     lock_file::is_abandoned(&directory.join(GUARD_ARMED_FILE))
 }
 
 /// Makes sure that no node relies on the watchdog, now or after the next boot.
 fn distrust_watchdog(directory: &Path, run_dir: &Path, outbox: &Outbox) -> Result<()> {
+    // An error is returned only further down, after the failure of the watchdog has been stored.
     let withdrawal = withdraw_promise(run_dir);
     if withdrawal.is_ok() {
         outbox.send(Message::PromiseWithdrawn);
@@ -93,8 +97,8 @@ fn distrust_watchdog(directory: &Path, run_dir: &Path, outbox: &Outbox) -> Resul
     Ok(())
 }
 
-/// Withdraws the promise, by reporting a guard with a time of zero. Returns when the other members
-/// have stored the withdrawal (FR-18).
+/// Withdraws the promise. A guard reports the time within which it resets the machine, and zero
+/// means that no guard runs. Returns when the other members have stored the withdrawal (FR-18).
 fn withdraw_promise(run_dir: &Path) -> Result<()> {
     let mut daemon = daemon::connect(run_dir)?;
     let own = daemon.status()?.node;

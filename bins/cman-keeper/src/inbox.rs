@@ -1,4 +1,5 @@
-//! The queue through which background threads report to the keeper's main thread.
+//! The queue through which background threads report to the main thread of the *keeper*, the
+//! program that runs this node's services.
 //!
 //! The main thread keeps each service in a *slot*. Messages identify a service by the number of its
 //! slot, which is never reused, so a late message cannot reach a newer service with the same name.
@@ -45,11 +46,13 @@ pub(crate) enum Message {
     Units { slot: u64, orders: u64, input: Input },
     /// What the other nodes report about each service, and about their copies of its DRBD resource.
     Peers { peers: BTreeMap<LockName, Peers>, partners: BTreeMap<String, PartnerView> },
-    /// The notices that nodes publish in the daemon's table of locks have changed.
+    /// The notices that other nodes publish for all keepers have changed, such as the warning that
+    /// quorum is about to end.
     Notices(Notices),
     /// A result for the DRBD resource of this slot.
     Drbd { slot: u64, input: DrbdInput },
-    /// DRBD's fence-peer handler, or a starting DRBD step, is waiting for the keeper's permission.
+    /// A process is waiting for the keeper's permission to let DRBD go on without its peer, or to
+    /// promote an outdated disk.
     DrbdCall { call: Call, caller: Caller },
     /// An operator has requested something for a service, such as a restart.
     Requested { service: String, input: Input, reply: Sender<Vec<Line>> },

@@ -1,4 +1,5 @@
-//! The keeper's main thread: passes events to the services, and carries out their actions.
+//! The main thread of the *keeper*, the program that runs this node's services. It passes events to
+//! the services, and carries out their actions.
 //!
 //! A service runs on the node that holds its cluster-wide lock, and a lock is valid only until the
 //! node's *lease* expires. Each service has a state machine, [`Service`], which lives in a [`Slot`]
@@ -6,7 +7,8 @@
 //! configuration.
 //!
 //! This thread has to stop a service in time when its lock is lost, so it never waits for another
-//! process. Background threads do that, and report with a [`Message`].
+//! process. Background threads do that, and report with a [`Message`]. The *units thread* talks to
+//! systemd, and the *table thread* polls the daemon's table of all lock requests.
 
 use crate::{
     Cli, Result, daemon, drbd,
@@ -91,10 +93,13 @@ pub(crate) fn run(cli: &Cli) -> Result<()> {
     let stores = Stores::new(&cli.run_dir)?;
     let mut keeper = Keeper::start(cli, stores.clone())?;
 
-    // Units outlive a keeper that crashes, but its locks do not, so they must be stopped (KP-09).
+    // Units outlive a keeper that crashes, but its locks do not, so they must be stopped. The
+    // *records* on disk say which services a former keeper has left running (KP-09).
     for (mut work, unit_set) in keeper.resources.records.left_over().map_err(failed)? {
-        // The units thread reads the leftover steps by itself. The main thread needs to know only
-        // the DRBD step, whose stop may depend on its answer to DRBD's handler.
+        // A record does not list the service's *steps*, such as its mounts. They are in `stores`,
+        // where the units thread reads them by itself. The main thread needs only the DRBD step,
+        // because it answers DRBD's requests for permission to write, and the stop may depend on
+        // that.
         work.steps.extend(stores.drbd_step(&work.name));
         let service = Service::left_over(work, unit_set.control_groups.clone(), clock::now());
         keeper.add(service, Some(unit_set))?;
@@ -197,6 +202,7 @@ impl Keeper {
     }
 
     /// Tells the services and the reconciler whether the watchdog is about to reset this machine.
+    /// Such a machine takes no further services, so their plans may change.
     fn check_guard(&mut self) -> Result<()> {
         self.guard.check(&self.resources.outbox);
         let is_reset_impending = self.guard.watch.is_reset_impending(clock::now());
@@ -225,6 +231,8 @@ impl Keeper {
     }
 
     /// Tells the table thread how far the configuration has been applied, and what to poll for.
+    /// *Questions* come from `cman` commands, and *peers* are the reports of the other nodes about
+    /// a service.
     fn update_table_thread(&self) {
         self.table.set_version(self.reconciler.version());
         let needs_table = |slot: &Slot| slot.service.needs_peers() || slot.drbd.is_some();
@@ -233,6 +241,8 @@ impl Keeper {
         } else if self.has_had_service {
             self.table.set_interest(Interest::Questions);
         } else if self.reconciler.next_sweep().is_some() {
+            // A sweep is scheduled once the daemon is connected and the configuration is known.
+            // This keeper has never had a service, so slow polling is enough.
             self.table.set_interest(Interest::RareQuestions);
         }
     }
@@ -246,6 +256,8 @@ impl Keeper {
             self.timer.clear();
             self.reconciler.next_sweep().unwrap_or(now + IDLE_TICK)
         } else {
+            // The kill timer allows the longest pause after which the services could still be
+            // stopped in time, which may depend on the rest of the lease.
             let lease_end =
                 session.and_then(|session| session.lease_end()).filter(|end| *end > now);
             let lease_left = lease_end.unwrap_or(now).since(now);
@@ -285,8 +297,9 @@ impl Keeper {
         Ok(())
     }
 
-    /// Delivers the lock events that are due. A grant is held back until the keeper has the
-    /// configuration that it names, so that no service starts with an old definition (KP-11).
+    /// Delivers the lock events that are due. The grant of a lock names a version of the
+    /// configuration, and is held back until the keeper has that version, so that no service starts
+    /// with an old definition (KP-11).
     fn pass_on_lock_events(&mut self) {
         let describe = |event: &LockEvent| match event.change {
             LockChange::Granted(grant) => (event.id.0, Some(grant.config_version)),
@@ -304,9 +317,10 @@ impl Keeper {
     /// service that it has been replaced (KP-47).
     fn report_replacement(&mut self) {
         let Some(notice) = replacement::read_notice(&self.resources.run_dir) else { return };
-        // The notice stays until the next boot, so the fencing tokens in the slots serve as a cheap
-        // first test. The records on disk decide, because only they have the tokens of services
-        // that a former keeper has left.
+        // The notice stays until the next boot, so this runs in every round. It covers certain
+        // fencing tokens, the numbers that come with the grants of locks. The tokens in the slots
+        // serve as a cheap first test. The records on disk decide, because only they have the
+        // tokens of services that a former keeper has left.
         let is_suspect = |slot: &Slot| slot.service.is_responsible() && notice.covers(slot.token);
         if !self.slots.iter().any(is_suspect) {
             return;
@@ -481,6 +495,8 @@ impl Keeper {
 
         service.handle(clock::now(), Input::Network(network.problem_of(service.work())));
         service.handle(clock::now(), self.notices.input_for(&service.work().name));
+        // Before it was last reset, this machine may have stored that the service failed to stop,
+        // and got the machine fenced, or that it failed to start.
         if self.resources.stored_fencings.contains(&service.work().name) {
             service.handle(clock::now(), Input::FencingWasStored);
         }
@@ -536,6 +552,7 @@ impl Keeper {
         self.broadcast(|_| Some(Input::WallClock(wall_seconds)));
 
         let mut actions = Vec::new();
+        // The lease is read once, and this caches the result for the other services.
         let mut lease = None;
         for (index, slot) in self.slots.iter_mut().enumerate() {
             slot.read_lease(&self.resources, &mut lease);
@@ -544,8 +561,8 @@ impl Keeper {
             }
         }
 
-        // The next holder of an address waits for only 0.1 s, so its removal must not queue behind
-        // the actions of other services (KP-04).
+        // The next holder of an address waits for only 0.1 s, so the removal of addresses comes
+        // before all other actions (KP-04). `false` sorts first.
         actions.sort_by_key(|(_, action)| *action != Action::RemoveAddress);
         for (index, action) in actions {
             self.slots[index].perform(action, &mut self.resources)?;
@@ -567,8 +584,8 @@ impl Keeper {
     }
 
     /// The daemon keeps the locks of a keeper that has died, because its units may still be
-    /// running. This tells the daemon for which services that is still possible, so that it can
-    /// release the other locks (KP-09).
+    /// running. A *sweep* tells the daemon which services may still have such units, so that the
+    /// daemon can release the other locks (KP-09).
     fn sweep(&mut self) {
         let remaining =
             self.reconciler.sweep(clock::now(), self.slots.iter().map(|slot| &slot.service));

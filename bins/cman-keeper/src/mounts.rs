@@ -1,7 +1,7 @@
 //! Reads the kernel's mount table, and finds out which mounts show the same file system.
 //!
 //! Before another node may mount a disk, its file system must be gone from this machine, including
-//! any bind mounts. So the keeper compares the table with the one from before a service's start.
+//! any bind mounts. So this program compares the table with the one from before a service's start.
 
 pub(crate) mod btrfs;
 pub(crate) mod remote;
@@ -109,6 +109,7 @@ impl Mounts {
     /// Reads the table again if it has changed.
     pub(crate) fn refresh(&mut self) -> io::Result<()> {
         let file = PollFd::new(&self.for_reading, PollFlags::PRI);
+        // This poll does not wait. It returns 0 if the table has not changed.
         if poll(&mut [file], Some(&Timespec::default())) != Ok(0) {
             self.table = own_table()?;
         }
@@ -125,7 +126,8 @@ impl Mounts {
 
     /// The mounts that are not in the earlier table `before`, and that could belong to a service.
     pub(crate) fn added(&self, before: &[Entry]) -> impl Iterator<Item = &Entry> {
-        // The name of the device is not compared, because the kernel may show another one by now.
+        // Entries are not compared as a whole, because a btrfs may be listed under another of its
+        // devices by now.
         let is_old = |entry: &Entry| {
             before.iter().any(|old| {
                 (old.id, old.directory()) == (entry.id, entry.directory())
@@ -195,7 +197,7 @@ fn layers(options: &str) -> Vec<PathBuf> {
 }
 
 /// The device numbers of the file systems that would disappear from `table` if `mounts` were
-/// unmounted.
+/// unmounted. Only a mount that shows the root of its file system is considered.
 pub(crate) fn leaving_with(mounts: &[Entry], table: &[Entry]) -> Vec<String> {
     let stays =
         |number| table.iter().any(|entry| entry.number == number && !mounts.contains(entry));

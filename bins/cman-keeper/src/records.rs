@@ -1,5 +1,6 @@
 //! The *records*: files that say which units of a service may be running on this machine, so that
-//! the next keeper can stop them after a crash (KP-09). They do not survive a reboot.
+//! the *keeper*, which is this program, can stop them when it restarts after a crash (KP-09). They
+//! do not survive a reboot.
 //!
 //! Two kinds of empty files go with a record. A *permit* allows systemd to start one unit, which is
 //! otherwise blocked on every node. A *guard marker* tells `cman-guard` that a service with fencing
@@ -65,8 +66,9 @@ pub(crate) struct Records {
     guard_dir: PathBuf,
 }
 
-/// The environment variables of a check. They are also the lines of a record, so that a unit can
-/// read them with `EnvironmentFile=`.
+/// The environment variables for the health check of the service `work`, whose lock came with the
+/// fencing token `token`. They are also the lines of a record, so that a unit can read them with
+/// `EnvironmentFile=`.
 pub(crate) fn variables(work: &Work, token: u64) -> Vec<(&'static str, String)> {
     let fencing = if work.fencing { "on" } else { "off" };
     let mut variables = vec![
@@ -140,7 +142,8 @@ impl Records {
     }
 
     /// Reads the records that former keepers have left. A record without a unit was not written
-    /// completely, so nothing was started.
+    /// completely, so nothing was started. A record has only what is needed to stop the service, so
+    /// the other fields of `Work` get defaults.
     pub(crate) fn left_over(&self) -> io::Result<Vec<(Work, UnitSet)>> {
         let Some(entries) = regular_file::if_exists(fs::read_dir(&self.directory))? else {
             return Ok(Vec::new());
@@ -157,6 +160,7 @@ impl Records {
                     .collect()
             };
 
+            // The record of an older release may have only the first address.
             let ips = value(ADDRESSES).or(value(ADDRESS)).unwrap_or_default().split(' ');
             let work = Work {
                 name: entry.file_name().to_string_lossy().into_owned(),

@@ -2,7 +2,7 @@
 //!
 //! During such a shortage, a *probe* (a health check, an agent's monitor or a disk test) fails
 //! although the service is fine. The error can take many forms: a shell may start, for example, and
-//! only fail to fork. So instead of interpreting errors, the keeper tries to allocate what a probe
+//! only fail to fork. So instead of interpreting errors, this module tries to allocate what a probe
 //! needs.
 
 use cman_io::waker::Waker;

@@ -1,8 +1,9 @@
 //! A *slot* holds the state machine of one service, [`Service`], and carries out its actions.
 //!
-//! The service may run only while this node holds its cluster-wide lock. Before its units start,
-//! the slot writes a *record* of them, from which the next keeper can stop them after a crash, and
-//! then the *permits*, without which systemd refuses to start them.
+//! This program is called the *keeper*. The service may run only while this node holds its
+//! cluster-wide lock. Before its units start, the slot writes a *record* of them, from which the
+//! next keeper can stop them after a crash, and then the *permits*, without which systemd refuses
+//! to start them.
 //!
 //! Lock requests also serve to publish information, such as warnings: every node can read all
 //! requests in the daemon's table of locks, and they disappear with their author.
@@ -45,9 +46,13 @@ pub(crate) struct Resources {
     pub(crate) session: Option<LockSession>,
     pub(crate) network: Network,
     pub(crate) records: Records,
+    /// The services whose failed stop has got this machine fenced. This survives a reset.
     pub(crate) stored_fencings: StoredMarks,
+    /// The services whose last start here has failed. This survives a reset too.
     pub(crate) failed_starts: StoredMarks,
+    /// The *units thread*, which talks to systemd.
     pub(crate) units: Units,
+    /// The files of the services' *steps*: their mounts, OCF agents and DRBD resources.
     pub(crate) stores: Stores,
     pub(crate) control_groups: Option<ControlGroup>,
     pub(crate) outbox: Outbox,
@@ -89,8 +94,10 @@ pub(crate) struct Slot {
     fencing_requests: Vec<RequestId>,
     /// The number of the pending read of a failed unit's log, while its result is still wanted.
     log_reading: Option<u64>,
+    /// The daemon's message that this node holds the lock, until the lock is lost or released.
     grant: Option<Grant>,
-    /// The fencing token of the last grant, or 0 if there has been none.
+    /// The fencing token of the last grant, or 0 if there has been none. It is greater for each new
+    /// holder of the lock.
     pub(crate) token: u64,
     /// The units in the record that a former keeper has left, if there was one.
     left_over: Option<Vec<String>>,
@@ -261,7 +268,8 @@ impl Slot {
         }
     }
 
-    /// Reads the lease. Returns the time of the reading if the lock is still held.
+    /// Reads the *lease*, the time until which this node's locks are valid. Returns the time of the
+    /// reading if the lock is still held.
     fn held_at(&self, resources: &Resources) -> Option<Instant> {
         resources.session.as_ref()?.held_at(self.grant.as_ref()?)
     }
@@ -314,6 +322,7 @@ impl Slot {
             },
             Action::WithdrawPermits => {
                 let before = self.permitted.take().unwrap_or_default();
+                // Permitting an empty set removes all earlier permits.
                 let no_units = UnitSet::default();
                 no_units.permit(&before)?;
             }
@@ -424,7 +433,9 @@ impl Slot {
                 self.request = session.request(terms).ok();
             }
             (Action::Occupy(note), former) => {
-                // Request before releasing, so that no other node gets the lock in between.
+                // This request keeps every node from getting the lock, for example while something
+                // else here uses the service's disk. It is made before the former request is
+                // released, so that no other node gets the lock in between.
                 self.request = session.request(reports::occupying_terms(lock, note)).ok();
                 if let Some(id) = former {
                     drop(session.release(id));
@@ -476,6 +487,7 @@ impl Slot {
                     daemon::fail_back(&run_dir, &lock).unwrap_or_else(failed);
                 });
             }
+            // Without a request, there is nothing to describe or release.
             _ => {}
         }
     }
@@ -484,6 +496,8 @@ impl Slot {
     /// let systemd start them. Returns whether they may start.
     fn permit(&mut self, resources: &Resources) -> io::Result<bool> {
         let unit_set = UnitSet::of(&self.service);
+        // Without the lock nothing may start. With it, nothing has to be written if these units are
+        // permitted already.
         if self.grant.is_none() || self.permitted.as_ref() == Some(&unit_set) {
             return Ok(self.grant.is_some());
         }
@@ -513,6 +527,7 @@ impl Slot {
         self.log("restoring its record and its permits, which were deleted");
         let mut result = resources.records.write(work, self.token, unit_set);
         if result.is_ok() && self.held_at(resources).is_some() {
+            // The set is unchanged, so this removes no permit, and writes all of them again.
             result = unit_set.permit(unit_set);
         }
         if let Err(error) = result {

@@ -68,6 +68,7 @@ fn connect(
     sockopt::set_tcp_quickack(&socket, false)?;
     sockopt::set_socket_linger(&socket, Some(Duration::ZERO))?;
 
+    // A link-local address is meaningful only together with its interface.
     if let (SocketAddr::V6(address), Some(interface)) = (&mut address, interface)
         && address.ip().is_unicast_link_local()
     {
@@ -126,7 +127,8 @@ mod tests {
             assert_eq!(result(&[], port, Duration::from_secs(30), &Waker::new().unwrap()), Ok(()));
         }
 
-        // On a very busy machine, the delayed step of a handshake can come before the reset.
+        // On a very busy machine, the delayed ACK can be sent before the reset. So a few
+        // connections may have reached the server, but most must not.
         listener.set_nonblocking(true).unwrap();
         assert!(listener.incoming().take_while(Result::is_ok).count() < RUNS / 2);
     }

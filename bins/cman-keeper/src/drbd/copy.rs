@@ -1,9 +1,10 @@
 //! Does the I/O for this node's *copy* of the DRBD resource of one service.
 //!
 //! The decisions are made in [`cman_service::drbd`]. This module reads the state of the resource,
-//! answers DRBD's fence-peer handler, and makes two kinds of lock requests: for the *copy locks*,
-//! by which a node proves that its copy has missed no write, and for *reports*, which only publish
-//! the state of the copy to the other nodes.
+//! answers the fence-peer handler (which DRBD runs to ask whether it may go on without its peer),
+//! and makes two kinds of lock requests: for the *copy locks*, by which a node proves that its copy
+//! has missed no write, and for *reports*, which only publish the state of the copy to the other
+//! nodes.
 
 use super::{Caller, Resource};
 use crate::{
@@ -74,6 +75,7 @@ impl CopyIo {
                     caller.answer(may_continue);
                 }
             }
+            // A request that fails gets no id, and is not recorded.
             (DrbdAction::Request(lock, terms), Some(session)) => {
                 self.lock_requests.extend(session.request(terms).map(|id| (lock, id)));
             }
@@ -100,6 +102,7 @@ impl CopyIo {
         let report = move || {
             let resource = Resource { name: &name, cancel: &cancel };
             match chore {
+                // This checks the settings, and brings the resource up if it is down.
                 Some(Chore::Examine) => {
                     let input = DrbdInput::Examined(resource.prepare());
                     outbox.send(Message::Drbd { slot, input });

@@ -2,7 +2,8 @@
 //!
 //! DRBD runs this command as its *fence-peer handler* before it works without its peer, and
 //! suspends all writes until the command exits. The command decides nothing. It sends one line of
-//! JSON to the running keeper, and waits for one byte that says yes or no.
+//! JSON to the running *keeper*, the process that runs this node's services, and waits for one byte
+//! that says yes or no.
 
 use super::Resource;
 use crate::{
@@ -80,8 +81,8 @@ pub(crate) fn fence_peer(run_dir: &Path, resource: &str) -> ExitCode {
         return answer_trial(run_dir);
     }
 
-    // The role is read with retries. If a primary were mistaken for a secondary, it could be
-    // refused, and its writes would then stay suspended.
+    // An unknown role counts as secondary, and the keeper may refuse a secondary. If it were really
+    // a primary, its writes would then stay suspended. So the role is read with retries.
     let read_role = |_| {
         let cancel = &Waker::new().ok()?;
         let role = Resource { name: resource, cancel }.is_primary();
@@ -93,8 +94,9 @@ pub(crate) fn fence_peer(run_dir: &Path, resource: &str) -> ExitCode {
     loop {
         match ask_keeper(run_dir, &call) {
             Ok(true) => return ExitCode::from(PEER_IS_OUTDATED),
-            // DRBD calls a primary's handler only once. So if the keeper has died, wait for the
-            // next keeper, which cannot unmount the file system while writes are suspended.
+            // The keeper has died. DRBD calls a primary's handler only once, so giving up would
+            // leave the writes suspended, and the next keeper could not even unmount the file
+            // system. So wait for that keeper, and ask it.
             Err(_) if is_primary => thread::sleep(RETRY_PAUSE),
             Ok(false) | Err(_) => return ExitCode::FAILURE,
         }

@@ -1,8 +1,8 @@
 //! Reads and changes one DRBD resource, with the programs of `drbd-utils`.
 //!
 //! A resource has two sets of settings, and both are checked for safety: the *configured* ones in
-//! DRBD's files, and the *running* ones in the kernel. All functions block, so the main thread must
-//! not call them while it has services.
+//! DRBD's files, and the *running* ones in the kernel. All functions block. The main thread of this
+//! program, the *keeper*, has to stop services in time, so it must not call them while it has any.
 
 use super::handler::{TRIAL_PASSED, TRIAL_VARIABLE};
 use crate::{
@@ -69,8 +69,10 @@ impl Resource<'_> {
         Ok(configured)
     }
 
-    /// Tests the fence-peer handler by calling it as the kernel would. DRBD calls the handler only
-    /// once after the loss of its peer, so a failure at that time would leave all writes suspended.
+    /// Tests the fence-peer handler, the command by which DRBD asks whether it may go on without
+    /// its peer. It is called as the kernel would call it, but with a variable that marks the call
+    /// as a test. DRBD calls the handler only once after the loss of its peer, so a failure at that
+    /// time would leave all writes suspended.
     fn try_handler(self) -> Result<()> {
         let helper = fs::read_to_string(HELPER_PARAMETER).unwrap_or_else(|_| "drbdadm".to_owned());
         let helper = helper.trim();
@@ -138,8 +140,9 @@ impl Resource<'_> {
         self.perform("drbdadm", &[arguments, &[self.name]].concat())
     }
 
-    /// Demotes the resource. `drbdadm` refuses to work while any of DRBD's files has a mistake, and
-    /// a failed stop gets the node fenced. So the fallback is `drbdsetup`, which reads no files.
+    /// Demotes the resource, whose device has the number `minor`. `drbdadm` refuses to work while
+    /// any of DRBD's files has a mistake, and a failed stop gets the node fenced. So the fallback
+    /// is `drbdsetup`, which reads no files.
     pub(crate) fn make_secondary(self, minor: Option<u64>) -> Result<()> {
         let Err(problem) = self.change(&["secondary"]) else { return Ok(()) };
         let Some(minor) = minor else { return Err(problem) };
@@ -204,6 +207,7 @@ fn require_no_problems(problems: &[String]) -> Result<()> {
 }
 
 fn failure_message(program: &str, arguments: &[&str], status: i32, errors: &str) -> String {
+    // No secret is known here, but anything that looks like a password is masked.
     let errors = child::hide(errors, [].into_iter());
     // The last line only repeats the command that `drbdadm` has run.
     let lines = errors.lines().filter(|line| !line.starts_with("Command '"));

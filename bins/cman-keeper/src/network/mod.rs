@@ -1,9 +1,9 @@
 //! Adds the IP addresses of services to network interfaces, announces them, and removes them again.
 //!
 //! An address is added with a lifetime of a few seconds and renewed regularly, so that the kernel
-//! removes it if the keeper dies. Unless the configuration names an interface, the address goes to
-//! the one in whose subnet it lies. As in netlink, an interface is called a *link*, and `index` is
-//! its number.
+//! removes it if this program, the *keeper*, dies. Unless the configuration names an interface, the
+//! address goes to the one in whose subnet it lies. As in netlink, an interface is called a *link*,
+//! and `index` is its number.
 
 mod announcement;
 mod netlink;
@@ -37,6 +37,7 @@ pub(crate) struct Network {
     changed: BTreeSet<ServiceAddress>,
     /// The hardware address with which each added address was last announced.
     announced: BTreeMap<ServiceAddress, [u8; 6]>,
+    /// The announcements that are waiting to be repeated.
     pub(crate) repetitions: Repetitions,
     /// The added addresses whose last renewal has failed, and why.
     failed_renewals: BTreeMap<ServiceAddress, String>,
@@ -110,6 +111,8 @@ impl Network {
             |link: Link| (!link.has_carrier).then(|| format!("{} has no carrier", link.name));
         addresses.iter().find_map(|address| match self.link_for(address) {
             Ok(link) => no_carrier(link).or_else(|| self.failed_renewals.get(address).cloned()),
+            // A lost carrier can be the reason why no interface is in the subnet any more, and is
+            // then the more useful message.
             Err(problem) => self.former_link(address).and_then(no_carrier).or(Some(problem)),
         })
     }
@@ -172,12 +175,13 @@ impl Network {
                 .iter()
                 .filter(|assigned| assigned.index == index && assigned.address.is_ipv4())
         };
+        // If the node has no address of its own here, nothing precedes one.
         let first_own = all().position(|assigned| !assigned.is_of_keeper);
         all().take(first_own.unwrap_or(0)).any(|assigned| assigned.address == ip)
     }
 
-    /// The prefix of the address if its interface is not in that subnet, in which case replies need
-    /// a route of their own (KP-19).
+    /// Returns the configured prefix length of the address, if none of the node's own addresses on
+    /// the interface covers that whole subnet. Replies then need a route of their own (KP-19).
     fn foreign_prefix(&self, address: &ServiceAddress, index: u32) -> Option<u8> {
         let prefix = address.prefix.filter(|prefix| *prefix < full_prefix(address.ip))?;
         let mut own = self
@@ -191,9 +195,11 @@ impl Network {
     }
 
     /// Adds the address or renews it, which also restores one that another program has removed.
+    /// With `is_source`, it also becomes the source of outgoing connections.
     ///
-    /// Only the first attempt can fail. A failed renewal becomes the [`problem`](Self::problem) of
-    /// the address, because it may be brief, as when a network manager recreates a bond (KP-07).
+    /// An error is returned only if the address had not been added before. A failed renewal becomes
+    /// the [`problem`](Self::problem) of the address, because it may be brief, as when a network
+    /// manager recreates a bond (KP-07).
     pub(crate) fn put(&mut self, address: &ServiceAddress, is_source: bool) -> Result<(), String> {
         let is_renewal = self.placed.contains_key(address);
         let result = self.try_put(address, is_source).or_else(|problem| {

@@ -17,7 +17,7 @@ use rustix::{
 use std::{collections::BTreeSet, io, net::IpAddr, os::fd::OwnedFd};
 
 /// The seconds after which the kernel removes an address that is not renewed. This takes the
-/// address away even if the keeper has died (KP-02).
+/// address away even if this program, the *keeper*, has died (KP-02).
 pub(super) const LIFETIME: u32 = 2;
 
 const LINK_HEADER_BYTES: usize = 16;
@@ -86,6 +86,7 @@ impl LinkChanges {
     /// The indices of the interfaces that have changed; `None` if notices were lost.
     pub(crate) fn take(&self) -> Option<BTreeSet<u32>> {
         let mut indices = BTreeSet::new();
+        // The index is in the headers, so the rest of each notice is discarded.
         let mut headers = [0; MESSAGE_HEADER_BYTES + LINK_HEADER_BYTES];
         loop {
             match net::recv(&self.0, &mut headers, RecvFlags::DONTWAIT) {
@@ -136,6 +137,8 @@ impl Netlink {
         if address.is_ipv4() {
             lifetime.ifa_preferred = LIFETIME;
         } else {
+            // Duplicate address detection would delay the address, and a single address needs no
+            // prefix route.
             let flags = AddressFlags::Nodad | AddressFlags::Noprefixroute;
             request.attributes.push(AddressAttribute::Flags(flags));
         }
@@ -203,6 +206,8 @@ fn parse_address(payload: &[u8]) -> Option<Assigned> {
         }
     }
 
+    // On a point-to-point link, `Address` is the other end and `Local` this one. Otherwise `Local`
+    // is the same address, or is missing.
     let address = local.or(peer)?;
     let index = message.header.index;
     let prefix = message.header.prefix_len;

@@ -45,8 +45,8 @@ pub(super) fn remove(netlink: &mut Netlink, ip: IpAddr) {
     }
 }
 
-/// The number of the routing table for an address. It is a hash of the address, so that the next
-/// keeper can find the table after a crash.
+/// The number of the routing table for an address. It is a hash of the address, so that this
+/// program can find the table again after a crash.
 fn table(ip: IpAddr) -> u32 {
     const FNV_OFFSET_BASIS: u32 = 0x811c_9dc5;
     const FNV_PRIME: u32 = 0x0100_0193;
@@ -57,6 +57,7 @@ fn table(ip: IpAddr) -> u32 {
     ip.to_string().bytes().fold(FNV_OFFSET_BASIS, fnv_1a) | HIGH_BIT
 }
 
+/// The default route of the table for `ip`, without its interface.
 fn route(ip: IpAddr) -> RouteMessage {
     let mut route = RouteMessage::default();
     route.header.address_family = family(ip);
@@ -67,6 +68,7 @@ fn route(ip: IpAddr) -> RouteMessage {
     route
 }
 
+/// The rule that sends packets from `ip` to its table, without the destination subnet.
 fn rule(ip: IpAddr) -> RuleMessage {
     let mut rule = RuleMessage::default();
     rule.header.family = family(ip);

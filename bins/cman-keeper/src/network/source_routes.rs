@@ -2,7 +2,7 @@
 //!
 //! The node's own routes are never changed, because the kernel deletes an IPv4 route together with
 //! the source address that it names. Instead, each route gets a *copy* that names the address and
-//! takes precedence. If the address expires without a keeper, only the copies go with it.
+//! takes precedence. If this program dies, the address expires, and only the copies go with it.
 //!
 //! The copies have to be in the main table. In any other one the kernel would leave them in place,
 //! and connections would then fail for lack of their source address.
@@ -52,7 +52,8 @@ pub(super) fn put(netlink: &mut Netlink, index: u32, ip: IpAddr) -> io::Result<(
         if ip.is_ipv6() {
             message.attributes.push(RouteAttribute::Expires(LIFETIME));
         }
-        // With only this flag, an IPv4 route is inserted before the others with its metric.
+        // With `NLM_F_CREATE` but no `NLM_F_APPEND`, an IPv4 route is inserted before the others
+        // with its metric.
         let result = netlink.request(NewRoute(message), NLM_F_ACK | NLM_F_CREATE, |_| {});
         match result.as_ref().err().and_then(Errno::from_io_error) {
             // The interface or the gateway has just gone, and the original route with it.
@@ -110,7 +111,8 @@ fn copies(routes: &[Route], index: u32, ip: IpAddr) -> Vec<Route> {
 
         // The copy gets the next lower metric. It then takes precedence, and is not affected by a
         // command that replaces the original. If there is no lower metric, an IPv4 copy shares that
-        // of the original. IPv6 does not allow that, and reads 0 as its default of 1024.
+        // of the original. An IPv6 route gets no copy then, because IPv6 does not allow a shared
+        // metric, and reads 0 as its default of 1024.
         let metric = match ip {
             IpAddr::V4(_) => route.metric.saturating_sub(1),
             IpAddr::V6(_) => route.metric.checked_sub(1).filter(|metric| *metric > 0)?,
