@@ -1,8 +1,9 @@
-//! Parses every file in `tests/fixtures`, and compares the result with the text beside it.
-//! `REWRITE=1 cargo test -p cman-config` rewrites the texts; review them.
+//! Parses every file in `tests/fixtures`, and compares the result with the `.txt` file of the same
+//! name. `REWRITE=1 cargo test -p cman-config` rewrites the texts; review them.
 //!
-//! The name of a fixture begins with the code that it causes. A text shows only the fields of the
-//! configuration that differ from those of `defaults.conf`, so that a new setting changes one text.
+//! The name of a fixture begins with the code of the message that it causes, such as CM0002. A text
+//! shows only the fields of the configuration that differ from those of `defaults.conf`, so that a
+//! new setting changes one text.
 #![expect(clippy::unwrap_used, reason = "a fixture that cannot be read is a failed test")]
 
 use cman_config::{Code, Config, Fencing, Parsed, parse};
@@ -27,11 +28,14 @@ fn inputs() -> BTreeMap<String, Vec<u8>> {
         }
     }
 
+    // A cluster may have 4096 nodes.
     let nodes: Vec<(u32, String)> = (1..=4097).map(|id| (id, format!("n{id}"))).collect();
     let nodes: Vec<(u32, &str)> = nodes.iter().map(|(id, name)| (*id, name.as_str())).collect();
     let many = cman_config::template("alpha", &nodes, None);
     inputs.insert("CM0303-too-many-nodes".to_owned(), many.into_bytes());
 
+    // Each of these exceeds one limit of the parser: the size of the file, 200,000 XML nodes, 100
+    // levels, and 2000 attributes of one element.
     inputs.insert("CM0002-huge".to_owned(), vec![b' '; cman_config::FILE_SIZE_MAX + 1]);
     let elements = format!("<cluster>{}</cluster>", "<a/>".repeat(200_000));
     inputs.insert("CM0002-many-elements".to_owned(), elements.into_bytes());

@@ -59,7 +59,8 @@ fn errors_are_not_crowded_out_by_warnings() {
     let text = format!("<cluster>{}</cluster>", "<x/>".repeat(300));
     let problems = parse("file.conf", text.as_bytes()).expect_err("it has no name");
 
-    // There are 300 warnings and 3 errors, of which 200 are listed.
+    // There are 300 warnings about `<x>`, and 3 errors about what the cluster lacks. Only 200
+    // problems are listed: the 3 errors, and 197 of the warnings.
     assert_eq!((problems.len(), problems.omitted()), (200, 103));
     assert_eq!(problems.iter().filter(|problem| problem.code == Code::UnknownElement).count(), 197);
     assert!(problems.has_errors());

@@ -62,7 +62,8 @@ fn needed_level(path: &str) -> Option<u16> {
     number_after(&problems, &format!("`{path}` needs feature level "))
 }
 
-/// The places of the elements below `<cluster>`, from the samples of all releases.
+/// The paths of the elements below `<cluster>`, such as `services/service`. Each release has a list
+/// of its settings, in which a line with `#` is a comment and one with `@` an attribute.
 fn element_paths() -> Vec<String> {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testing/releases");
     let mut paths = Vec::new();
@@ -133,6 +134,7 @@ fn every_code_is_in_the_manual() {
 fn every_example_is_valid() {
     let manual = manual();
     let examples = blocks(&manual, "```xml\n");
+    // This makes sure that the search has found all examples.
     assert_eq!(examples.len(), 5);
     for example in examples {
         let parsed = parse("cluster.conf", example.as_bytes());
@@ -149,7 +151,8 @@ fn the_example_of_a_message_is_real() {
     assert!(manual().contains(&problems), "{problems}");
 }
 
-/// The table of quorum disks follows from R-141: a majority of the expected votes.
+/// The table of quorum disks must follow from the rule that quorum is a majority of the expected
+/// votes (R-141).
 #[test]
 fn the_table_of_quorum_disks_is_right() {
     let manual = manual();
@@ -176,6 +179,7 @@ fn the_table_of_quorum_disks_is_right() {
         assert_eq!((may_fail(disk), may_fail(0)), (Some(with_disk), Some(without)), "{row}");
         count += 1;
     }
+    // This makes sure that all rows of the table were read.
     assert_eq!(count, 9);
 }
 
@@ -196,6 +200,7 @@ fn the_defaults_are_those_of_the_manual() {
     let manual = manual();
     assert!(manual.contains(&format!("`alpha` is {cluster_id}")));
     assert_eq!((port, token), (PORT_DEFAULT, TOKEN_DEFAULT));
+    // The daemon uses two ports: the configured one, and the one below it.
     assert!(manual.contains(&format!("Default: {port}, and thus {}.", port - 1)));
     assert!(manual.contains(&format!("milliseconds. Default: {}.", token.as_millis())));
     let low = TOKEN_MIN.as_millis();

@@ -47,8 +47,8 @@ logging {
 }
 ";
 
-/// corosync has no setting for the tolerance, so the export advises the token timeout that has the
-/// same effect.
+/// The *tolerance* is the longest outage that a cluster survives. corosync has no such setting, so
+/// the export advises the token timeout that has the same effect.
 #[test]
 fn an_export_names_the_token_timeout_for_the_tolerance() {
     let original = pair("", "").replace("token: 900", "token: 30000");
@@ -71,7 +71,8 @@ fn an_import_keeps_the_tolerance_instead_of_the_token_timeout() {
         (config.tolerance.map(|time| time.as_millis()), config.token.as_millis())
     };
 
-    // corosync adds 650 ms to the token timeout of 1000 ms, because of the third node.
+    // corosync adds 650 ms to the token timeout of 1000 ms, because of the third node. `consensus`
+    // is then 1980 ms.
     assert_eq!(tolerance_and_token(COROSYNC), (Some(1650 + 1980 - 1000), CMAN_DEFAULT_TOKEN_MS));
 
     let pair_with = |totem| tolerance_and_token(&pair("", "").replace("token: 900", totem));
@@ -102,6 +103,7 @@ fn corosync_conf_becomes_cluster_conf() {
 
     let settings: Vec<&str> =
         converted.not_converted.iter().map(|note| note.setting.as_str()).collect();
+    // The first two have no equivalent, and the second node had no id.
     assert_eq!(settings, ["totem.netmtu", "logging", "nodelist.node.nodeid"]);
 }
 
@@ -198,6 +200,7 @@ fn the_link_mode_is_converted() {
         ("link_mode: active", LinkMode::Active, 0),
         ("rrp_mode: passive", LinkMode::Passive, 0),
         ("rrp_mode: none", LinkMode::Active, 0),
+        // cman has no round-robin mode, so this setting is listed.
         ("link_mode: rr", LinkMode::Active, 1),
     ] {
         let (parsed, settings) = convert(&pair(&format!("secauth: on\n{totem}"), ""));
@@ -279,6 +282,7 @@ fn a_quorum_device_is_converted_without_its_heuristics() {
     assert!(converted.text.contains(quorumd), "{}", converted.text);
 
     let (Parsed { config, disk_votes, .. }, settings) = convert(&pair("secauth: on", quorum));
+    // The device replaces `two_node`, and cman counts its vote among the expected votes.
     assert_eq!((config.two_node, config.expected_votes, disk_votes), (false, 3, 1));
     assert_eq!(settings, ["quorum.device.heuristics", "quorum.two_node"]);
 
@@ -286,10 +290,12 @@ fn a_quorum_device_is_converted_without_its_heuristics() {
     assert_eq!(back.not_converted, []);
     assert!(back.text.contains("algorithm: ffsplit\n"), "{}", back.text);
 
+    // With the algorithm `ffsplit`, the device has one vote by default.
     let without_votes = quorum.replace("votes: 1", "");
     assert_eq!(convert(&pair("", &without_votes)).0.disk_votes, 1);
 }
 
+/// A `cluster.conf` with two nodes in the mode `two_node`, and the default transport, multicast.
 const PAIR: &str = include_str!("pair.conf");
 
 #[test]
@@ -302,6 +308,7 @@ fn an_export_lists_what_corosync_conf_cannot_express() {
     let converted = to_corosync(&file(&with_more)).unwrap();
     let settings: Vec<&str> =
         converted.not_converted.iter().map(|note| note.setting.as_str()).collect();
+    // Multicast is listed too, because corosync cannot combine it with encryption.
     assert_eq!(
         settings,
         ["/cluster/rm", "/cluster/dlm", "/cluster/totem/@join", "transport=\"udp\""]

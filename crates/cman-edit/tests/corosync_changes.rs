@@ -102,6 +102,7 @@ fn networks_are_added_and_removed() {
     assert_eq!(*names, [Some("10.1.0.2".to_owned()), Some("10.2.0.2".to_owned())]);
 
     let without = replace_addresses(&with_networks, &three_networks, &one_network);
+    // Only the version differs, which each of the two edits has raised.
     assert_eq!(config(&without), Config { config_version: 10, ..config(PAIR) });
 }
 

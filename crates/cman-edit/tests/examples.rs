@@ -28,6 +28,7 @@ fn new_elements_are_indented_like_the_existing_ones() {
     let node = NewNode { name: "n3", fence, ..NewNode::default() };
     let edited = add_node(&file(&with_device), &node).unwrap();
 
+    // Each of the two edits has raised the version.
     assert_eq!(edited.config_version, 3);
     assert_eq!(edited.nodes[0].id, 3);
     assert_eq!(edited.notes.len(), 1, "the removal of `two_node` is noted");
@@ -73,6 +74,7 @@ fn expected_votes_follow_the_nodes() {
         &file(two_nodes),
         &NewNode { name: "n3", votes: Some(3), ..NewNode::default() },
     ));
+    // The 2 expected votes rise by the 3 of n3, or fall by the 1 of n2.
     assert!(more.contains("expected_votes=\"5\""), "{more}");
     assert!(text(remove_node(&file(two_nodes), "n2")).contains("expected_votes=\"1\""));
 }
@@ -110,6 +112,7 @@ fn impossible_edits_say_what_to_do() {
     let unknown = remove_node(&file(PAIR), "n9").unwrap_err().to_string();
     assert_eq!(unknown, "node n9 does not exist in cluster.conf; there are n1, n2");
 
+    // An option has no value, no name, an invalid name, or the name of another attribute.
     for option in ["port", "=3", "a b=c", "name=x"] {
         let error = add_fence_device(&file(PAIR), "x", "y", &[option.to_owned()]).unwrap_err();
         assert!(error.to_string().starts_with(&format!("option \"{option}\" has ")), "{error}");
@@ -178,6 +181,7 @@ fn a_difference_does_not_grow_with_the_names_and_levels_above_it() {
     assert_eq!(differences(&file(&large), &file(&large)).unwrap(), []);
 
     let found = differences(&file("<cluster/>"), &file(&large)).unwrap();
+    // The differences are the name of `<rm>`, and each element below it.
     assert_eq!(found.len(), 1 + LEVELS + LEAVES);
     assert!(
         found

@@ -138,6 +138,7 @@ proptest! {
         let added = add_node(&file(&bytes), &node).unwrap();
         let config = parse("added", &added.bytes).unwrap().config;
         prop_assert_eq!(config.nodes.len(), written.nodes.len() + 1);
+        // The generated file has version 7.
         prop_assert_eq!(config.config_version, 8);
         // If the file has `expected_votes`, the edit changes that too.
         if !written.cman.contains("expected") {
