@@ -24,8 +24,8 @@ struct DryRunJson {
     changed: bool,
 }
 
-/// Makes a file the configuration of the cluster, unless that has the same settings. After a
-/// failure, nothing has changed.
+/// Makes `new` the configuration of the cluster, unless the cluster has the same settings already.
+/// After a failure, nothing has changed.
 ///
 /// `confirm` asks the operator about a dangerous change. `try_out` gets the present and the next
 /// configuration, and fails if the change would break a service.
@@ -46,6 +46,8 @@ pub(crate) fn run(
 
         let (new, notes) = carry_over(&present, new)?;
         let differences = cman_edit::changed_settings(&present, &new)?;
+        // The successor is `new` with a higher version. New services that name no nodes are spread
+        // over the nodes.
         let successor =
             cman_edit::spread_new_services(&present, cman_edit::succeed(&present, &new)?)?;
         let after = cman_config::parse(new.name(), &successor.bytes)?;
@@ -82,6 +84,8 @@ fn carry_over(
     let (new, id_notes) = fill_in_generated(present, new)?;
     let (new, setting_notes) = cman_edit::keep_later_settings(present, &new, written_for)?;
     let (new, state_notes) = cman_edit::keep_maintenance(present, &new)?;
+    // The steps of a service are its mounts, units and so on. Those that exist already keep their
+    // names.
     let (new, step_notes) = cman_edit::keep_step_names(present, &new)?;
     Ok((new, [id_notes, setting_notes, state_notes, step_notes].concat()))
 }
@@ -96,7 +100,8 @@ fn dry_run_warnings(cluster: &Cluster, present: &EditableFile, after: &Parsed) -
     messages
 }
 
-/// Fills in the values that cman generates. Returns the file, and a note for each outdated node id.
+/// Fills in the values that cman generates, such as node ids. Returns the file, and a note for each
+/// outdated node id.
 fn fill_in_generated(
     present: &EditableFile,
     new: &EditableFile,
@@ -113,7 +118,7 @@ fn fill_in_generated(
 }
 
 /// Asks the operator to confirm a change that removes something important. An outdated copy of the
-/// configuration may lack it by accident.
+/// configuration may lack a node or a service by accident.
 pub(super) fn confirm_removals(
     old: &[u8],
     new: &[u8],
@@ -185,6 +190,7 @@ struct FirstConfigJson {
 
 /// Gives a machine its first configuration.
 fn write_first(cluster: &Cluster, new: &EditableFile, is_dry_run: bool) -> Result<Answer, Failure> {
+    // With an empty configuration to carry values over from, all of them are generated anew.
     let no_cluster = EditableFile::read("", b"<cluster/>")?;
     let (new, _) = fill_in_generated(&no_cluster, new)?;
     let config = cman_config::parse(new.name(), new.bytes())?.config;

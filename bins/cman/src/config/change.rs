@@ -1,5 +1,9 @@
-//! The steps that all commands share which change a configuration: read it, edit it, check the
+//! Every command that changes a configuration takes the same steps: read it, edit it, check the
 //! result, write it, and report what has happened.
+//!
+//! By default, the configuration comes from the running cluster, and is sent back to it. [`Files`]
+//! can name an input file and an output file instead. With `quietly`, only this node's file is
+//! changed, and the cluster is not told.
 
 use crate::{
     config::{
@@ -85,6 +89,7 @@ pub(crate) fn finish(
     old: &EditableFile,
     edited: &Edited,
 ) -> Result<Answer, Failure> {
+    // An output file is written even if the content is the same.
     if files.output.is_none() && edited.bytes == old.bytes() {
         return Ok(unchanged());
     }
@@ -100,6 +105,8 @@ pub(crate) fn finish(
         shell_commands::refuse_new_mistakes(Some(old), &after.config)?;
     }
     let new_problems = submit::new_problems(check::problems(&before), check::problems(&after));
+    // A shorter timeout may not suffice for distant nodes. Their distance is measured before the
+    // change, which could make them drop out.
     let distance_warning = match (&before, &after) {
         (Ok(before), Ok(after)) => warning_of_change(cluster, &before.config, &after.config),
         _ => None,
@@ -179,11 +186,13 @@ fn write(
             files::write(path, (output == input).then(|| old.bytes()), new)?;
             written.file = path.display().to_string();
         }
+        // The path is `-`, so the caller prints the result.
         Some(_) => written.document = Some(EditableFile::read(old.name(), new)?),
         None if files.quietly => files::write(cluster.file(), Some(old.bytes()), new)?,
         None => written.submitted = Some(cluster.submit(Some(old.bytes()), new)?),
     }
 
+    // `submit` asks that the cluster gets the result in addition to the file.
     if files.submit && output.is_some() {
         let present = cluster.configuration().ok();
         let present = present.as_ref().map(|present| present.config.bytes());

@@ -12,6 +12,7 @@ use std::path::Path;
 const QUORUM_DISK_NOTE: &str = "note: a witness on the shared disk can replace `<quorumd>`, and \
     needs no qdiskd: see \"A shared disk\" in cman-witness(8).";
 
+/// For a file that lacks required attributes, which may be ones that cman can generate.
 const SHORT_FILE_NOTE: &str = "note: this checks whether the daemon can start from the file as it \
     is. `cman config apply` also accepts files without node ids and other generated values. Check \
     those with `cman config apply FILE --dry-run`.";
@@ -44,6 +45,7 @@ pub(crate) fn run_with_advice(file: &Path) -> Result<Answer, Failure> {
     match &outcome {
         Ok(parsed) => {
             let file = if files::is_standard(file) { None } else { Some(file) };
+            // Warn of files that root runs or trusts, and that another user can change.
             answer.messages.extend(obeyed_files::all_warnings(file, parsed));
             answer.messages.extend(node_addresses::advice(&parsed.config));
         }
@@ -74,6 +76,7 @@ fn report(outcome: &Outcome) -> Answer {
     // Some combinations of settings are valid, but their failovers are not tested by the simulator.
     let unsimulated = outcome.as_ref().ok().and_then(combinations::warning);
     answer.messages.extend(unsimulated.map(|text| format!("warning: {text}")));
+    // A `<quorumd>` that names no quorum device on another machine is a quorum disk.
     if config.is_some_and(|config| config.has_quorumd && config.quorum_device.is_none()) {
         answer.messages.push(QUORUM_DISK_NOTE.to_owned());
     }

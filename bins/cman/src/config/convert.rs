@@ -124,8 +124,8 @@ impl Conversion {
         Ok(Self::new(file, "corosync.conf", to_corosync(file)?))
     }
 
-    /// Converts a `corosync.conf` with `convert`. An old `cluster.conf` only gets the node ids that
-    /// it lacks.
+    /// Converts a `corosync.conf` with `convert`. If the file is XML, it is a `cluster.conf` of the
+    /// original cman, and only gets the node ids that it lacks.
     fn to_cman(
         file: &EditableFile,
         convert: fn(&EditableFile) -> Result<Converted, EditError>,

@@ -77,12 +77,14 @@ pub(crate) fn run(args: &Create) -> Result<Answer, Failure> {
     Ok(Answer { messages, ..Answer::new("", json) })
 }
 
-/// Checks whether this machine is one of the nodes, and its name resolves to a loopback address.
-/// Debian's installer sets machines up like that, and the daemon could not start then.
+/// Returns the error if this machine is one of the nodes, and its name resolves to a loopback
+/// address. Debian's installer sets machines up like that, and the daemon could not start then.
 fn own_address_problem(nodes: &[String]) -> Option<ResolveError> {
     let host = fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
     let node = nodes.iter().find(|node| *node == host.trim())?;
-    let problem = own_interface(node, None, Duration::ZERO, |_| ()).err()?;
+    let preferred_family = None;
+    let retry_time = Duration::ZERO;
+    let problem = own_interface(node, preferred_family, retry_time, |_| ()).err()?;
     matches!(problem, ResolveError::Loopback { .. }).then_some(problem)
 }
 

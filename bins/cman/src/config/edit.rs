@@ -45,7 +45,8 @@ pub(crate) fn edit(
     }
 
     let old = change::read(cluster, files)?;
-    // Raising the version fails if the file is not XML. The operator may want to repair just that.
+    // Raising the version fails if the file is not XML. The draft then gets the text as it is, so
+    // that the operator can repair it.
     let raised = cman_edit::raise_version(&old).map(|edited| edited.bytes);
     let initial_text = raised.unwrap_or_else(|_| old.bytes().to_vec());
     let draft = write_draft(cluster, &initial_text)?;
@@ -54,9 +55,10 @@ pub(crate) fn edit(
         let edited = read_draft(&draft, &initial_text, &old)?;
         confirm_unknown_names(old.bytes(), &edited.bytes, &confirm)?;
         try_out(old.bytes(), &edited.bytes)?;
-        // Scripts that were written for release 0.3.0 do not pass `--yes`, and must keep working.
-        // They edit the present text, so their removals are deliberate, unless a new warning
-        // suggests that the edit went wrong.
+        // A person has to confirm the removal of a node or a service. A script usually need not,
+        // because those written for release 0.3.0 do not pass `--yes`. A script edits the present
+        // text, so its removals are deliberate, unless a new warning suggests that the edit went
+        // wrong.
         if stdin().is_terminal() || has_new_warnings(old.bytes(), &edited.bytes) {
             confirm_removals(old.bytes(), &edited.bytes, confirm)?;
         }
@@ -84,10 +86,13 @@ fn read_draft(draft: &Path, initial_text: &[u8], old: &EditableFile) -> Result<E
         // Nothing was edited, so the version must not rise either.
         old.bytes().to_vec()
     } else {
-        // This step and the next fail if the text is not XML, which `change::finish` reports.
+        // The id of a removed node is remembered, so that no later node gets it. An error means
+        // that the text is not XML. It is ignored here and below, because `change::finish` reports
+        // it.
         let completed = cman_edit::keep_removed_ids(old, &new).ok().flatten();
         completed.unwrap_or_else(|| new.bytes().to_vec())
     };
+    // The mounts, units and other steps of each service keep the names that they have now.
     let completed = EditableFile::read(new.name(), &bytes)?;
     let (bytes, notes) = match cman_edit::keep_step_names(old, &completed) {
         Ok((named, notes)) if !notes.is_empty() => (named.bytes().to_vec(), notes),

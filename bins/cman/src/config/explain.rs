@@ -48,6 +48,7 @@ pub(crate) fn run(
     let running = if args.file.is_none() { cluster.membership() } else { None };
     let electorate = Electorate::new(&parsed, running.as_ref());
 
+    // The daemon knows the real redundancy. Without it, assume that all works as configured.
     let reported = if running.is_some() { cluster.redundancy() } else { None };
     if reported.is_none() && running.is_some() && !config.services.is_empty() {
         crate::ui::output::message(
@@ -58,7 +59,8 @@ pub(crate) fn run(
     let redundancy = reported.unwrap_or_else(|| electorate.planned_redundancy(&parsed));
 
     let question = Question::new(&parsed, args, &electorate, &redundancy)?;
-    // Measuring the round trips takes a moment, and only the summary needs them.
+    // The summary warns if the farthest member is too distant for the timeouts. Measuring the round
+    // trips takes a moment, so that is skipped for a question.
     let farthest = if question.is_none() { Farthest::of(&cluster.paths()) } else { None };
 
     let answer = if json {
@@ -143,7 +145,8 @@ fn watchdog_fencing(parsed: &Parsed, guard: &GuardConfig) -> String {
     let margin = reset_time.saturating_sub(guard.stop_time + guard.timeout);
 
     // The reset time counts from the moment that the others have agreed on a membership without the
-    // node. They may need the vote of the witness for that, which takes longer.
+    // node. That normally takes `token`, the time for which a member may be silent. It takes longer
+    // if they need the vote of the witness, a tie-breaker on shared storage.
     let detection = takeover_times(parsed).detection;
     let witness = if detection > timing(config).token {
         format!(
@@ -211,6 +214,7 @@ fn as_json(
     let ids = |nodes: &NodeSet| nodes.iter().map(NodeId::get).collect();
     let loss_json = |loss: &Loss| LossJson::new(loss, |id| name(config, id));
     let all_votes = electorate.votes(&electorate.present);
+    // This is the smallest set of nodes whose failure stops the cluster or a service.
     let weak_point = Loss::smallest(redundancy);
 
     let parts = question.into_iter().flat_map(|question| &question.parts);
@@ -222,6 +226,8 @@ fn as_json(
         loss: loss_json(loss),
     });
 
+    // The result is `None` if there is no quorum even now, with the tie-breaker and without a
+    // failure.
     let losses_survived_with_disk = electorate.losses_survived(Survival::NeedsTieBreaker);
     let has_quorum = losses_survived_with_disk.is_some();
     Json {
@@ -252,7 +258,8 @@ mod tests {
     use super::*;
 
     /// Runs `explain --without NODE` for a cluster whose service `web` may run on n1 and n2, of
-    /// which n2 is drained. Returns the summary followed by the answer, and the JSON.
+    /// which n2 is drained (takes no services). Returns the summary followed by the answer, and the
+    /// JSON.
     fn explain_without(node: &str) -> (String, serde_json::Value) {
         let text = "<cluster name='a' config_version='1' feature_level='2'><clusternodes>
             <clusternode name='n1' nodeid='1'/><clusternode name='n2' nodeid='2' drained='1'/>

@@ -24,7 +24,8 @@ pub(super) struct Farthest {
 }
 
 impl Farthest {
-    /// Heartbeats travel on all links, so the shortest path to each member counts.
+    /// `paths` has one entry for each member and each link (network). Heartbeats travel on all
+    /// links, so the shortest path to each member counts.
     pub(super) fn of(paths: &[NetworkPath]) -> Option<Self> {
         let mut shortest = BTreeMap::new();
         for path in paths {
@@ -45,6 +46,7 @@ impl Farthest {
         }
 
         let name = node_names::name(config, self.node);
+        // The tolerated round trip grows in proportion to the timeout.
         let needed = config.token.mul_f64(self.round_trip.div_duration_f64(tolerated));
         Some(format!(
             "Distance:   the token timeout is too short: the round trip to {name} takes {}, but \
@@ -101,6 +103,7 @@ mod tests {
 
     #[test]
     fn the_token_timeout_must_cover_the_best_path_to_the_farthest_member() {
+        // The tolerated round trip is a twelfth of the timeout, here 150 ms.
         assert_eq!(warning(1800, &paths()), None);
 
         let expected = "Distance:   the token timeout is too short: the round trip to n3 takes \

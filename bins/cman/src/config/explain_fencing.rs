@@ -4,6 +4,9 @@
 //! A node is fenced either by a fence device, such as a power switch, or by its own *guard*. The
 //! guard is a program that stops the protected programs when its node loses quorum, or else lets
 //! the watchdog reset the machine.
+//!
+//! A *witness* is a tie-breaker on shared storage. In a cluster with `survivor_acts`, there are
+//! only two nodes, and one of them gets quorum by fencing the other.
 
 use crate::config::{
     failover_times::{FenceRace, agent_clause, takeover_times, timing, uses_fence_device},
@@ -41,6 +44,7 @@ pub(super) fn timeline(parsed: &Parsed) -> Option<String> {
     let times = takeover_times(parsed);
     let fenced = times.fencing?;
     let losses = Electorate::new(parsed, None).losses_survived(Survival::NeedsTieBreaker)?;
+    // The loss of a single node can end the quorum, and without quorum nobody fences.
     if losses == 0 {
         return None;
     }
@@ -80,11 +84,11 @@ pub(super) fn takeover(parsed: &Parsed) -> String {
     };
 
     let agent = agent_clause(parsed);
-    let unfenced = config
+    let node_without_method = config
         .nodes
         .iter()
         .find(|node| !node.votes_only && fencing.devices(node.id).next().is_none());
-    let exception = unfenced
+    let exception = node_without_method
         .map(|node| format!("; a node without a method, such as {}, never is", shown(&node.name)));
     let survival = if config.voting_witness().is_some() {
         Survival::NeedsTieBreaker
@@ -130,6 +134,7 @@ fn service_waits(parsed: &Parsed, times: &TakeoverTimes) -> Vec<String> {
         let wait = seconds(wait);
         let agent = agent_clause(parsed);
         lines.push(format!("if a node is missing at startup, services wait for {wait}{agent}"));
+        // The wait differs if the members remember across a restart what has become of the node.
         if parsed.config.feature_level >= FeatureLevel::STORED_FENCING && !parsed.config.has_quorumd
         {
             let wait = seconds(times.after_restart);
@@ -147,8 +152,9 @@ fn longest_outage_without_reset(config: &Config, guard: &GuardConfig) -> Duratio
 /// Says what an outage of the whole network does to the machines, depending on its length.
 pub(super) fn outage(parsed: &Parsed) -> String {
     let Parsed { config, fencing, .. } = parsed;
+    // The settings of automatic fencing matter only if the cluster can really fence a node.
     let automatic = takeover_times(parsed).fencing.and(fencing.automatic);
-    let fenced = automatic.map(|automatic| {
+    let fencing_text = automatic.map(|automatic| {
         if config.survivor_acts {
             format!(
                 "beyond {} (`post_fail_delay` lengthens that) one node is fenced, unless the fence \
@@ -168,7 +174,7 @@ pub(super) fn outage(parsed: &Parsed) -> String {
         }
     });
 
-    let reset = config.guard.as_ref().map(|guard| {
+    let guard_text = config.guard.as_ref().map(|guard| {
         format!(
             "up to {} no program is stopped, and up to {} no machine is reset (`stop_time` \
              lengthens both); a longer one resets only machines whose programs cannot be stopped",
@@ -177,7 +183,7 @@ pub(super) fn outage(parsed: &Parsed) -> String {
         )
     });
 
-    let parts: Vec<_> = reset.into_iter().chain(fenced).collect();
+    let parts: Vec<_> = guard_text.into_iter().chain(fencing_text).collect();
     let effect =
         if parts.is_empty() { "cman switches no machine off".to_owned() } else { parts.join("; ") };
     format!("of the whole network: {effect}")
@@ -223,13 +229,14 @@ mod tests {
         cman_config::parse("cluster.conf", text.as_bytes()).unwrap()
     }
 
-    /// A configuration in which the guards fence the nodes.
+    /// A configuration in which the guards fence the nodes. `fence_cman` is the agent for that.
     fn with_guards(nodes: usize) -> Parsed {
         parse("<guard/>", "fence_cman", &vec![0; nodes])
     }
 
-    /// With equal delays, node 2 waits 10 s so that node 1 wins. Different delays replace this
-    /// wait.
+    /// A delay postpones the fencing of its node, so the node with the longer delay survives. With
+    /// equal delays, node 2 waits 10 s more, so that node 1 wins. The takeover time is the longer
+    /// of the two waits, plus 1.8 s to notice the failure.
     #[test]
     fn the_delays_of_two_nodes_decide_who_survives_a_split() {
         for (delays, survivor, takeover_ms) in

@@ -36,6 +36,9 @@ pub(super) struct Part {
 
 impl Question {
     /// Returns `None` if neither `--without` nor `--split` is given.
+    ///
+    /// `electorate` counts the votes. `redundancy` says which nodes can fence others and take their
+    /// services over.
     pub(super) fn new(
         parsed: &Parsed,
         args: &Explain,
@@ -93,10 +96,12 @@ impl Part {
     fn text(&self, config: &Config, electorate: &Electorate) -> String {
         let votes = electorate.votes(&self.members);
         let outcome = match self.survival {
+            // One of two nodes has too few votes, but gets quorum by fencing the other one.
             Survival::Continues if config.survivor_acts && !votes.eligible => {
                 "continues when it has fenced the other node"
             }
             Survival::Continues => "continues",
+            // The tie-breaker is a voter on shared storage: either a witness or a quorum disk.
             Survival::NeedsTieBreaker if config.voting_witness().is_some() => {
                 "continues if it has the witness"
             }

@@ -57,10 +57,12 @@ fn losses(config: &Config, electorate: &Electorate, redundancy: &Redundancy) -> 
     // This is the smallest set of nodes whose failure stops the cluster or a service.
     let loss = Loss::smallest(redundancy);
     let allowed_by_votes = electorate.losses_survived(Survival::NeedsTieBreaker);
+    // `reserve` is how many nodes may really fail: one fewer than that set has.
     if allowed_by_votes.is_none_or(|allowed| loss.reserve() >= allowed) {
         return by_votes;
     }
 
+    // If the set is empty, something is wrong even without a failure.
     let weak_point = if loss.nodes.is_empty() && !loss.stopped.is_empty() {
         format!("no node can run {}", listed(&loss.stopped))
     } else if loss.nodes.is_empty() {
@@ -81,6 +83,8 @@ fn losses_by_votes(config: &Config, electorate: &Electorate) -> String {
     let may_fail = |survival| match electorate.losses_survived(survival) {
         None => "the cluster currently has no quorum".to_owned(),
         Some(0) => format!("the loss of one node, such as {example}, stops the cluster"),
+        // These two cases are clusters of two nodes. In the first, a node must fence the other one
+        // before it continues alone.
         Some(1) if config.survivor_acts => {
             "any 1 node may fail, if the other one can fence it".to_owned()
         }
@@ -152,6 +156,8 @@ fn detection(config: &Config) -> String {
         seconds(timing.token),
         seconds(timing.token + timing.stall_delay_max()),
     );
+    // With `two_node`, losing the other node need not stop a node. Otherwise a node that is cut off
+    // stops when its lease, its permission to act, expires.
     if config.two_node {
         return removed;
     }

@@ -14,7 +14,7 @@ pub(crate) fn timing(config: &Config) -> Timing {
 /// How long each stage of a failover takes, counted from the failure of a node.
 pub(crate) fn takeover_times(parsed: &Parsed) -> TakeoverTimes {
     // If the nodes' own votes cannot survive a single failure, the survivors must also wait for
-    // the vote of the witness.
+    // the vote of the witness, a tie-breaker on shared storage.
     let needs_witness = parsed.config.voting_witness().is_some()
         && Electorate::new(parsed, None).losses_survived(Survival::Continues) == Some(0);
     TakeoverTimes::of(parsed, needs_witness)
@@ -55,6 +55,8 @@ impl<'a> FenceRace<'a> {
             return None;
         }
 
+        // A fencer waits for the delay of the victim's device. If both delays are equal, the node
+        // with the higher id waits for an extra time, so that the race has a winner.
         let wait = |fencer: &NodeConfig, victim: &NodeConfig| {
             fencing.pair_wait(fencer.id, victim.id) + fencing.delay(victim.id)
         };

@@ -45,6 +45,7 @@ pub(crate) fn named_or_present(
 ) -> Result<EditableFile, Failure> {
     let Some(file) = file else {
         let present = cluster.configuration()?;
+        // For example, this node's file may differ from the configuration in force.
         if let Some(notice) = &present.notice {
             output::message(notice);
         }

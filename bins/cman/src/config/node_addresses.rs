@@ -16,6 +16,7 @@ pub(crate) fn of_new_cluster(names: &[String]) -> BTreeMap<String, IpAddr> {
     }
     resolved.retain(|_, addresses| !addresses.is_empty());
 
+    // All nodes must use the same family: IPv4 or IPv6.
     let family = Family::of_all(&resolved.values().cloned().collect::<Vec<_>>());
     let with_address = |name: &String| Some((name.clone(), choose(name, &resolved, family?)?));
     names.iter().filter_map(with_address).collect()
@@ -28,9 +29,13 @@ pub(crate) fn of_new_node(config: &Config, name: &str) -> Option<IpAddr> {
     choose(name, &addresses_of_all(&[name]), family)
 }
 
-/// The address of the machine that replaces the node `old_name`. It inherits the old address,
-/// unless it has another name, and the addresses in the configuration just repeat what the names
-/// resolve to. In that case the new name decides.
+/// The address of the machine that replaces the node `old_name`. Normally it inherits the old
+/// address. It gets the address of `new_name` instead if all of these are true:
+///
+/// - The new name is a different one.
+/// - The old node has an IP address in its attribute `address`.
+/// - The addresses in the configuration just repeat what the names resolve to, rather than putting
+///   the cluster on a separate network.
 pub(crate) fn of_replacement(config: &Config, old_name: &str, new_name: &str) -> NewAddress {
     let has_written_address = |node: &NodeConfig| {
         node.name == old_name && node.address.is_some() && node.written_address().is_some()
@@ -45,8 +50,9 @@ pub(crate) fn of_replacement(config: &Config, old_name: &str, new_name: &str) ->
     }
 }
 
-/// The new addresses of the nodes of a backup, by name, if it is restored on a machine that has
-/// none of its addresses. A rebuilt site often has the old names, but a new network.
+/// The new addresses of the nodes, by name, when a backup of the configuration is restored. There
+/// are none if this machine still has one of the addresses in the backup. A rebuilt site often has
+/// the old names, but a new network.
 pub(crate) fn of_restored_cluster(config: &Config) -> BTreeMap<String, IpAddr> {
     let own: Vec<IpAddr> = interfaces().into_iter().flatten().map(|own| own.address).collect();
     let mut written = config.nodes.iter().filter_map(NodeConfig::written_address);
@@ -81,12 +87,14 @@ fn is_reachable(address: &IpAddr) -> bool {
     !is_link_local && !cman_types::address::is_refused_loopback(*address)
 }
 
-/// Whether this has to be resolved. Only IPv6 addresses have a colon, and they may name a zone.
+/// Whether this has to be resolved. A text with a colon is an IPv6 address, even if it does not
+/// parse because it names a zone, as in `fe80::1%eth0`.
 fn is_host_name(name: &str) -> bool {
     !name.contains(':') && name.parse::<IpAddr>().is_err()
 }
 
-/// Says how to remove the names that the daemons have to resolve when they start, if there are any.
+/// Advises to write IP addresses in place of the names that the daemons have to resolve when they
+/// start. An `<altname>` is the name of a node on a further link (network).
 pub(crate) fn advice(config: &Config) -> Vec<String> {
     let hosts = config.nodes.iter().map(NodeConfig::host);
     let hosts: Vec<_> = hosts.filter(|host| is_host_name(host)).map(str::to_owned).collect();

@@ -54,10 +54,11 @@ impl Use {
     }
 }
 
-/// The warnings about a configuration file, the files that it names, and the hooks of this node.
+/// The warnings about a configuration file, the files that it names, and the hooks of this node,
+/// which are the operator's programs that run at cluster events.
 pub(crate) fn all_warnings(file: Option<&Path>, parsed: &Parsed) -> Vec<String> {
     let mut uses = named_in(parsed);
-    // A draft in an administrator's directory is not obeyed until it is applied.
+    // A file outside of /etc is taken to be a draft, which is not obeyed until it is applied.
     let file_in_use = file.filter(|file| trusted_path::real_path(file).starts_with("/etc"));
     uses.extend(file_in_use.map(|file| Use::new("the configuration", file)));
     if parsed.config.keyfile.is_none() && Path::new(KEY_FILE).exists() {
@@ -106,6 +107,7 @@ fn named_in(Parsed { config, fencing, .. }: &Parsed) -> BTreeSet<Use> {
         if let Some(ready) = &service.ready {
             uses.extend(run_by(&format!("the readiness check of {name}"), &ready.command));
         }
+        // The steps are the parts of a service. Only a resource agent names a program.
         for step in &service.steps {
             if let Step::Agent(agent) = step {
                 uses.insert(Use::new(&format!("an agent of {name}"), agent.path()));
@@ -113,6 +115,7 @@ fn named_in(Parsed { config, fencing, .. }: &Parsed) -> BTreeSet<Use> {
         }
     }
 
+    // Agents run both for the devices that fence a node, and for those that restore its access.
     let nodes = config.nodes.iter().filter_map(|node| fencing.of(node.id));
     let unfencing = nodes.flat_map(|node| node.unfence.iter().flatten());
     let devices = config.nodes.iter().flat_map(|node| fencing.devices(node.id));

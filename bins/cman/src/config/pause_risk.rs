@@ -1,7 +1,8 @@
 //! Warns if shared data on a virtual machine is protected only by a watchdog.
 //!
 //! A hypervisor pauses the watchdog together with its machine. The other nodes count the machine as
-//! fenced and take over. When it resumes, it writes to the disk before it can notice that.
+//! fenced and take over. When the machine resumes, it writes to the disk before it can notice the
+//! takeover.
 //!
 //! The configuration does not say which nodes are virtual, so the machine that runs the command
 //! stands for all of them. Nor does it show GFS2 or the resources of Pacemaker, so a node that
@@ -15,7 +16,7 @@ use std::collections::BTreeSet;
 const MANUAL: &str = "\"Paused virtual machines\" in cman-watchdog(7)";
 
 /// The guard is the program that holds the watchdog, and has a list of programs to protect. This
-/// one is on the list by default, so its name does not show that it is installed.
+/// program is on the list by default, so finding it there does not show that it is in use.
 const DEFAULT_PROGRAM: &str = "pacemakerd";
 
 /// The warning for a change from `old` to `new`, if it exposes something that was not exposed
@@ -105,6 +106,7 @@ impl<'a> Exposure<'a> {
         for service in &config.services {
             // If a service can run on only one node, no other node can take its disk over.
             let candidates = config.nodes.iter().filter(|node| service.is_meant_for(node));
+            // And only a service that asks for fencing is taken to have shared data.
             if service.fencing && candidates.count() > 1 {
                 for node in nodes.iter().filter(|node| service.is_meant_for(node)) {
                     exposure.add_service(service, node);

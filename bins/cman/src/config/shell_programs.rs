@@ -5,8 +5,8 @@
 
 use std::{os::unix::fs::PermissionsExt, path::Path};
 
-/// Words that are followed by the program or the script that they run. A version at the end of a
-/// name is ignored.
+/// The *launchers*: words that are followed by the program or the script that they run. A version
+/// at the end of a name is ignored.
 const LAUNCHERS: &[&str] = &[
     "!", "{", "if", "then", "elif", "else", "while", "until", "do", ".", "source", "exec",
     "command", "env", "nice", "ionice", "chrt", "nohup", "setsid", "stdbuf", "timeout", "flock",
@@ -41,7 +41,7 @@ pub(super) fn programs_in(command: &str) -> Vec<String> {
 }
 
 /// Splits a text at the separators that are not quoted. `$(...)` runs between double quotes too, so
-/// its parentheses always count.
+/// parentheses count there as well.
 fn split_commands(text: &str) -> Vec<&str> {
     let mut open_quote = None;
     let is_separator = |character: char| {
@@ -69,6 +69,7 @@ fn programs_of(words: &[String]) -> Vec<String> {
             // These give up root.
             "su" | "runuser" | "setpriv" => break,
             "-u" if is_after_sudo => break,
+            // As in `sh -c SCRIPT`, the next word is a command of its own.
             "-c" => {
                 programs.extend(rest.first().into_iter().flat_map(|script| programs_in(script)));
                 break;
@@ -125,11 +126,13 @@ mod tests {
             ("timeout -s KILL 5 /bin/true", &["/bin/true"]),
             ("sudo /a", &["/a"]),
             ("cd /opt && ./a", &["/opt/a"]),
+            // These run `/a` as another user.
             ("runuser -u app /a", &[]),
             ("sudo -u app /a", &[]),
             ("su app -c \"true; /a\"", &[]),
         ] {
             let mut programs = programs_in(command);
+            // Launchers such as `sh` are found too. Compare only the paths.
             programs.retain(|program| program.starts_with('/'));
             assert_eq!(programs, expected, "{command}");
         }

@@ -85,6 +85,8 @@ impl Electorate {
             self.rules.expected_votes = sum.max(*expected_votes);
         }
 
+        // Wherever the daemon's numbers differ from those of the file, replay the administrator's
+        // change that leads to them.
         let changes = votes.iter().map(|(&node, &votes)| VoteChange::Votes { node, votes });
         for change in changes.chain([VoteChange::Expected { votes: *expected_votes }]) {
             if !self.rules.is_in_force(&self.agreement(members), change) {
@@ -107,10 +109,11 @@ impl Electorate {
         }
     }
 
-    /// The votes that these nodes have and need if they lose all others at once, and the quorum
-    /// device too.
+    /// The votes that these nodes have and need if they lose all other nodes and the quorum device
+    /// at once. `eligible` in the result says whether they can get quorum.
     pub(crate) fn votes(&self, nodes: &NodeSet) -> ViewVotes {
-        self.votes_with_device(nodes, 0)
+        let device_votes = 0;
+        self.votes_with_device(nodes, device_votes)
     }
 
     fn votes_with_device(&self, nodes: &NodeSet, device_votes: u32) -> ViewVotes {
@@ -145,7 +148,8 @@ impl Electorate {
         planned::redundancy(config, fencing, &self.present, &majorities, self.device_votes)
     }
 
-    /// The nodes that are present, those with the most votes first.
+    /// The nodes that are present, those with the most votes first. Among equals, the node that
+    /// decides an even split comes first, because its loss is worse.
     fn by_votes(&self) -> Vec<NodeId> {
         let rules = self.rules.with_overrides(&self.vote_state.overrides);
         let mut nodes: Vec<NodeId> = self.present.iter().collect();
@@ -155,8 +159,9 @@ impl Electorate {
         nodes
     }
 
-    /// The node whose half continues after an even split, if there is one. The count gives this
-    /// node more weight than its configured votes.
+    /// The node whose half continues after an even split, if there is one. It is recognized by
+    /// having more weight in the current count, the first of `majorities`, than its configured
+    /// votes.
     pub(crate) fn tie_breaker(&self) -> Option<NodeId> {
         let rules = self.rules.with_overrides(&self.vote_state.overrides);
         let all = self.votes(&self.present);
@@ -175,7 +180,8 @@ impl Electorate {
         let nodes = self.by_votes();
         let survives =
             |lost: &usize| self.survival(&nodes.iter().skip(*lost).copied().collect()) >= survival;
-        // Fewer nodes never fare better, so a binary search finds the limit.
+        // Fewer nodes never fare better, so a binary search finds the smallest number of losses
+        // that is not survived. The result is one less.
         let losses: Vec<usize> = (0..nodes.len()).collect();
         losses.partition_point(survives).checked_sub(1)
     }

@@ -73,6 +73,7 @@ pub(crate) fn set(
     // configuration in force. The change below prints that notice already.
     let old_file = cluster.configuration()?.config;
     let old_timeout = cman_config::parse("", old_file.bytes()).ok().as_ref().and_then(timeout_of);
+    // Remember which watchdogs count as fencing, to warn of any that the change puts out of use.
     let armed = ArmedNodes::now(common);
 
     let mut answer =
@@ -109,6 +110,7 @@ pub(super) fn summary(parsed: &Parsed) -> String {
     lines.extend(pause_limits(config, Some("any `cman run` jobs".to_owned()), timing.tolerance));
     lines.extend(watchdog_timeout::shortfall(config));
 
+    // Instead of setting a tolerance, an operator may have raised the token timeout directly.
     let has_long_token = config.token > TOKEN_DEFAULT;
     if has_long_token && config.tolerance.is_none() && !config.services.is_empty() {
         lines.push(
@@ -144,6 +146,8 @@ fn after_power_cut(parsed: &Parsed) -> String {
         return format!("After a power cut, the others go on after {}.", Span(times.detection));
     };
 
+    // With `survivor_acts`, one of two nodes gets quorum only by fencing the other, so every
+    // service waits for that.
     let waits_for_fencing = slowest.fencing || config.survivor_acts;
     if waits_for_fencing && times.fencing.is_none() {
         return format!("After a power cut, {} waits until the node is fenced.", slowest.name);
@@ -169,9 +173,13 @@ pub(crate) fn pause_limits(
 ) -> Vec<String> {
     let mut limits = Vec::new();
     if let Some(jobs) = jobs {
+        // A timer kills a job that has not checked its lock for this long.
         limits.push((STOP_TIME, format!("ends {jobs}")));
     }
 
+    // The keeper, which runs the services, is killed by a timer if it is frozen for too long. That
+    // limit is shorter if a systemd unit has no fencing, because only a working keeper can end such
+    // a unit.
     let unfenced =
         config.services.iter().filter(|service| service.unit().is_some() && !service.fencing);
     let unfenced: Vec<_> = unfenced.map(|service| service.name.clone()).collect();
@@ -205,6 +213,7 @@ pub(crate) fn pause_limits(
 mod tests {
     use super::*;
 
+    /// A configuration whose nodes are fenced by their watchdogs. `elements` is further XML.
     fn parsed(nodes: u32, tolerance_ms: u32, elements: &str) -> Parsed {
         let node = |id| {
             format!(
@@ -255,6 +264,7 @@ The watchdog timeout of 5 s does not cover a pause of 5 s. To raise it, run `cma
             sentences.iter().map(last_word).collect::<Vec<_>>()
         };
 
+        // The lowest limit is the 2 s of the jobs, and the highest is the 15 s of the daemon.
         assert_eq!(last_words(2), [""; 0]);
         assert_eq!(last_words(16), ["backup.", "web.", "watchdog.", "daemon."]);
     }

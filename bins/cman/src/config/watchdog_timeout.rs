@@ -1,9 +1,9 @@
 //! What commands say about the timeout of the watchdog.
 //!
-//! The *guard* of each node renews the watchdog at short intervals, which it cannot do while the
-//! machine is paused. So the timeout has to exceed the *tolerance*, which is the longest pause that
-//! must do no harm. But a longer timeout also delays every failover that waits for the
-//! watchdog.
+//! The *guard* is the program that holds a node's watchdog. It renews the watchdog at short
+//! intervals, which it cannot do while the machine is paused. So the timeout has to exceed the
+//! *tolerance*, which is the longest pause that must do no harm. But a longer timeout also
+//! delays every failover that waits for the watchdog.
 
 use crate::{
     config::failover_times::{takeover_times, timing},
@@ -29,6 +29,7 @@ pub(super) fn pause_limit(settings: &GuardConfig) -> Duration {
 /// Says how long a failover takes if it waits for the watchdog.
 pub(crate) fn failover_time(parsed: &Parsed) -> Option<String> {
     let times = takeover_times(parsed);
+    // If there are fence devices, the watchdog is their fallback. Otherwise it is the first method.
     let time = Span(times.guard_fallback.or(times.fencing)?);
     Some(format!("After a power cut, a failover that waits for the watchdog takes about {time}."))
 }
@@ -99,7 +100,8 @@ impl ArmedNodes {
         ))
     }
 
-    /// The names of those of these nodes that may need fencing, and have no armed watchdog now.
+    /// The names of the nodes in `self` that may need fencing, and have no armed watchdog now. A
+    /// node has `guard_ms`, the time within which its guard stops it, only while it is armed.
     fn unarmed(&self, status: &FencingStatus, config: &Config) -> Vec<String> {
         let mut names = Vec::new();
         for node in status.nodes.iter().filter(|node| self.0.contains(node.node)) {

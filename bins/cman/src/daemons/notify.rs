@@ -43,6 +43,8 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 /// How long the start of a program is delayed while a state transfer is in progress.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 
+const EXECUTE_PERMISSIONS: u32 = 0o111;
+
 /// An event that waits for the programs.
 struct Notification {
     /// The standard input of the programs.
@@ -68,6 +70,7 @@ pub(crate) fn run(common: &Common, args: &Notify) -> Result<(), Failure> {
         let reader = scope.spawn(move || {
             loop {
                 match common.connect().and_then(|daemon| follow(common, daemon, &queue)) {
+                    // Retrying cannot cure a lack of permission.
                     Err(error @ Error::Forbidden { .. }) => return Err(error.into()),
                     _ => thread::sleep(RECONNECT_PAUSE),
                 }
@@ -148,6 +151,8 @@ fn lost_daemon() -> EventMessage {
     EventMessage { at, monotonic_ns: clock::now().as_nanos(), event }
 }
 
+/// Runs each program for one event. `CMAN_NOTIFICATION_FENCED` describes the moment at which a
+/// program starts, so it is determined anew for each one.
 fn notify(
     common: &Common,
     args: &Notify,
@@ -159,8 +164,8 @@ fn notify(
         let mut command = Command::new(program);
         command.env("CMAN_NOTIFICATION", reason);
         command.env("CMAN_NOTIFICATION_QUORUM", if *is_quorate { "1" } else { "0" });
-        let is_fenced = *is_quorate && is_safe(common);
-        command.env("CMAN_NOTIFICATION_FENCED", if is_fenced { "1" } else { "0" });
+        let is_fencing_complete = *is_quorate && is_safe(common);
+        command.env("CMAN_NOTIFICATION_FENCED", if is_fencing_complete { "1" } else { "0" });
         if let Err(problem) = execute(&mut command, &input, args.timeout) {
             output::remark(&format!("{}: {problem}", program.display()));
         }
@@ -235,7 +240,7 @@ fn why_skipped(path: &Path) -> Option<&'static str> {
         return Some("a name may have letters, digits, `-`, `_`, and the ending `.sh`");
     }
     match fs::metadata(path) {
-        Ok(file) if file.is_file() && file.permissions().mode() & 0o111 != 0 => None,
+        Ok(file) if file.is_file() && file.permissions().mode() & EXECUTE_PERMISSIONS != 0 => None,
         Ok(file) if file.is_file() => Some("it is not executable; see chmod(1)"),
         _ => Some("it is not a regular file"),
     }

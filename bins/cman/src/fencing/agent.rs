@@ -54,7 +54,7 @@ pub(crate) trait Supervisor {
     /// Returns an error if the agent must not run. Its text is a clause that can follow "because".
     fn check(&mut self, moment: Moment) -> Result<(), String>;
 
-    /// Whether the reason for the fencing is that the node is not a member of the cluster.
+    /// Whether the victim, the node to be fenced, was not a member when its fencing was decided.
     fn is_victim_absent(&self) -> bool {
         false
     }
@@ -92,7 +92,6 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    /// Whether it reported success.
     pub(crate) fn is_success(&self) -> bool {
         matches!(self, Self::Ended(status) if status.success())
     }
@@ -222,6 +221,7 @@ impl Run<'_> {
                 wait_for([exit_fd.as_fd(), output_fd, signal_fd], next_check)?;
             is_output_open = is_output_open && read_available(&mut output, printed)?;
 
+            // If the agent has exited just as a signal arrived, its result still counts.
             if has_exited || (interrupted && child.try_wait()?.is_some()) {
                 return Ok(Outcome::Ended(child.wait()?));
             }
@@ -275,6 +275,7 @@ pub(crate) fn is_installed(agent: &str) -> bool {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct FileVersion {
     inode: u64,
+    /// The `ctime`, as seconds and nanoseconds.
     changed: (i64, i64),
 }
 
@@ -345,7 +346,8 @@ mod tests {
             limit,
         };
         let (outcome, printed) = run.execute(&Signals::catch().unwrap());
-        (outcome, printed.text(&[]))
+        let secrets = [];
+        (outcome, printed.text(&secrets))
     }
 
     const LONG: Duration = Duration::from_secs(60);
@@ -368,6 +370,7 @@ mod tests {
 
     #[test]
     fn an_agent_need_not_read_its_options() {
+        // The input is larger than the buffer of a pipe.
         let (outcome, _) = run("exit 0", &"x=1\n".repeat(100_000), LONG);
         assert!(outcome.is_success(), "{outcome}");
     }
@@ -375,6 +378,7 @@ mod tests {
     #[test]
     fn an_agent_that_hangs_is_ended_with_what_it_started() {
         let start = Instant::now();
+        // The agent ignores SIGTERM, starts a child, prints the child's id, and waits for it.
         let script = "trap '' TERM; echo begin; sleep 600 & echo $!; wait; wait";
         let (outcome, text) = run(script, "", Duration::from_millis(300));
         assert!(matches!(outcome, Outcome::TimedOut(_)), "{outcome}");
@@ -385,6 +389,7 @@ mod tests {
         // The child has been sent SIGKILL, but may need a moment to die.
         let is_gone = || {
             let stat = fs::read_to_string(format!("/proc/{child}/stat")).unwrap_or_default();
+            // `Z` is the state of a zombie, which has died but has not been reaped.
             stat.is_empty() || stat.contains(") Z ")
         };
         let end = Instant::now() + Duration::from_secs(30);

@@ -3,6 +3,9 @@
 //! This module prepares the input of the agent, chooses its time limit, and hides secrets in its
 //! output. Fencing, unfencing and status queries all use it, and add their own methods to
 //! [`AgentRunner`] in their modules.
+//!
+//! Each run of an agent is a *step* in the report. A [`Supervisor`] is asked regularly whether the
+//! agent may go on, because the reason for a fencing can disappear.
 
 use crate::{
     fencing::{
@@ -78,6 +81,7 @@ impl AgentRunner<'_> {
         supervisor: &mut dyn Supervisor,
     ) -> Outcome {
         let mut variables = vec![(RUN_DIR_ENV, self.request.run_dir.as_os_str())];
+        // Tell the agent that the node is being fenced because it is absent from the cluster.
         if supervisor.is_victim_absent() {
             variables.push((ONLY_ABSENT_ENV, "1".as_ref()));
         }
@@ -86,6 +90,7 @@ impl AgentRunner<'_> {
             Ok(options) => (options, None),
             Err(error) => (Vec::new(), Some(error)),
         };
+        // Warn once if other users can read that local file, which may contain passwords.
         if let Some(warning) = options_file::exposure(device)
             && !self.report.warnings.contains(&warning)
         {
@@ -126,11 +131,14 @@ impl AgentRunner<'_> {
             Some(_) => run.limit,
             None => limit_of(device, describe(device, self.signals).as_ref()),
         };
+        // An agent that switches the power back on is ended neither by a signal, nor by the exit of
+        // the caller.
         if supervisor.must_finish() {
             return run.execute_supervised(None, supervisor, extended_limit);
         }
 
         let mut while_caller_waits = |moment| {
+            // A process gets a new parent when its parent ends.
             if self.caller.is_some_and(|caller| caller != parent_id()) {
                 return Err("the calling program has ended".to_owned());
             }

@@ -23,8 +23,9 @@ use std::{
     time::Duration,
 };
 
-/// How long to wait for a reply of the daemon. A fencing that was requested goes ahead without a
-/// reply, because other programs are waiting for it.
+/// How long to wait for a reply of the daemon. A fencing is either *automatic*, or was *requested*
+/// by an operator or a program. A requested one goes ahead without a reply, because other programs
+/// are waiting for it.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) fn connect(run_dir: &Path) -> Result<Connection, Error> {
@@ -66,7 +67,7 @@ pub(crate) struct Claim {
     decision: Option<Decision>,
     /// The connection that holds the claim, once it has been granted.
     pub(crate) held: Option<Connection>,
-    /// The result of the last check. Once it is an error, it stays one.
+    /// The result of the last check. Once a check has failed, all later ones fail too.
     last_check: Result<(), String>,
     /// Measures how long the cluster has waited for the guard. The fence service starts it when the
     /// node is lost, and each check continues it.
@@ -99,6 +100,8 @@ impl Claim {
         let guard_ms = status.of(self.node).and_then(|victim| victim.guard_ms);
         self.guard_time = guard_ms.map(|ms| Duration::from_millis(ms.into()));
         if let Some(wait) = &mut self.reset_wait {
+            // The wait depends on the current membership, whose number is the epoch, and on whether
+            // its members have quorum and have exchanged their state.
             wait.observe(clock::now(), Epoch(status.epoch), status.quorate && status.is_synced);
         }
     }
@@ -119,8 +122,10 @@ impl Claim {
         let daemon = self.held.take().or_else(|| connect(&self.run_dir).ok());
         let mut daemon = daemon.ok_or(Refusal::Unknown)?;
 
-        match daemon.start_fencing(self.node, self.is_automatic()) {
+        let only_if_lost = self.is_automatic();
+        match daemon.start_fencing(self.node, only_if_lost) {
             Ok(()) => {}
+            // A renewal that the daemon has no time for does not end the claim.
             Err(error) if error.is_busy() && was_held => {}
             Err(error) if error.is_busy() => return Err(Refusal::Busy),
             Err(error) if error.code() == Some(ErrorCode::Exists) => return Err(Refusal::Needless),

@@ -1,4 +1,5 @@
-//! Tests fence devices by asking them for the state of their nodes. No node is fenced.
+//! Tests fence devices by asking them for the state of their nodes. No node is fenced. Each node
+//! has a list of fence *methods*, and a method uses one or more devices.
 //!
 //! A node can also be fenced by its own *guard*, which is the program that holds its watchdog. A
 //! guard is *armed* when it has told the cluster that it holds a working watchdog.
@@ -98,6 +99,7 @@ pub(crate) fn guards(request: &Request, deadline: Deadline) -> Result<Tested, Fa
     let are_armed = |status: &FencingStatus| {
         let members = parsed.config.working_nodes().filter_map(|node| status.of(node.id));
         let mut members = members.filter(|member| member.standing == Standing::Member);
+        // `guard_ms`, the time within which a guard stops its node, is set only while it is armed.
         status.is_synced && members.all(|member| member.guard_ms.is_some())
     };
     let status = deadline.poll(GUARD_POLL_INTERVAL, || daemon.fencing_status(), are_armed)?;
@@ -122,8 +124,8 @@ pub(crate) fn guards(request: &Request, deadline: Deadline) -> Result<Tested, Fa
     Ok(tested)
 }
 
-/// Asks the devices of each node for its state. If `only` is given, just those methods are tested
-/// that have a device which it accepts.
+/// Asks the devices of each node whether that node is on. If the filter `only` is given, a method
+/// is tested only if one of its devices passes the filter.
 fn ask(
     request: &Request,
     parsed: &Parsed,

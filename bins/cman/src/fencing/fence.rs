@@ -51,6 +51,7 @@ impl<'a> AgentRunner<'a> {
         let target = self.target;
         let name = &target.node.name;
         let method = self.first_success(&mut claim).inspect_err(|_| {
+            // An attempt that was revoked, because its reason had gone, is no failure to report.
             if !self.report.was_revoked {
                 claim.report_failure(&self.report.problems());
             }
@@ -120,7 +121,6 @@ impl<'a> AgentRunner<'a> {
         })
     }
 
-    /// The default action of the agent of this device.
     fn default_action(&mut self, device: &FenceDevice) -> Option<String> {
         let action =
             describe(device, self.signals).and_then(|description| description.default_action);
@@ -143,6 +143,7 @@ impl<'a> AgentRunner<'a> {
         claim: &mut Claim,
     ) -> Result<bool, Failure> {
         let name = &self.target.node.name;
+        // The steps that switch off come first, and are exactly those that must succeed.
         let (off, on) = steps.split_at(steps.partition_point(|step| step.must_succeed));
         for (index, step) in off.iter().enumerate() {
             // If the attempt ends halfway, the devices that are off are switched on again. A
@@ -154,6 +155,8 @@ impl<'a> AgentRunner<'a> {
                 }
                 return Err(failure);
             }
+            // The node's guard is the program that holds its watchdog. Once the guard has had its
+            // time, this step is done without running an agent.
             if step.device.agent() == GUARD_AGENT && self.wait_for_guard(claim) {
                 continue;
             }
@@ -231,7 +234,7 @@ impl<'a> AgentRunner<'a> {
     }
 
     /// Waits for the configured delay of a step, or until the reason for the fencing no longer
-    /// holds.
+    /// holds. Only a signal is an error here: in the other case, the step itself is then refused.
     fn wait_for_delay(&self, step: &Step<'_>, claim: &mut Claim) -> Result<(), Failure> {
         let end = Instant::now() + step.delay;
         while Instant::now() < end && claim.check(Moment::Before).is_ok() {

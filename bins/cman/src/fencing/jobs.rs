@@ -4,7 +4,7 @@
 //! A node is fenced by the first of its *methods* that succeeds, and each method has one or more
 //! devices. Some devices fence at the storage, by removing the node's SCSI reservation key from the
 //! disks. To *unfence* a node is to register its key again. A *claim* is the exclusive right to
-//! fence a node.
+//! fence a node. A *supervisor* is asked regularly while an agent runs, and can end the agent.
 
 use crate::{
     fencing::{
@@ -103,10 +103,13 @@ impl Jobs<'_> {
         if !self.parsed.config.two_node {
             claim.reset_wait = reset_wait;
         }
+        // Another program has the claim, or the reason for the fencing has gone. Neither is a
+        // failure.
         if claim.take().is_err() || claim.check(Moment::Before).is_err() {
             return JobOutcome::Finished;
         }
 
+        // The incarnation identifies one run of the node's daemon, and is 0 if none is known.
         let has_never_joined = decision.victim().incarnation == 0;
         let why =
             if has_never_joined { "has not joined since the cluster started" } else { "was lost" };
@@ -125,7 +128,8 @@ impl Jobs<'_> {
     }
 
     /// Checks whether the devices of some method answer, without fencing the node. If none do, the
-    /// problem is reported to the cluster.
+    /// problem is reported to the cluster. This node may be without quorum, so methods that rely on
+    /// the other node's guard are left out.
     ///
     /// All methods are asked at once, because the management board of a machine without power is
     /// silent for a long time.
@@ -135,6 +139,8 @@ impl Jobs<'_> {
 
         let is_reached = AtomicBool::new(false);
         let ask = |method: &FenceMethod| {
+            // The query ends when the node need not be fenced any more, or another method has
+            // answered.
             let mut supervisor = self.supervisor_while(|status| {
                 decision.may_begin(status).is_ok() && !is_reached.load(Ordering::Relaxed)
             });
@@ -155,6 +161,7 @@ impl Jobs<'_> {
             return JobOutcome::Finished;
         }
 
+        // Only the holder of the claim can report a failure.
         let mut claim = Claim::new(&self.request.run_dir, node, Some(decision));
         if claim.check(Moment::Before).is_ok() && claim.take().is_ok() {
             claim.report_failure(&problem.unwrap_or_default());
@@ -230,6 +237,8 @@ impl Jobs<'_> {
 
             let Some(problem) = first_problem else { continue };
             let name = &target.node.name;
+            // It is serious only if a member cannot be fenced at all. A failing spare method, or a
+            // problem with an absent node, is just an impairment.
             if !has_working_method && self.member_state(target.node.id).is_some() {
                 return Some(CheckResult::Problem(format!("it cannot fence {name}: {problem}")));
             }
@@ -325,9 +334,11 @@ impl Jobs<'_> {
     /// Unfences this node, which believes that the storage has merely forgotten its key.
     ///
     /// A virtual machine that was fenced during a pause believes the same if its clock stood still,
-    /// because its lease has not ended. So the other members first have to show that they are still
-    /// in the same membership as this node (FR-15).
+    /// because its lease, the time for which it may act without hearing from the others, seems not
+    /// to have ended. So the other members first have to show that they are still in the same
+    /// membership as this node (FR-15).
     fn restore_key(&self) -> Result<(), String> {
+        // The epoch is the number of that membership.
         let Some(epoch) = roll_call::confirmed_epoch(&self.request.run_dir) else {
             return Err("This node has no key at its storage, and may have been fenced".to_owned());
         };

@@ -66,6 +66,7 @@ pub(crate) fn run(request: &Request) -> Result<Answer, Failure> {
 pub(crate) fn earlier_method(parsed: &Parsed, node: &str, device: &str) -> Option<String> {
     let id = parsed.config.nodes.iter().find(|configured| configured.name == node)?.id;
     let FenceMethod { name, devices } = parsed.fencing.methods(id).first()?;
+    // The agent that relies on the node's own watchdog cannot belong to another machine.
     let is_other = |other: &FenceDevice| other.name() != device && other.agent() != GUARD_AGENT;
     devices.iter().flatten().all(is_other).then(|| {
         format!(

@@ -17,6 +17,7 @@ pub(super) fn read(device: &FenceDevice) -> io::Result<Vec<FenceOption>> {
     if !path.starts_with('/') {
         return Err(failed("is not an absolute path".to_owned()));
     }
+    // One byte more than the limit lets the parser notice that the file is too long.
     let bytes = regular_file::read(Path::new(path), BYTES_MAX + 1)
         .map_err(|error| failed(format!("cannot be read on this node: {error}")))?;
     parse(&bytes).map_err(failed)

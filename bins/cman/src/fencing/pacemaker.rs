@@ -18,6 +18,8 @@ pub(crate) fn command(request: &Request) -> Result<String, Failure> {
     let signals = &Signals::catch().map_err(signals::unhandled)?;
     let Parsed { config, fencing, .. } = target::read(request)?;
 
+    // The time limit of a device depends on the metadata of its agent, which is read once per
+    // agent.
     let mut descriptions = BTreeMap::new();
     let mut time_of = |device: &FenceDevice| {
         let description = descriptions.entry(device.agent().to_owned());

@@ -62,6 +62,7 @@ pub(crate) fn report(
 
 /// A failure to print is only reported. It must not turn a successful fencing into a failed one.
 fn print(report: &Report, json: bool, messages: &Messages) {
+    // Messages are written by a background thread, and should appear before the result.
     background_log::flush();
     let printed = if json { output::json_line(report) } else { output::text(&report.text) };
     if let Some(failure) = printed.err().filter(|failure| !failure.is_silent()) {

@@ -44,6 +44,7 @@ pub(crate) fn steps(
     for device in devices {
         let action = device.action().map(str::to_owned).or_else(|| default_action(device));
         let action = action.as_deref();
+        // `reboot` is split into two steps. An unknown default action counts as `off`.
         if !matches!(action, Some("on" | "enable")) {
             let action = action.filter(|action| *action != "reboot").unwrap_or("off");
             off.push(step(device, Some(action)));

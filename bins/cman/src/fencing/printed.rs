@@ -30,8 +30,8 @@ impl Printed {
     /// The last lines for people, without these secrets and without control characters.
     pub(crate) fn text(&self, secrets: &[&str]) -> String {
         let mut text = self.all();
-        // If the output was cut in the middle of a secret, the rest would not be recognised. So the
-        // incomplete line is dropped.
+        // If the output was cut in the middle of a secret, the part that was kept would not be
+        // recognised. So the incomplete line is dropped.
         if self.is_cut {
             text.truncate(text.rfind('\n').unwrap_or(0));
         }
@@ -70,6 +70,7 @@ mod tests {
 
     #[test]
     fn a_secret_at_the_end_of_what_is_kept_is_hidden() {
+        // After the line break, there is room only for "hu".
         let text = format!("{}\nhush", "x".repeat(OUTPUT_BYTES_MAX - 3));
         assert!(!printed(&text).text(&["hush"]).contains("hu"));
     }

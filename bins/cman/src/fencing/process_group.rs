@@ -11,8 +11,8 @@ use std::{
 /// only this program holds open, and then kills the whole group.
 const LEADER: &str = "trap '' TERM HUP INT; read -r nothing; kill -s KILL 0";
 
-/// The value holds the leader. Dropping it ends only the leader, and lets the other processes
-/// continue.
+/// The [`Child`] is the leader. Dropping this value kills the leader before it can kill the group,
+/// so the other processes continue.
 #[derive(Debug)]
 pub(crate) struct ProcessGroup(Child);
 

@@ -62,8 +62,9 @@ impl Fencing {
 
 /// Reports that an administrator has confirmed that a node is off.
 pub(crate) fn confirmed(run_dir: &Path, node: NodeId, period: Option<u64>) -> Result<(), Failure> {
-    // The claim is the exclusive right to fence the node. With it, the members report the fencing
-    // as an event even if they have never seen the node.
+    // The claim is the exclusive right to fence the node. If it is taken first, the members report
+    // the fencing as an event even if they have never seen the node. The confirmation counts
+    // without it too, so a refusal is ignored.
     let mut claim = Claim::new(run_dir, node, None);
     let _taken = claim.take();
     let fencing = Fencing::now(node, period, "administrator".to_owned(), run_dir.to_owned());

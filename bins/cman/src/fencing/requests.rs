@@ -28,6 +28,7 @@ impl AgentRunner<'_> {
         let status = claim::status(&self.request.run_dir);
         self.check_quorum(status.as_ref())?;
 
+        // The decision records the node's present state, so that a later change can be noticed.
         let decision = status.and_then(|status| Decision::requested(node.id, &status));
         let mut claim = Claim::new(&self.request.run_dir, node.id, decision);
         let is_agent = self.caller.is_some();
@@ -37,6 +38,8 @@ impl AgentRunner<'_> {
                 Ok(()) if is_agent && self.is_fenced_since(decision) => break,
                 Err(Refusal::Taken) if is_agent => {}
                 Err(Refusal::Busy) => {}
+                // This program has the claim, or goes ahead without it: for an administrator, or
+                // because the daemon does not answer.
                 _ => match self.fence(claim) {
                     // The attempt was ended because another program has been faster.
                     Err(_) if self.report.was_revoked && self.is_fenced_since(decision) => break,
@@ -65,6 +68,8 @@ impl AgentRunner<'_> {
         let Some((now, decision)) = self.state().zip(decision) else { return false };
         let before = decision.victim();
         // A node that is fenced while it is a member stays one until the others notice its silence.
+        // The period changes whenever a node joins, so an equal period shows that none has joined
+        // since.
         let is_newly_fenced_member =
             now.is_fenced_member && !before.is_fenced_member && now.period == before.period;
         now.standing == Standing::Fenced || is_newly_fenced_member

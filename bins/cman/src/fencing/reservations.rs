@@ -1,4 +1,5 @@
-//! Reads and changes the SCSI reservation of a disk, with the tool that its fence agent uses.
+//! Reads and changes the SCSI reservation of a disk in a storage array, with the tool that its
+//! fence agent uses: `sg_persist` for `fence_scsi`, and `mpathpersist` for `fence_mpath`.
 //!
 //! A machine *registers* a key with a disk. That alone keeps nobody out: the disk rejects the
 //! writes of machines without a key only while a registered machine holds a *reservation*.
@@ -19,8 +20,8 @@ use std::time::Duration;
 /// The type "write exclusive, registrants only", which both agents use.
 const TYPE_ARGUMENT: &str = "--prout-type=5";
 
-/// After another machine has changed the reservations, the array fails the next command in order to
-/// announce that. Several such announcements can be waiting.
+/// How often a command is tried. After another machine has changed the reservations, the array
+/// fails the next command in order to announce that. Several such announcements can be waiting.
 const TRIES_MAX: usize = 4;
 
 /// Why an operation on a disk has not had the result that a fencing needs.
@@ -54,8 +55,8 @@ impl Disk<'_> {
         parse_reservation(&printed).ok_or_else(|| self.unknown_output())
     }
 
-    /// Creates a reservation, and returns whether the array has accepted that. It refuses if this
-    /// machine has no key, or if another machine was faster.
+    /// Creates a reservation, and returns whether the array has accepted that. The array refuses if
+    /// this machine has no key, or if another machine was faster.
     pub(super) fn reserve(
         &self,
         own_key: u64,

@@ -2,8 +2,8 @@
 //!
 //! A *view* is a list of members that the nodes have agreed on, and its *epoch* is its number. This
 //! node sends a *safe* message, which is delivered only when all members have received it, or else
-//! when the view ends (P4). If the view is still the same after the delivery, every member was in
-//! that view after the message was sent.
+//! when the view ends (P4). So if the view is still the same after the delivery, every member has
+//! received the message in that view, and had not yet gone on without this node.
 
 use super::claim;
 use cman_client::{

@@ -70,6 +70,8 @@ impl AgentRunner<'_> {
         device: &FenceDevice,
         supervisor: &mut dyn Supervisor,
     ) -> Answer {
+        // Even the request for metadata could make a simple script fence the node. So an unattended
+        // check runs an agent only if its file shows that it understands that request.
         if self.request.origin == Origin::Automatic && !knows_metadata(device.agent()) {
             return Answer::NotAsked;
         }
@@ -96,7 +98,7 @@ impl AgentRunner<'_> {
         let agent = device.agent();
         let state = match self.ask(Some(&method.name), device, &mut allow_always) {
             // The guard is the program that holds a node's watchdog. Its agent can fence the node
-            // only if the cluster knows that the guard is armed.
+            // only if the cluster knows that the guard is armed, which `guard_ms` shows.
             Answer::On
                 if agent == GUARD_AGENT
                     && self.state().is_some_and(|node| node.guard_ms.is_none()) =>

@@ -5,6 +5,10 @@
 //! without a key only while some machine holds a SCSI *reservation* on it. So the fencing counts
 //! only if each disk then shows a reservation, and no key of the victim. The fencing node first
 //! creates any reservation that is missing, so that the failover can still succeed.
+//!
+//! A [`Supervisor`] is asked before and while a program runs, and *revokes* the fencing if its
+//! reason has gone, for example because the victim has rejoined. A [`Target`] is a node with its
+//! fence devices: `self.target` is the victim, and `own` is this node.
 
 use super::{
     agent::{Moment, Outcome, Supervisor},
@@ -38,7 +42,8 @@ fn disks(device: &FenceDevice) -> Vec<&str> {
     disks.filter(|disk| device.has_storage_agent() && !disk.is_empty()).collect()
 }
 
-/// The key by which a storage agent knows a node, unless the agent makes one up.
+/// The key by which a storage agent knows a node. `None` if the configuration gives none, and the
+/// agent makes one up.
 fn key_of(device: &FenceDevice) -> Option<u64> {
     // The agents prefer `key` to its other names.
     let option = |name| device.options().find(|option| option.name == name);
@@ -77,6 +82,8 @@ impl<'a> AgentRunner<'a> {
     ) -> Result<Outcome, StorageError> {
         let merged = options_file::merged(device);
         let disks = self.disks_of(&merged);
+        // This node needs a key of its own to prepare the disks. If it is fencing itself, that key
+        // is the one to be removed, so the steps that rely on it are skipped.
         let own = Target::own(self.request).filter(|own| own.node.id != self.target.node.id);
 
         if let Some(own) = &own {
@@ -91,8 +98,10 @@ impl<'a> AgentRunner<'a> {
             return Ok(outcome);
         }
 
-        // A running agent may finish in some cases in which no new one may start (FR-10). These
-        // checks belong to that run, so they are supervised like a running agent.
+        // Suppose that the victim has rebooted and rejoined while the agent ran. A requested
+        // fencing may then finish its agent, but may not start another program (FR-10). The checks
+        // below belong to the agent's run, so they are supervised like an agent that is already
+        // running.
         let supervisor = &mut |_| supervisor.check(Moment::During);
         for disk in &disks {
             self.require_victim_locked_out(disk, supervisor)?;
@@ -186,7 +195,7 @@ impl<'a> AgentRunner<'a> {
         require_reservation(disk, disk.reservation(supervisor)?)
     }
 
-    /// Asks a device whether the node has access to *each* of its disks.
+    /// Asks a device whether the node has access to *each* of its disks, with one query per disk.
     pub(super) fn ask_about_access(
         &mut self,
         device: &FenceDevice,
@@ -231,6 +240,8 @@ impl<'a> AgentRunner<'a> {
                 Answer::Undescribed => format!("`{} -o metadata` fails", device.agent()),
                 Answer::Failed => runner.report.problems(),
             };
+            // The query may have failed only because the supervisor has ended it. Asking the
+            // supervisor again tells that apart from a problem of the disks.
             return Err(match supervisor.check(Moment::During) {
                 Ok(()) => StorageError::Problem(problem),
                 Err(why) => StorageError::Cancelled(Outcome::Revoked(why)),
@@ -277,6 +288,8 @@ mod tests {
             ("fence_mpath", r#"plug="0xB""#, "b"),
             ("fence_scsi", r#"key="0X1f""#, "1f"),
             ("fence_mpath", r#"plug="00a""#, "a"),
+            // These are not keys, even if they look hexadecimal. For `fence_scsi`, `plug` is the
+            // name of a node, and `fence_apc` is a power switch.
             ("fence_scsi", r#"plug="Node1""#, "Node1"),
             ("fence_scsi", r#"plug="DB1""#, "DB1"),
             ("fence_apc", r#"plug="A1""#, "A1"),
@@ -292,6 +305,7 @@ mod tests {
         assert_eq!(disks(&device("fence_mpath", list)), ["/dev/a", "/dev/b", "/dev/c"]);
         let one_disk = device("fence_mpath", list).with_option(DISKS_OPTION, "/dev/b");
         assert_eq!(disks(&one_disk), ["/dev/b"]);
+        // This agent has the same option, but does not use reservations.
         assert!(disks(&device("fence_sbd", list)).is_empty());
     }
 }

@@ -114,6 +114,7 @@ fn in_force(run_dir: &Path) -> Option<Vec<u8>> {
 }
 
 fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {
+    // One byte more than the limit lets the parser notice that the file is too long.
     let limit = u64::try_from(FILE_SIZE_MAX).unwrap_or(u64::MAX).saturating_add(1);
     regular_file::read(path, limit).map_err(|error| {
         let sentence = format!("Cannot read {}: {error}.", path.to_string_lossy().escape_debug());
@@ -139,6 +140,7 @@ pub(crate) fn node<'c>(
         return Ok(node);
     }
 
+    // Despite its name, `OwnNode` is the result of any search by host name.
     let candidates = match config.node_of_host(name) {
         OwnNode::Is(node) => return Ok(node),
         OwnNode::OneOf(nodes) => nodes,
@@ -171,6 +173,7 @@ mod tests {
 
     #[test]
     fn numbers_are_names_or_ids() {
+        // The node with the id 1 has the name "2".
         let text = cman_config::template("a", &[(1, "2"), (2, "n2.lab"), (3, "n3")], None);
         let config = cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config;
         let id = |name, prefer| node(&config, name, prefer).map(|node| node.id.get());

@@ -17,15 +17,15 @@ const ACTIONS_PER_REBOOT: u64 = 2;
 /// in both actions of a reboot. Their values are the device's options, or else the defaults in the
 /// agent's metadata.
 pub(crate) fn limit_of(device: &FenceDevice, description: Option<&Description>) -> Duration {
-    let own = device.options().map(|option| (option.name.as_str(), option.value.as_str()));
-    let own: Vec<_> = own.filter(|(name, _)| is_time(name)).collect();
-    let is_own = |name: &str| own.iter().any(|(own, _)| same_name(own, name));
+    let configured = device.options().map(|option| (option.name.as_str(), option.value.as_str()));
+    let configured: Vec<_> = configured.filter(|(name, _)| is_time(name)).collect();
+    let is_configured = |name: &str| configured.iter().any(|(option, _)| same_name(option, name));
 
     let defaults = description.into_iter().flat_map(|description| &description.defaults);
     let defaults = defaults.map(|(name, value)| (name.as_str(), value.as_str()));
-    let defaults = defaults.filter(|(name, _)| is_time(name) && !is_own(name));
+    let defaults = defaults.filter(|(name, _)| is_time(name) && !is_configured(name));
 
-    let times = own.iter().copied().chain(defaults).map(|(_, value)| seconds(value));
+    let times = configured.iter().copied().chain(defaults).map(|(_, value)| seconds(value));
     let allowed = times.fold(0, u64::saturating_add).saturating_mul(ACTIONS_PER_REBOOT);
     Duration::from_secs(allowed.saturating_add(MARGIN_SECONDS)).clamp(AGENT_TIME_LIMIT, LIMIT_MAX)
 }
@@ -69,14 +69,15 @@ mod tests {
 
     #[test]
     fn an_agent_may_take_as_long_as_it_says() {
-        let cloud = [("power_timeout", "30"), ("shell_timeout", "500"), ("port", "900")];
-        assert_eq!(limit("", &cloud), 2 * 530 + 10);
-        assert_eq!(limit("shell-timeout=\"20s\"", &cloud), 2 * 50 + 10);
+        // Each limit is twice the sum of the times, plus the margin. `port` is not a time.
+        let defaults = [("power_timeout", "30"), ("shell_timeout", "500"), ("port", "900")];
+        assert_eq!(limit("", &defaults), 2 * 530 + 10);
+        assert_eq!(limit("shell-timeout=\"20s\"", &defaults), 2 * 50 + 10);
         assert_eq!(limit("power_wait=\"120\"", &[]), 2 * 120 + 10);
 
         // Without any valid time, the lowest limit applies.
         assert_eq!(limit("timeout=\"x\"", &[("disable_timeout", "600")]), 60);
         // An absurd time is cut to the highest limit.
-        assert_eq!(limit("power_wait=\"999999999999\"", &cloud), 3600);
+        assert_eq!(limit("power_wait=\"999999999999\"", &defaults), 3600);
     }
 }

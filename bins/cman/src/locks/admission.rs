@@ -10,7 +10,8 @@ use cman_client::{Connection, Error, Socket, ipc::status::StatusReply};
 use cman_config::Config;
 use std::{path::Path, time::Duration};
 
-/// The greatest number of replies from the daemon for which [`Admission::drained_node`] waits.
+/// The greatest number of replies from the daemon for which [`Admission::drained_node`] waits. A
+/// caller divides its time limit by this to get the timeout for one reply.
 pub(super) const REPLIES_MAX: u32 = 5;
 
 /// Checks whether this node admits a new job. A positive answer is cached until the configuration
@@ -78,6 +79,7 @@ impl<'a> Admission<'a> {
 /// Whether this process was started by a job that holds a lock on this node. Such a nested `cman
 /// run` is admitted, because the outer job may need it in order to finish.
 fn is_nested_in_running_job(daemon: &mut Connection, status: &StatusReply) -> Result<bool, Error> {
+    // A job finds the token of its lock, a number that identifies the holder, in its environment.
     let Some(token) = enclosing_token() else { return Ok(false) };
     Ok(daemon.locks()?.iter().any(|lock| lock.node == status.node && lock.token == Some(token)))
 }

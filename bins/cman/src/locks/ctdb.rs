@@ -59,8 +59,9 @@ fn obtain(
     cluster: impl Fn() -> Cluster,
     name: &LockName,
 ) -> Result<Result<HeldLock, Hindrance>, Failure> {
-    // The lock must not outlive CTDB. If CTDB has ended even before the first `getppid`, that goes
-    // unnoticed here, but then writing the answer fails.
+    // The lock must not outlive CTDB, so the kernel is asked for a signal when the parent ends. If
+    // the parent has changed by then, CTDB has ended too early for that signal. If CTDB has ended
+    // even before the first `getppid`, that goes unnoticed here, but then writing the answer fails.
     let parent = getppid();
     set_parent_process_death_signal(Some(Signal::TERM))
         .map_err(|error| cannot("watch the parent process")(error.into()))?;
@@ -70,7 +71,15 @@ fn obtain(
 
     let note = format!("CTDB, process {}", process::id());
     let terms = LockTerms { is_try: true, note, ..LockTerms::new(name.clone()) };
-    match HeldLock::obtain(&common.run_dir, cluster, &terms, None, clock::now() + REPLY_TIMEOUT)? {
+    // Unlike a command of `cman run`, CTDB may take its lock on a drained node.
+    let admission = None;
+    match HeldLock::obtain(
+        &common.run_dir,
+        cluster,
+        &terms,
+        admission,
+        clock::now() + REPLY_TIMEOUT,
+    )? {
         Ok(lock) => Ok(Ok(lock)),
         Err(Miss::Busy(hindrance)) => Ok(Err(hindrance)),
         Err(_) => Err(Failure::new("The cluster daemon did not answer.", "Its log says why.")),
@@ -83,10 +92,12 @@ fn hold(mut lock: HeldLock, name: &LockName) -> Result<(), Failure> {
         return Err(failure);
     }
 
+    // This returns when a signal arrives, or when the lock ends. `check` tells which it was.
     super::holding::keep(&mut lock, Instant::FAR);
     if lock.check().is_some() {
         // CTDB acts as the leader until it notices that this process has exited. A release would
-        // let the next leader start at once, so the lock is only dropped, which makes it wait.
+        // let the next leader start at once, so the lock is only dropped, which makes the next
+        // leader wait.
         drop(lock);
         return Err(Failure::new(format!("This node no longer holds the lock {name}."), ""));
     }

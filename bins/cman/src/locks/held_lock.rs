@@ -134,6 +134,7 @@ impl HeldLock {
     ///
     /// The outer `Result` has the failures to send a request. The middle one has the daemon's
     /// errors about the request, in which the caller can recognize a feature level that is too low.
+    /// The inner one has the lock, or the ordinary reason why it was not obtained.
     fn request_until_answered(
         run_dir: &Path,
         terms: &LockTerms,
@@ -189,10 +190,13 @@ impl HeldLock {
     /// Returns the reason if the work has to stop.
     pub(super) fn check(&mut self) -> Option<LockEnd> {
         let Request { session, timer, .. } = &mut self.request;
+        // A revoked lock is still held, so the timer is still postponed while the work stops.
         while self.end != Some(LockEnd::Lost) {
             let pending = session.next_event(Some(Duration::ZERO));
             match pending.map(|event| event.map(|event| event.change)) {
                 Ok(Some(LockChange::Revoked)) => self.end = Some(LockEnd::Revoked),
+                // After the grant, any other event means that the lock has gone, as does a broken
+                // connection.
                 Ok(Some(_)) | Err(_) => self.end = Some(LockEnd::Lost),
                 Ok(None) => match session.held_at(&self.grant) {
                     Some(held_at) => {
@@ -210,6 +214,7 @@ impl HeldLock {
     /// Sleeps until the next check is due, a signal arrives, `other` is readable, or the time
     /// `until` is reached.
     pub(super) fn sleep(&self, other: Option<BorrowedFd<'_>>, until: Instant) {
+        // The session of a lost lock is not polled. Otherwise, wake up when the lease ends.
         let is_lost = self.end == Some(LockEnd::Lost);
         let session = if is_lost { None } else { Some(&self.request.session) };
         let lease_end = session.and_then(LockSession::lease_end).unwrap_or(Instant::FAR);
@@ -248,6 +253,8 @@ impl Request {
     ) -> Result<Answer, Error> {
         let Some(admission) = admission else { return self.answer(deadline) };
         loop {
+            // Admission is checked after each interval without an answer, and for a grant under a
+            // new version.
             let pending_grant = match self
                 .answer(deadline.min(clock::now() + ADMISSION_INTERVAL))?
             {
@@ -262,6 +269,7 @@ impl Request {
             match (drained_node, pending_grant) {
                 (Ok(Some(node)), _) => return Ok(Answer::Missed(Miss::Drained(node))),
                 (Ok(None), Some(grant)) => return Ok(self.confirm(grant)),
+                // The job must not start unchecked, so the lock is given back and requested again.
                 (Err(_), Some(_)) => return Ok(Answer::Outdated),
                 (_, None) => {}
             }

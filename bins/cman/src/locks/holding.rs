@@ -23,7 +23,8 @@ use rustix::process::Signal;
 use std::{fs::File, os::fd::AsFd, time::Duration};
 
 /// How long after the last successful check of the lock a terminated job gets SIGKILL. A kernel
-/// timer kills this process too after [`STOP_TIME`], so some time is left to release the lock.
+/// timer kills this process too after [`STOP_TIME`], so this is 300 ms shorter, which leaves time
+/// to release the lock.
 const GRACE_TIME: Duration = STOP_TIME.saturating_sub(Duration::from_millis(300));
 
 /// How long processes may outlive an interrupted command, so that `>(tee log)` can finish.
@@ -68,10 +69,12 @@ enum NextStep {
 pub(super) fn run(lock: &mut HeldLock, mut job: Job, linger: Duration) -> Outcome {
     let mut outcome = Outcome::default();
     let mut next = NextStep::Terminate(Instant::FAR);
+    // Whether the job has been stopped for using the terminal from the background.
     let mut needs_terminal = false;
     loop {
         let lock_end = lock.check();
         let progress = job.progress();
+        // A lock that ends after the command has exited has not cut the command short.
         if outcome.ending.is_none() {
             outcome.cut_short = lock_end;
         }
@@ -88,12 +91,15 @@ pub(super) fn run(lock: &mut HeldLock, mut job: Job, linger: Duration) -> Outcom
         }
 
         // The command was stopped when it used the terminal from the background. The shell saw only
-        // this process, which never stopped, so `fg` sends no SIGCONT.
+        // this process, which never stopped, so `fg` sends no SIGCONT. This process sends it
+        // instead, once it is in the foreground.
         if needs_terminal && has_terminal() {
             needs_terminal = false;
             job.order(Order::SignalAll(Signal::CONT));
         }
 
+        // Bring SIGTERM forward if there is a reason: to now if the lock has ended, or to the end
+        // of the linger time if the command has.
         let time_left =
             if lock_end.is_some() { Some(Duration::ZERO) } else { outcome.linger_time(linger) };
         if let Some(time_left) = time_left
@@ -116,6 +122,7 @@ impl NextStep {
                     outcome.leftovers = job.processes();
                 }
                 job.order(Order::SignalAll(Signal::TERM));
+                // A stopped process handles SIGTERM only once it runs again.
                 job.order(Order::SignalAll(Signal::CONT));
                 Self::Kill(held_at + GRACE_TIME)
             }

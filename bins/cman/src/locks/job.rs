@@ -53,8 +53,8 @@ pub(super) enum Progress {
 }
 
 impl Job {
-    /// Starts the supervisor, which starts `command`. `token` is the fencing token of the lock,
-    /// which the command gets in its environment.
+    /// Starts the supervisor, which starts `command`. `token` is the fencing token of the lock, a
+    /// number that is greater for each new holder. The command gets it in its environment.
     pub(super) fn start(
         command: &[OsString],
         token: u64,
@@ -106,6 +106,7 @@ impl Job {
 
     /// Reads the reports of the supervisor, and tells whether any process is left. Never blocks.
     pub(super) fn progress(&mut self) -> Progress {
+        // A helper process kills the control group if `cman run` dies. Replace it if it was killed.
         if let Containment::Group(group) = &mut self.containment {
             group.keep_guarded();
         }
@@ -120,13 +121,15 @@ impl Job {
         }
 
         // The link closes as soon as the supervisor begins to exit. The kernel may still be
-        // removing the processes of its namespace then, so only its exit status counts.
+        // removing the processes of its namespace then, so the job has not ended until the
+        // supervisor has an exit status.
         let _examined_below = self.children.take();
         match (self.supervisor.try_wait(), &self.containment) {
             (Ok(None), _) => Progress::Running,
             (_, Containment::Group(group)) if !group.kill_and_check_empty() => Progress::Running,
             (Ok(_), Containment::Group(_) | Containment::Namespace) => Progress::Ended,
-            // A supervisor exits by itself only after its last descendant.
+            // A supervisor exits by itself only after its last descendant. It has no exit code if
+            // it was killed.
             (Ok(Some(status)), _) if status.code().is_some() => Progress::Ended,
             _ => Progress::Unknown,
         }

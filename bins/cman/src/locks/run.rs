@@ -99,6 +99,7 @@ impl Run {
     }
 
     fn obtain(&self, common: &Common, cluster: impl Fn() -> Cluster) -> Result<HeldLock, Failure> {
+        // A try does not wait for the lock, but still needs a limit for the daemon's reply.
         let limit = self.timeout.filter(|timeout| !timeout.is_zero());
         let limit = limit.or(self.is_try.then_some(REPLY_TIMEOUT));
         let deadline = limit.map_or(Instant::FAR, |limit| clock::now() + limit);
@@ -162,9 +163,10 @@ impl Run {
         };
 
         let outcome = holding::run(&mut lock, job, self.linger);
+        // The supervisor is the parent process of the command. If it was killed, it is not always
+        // known whether all processes have ended.
         if !outcome.is_clean {
-            // Processes may have survived, so the lock is not released, which would let the next
-            // holder start at once.
+            // A release would let the next holder start at once, so the lock is only dropped.
             drop(lock);
             let advice = "The command was killed with it, but its children may still run.";
             return Err(Failure::new("The supervisor of the command was killed.", advice));
@@ -172,7 +174,7 @@ impl Run {
 
         if outcome.interrupt.is_none() && clock::now() < hold_until {
             // The lock is now kept only for `--hold-for`. It no longer counts as a job, so that
-            // draining this node does not wait for it.
+            // `cman node drain`, which frees this node of all work, does not wait for it.
             lock.describe(&LockNote { is_job: false, text: &self.note_text() }.encode());
             holding::keep(&mut lock, hold_until);
         }
@@ -203,6 +205,7 @@ impl Run {
             // this process dies of it, as the command did.
             let _returns_only_on_error = emulate_default_handler(Signal::INT.as_raw());
         }
+        // The command has no ending if it was killed together with its supervisor.
         Ok(outcome.ending.unwrap_or(killed_by(Signal::KILL)).status())
     }
 }

@@ -7,8 +7,9 @@
 //!
 //! If the command runs in a control group, the supervisor stays outside of it, and also finds
 //! processes that have left the group, as those of `su -` do. If the command runs in a PID
-//! namespace, the supervisor is process 1 there, whose exit kills all others. The command cannot
-//! take that place, because process 1 gets no signal without a handler, and has to reap orphans.
+//! namespace, the supervisor is process 1 there, whose exit kills all others. The command itself is
+//! unfit to be process 1, which gets only those signals for which it has a handler, and which has
+//! to reap orphans.
 
 use super::{FORWARDED, cannot, wait_for};
 use crate::ui::output;
@@ -151,8 +152,9 @@ fn start(
 
     // If `cman run` died before the parent death signal was set, no signal has come. So check the
     // link for a hangup. Reading would not show it, because unread orders may come first.
+    let no_wait = Timespec::default();
     let mut hung_up = [PollFd::new(link, PollFlags::RDHUP)];
-    if poll(&mut hung_up, Some(&Timespec::default())) != Ok(0) {
+    if poll(&mut hung_up, Some(&no_wait)) != Ok(0) {
         return Ok(None);
     }
 
@@ -198,6 +200,7 @@ fn supervise(
     command: Pid,
     children: &SignalQueue,
 ) {
+    // This becomes `None` once the command has been reaped, because its id may then be reused.
     let mut command = Some(command);
     let mut order = [0; 2];
     loop {
@@ -241,6 +244,7 @@ fn reap(command: Option<Pid>) -> (Option<Ending>, bool) {
             }
             Ok(Some((pid, status))) if Some(pid) == command => ending = Ending::of(status),
             Ok(Some(_)) => {}
+            // No further child has ended. `ECHILD` means that there are no children at all.
             result => return (ending, result.err() != Some(Errno::CHILD)),
         }
     }

@@ -88,9 +88,12 @@ impl Begin {
         let level = planned.config.feature_level;
         let is_alone = needs_no_network(&diagnosis(&mut daemon)?);
 
+        // Without options, the command assumes work on the network, which slows every failover
+        // down. A person is told that price first, and has to confirm.
         if present.is_none() && !is_alone && self.is_unspecified_at_terminal(common) {
             planned.config.maintenance = Some(self.maintenance(None, is_alone, level));
-            confirm(&kinds_of_work(&FailoverTimes::of(&planned, Duration::ZERO)))?;
+            let earlier_leases = Duration::ZERO;
+            confirm(&kinds_of_work(&FailoverTimes::of(&planned, earlier_leases)))?;
         }
 
         // The end is computed anew, because the operator may have taken a while to confirm.
@@ -102,6 +105,7 @@ impl Begin {
 
         let parsed = cman_config::parse("cluster.conf", &daemon.configuration()?)?;
         let limits = limits::that_apply(&mut daemon, &parsed.config, &status)?;
+        // Longer leases from an earlier maintenance may still be running for this long.
         let earlier_leases = Duration::from_millis(diagnosis(&mut daemon)?.normal_in_ms);
         let takeover = FailoverTimes::of(&parsed, earlier_leases);
 
@@ -134,6 +138,7 @@ impl Begin {
         let mut names = self.services.clone();
         names.sort();
         names.dedup();
+        // The extra second rounds the end up.
         let until = (clock::wall() + self.length).as_secs() + 1;
 
         // Without `--service` and `--outage`, the command just extends the present maintenance.
@@ -164,8 +169,8 @@ impl Begin {
 }
 
 /// Whether this node keeps its quorum during any network outage. That is so if it is the only
-/// member, and the cluster has either no quorum device or a witness. A sole member keeps the vote
-/// of a witness without reaching it (W-11).
+/// member, and depends on no other voter. A witness, which is a voter on shared storage, is no such
+/// dependence: a sole member keeps its vote without reaching it (W-11).
 fn needs_no_network(diagnosis: &Diagnosis) -> bool {
     diagnosis.redundancy.members.len() == 1
         && diagnosis.arbiter.as_ref().is_none_or(|device| device.witness.is_some())

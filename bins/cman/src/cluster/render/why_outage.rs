@@ -7,12 +7,13 @@ use cman_overview::time;
 use cman_types::Span;
 use core::time::Duration;
 
-/// Nodes and services return within this time after an outage.
+/// Nodes and services return within this time after an outage. Like all timestamps here, it is in
+/// nanoseconds.
 const RECOVERY_NS: u64 = 60 * 1_000_000_000;
 /// The advised length of an outage is rounded up to a multiple of this many seconds.
 const ROUNDING_S: u64 = 10;
 
-/// Describes an `outage` that the node `own` has measured.
+/// Describes an `outage` that this node, whose name is `own`, has measured.
 ///
 /// `changed_at` is when the node or the service in question last changed. If that was long after
 /// the outage, the outage does not explain it, and the result is empty.
@@ -47,7 +48,7 @@ mod tests {
     use super::*;
 
     const OUTAGE_END: u64 = 5;
-    const SOON_AFTER: u64 = 9;
+    const SOON_AFTER: u64 = OUTAGE_END + 4;
 
     fn describe(length_ms: u64, changed_at: u64) -> Vec<String> {
         sentences("n1", Outage { ended_at: OUTAGE_END, length_ms }, changed_at)
@@ -55,6 +56,7 @@ mod tests {
 
     #[test]
     fn the_advised_length_is_doubled_rounded_and_within_the_limits() {
+        // An outage of 10 s to 600 s can be announced.
         for (length_ms, seconds) in [(900, 10), (21_000, 50), (500_000, 600)] {
             let advice = &describe(length_ms, SOON_AFTER)[1];
             assert!(advice.contains(&format!("--outage {seconds}`")));

@@ -19,6 +19,7 @@ pub(crate) fn sentences(
     nodes: &[NodeStatus],
 ) -> Vec<String> {
     let mut sentences = vec![format!("{}.", service.sentence())];
+    // The service is on some node, so say which others could take it over, and why the rest cannot.
     if service.node.is_some() {
         sentences.push(match service.standby.as_slice() {
             [] => "No other node can take it over.".to_owned(),

@@ -25,7 +25,7 @@ pub(crate) fn write(
     file.write_all(&archive).inspect_err(|_| drop(fs::remove_file(path)))
 }
 
-/// The bytes of such an archive.
+/// Builds the archive in memory. `files` has the name and the content of each file in `directory`.
 pub(crate) fn pack(
     directory: &str,
     unix_seconds: u64,

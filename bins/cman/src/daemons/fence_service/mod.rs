@@ -62,8 +62,8 @@ pub(crate) fn run(request: &Request) -> Result<(), Failure> {
     })
 }
 
-/// Why the configuration is applied. Nodes that the cluster has never seen are fenced only after a
-/// start.
+/// Why the configuration is applied. Nodes that the cluster has never seen are fenced only if
+/// automatic fencing is on from the start of the session, not if a later change turns it on.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Occasion {
     Start,
@@ -82,6 +82,8 @@ struct Session<'scope, 'env> {
     automatic: Option<Automatic>,
     /// The jobs in progress, which fence a node or probe its fence devices.
     running: Vec<(Decision, JobThread<'scope, JobOutcome>)>,
+    /// The regular checks of whether this node could fence the others, and has access to its
+    /// storage.
     readiness: Readiness<'scope>,
 }
 
@@ -184,6 +186,7 @@ impl<'scope, 'env> Session<'scope, 'env> {
             }
             let actions = automatic.decide(now, &status);
             is_busy |= automatic.is_busy(&status);
+            // The forecasts tell the daemon which fencings are still to come, and when.
             let forecasts = automatic.forecasts(now, &status);
             for action in actions {
                 ignore_refusal(self.execute(action))?;
@@ -203,6 +206,8 @@ impl<'scope, 'env> Session<'scope, 'env> {
         let messages = self.jobs.messages;
         match action {
             Action::Fence(decision) => {
+                // A lost node may also be reset by its own watchdog. The job needs to know how long
+                // the cluster has already waited for that.
                 let reset_wait = self.automatic.as_ref().map(Automatic::reset_wait);
                 let job = move || jobs.fence(decision, reset_wait);
                 self.running.push((decision, JobThread::start(self.scope, messages, job)));

@@ -28,7 +28,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(10);
 /// long afterwards, so that an operator sees it.
 const RESERVATION_ALARM_TIME: Duration = Duration::from_secs(3600);
 
-/// The last result, and the next check.
+/// The state of both checks. The last two fields belong to the check of the storage, and the others
+/// to unfencing and to the check of the devices.
 #[derive(Debug)]
 pub(super) struct Readiness<'scope> {
     result: CheckResult,
@@ -39,6 +40,7 @@ pub(super) struct Readiness<'scope> {
     job: Option<JobThread<'scope, Option<CheckResult>>>,
     /// When a check last restored a reservation.
     reserved_at: Option<Instant>,
+    /// Decides when the storage is checked, and remembers whether this node is cut off from it.
     storage: StorageChecks,
     /// The job that checks whether this node has access to its storage.
     storage_job: Option<JobThread<'scope, Option<bool>>>,
@@ -94,6 +96,7 @@ impl<'scope> Readiness<'scope> {
         }
 
         let must_unfence = self.result.needs_unfencing();
+        // Unfencing has to wait for quorum, and must not undo a fencing of this node.
         let may_start = self.job.is_none() && (!must_unfence || status.may_unfence());
         if may_start && self.due.is_some_and(|due| due <= Instant::now()) {
             self.due = None;
@@ -154,6 +157,7 @@ impl<'scope> Readiness<'scope> {
         jobs: &Jobs<'env>,
         status: &FencingStatus,
     ) {
+        // A node that has no devices to unfence itself has no access to check.
         if !jobs.parsed.fencing.is_unfenced_at_start(jobs.own) {
             self.storage = StorageChecks::default();
             self.storage_job = None;

@@ -18,6 +18,7 @@ fn id(id: u32) -> NodeId {
     NodeId::new(id).unwrap()
 }
 
+/// The end of the daemon that records this event.
 fn shutdown(text: &str) -> Event {
     Event::Shutdown(ShutdownEvent { text: text.to_owned() })
 }
@@ -30,6 +31,8 @@ fn n3_joined() -> Event {
     change(3, NodeChange::Joined, "joined", "")
 }
 
+/// `reason` is the keyword by which programs tell the cause, and `text` is the detail for
+/// operators.
 fn change(node: u32, change: NodeChange, reason: &str, text: &str) -> Event {
     Event::Node(NodeEvent {
         node: id(node),
@@ -65,6 +68,7 @@ fn view() -> Event {
     })
 }
 
+/// The votes of a node that is alone, and therefore has no quorum.
 fn minority() -> QuorumEvent {
     let text = "1 of 3 votes".to_owned();
     QuorumEvent { quorate: false, votes: 1, expected_votes: 3, needed: 2, text }
@@ -74,6 +78,7 @@ fn lost_quorum() -> Event {
     Event::Quorum(minority())
 }
 
+/// A failed attempt to fence n3.
 fn fencing(text: &str) -> Event {
     Event::Fencing(FencingEvent {
         node: id(3),
@@ -124,14 +129,17 @@ fn without_times(sentence: &str) -> String {
 #[test]
 fn the_last_departure_is_explained_with_its_cause_and_its_consequences() {
     let events = vec![
+        // An earlier absence, which is ignored.
         change(3, NodeChange::Left, "left", "an earlier time"),
         change(3, NodeChange::Returned, "joined", ""),
+        // The last departure of n3. The two events about n2 are ignored.
         path_down(2),
         path_down(3),
         change(3, NodeChange::Left, "silent", "no heartbeat for 2004 ms"),
         change(2, NodeChange::Left, "silent", ""),
         lost_quorum(),
         fencing("n1 could not fence n3"),
+        // n3 is not let in again. The control character in the text must be escaped.
         change(3, NodeChange::Refused, "held_off", "it joined\u{1b} too often"),
     ];
     let expected = [
@@ -194,14 +202,14 @@ fn events_after_the_return_of_the_node_are_ignored() {
 
 #[test]
 fn the_records_of_the_node_itself_are_included() {
-    let others = vec![
+    let seen_by_n2 = vec![
         view(),
         change(3, NodeChange::Left, "silent", "no heartbeat"),
         view(),
         change(3, NodeChange::Returned, "parted", ""),
     ];
     let own = vec![view(), lost_quorum()];
-    let members = [records(3, own), records(1, Vec::new()), records(2, others.clone())];
+    let members = [records(3, own), records(1, Vec::new()), records(2, seen_by_n2.clone())];
     let expected = [
         "n3 stopped responding and was removed at no heartbeat.",
         "n3 lost its quorum at 1 of 3 votes.",
@@ -213,7 +221,7 @@ fn the_records_of_the_node_itself_are_included() {
 
     // If the daemon of n3 was killed instead, the network is not to blame.
     let end = shutdown("it was killed");
-    let told = explain(NodeState::Member, &[records(2, others), records(3, vec![view(), end])]);
+    let told = explain(NodeState::Member, &[records(2, seen_by_n2), records(3, vec![view(), end])]);
     assert_eq!(told[1], "The daemon of n3 ended at it was killed.");
     assert_eq!(told.len(), 3, "no link would have helped: {told:?}");
 }
@@ -236,7 +244,8 @@ fn the_time_of_the_quorum_loss_tells_a_split_from_a_pause() {
     let cut = explain(NodeState::Dead, &[observer.clone(), at_seconds(own.clone(), [90, 109])]);
     assert!(cut[1].starts_with("n3 lost its quorum") && advises_link(&cut) == 1, "{cut:?}");
 
-    // If it loses its quorum only afterwards, it was paused.
+    // A running node always loses its quorum before it is removed. So if n3 loses it only
+    // afterwards, it was paused.
     let paused = explain(NodeState::Dead, &[observer, at_seconds(own, [90, 115])]);
     assert!(paused[2].contains("probably paused") && advises_link(&paused) == 0, "{paused:?}");
 }
@@ -247,7 +256,9 @@ fn a_member_without_quorum_is_the_one_that_left() {
     let explain_with = |own| explain(NodeState::Member, &[observer.clone(), records(3, vec![own])]);
 
     let kept_quorum = Event::Quorum(QuorumEvent { quorate: true, ..minority() });
+    // If n3 has kept its quorum, it is n1 that has left.
     assert!(explain_with(kept_quorum)[0].contains("do not show n3 leaving"));
+    // If both have lost it, the report of n1 counts.
     assert!(explain_with(lost_quorum())[0].starts_with("n1 lost contact with n3"));
 }
 
@@ -263,6 +274,7 @@ fn an_unnoticed_shutdown_takes_precedence_over_an_older_departure() {
 
 #[test]
 fn an_earlier_stop_does_not_explain_an_absence_after_a_power_cut() {
+    // n3 stops and returns. Later n1 loses power, and does not find n3 after its restart.
     let events = vec![
         change(3, NodeChange::Left, "left", ""),
         change(3, NodeChange::Returned, "joined", ""),
