@@ -173,7 +173,7 @@ pub(crate) fn pause_limits(
 ) -> Vec<String> {
     let mut limits = Vec::new();
     if let Some(jobs) = jobs {
-        // A timer kills a job that has not checked its lock for this long.
+        // A timer ends `cman run` and its job if the lock has not been checked for this long.
         limits.push((STOP_TIME, format!("ends {jobs}")));
     }
 

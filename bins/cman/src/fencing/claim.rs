@@ -100,8 +100,8 @@ impl Claim {
         let guard_ms = status.of(self.node).and_then(|victim| victim.guard_ms);
         self.guard_time = guard_ms.map(|ms| Duration::from_millis(ms.into()));
         if let Some(wait) = &mut self.reset_wait {
-            // The wait depends on the current membership, whose number is the epoch, and on whether
-            // its members have quorum and have exchanged their state.
+            // The wait starts over if this node loses quorum, or if the membership changes, which
+            // gives it a new epoch.
             wait.observe(clock::now(), Epoch(status.epoch), status.quorate && status.is_synced);
         }
     }

@@ -272,6 +272,8 @@ impl FailoverTimes {
         let normal = replacement_time(&afterwards);
 
         let timing = timing(&parsed.config);
+        // `replacement_time` already includes the token timeout, after which a silent node counts
+        // as dead. So the earlier leases add only what exceeds that.
         let long = replacement_time(parsed) + earlier_leases.saturating_sub(timing.token);
         // The extra wait gets a margin. Over minutes, clock errors and short stalls add up to
         // seconds.

@@ -1,7 +1,8 @@
 //! `cman maintenance end`: ends the maintenance, and waits until failover is as fast as usual.
 //!
-//! The normal timeouts do not apply at once. The nodes have granted each other long leases during
-//! the maintenance, and these have to run out first.
+//! The normal timeouts do not apply at once. A *lease* is the time for which a node may act without
+//! hearing from the others. The nodes have granted each other long leases during the maintenance,
+//! and these have to run out first.
 
 use super::{POLL_INTERVAL, diagnosis};
 use crate::{

@@ -41,7 +41,8 @@ pub(super) fn that_apply(
         }
     }
 
-    // An earlier maintenance may have had even longer timeouts, whose leases are still running.
+    // A node may act until its lease ends. An earlier maintenance may have granted leases that
+    // outlast even the new `token` timeout, after which a silent node counts as dead.
     let earlier_leases = Duration::from_millis(diagnosis.normal_in_ms);
     if earlier_leases > timing(config).token {
         limits.push(slow_failover(earlier_leases));
@@ -50,7 +51,8 @@ pub(super) fn that_apply(
     if let Some(maintenance) = &config.maintenance
         && maintenance.services == Covered::All
     {
-        // Such a maintenance announces an outage by default, unless this node is the only member.
+        // A maintenance of all services announces an outage by default. If it has none, that is
+        // because this node is the only member.
         if maintenance.outage().is_none() {
             limits.push(ALONE.to_owned());
         }
@@ -72,7 +74,8 @@ pub(super) fn that_apply(
     Ok(limits)
 }
 
-/// Names the running `cman run` jobs, if there are any. Each of them holds a lock.
+/// Names the running `cman run` jobs, if there are any. Each of them holds a lock, so its request
+/// has a token.
 fn describe_jobs(daemon: &mut Connection) -> Result<Option<String>, Failure> {
     let held = daemon.locks()?.into_iter().filter(|lock| lock.token.is_some());
     let of_jobs = held.filter(|lock| LockNote::of(lock).is_job);

@@ -32,13 +32,15 @@ fn present_wait(common: &Common) -> Option<Problem> {
     let diagnosis = diagnosis(common)?;
     let has_long_timeouts = has_long_timeouts(&diagnosis);
     diagnosis.problems.into_iter().find(|problem| match problem.code {
+        // A member has been silent for unusually long, or a new vote does not count yet.
         ProblemCode::NodeLate | ProblemCode::VoteDelayed => true,
+        // A change of the membership is slow only under long timeouts.
         ProblemCode::ViewChangeWaits => has_long_timeouts,
         _ => false,
     })
 }
 
-/// A caveat for printed failover times while the leases of a longer tolerance are still running.
+/// A caveat for printed failover times while earlier, longer timeouts still have an effect.
 pub(crate) fn earlier_times(common: &Common) -> Option<String> {
     let left = Duration::from_millis(diagnosis(common)?.normal_in_ms);
     (!left.is_zero()).then(|| slow_failover(left))

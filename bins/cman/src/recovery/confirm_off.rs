@@ -44,7 +44,10 @@ struct Confirmed<'a> {
 pub(crate) struct Declaration<'a> {
     common: &'a Common,
     named: &'a [String],
+    /// Whether the nodes may return, or are about to be removed from the configuration.
     purpose: Purpose,
+    /// Two lists of steps: `for_quorum` are alternative ways to get quorum, and `with_quorum` are
+    /// all executed afterwards.
     plan: Plan,
     view_timeout: Duration,
     drbd_services: Vec<String>,
@@ -68,6 +71,7 @@ impl<'a> Declaration<'a> {
                 && (situation.quorate || !situation.has_majority())
         };
         let has_noticed = || {
+            // Views are numbered by their epoch, which is 0 until the daemon has its first view.
             let has_view = status_satisfies(common, |status| status.epoch > 0);
             Ok(has_view && situation::read(common).is_ok_and(is_settled))
         };
@@ -120,8 +124,8 @@ impl<'a> Declaration<'a> {
 
     /// Carries out the declaration for nodes that are about to be removed from the configuration.
     ///
-    /// Without a majority, this then waits until the witness votes for the members, because an
-    /// absent node could otherwise still get quorum from it. `force` skips that wait.
+    /// If the members are not a majority, this then waits until the witness votes for the members,
+    /// because an absent node could otherwise still get quorum from it. `force` skips that wait.
     pub(crate) fn retire(&self, force: bool) -> Result<(), Failure> {
         for message in &self.carry_out()?.messages {
             self.common.tell(message);
@@ -227,7 +231,8 @@ fn status_satisfies(common: &Common, condition: impl FnOnce(FencingStatus) -> bo
 }
 
 /// Whether the node must be declared off before it can be removed. That is so if it is the only
-/// absent node, and the members have quorum without a majority in a cluster with a witness.
+/// absent node, and the members have quorum without a majority in a cluster with a witness. The
+/// absent node could otherwise still get quorum from that witness.
 pub(crate) fn is_needed_to_remove(common: &Common, name: &str) -> bool {
     let is_needed = |situation: Situation| {
         situation.quorate

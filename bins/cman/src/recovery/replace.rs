@@ -14,8 +14,9 @@ use crate::{
 use cman_tool_support::Failure;
 
 /// Declares the node `old` off, replaces it in the configuration, and invites the new machine.
-/// `confirm` asks the operator before the first change. `force` skips the wait for the witness, as
-/// described at [`Declaration::retire`].
+/// `confirm` asks the operator before the first change. If the members are not a majority, the
+/// command waits until the witness, a tie-breaker on shared storage, votes for them. `force` skips
+/// that wait.
 pub(crate) fn run(
     common: &Common,
     cluster: &Cluster,

@@ -16,6 +16,7 @@ pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
     let nodes = daemon.nodes()?.nodes;
     let fencing = daemon.fencing_status()?;
 
+    // The arbiter is the voter that is not a node, which may be a witness or another device.
     let has_witness_vote = diagnosis
         .as_ref()
         .and_then(|diagnosis| diagnosis.arbiter.as_ref())
@@ -35,6 +36,7 @@ pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
     });
     let absent = absent.into_iter().map(|node| {
         let unfenced = fencing.of(node.id).filter(|entry| entry.standing != Standing::Fenced);
+        // The period identifies this particular loss of the node, to which a fencing has to refer.
         let unfenced_period = unfenced.map(|entry| entry.period);
         AbsentNode { id: node.id, name: node.name, votes: node.votes, unfenced_period }
     });
@@ -46,6 +48,7 @@ pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
     } else if config.voting_witness().is_some() {
         Some(TieBreaker::Witness)
     } else if config.survivor_acts {
+        // One of two nodes gets quorum by fencing the other one.
         Some(TieBreaker::Fencing)
     } else {
         None
@@ -57,6 +60,7 @@ pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
         votes: members.iter().map(|node| node.votes).fold(0, u32::saturating_add),
         expected_votes: fencing.expected_votes,
         tie_breaker,
+        // Without the vote of the witness, the members would be short of quorum.
         rests_on_witness: has_witness_vote && quorum.votes == quorum.needed,
     })
 }

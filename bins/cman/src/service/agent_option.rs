@@ -43,7 +43,8 @@ pub(super) fn parse(text: &str) -> Result<Agent, Failure> {
     let words = words(text)?;
     let words: Vec<_> = words.iter().map(String::as_str).collect();
 
-    // pcs and crm put the name of the resource before its agent, which they write with a class.
+    // pcs and crm put the name of the resource, its `instance`, before the `name` of its agent,
+    // which they write with a class, as in `ocf:heartbeat:exportfs`.
     let is_agent = |word: &str| word.contains(':') && !word.contains('=');
     let (instance, name, rest) = match words.as_slice() {
         ["primitive", instance, name, rest @ ..] if !name.contains('=') => {
@@ -131,7 +132,7 @@ fn next_section<'a>(
 }
 
 /// Builds a parameter. A timeout with several units, such as `1m30s`, is converted to seconds,
-/// because nodes with release 0.4.0 could not read it.
+/// because nodes with release 0.4.0 understand only a single unit.
 fn parameter(name: &str, value: &str) -> (String, String) {
     let unit = value.trim_start_matches(|c: char| c.is_ascii_digit());
     let is_simple = ["", "ms", "msec", "s", "sec", "m", "min", "h", "hr"].contains(&unit.trim());
@@ -175,8 +176,8 @@ pub(crate) fn names_from_input(agent: &Agent) -> Vec<String> {
     asked.map(|(name, _)| name.clone()).collect()
 }
 
-/// Reads each value that is given as `-` from standard input, in the order of the names, and marks
-/// it as secret.
+/// Reads each value that is given as `-` from standard input, in the order of the names. It marks
+/// the value as secret, by adding its name to the list in the special parameter [`SECRET`].
 pub(crate) fn read_secrets(agent: &mut Agent, input: &mut Input) -> Result<(), Failure> {
     for name in names_from_input(agent) {
         agent.set(&name, Some(input.secret(&name)?));
@@ -204,6 +205,7 @@ mod tests {
     #[test]
     fn values_of_an_agent_stay_text() {
         let found = parse("ocf:my:app b=\"it's $HOME\n%i\" a=x=y#z c= d='e #f'").unwrap();
+        // The parameters are sorted by name.
         let values: Vec<_> = found.parameters.iter().map(|(_, value)| value.as_str()).collect();
         assert_eq!(
             (found.full_name().as_str(), values),
@@ -214,6 +216,7 @@ mod tests {
 
     #[test]
     fn the_spellings_of_pcs_and_crm_are_accepted() {
+        // Each case has the input, and the parameters that are printed after the agent's name.
         for (given, expected) in [
             ("ocf:Dummy", ""),
             ("ocf::heartbeat:Dummy", ""),

@@ -53,7 +53,8 @@ impl CheckKind {
 }
 
 impl Services<'_> {
-    /// Fails if a check of `new` differs from that of `old`, and cannot work.
+    /// Fails if a check of `new` differs from that of `old`, and cannot work. `snapshot` is the
+    /// present state of the nodes and the services.
     pub(super) fn try_check(
         &self,
         old: Option<&ServiceConfig>,
@@ -124,8 +125,8 @@ impl Services<'_> {
     ) -> Result<(), Failure> {
         let kind = kind.name();
         let name = trial.service.clone();
-        // The command would be sent in a lock request, which others can list, so it must not
-        // contain a password. A port is still tried.
+        // The question travels to the holder in a lock request, which other users can list. So a
+        // command with a password is left out of it. A port is still tried.
         let has_password =
             trial.command.as_ref().is_some_and(|command| secrets_within(command).next().is_some());
         if has_password {
@@ -153,6 +154,7 @@ impl Services<'_> {
 /// The program with which a command line begins. `None` if only running the line would show which
 /// one that is, or whether the line needs it.
 fn first_program(command: &str) -> Option<String> {
+    // In `a || b`, the check can pass even if `a` does not exist.
     if command.contains("||") {
         return None;
     }
@@ -164,14 +166,16 @@ fn first_program(command: &str) -> Option<String> {
         // Skip a negation, and assignments to variables.
         if word != "!" && !word.contains('=') {
             let is_plain = word.chars().all(|c| c.is_alphanumeric() || "/._+-".contains(c));
+            // The name has to fit into the note of the lock request that carries the question.
             return (is_plain && word.len() <= NOTE_BYTES_MAX).then_some(word);
         }
     }
     None
 }
 
-/// Whether a program may exist only while the service runs, because one of its steps, such as a
-/// mount, may provide it.
+/// Whether a program may exist only while the service runs, because one of its *steps* (its mounts,
+/// systemd units and so on) may provide it. Outside of the machine's own directories, any step
+/// might. Inside of them, only a mount that covers the program can.
 fn may_be_provided_by(service: &ServiceConfig, program: &str) -> bool {
     let is_below = |directory: &str| Path::new(program).starts_with(directory);
     let mounts_it = |step: &Step| matches!(step, Step::Mount(mount) if is_below(&mount.directory));

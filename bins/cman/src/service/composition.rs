@@ -24,7 +24,8 @@ pub(super) fn real_name(unit: &str) -> Option<String> {
     show.args(["show", "--value", "--property=Names", "--", unit]).stderr(Stdio::null());
     let names = String::from_utf8(show.output().ok()?.stdout).ok()?;
     let mut names = names.split_whitespace();
-    // A name with a backslash is printed in quotes.
+    // The real name comes first, and its aliases follow. A name with a backslash is printed in
+    // quotes, and is not used.
     let real = names.next().filter(|name| !name.starts_with('"'))?;
     names.any(|name| names_unit(unit, name)).then(|| real.to_owned())
 }
@@ -34,9 +35,11 @@ pub(super) fn names_unit(given: &str, unit: &str) -> bool {
     unit == given || unit.strip_suffix(".service") == Some(given)
 }
 
-/// Whether a line of an answer is relevant to this service. Advice that it follows already is not.
+/// Whether a line of an answer is relevant to this service. Advice that the service follows already
+/// is not.
 pub(super) fn applies(line: &Line, service: &ServiceConfig) -> bool {
     match line {
+        // A longer stop time has no effect on a service with fencing.
         Line::NeedsTime(_) => !service.fencing && service.stop_time <= STOP_TIME,
         Line::NeedsCheck(_) => service.check.is_none(),
         _ => true,
@@ -49,7 +52,8 @@ struct UnitsJson<'a> {
     remarks: Vec<String>,
 }
 
-/// The answers of the keepers, by the names of their nodes.
+/// The answers of the keepers, by the names of their nodes. A complete answer ends with
+/// [`Line::Done`].
 #[derive(Debug, Default)]
 pub(super) struct Description(Vec<(String, Vec<Line>)>);
 
@@ -140,8 +144,8 @@ impl Description {
         answer.with_fields(UnitsJson { units: self.units(), remarks: self.remarks() })
     }
 
-    /// Warnings for units that are taken out of a service. cman no longer blocks them, so those
-    /// that are enabled will start at boot.
+    /// Warnings for units that are taken out of a service. While a unit belongs to a service, only
+    /// cman can start it. That ends now, so those units that are enabled will start at boot.
     pub(super) fn after_removing(&self) -> Vec<String> {
         let clause = |line: &Line| match line {
             Line::Enabled(unit) => Some(format!(

@@ -48,12 +48,13 @@ impl Services<'_> {
         // The other node may have come back while the operator was reading the question.
         let choice = read()?;
 
-        // The other copy has to be distrusted first. Otherwise its node could start the service
-        // later, and would lose everything that this one has written by then.
+        // The other copy has to be marked as given up first. Otherwise its node could start the
+        // service later, and would lose everything that this one has written by then.
         let wall_seconds = cman_io::clock::wall().as_secs();
         self.change(|file| cman_edit::discard_copy(file, name, &choice.partner, wall_seconds))?;
 
-        // The keeper must have seen that change before it gets the permission to start.
+        // The keeper must have seen that change before it gets the permission to start. It answers
+        // the first question once it has this version of the configuration.
         let id = choice.copy.node;
         let version = Question::Version(self.configuration()?.config_version);
         for question in [version, Question::AcceptLoss(name.to_owned(), id)] {
@@ -72,7 +73,7 @@ impl Services<'_> {
         Ok(())
     }
 
-    /// Ends the distrust of a copy that was given up, once it is in sync again.
+    /// Removes the mark from a copy that was given up, once that copy is in sync again.
     pub(super) fn trust_resynchronized_copy(&self, service: &ServiceConfig) -> Result<(), Failure> {
         let Some(node) = service.discarded_copy else { return Ok(()) };
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };

@@ -24,8 +24,8 @@ use std::time::Duration;
 /// How often the locks are listed while jobs run.
 const JOB_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long `resume` waits for the node to become a standby. If it cannot run one of its services,
-/// the command takes this whole time.
+/// How long `resume` waits for the node to become a *standby*, which is a node that is ready to
+/// take a service over. If it cannot run one of its services, the command takes this whole time.
 const RESUME_WAIT_MAX: Duration = Duration::from_secs(3);
 
 const JOB_ADVICE: &str = "The node stays drained, and its jobs keep running. Repeat this with \
@@ -34,18 +34,19 @@ const JOB_ADVICE: &str = "The node stays drained, and its jobs keep running. Rep
 /// The locks that a node holds, without those of services.
 struct HeldLocks {
     jobs: Vec<ListedLock>,
-    /// A drain does not wait for these, because CTDB and programs that use the library may hold a
-    /// lock for ever.
+    /// A drain does not wait for these, because Samba's CTDB and programs that use cman's library
+    /// may hold a lock for ever.
     others: Vec<ListedLock>,
 }
 
 impl HeldLocks {
     fn read(daemon: &mut Connection, node: NodeId) -> Result<Self, Failure> {
         let mut held = daemon.locks()?;
+        // Only a granted lock has a token. The reserved names are those of services.
         held.retain(|lock| {
             lock.node == node && lock.token.is_some() && !lock.terms.name.is_reserved()
         });
-        // A job that drains its own node would wait for itself.
+        // A job that drains its own node would wait for itself, so its lock is not awaited.
         let own_token = enclosing_token();
         let is_awaited = |lock: &ListedLock| LockNote::of(lock).is_job && lock.token != own_token;
         let (jobs, others) = held.into_iter().partition(is_awaited);
@@ -76,7 +77,8 @@ impl Services<'_> {
         let id = node_names::node(&config, node)?;
         let mut daemon = self.common.connect_admin()?;
         let before = Snapshot::read(&mut daemon)?;
-        let answer = self.change(|file| cman_edit::drain_node(file, node, true))?;
+        let is_drained = true;
+        let answer = self.change(|file| cman_edit::drain_node(file, node, is_drained))?;
 
         let jobs = HeldLocks::read(&mut daemon, id)?.jobs;
         if !jobs.is_empty() && !self.common.json {
@@ -130,7 +132,8 @@ impl Services<'_> {
 
     /// `cman node resume`.
     pub(crate) fn resume(&self, node: &str) -> Result<Answer, Failure> {
-        let answer = self.change(|file| cman_edit::drain_node(file, node, false))?;
+        let is_drained = false;
+        let answer = self.change(|file| cman_edit::drain_node(file, node, is_drained))?;
         // The change is saved, so a failure to watch its effect is not a failure of the command.
         let _ignored = self.wait_until_standby(node);
         Ok(Answer { text: format!("{node} can run services again.\n").into_bytes(), ..answer })

@@ -30,10 +30,12 @@ pub(super) fn check(daemon: &mut Connection, service: &ServiceConfig) -> Result<
     }
 
     let config = cman_config::parse("the configuration in force", &daemon.configuration()?)?.config;
-    // A probe could be answered by one of the cluster's own services. The addresses of the
-    // configured ones are left out below. Those of a removed service are unknown, so nothing is
-    // probed while such a service is still stopping.
+    // The remaining test is a probe, which asks on the network whether any machine has the address.
+    // It could be answered by one of the cluster's own services. The addresses of the configured
+    // services are left out below. Those of a removed service are unknown, so nothing is probed
+    // while such a service is still stopping.
     let is_removed = |name: &str| config.services.iter().all(|other| other.name != name);
+    // A service has not stopped as long as some node holds its lock.
     let locks = daemon.service_locks()?;
     if reports::all(&locks)
         .any(|report| report.as_holder().is_some() && is_removed(report.service()))

@@ -1,10 +1,10 @@
 //! Asks the keepers of some nodes a question, and collects their answers (KP-16).
 //!
 //! The *keeper* is the program `cman-services`, which runs the services of a node. A command has no
-//! connection to it. Instead it publishes its question as requests for a lock with a unique name,
-//! which all nodes see and which are never granted. A keeper answers with requests of its own for
-//! that name, one for each [`Line`], and ends with [`Line::Done`]. The question vanishes when the
-//! command closes its session.
+//! connection to it. Instead the command publishes its question as requests for a lock with a
+//! unique name. All nodes see these requests, and they are never granted. A keeper answers with
+//! requests of its own for that name, one for each [`Line`], and ends with [`Line::Done`]. The
+//! question vanishes when the command closes its session.
 
 use crate::ui::Common;
 use cman_client::{LockSession, Socket};
@@ -37,6 +37,7 @@ pub(super) fn ask(
     }
 
     let mut daemon = common.connect_admin()?;
+    // The id of this node and the time make the name unique.
     let id = format!("{}.{}.", daemon.status()?.node.get(), cman_io::clock::now().as_nanos());
     let name = inquiry::name(&id).map_err(Failure::of)?;
     let mut session = LockSession::open(&common.run_dir, Socket::Admin, "cman")?;
@@ -45,6 +46,9 @@ pub(super) fn ask(
     }
 
     let began = Instant::now();
+    // A keeper must begin its answer within this time, and gets more time to finish it. A trial of
+    // the steps of a service, such as its mounts, has a longer limit, because it must not miss an
+    // idle keeper.
     let begin_timeout = if matches!(question, Question::Steps(_)) {
         TRIAL_BEGIN_TIMEOUT
     } else {

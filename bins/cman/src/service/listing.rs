@@ -40,6 +40,7 @@ pub(super) struct Snapshot {
     /// holder is never seen together with the status from the time of the former one.
     requests: Vec<ListedLock>,
     services: Vec<ServiceStatus>,
+    /// What the cluster is going to do next, such as retrying a start that has failed.
     forecast: Forecast,
     pub(super) is_quorate: bool,
 }
@@ -73,14 +74,16 @@ impl Snapshot {
         pausing.any(|failure| node.is_none_or(|node| node == failure.node))
     }
 
-    /// If units of the service were stopped during a maintenance, and are left stopped, returns the
-    /// holder and those units.
+    /// If systemd units of the service were stopped during a maintenance, and are left stopped,
+    /// returns the holder and those units.
     pub(super) fn paused_on(&self, service: &str) -> Option<(NodeId, Vec<String>)> {
         let holder = self.holder(service)?;
         let HolderState::Paused(units) = holder.state else { return None };
         Some((holder.node, units))
     }
 
+    /// The daemon has no status for a service that was removed from the configuration, and may
+    /// still be stopping. Its status is derived from the reports.
     pub(super) fn status(&self, service: &str) -> ServiceStatus {
         match self.services.iter().find(|status| status.name == service) {
             Some(status) => status.clone(),
@@ -88,6 +91,7 @@ impl Snapshot {
         }
     }
 
+    /// The states of the service's DRBD data, one for each node that has a copy.
     pub(super) fn copies(&self, service: &ServiceConfig) -> Vec<DataCopy> {
         drbd::copies(service, &self.requests)
     }
@@ -130,8 +134,8 @@ pub(crate) fn list(common: &Common) -> Result<Answer, Failure> {
         return Ok(Answer::new("There are no services. Add one with `cman service add`.\n", json));
     }
 
-    // The table leaves out a standby on which the last start has failed. The JSON keeps it, because
-    // the service can still be moved there.
+    // A standby is a node that could take the service over. The table leaves out one on which the
+    // last start has failed. The JSON keeps it, because the service can still be moved there.
     let diagnosis = daemon.diagnosis()?.unwrap_or_default();
     let shown: Vec<_> =
         rows.iter().map(|row| row.clone().with_dependable_standbys(&diagnosis, &nodes)).collect();

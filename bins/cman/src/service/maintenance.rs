@@ -71,9 +71,9 @@ impl Services<'_> {
         Ok(resumed)
     }
 
-    /// Waits until the keepers follow this version of the configuration (MT-02). Only those that
-    /// report on some service are asked. Any other keeper reads the configuration before it starts
-    /// anything (KP-11).
+    /// Waits until the keepers follow this version of the configuration (MT-02). Only those are
+    /// asked that have published their state for some service. Any other keeper reads the
+    /// configuration before it starts anything (KP-11).
     fn wait_for_keepers(&self, config: &Config) -> Result<(), Failure> {
         let mut daemon = self.common.connect_admin()?;
         loop {

@@ -68,6 +68,8 @@ impl<'a> Services<'a> {
         // An unknown name is reported by the change below.
         let config = self.configuration().ok();
         let existing = config.as_ref().and_then(|config| find(config, name).ok());
+        // Undo whatever holds the service back: a DRBD copy that was given up and is in sync again,
+        // the wait after a failure, and a stop during a maintenance.
         if let Some(service) = existing {
             self.trust_resynchronized_copy(service)?;
         }
@@ -83,7 +85,8 @@ impl<'a> Services<'a> {
                 self.conclude(Answer { messages: Vec::new(), ..change::unchanged() }, &[name], goal)
             }
             _ => {
-                let answer = self.change(|file| cman_edit::enable_service(file, name, true))?;
+                let enabled = true;
+                let answer = self.change(|file| cman_edit::enable_service(file, name, enabled))?;
                 self.conclude_start(answer, name)
             }
         }
@@ -91,7 +94,8 @@ impl<'a> Services<'a> {
 
     /// `cman service stop`.
     pub(crate) fn stop(&self, name: &str) -> Result<Answer, Failure> {
-        self.take_down(name, |file| cman_edit::enable_service(file, name, false))
+        let enabled = false;
+        self.take_down(name, |file| cman_edit::enable_service(file, name, enabled))
     }
 
     /// `cman service remove`.
@@ -99,8 +103,10 @@ impl<'a> Services<'a> {
         let before = self.configuration();
         let mut answer = self.take_down(name, |file| cman_edit::remove_service(file, name))?;
         answer.text = format!("Service {name} has been stopped and removed.\n").into_bytes();
-        // The keepers answer only after they have unblocked the units, so this also waits for that.
-        answer.messages.extend(self.unblocked(&before?, name, &[])?);
+        // The keepers answer only after they let others start the units again, so this also waits
+        // for that.
+        let kept_steps = [];
+        answer.messages.extend(self.unblocked(&before?, name, &kept_steps)?);
         Ok(answer)
     }
 
@@ -113,6 +119,8 @@ impl<'a> Services<'a> {
         let is_troubled =
             snapshot.holder_state(name).is_some_and(|state| state != HolderState::Running);
 
+        // If the holder is in trouble, all nodes are asked to retry. Otherwise only those are asked
+        // whose own report shows a problem.
         let nodes: Vec<_> = snapshot
             .reports(name)
             .iter()

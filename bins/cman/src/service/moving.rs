@@ -40,7 +40,8 @@ impl Services<'_> {
         let (after, _) = self.hand_over(&mut daemon, &config, service, target)?;
         let mut answer = after.report(answer, &[name]);
 
-        // With failback, the move does not last if the service prefers another node.
+        // `failback` returns a service to its preferred nodes, which are listed first in `nodes`.
+        // The move does not last if one of them comes before the new holder.
         let new_holder = after.status(name).node;
         let preferred = service.nodes.iter().take_while(|node| Some(**node) != new_holder);
         let preferred: Vec<_> = preferred.map(|node| after.name(*node)).collect();
@@ -97,7 +98,9 @@ impl Services<'_> {
         Ok((after, began.elapsed()))
     }
 
-    /// The first of these nodes that could start the service at this moment.
+    /// The first of these nodes that could start the service at this moment. The nodes are asked
+    /// about the service's systemd unit, if it has one. A node counts as ready unless it answers
+    /// with an obstacle.
     fn first_ready(
         &self,
         service: &ServiceConfig,

@@ -16,7 +16,8 @@ use cman_types::NodeId;
 use cman_verdict::words::listed;
 use std::collections::BTreeMap;
 
-/// The warning before a drain, if a service on that node has no standby.
+/// The warning before a drain, if a service on that node has no *standby*: another node that is
+/// ready to take it over.
 pub(crate) fn of_drain(common: &Common, node: &str) -> Option<String> {
     let (mut services, nodes) = read(common)?;
     let id = nodes.iter().find(|status| status.name == node)?.id;
@@ -64,7 +65,7 @@ pub(crate) fn overlap_alarms(diagnosis: &Diagnosis) -> BTreeMap<String, String> 
 
 fn read(common: &Common) -> Option<(Vec<ServiceStatus>, Vec<NodeStatus>)> {
     let mut daemon = common.connect_admin().ok()?;
-    let (services, _) = services::read(&mut daemon).ok()?;
+    let (services, _forecast) = services::read(&mut daemon).ok()?;
     Some((services, daemon.nodes().ok()?.nodes))
 }
 

@@ -2,9 +2,9 @@
 //! it.
 //!
 //! A service runs on the node that wins its lock. The preferred nodes get a head start in that race
-//! (KP-01), which is usually enough. But a busy node can miss it, and the lock then goes to another
-//! one. The command corrects that with an ordinary move, because nodes of all releases understand
-//! that.
+//! (KP-01), which is usually enough. But a busy node can be late all the same, and the lock then
+//! goes to another node. The command corrects that afterwards with an ordinary move, which nodes of
+//! all releases understand.
 
 use super::{Goal, Services, find, listing::Snapshot};
 use crate::ui::Answer;
@@ -25,7 +25,9 @@ impl Services<'_> {
         let began = Instant::now();
         let mut snapshot = self.wait(&mut daemon, &[name], Goal::Runs)?;
         let running_since = Instant::now();
-        // A move is a stop and a second start. It must not turn this success into a timeout.
+        // A move is a stop and a second start, so it is assumed to take twice as long as this
+        // start. It is skipped if less time is left, so that it does not turn this success into a
+        // timeout.
         let time_for_move = 2 * began.elapsed();
 
         // Each node gets one chance, so that the service does not keep moving to one that fails.
@@ -34,6 +36,7 @@ impl Services<'_> {
             let is_available = |node| snapshot.is_member(node) && !passed_over.contains(&node);
             match placement(service.preferred_nodes(), &snapshot.reports(name), is_available) {
                 Placement::Stay => break,
+                // A better node has not said yet whether it can run the service.
                 Placement::WaitFor(node) if running_since.elapsed() >= REQUEST_TIMEOUT => {
                     let target = snapshot.name(node);
                     self.tell([format!("The preferred node {target} is not ready to run {name}.")]);

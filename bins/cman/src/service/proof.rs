@@ -29,6 +29,7 @@ impl Proof {
             proved.push(format!("it has {}", addresses(service)));
         }
         if !service.steps.is_empty() {
+            // The steps are the service's mounts, systemd units and so on.
             proved.push("its steps have started".to_owned());
         }
         if let Some(check) = &service.check {
@@ -62,6 +63,7 @@ impl Proof {
     pub(super) fn add_connections(&mut self, node: &str, client: &str, answer: &[Line]) {
         for line in answer {
             match line {
+                // In this answer, a remark names an address to which the connection has succeeded.
                 Line::Remark(address) => {
                     self.proved.push(format!("{client} can connect to {address}"));
                     self.was_reached = true;

@@ -68,8 +68,8 @@ impl Services<'_> {
             self.tell(["No service needs to move.".to_owned()]);
         }
 
-        // The orders are stored last. A node stops being a standby for a moment when its place in
-        // an order changes, which could make a move fail.
+        // The orders are stored last. When a node's place in an order changes, it is not ready to
+        // take that service over for a moment, which could make a move fail.
         let store_orders = |file: &_| cman_edit::spread_failovers(file, &targets);
         let file = self.cluster.configuration()?.config;
         let has_new_orders = store_orders(&file)?.bytes != file.bytes();

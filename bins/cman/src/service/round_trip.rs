@@ -1,9 +1,9 @@
 //! `cman service test`: moves a service to each of its other nodes, and back to its *home*, the
 //! node on which it was running.
 //!
-//! This shows before a real failure whether every standby can run the service, and how long a move
-//! takes. After each move the nodes are asked for evidence that the service works there, which is
-//! collected in a [`Proof`].
+//! This shows before a real failure whether every *standby*, a node that would take the service
+//! over, can run it, and how long a move takes. After each move the nodes are asked for evidence
+//! that the service works there, which is collected in a [`Proof`].
 
 use super::{
     Services, find, inquiry,
@@ -39,9 +39,9 @@ struct Tested {
 #[derive(Default)]
 struct Route {
     standbys: Vec<NodeId>,
-    /// Why nodes are left out on purpose, such as drained ones.
+    /// Why nodes are left out on purpose, such as those that the operator has drained of all work.
     skipped: Vec<String>,
-    /// Why nodes cannot take it, although they should.
+    /// Why nodes cannot take the service, although they should.
     unable: Vec<String>,
 }
 
@@ -99,6 +99,7 @@ impl Services<'_> {
         for node in standbys.into_iter().chain([home]) {
             let from = snapshot.name(previous);
             let to = snapshot.name(node);
+            // A new context has a new deadline.
             let mover = Self::new(self.common, self.cluster.clone(), timeout);
             let moved = mover.hand_over(&mut daemon, &config, service, Some(node));
             let (after, time) = moved.map_err(|failure| {
@@ -130,14 +131,20 @@ impl Services<'_> {
         }))
     }
 
-    /// Finds out what is known about a service that has just started on a node.
-    fn examine(&self, service: &ServiceConfig, node: NodeId, name: &str) -> Result<Proof, Failure> {
+    /// Asks the node on which a service has just started whether the service uses its mounts.
+    fn examine(
+        &self,
+        service: &ServiceConfig,
+        node: NodeId,
+        node_name: &str,
+    ) -> Result<Proof, Failure> {
+        // A service that consists only of addresses has no mounts, so the answer would be empty.
         if service.steps.is_empty() {
-            return Ok(Proof::new(service, name, Some(&[])));
+            return Ok(Proof::new(service, node_name, Some(&[])));
         }
         let question = Question::MountUse(service.name.clone());
         let answers = inquiry::ask(self.common, &[node], &question)?;
-        Ok(Proof::new(service, name, answers.get(&node).map(Vec::as_slice)))
+        Ok(Proof::new(service, node_name, answers.get(&node).map(Vec::as_slice)))
     }
 
     /// Lets another node connect to the service's port, and returns its answer. The health

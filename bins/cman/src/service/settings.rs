@@ -36,10 +36,13 @@ use std::net::IpAddr;
 
 impl Services<'_> {
     pub(crate) fn add(&self, service: &NewService<'_>) -> Result<Answer, Failure> {
-        refuse_unused(service, None, &[])?;
+        let unset = [];
+        refuse_unused(service, None, &unset)?;
         // An invalid configuration is reported by the change below.
         let config = self.configuration().ok();
         let existing = config.as_ref().and_then(|config| find(config, service.name).ok());
+        // If the service exists, its OCF agents keep their instance names, so that repeating the
+        // command gives the same steps.
         let old_steps = existing.map_or(&[][..], |existing| &existing.steps);
         let steps =
             cman_edit::with_lasting_names(service.name, old_steps, &with_real_names(service.steps));
@@ -100,6 +103,7 @@ impl Services<'_> {
         let without =
             EditableFile::read(file.name(), &cman_edit::remove_service(&file, name)?.bytes)?;
         let added = preview(&without, &cman_edit::add_service(&without, given)?)?;
+        // These three fields are state that `add` has no options for, so they are not compared.
         let wanted = ServiceConfig {
             enabled: existing.enabled,
             spread_order: existing.spread_order.clone(),
@@ -212,10 +216,12 @@ impl Services<'_> {
         let new = find(&changed, name)?;
         self.tell(self.unblocked(config, name, &new.steps)?);
 
-        // Several steps are started through one generated unit, whose name does not change with
-        // them. Until the old steps have stopped, the node that runs them would still describe
-        // those.
+        // The operator is told which systemd units now make up the service. Several steps are
+        // started through one generated unit, whose name stays the same when they change. Until the
+        // old steps have stopped, the node that runs them would still describe those, so that has
+        // to wait.
         let tell_units_later = old.steps != new.steps && old.unit() == new.unit();
+        // The work of a service is what runs under its lock: its addresses and its steps.
         let has_other_work = Work::of(old) != Work::of(new);
         let has_other_nodes = old.nodes != new.nodes || old.admits_others != new.admits_others;
         if !tell_units_later && (has_other_work || has_other_nodes) {
@@ -223,9 +229,8 @@ impl Services<'_> {
         }
         self.end_back_off(name)?;
 
-        // Do not wait for a service that is paused for a maintenance. Nor for one that was not
-        // running well, if the change cannot cure that because it neither restarts it nor alters a
-        // check.
+        // Do not wait for a service that is paused for a maintenance. Nor for one that was already
+        // in trouble, unless the change may cure it by restarting it or by altering a check.
         let checks = |service: &ServiceConfig| {
             let check = service.check.as_ref().map(|check| (check.command.clone(), check.port));
             (check, service.ready.as_ref().map(|ready| ready.command.clone()))
@@ -284,9 +289,10 @@ fn preview(file: &EditableFile, edited: &Edited) -> Result<Config, Failure> {
     Ok(cman_config::parse(file.name(), &edited.bytes)?.config)
 }
 
-/// Adds advice to a refused change that gives an OCF agent an explicit instance name. cman does
-/// that by itself when an agent changes its position among the steps (KP-38), but it needs a higher
-/// feature level, which may be the reason for the refusal. `present` is the configuration in force.
+/// Adds advice to a refused change that gives an OCF agent an explicit instance name. cman adds
+/// such a name by itself when an agent changes its position among the steps (KP-38). But the name
+/// needs a higher *feature level*, the number that says which features the cluster may use, and
+/// that may be the reason for the refusal. `present` is the configuration in force.
 fn explain_instance_names(failure: Failure, new: &ServiceConfig, present: &Config) -> Failure {
     let is_named = |step: &Step| step.agent().is_some_and(|agent| agent.value(NAME).is_some());
     if present.feature_level >= FeatureLevel::AGENT_EXTENSIONS || !new.steps.iter().any(is_named) {

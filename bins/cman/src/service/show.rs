@@ -40,6 +40,7 @@ impl<'a> Settings<'a> {
         let mut nodes: Vec<_> = service.nodes.iter().filter_map(name).collect();
         let spread_order = service.spread_order.iter().filter_map(name).collect();
         let discarded_copy = service.discarded_copy.as_ref().and_then(name);
+        // The service may also run on the nodes that its list does not name.
         if service.admits_others {
             nodes.push(OTHER_NODES);
         }
@@ -109,6 +110,7 @@ impl<'a> Settings<'a> {
             (Kind::Nodes, _) => Some(self.nodes.join(",")),
             // The line of each address includes its interface.
             (Kind::Interface, _) => None,
+            // A flag is shown only if it is set.
             (Kind::Flag, Some(Value::Switch(false))) | (_, None) => None,
             (_, Some(Value::Text(text))) => Some(one_line(text)),
             (_, Some(Value::Time(time))) => Some(format!("{}s", time.as_secs())),
@@ -135,6 +137,8 @@ impl Services<'_> {
 
         let mut lines = vec![service.sentence() + "."];
         lines.extend(settings.lines());
+        // A standby is a node that could take the service over. Those on which its last start has
+        // failed are left out.
         let standby = service.clone().with_dependable_standbys(&diagnosis, &snapshot.nodes).standby;
         if !standby.is_empty() {
             lines.push(format!("Standby: {}.", standby.join(", ")));

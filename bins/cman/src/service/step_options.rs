@@ -45,8 +45,8 @@ pub(super) fn text(step: &Step) -> String {
 ///
 /// The `given` steps replace the old ones of the same kinds, and the kinds in `unset` are removed.
 /// Steps of other kinds stay, so that a new `--unit` does not start without its mount. If any stay,
-/// the given steps must match the replaced ones in number and order of kinds, and take their
-/// places.
+/// the given steps take the places of the replaced ones, so both must have the same sequence of
+/// kinds.
 pub(super) fn merge(old: &[Step], given: &[Step], unset: &[&str]) -> Result<Vec<Step>, Failure> {
     let mut steps: Vec<_> =
         old.iter().filter(|step| !unset.contains(&step.kind())).cloned().collect();
@@ -84,6 +84,8 @@ mod tests {
             let kind = |word: &str| if word.contains(':') { "mount" } else { "unit" };
             list.split_whitespace().map(|word| parse(kind(word), word).unwrap()).collect()
         };
+        // The service has a mount, followed by the unit `a`. The second argument is the kinds to
+        // unset.
         let merged = |given, unset| merge(&steps("/d:/m a"), &steps(given), unset).ok();
 
         // The unit is replaced, and the mount stays.

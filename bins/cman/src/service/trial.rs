@@ -23,8 +23,8 @@ use cman_service::{
 use cman_tool_support::Failure;
 use cman_types::{FeatureLevel, NodeId};
 
-/// The nodes that could get a service now: the members for which it is meant, unless they are
-/// drained.
+/// The nodes that could get a service now: the members for which it is meant, unless the operator
+/// has drained them of all work.
 pub(super) fn present_nodes(
     service: &ServiceConfig,
     config: &Config,
@@ -67,6 +67,7 @@ impl Services<'_> {
     ) -> Result<(), Failure> {
         self.try_check(Some(old), new, config, snapshot)?;
 
+        // The steps are tried if they are new, or if other nodes may have to run them.
         if (&old.steps, &old.nodes, old.admits_others)
             != (&new.steps, &new.nodes, new.admits_others)
         {
@@ -74,6 +75,7 @@ impl Services<'_> {
         }
 
         if snapshot.holder(&new.name).is_some() && change_restarts(old, new, config, snapshot) {
+            // A restart must not start units that the operator has stopped for a maintenance.
             snapshot.refuse_paused(&new.name)?;
             self.try_addresses_and_unit(new, config, snapshot)?;
         }
@@ -90,8 +92,8 @@ impl Services<'_> {
         snapshot: &Snapshot,
     ) -> Result<(), Failure> {
         let Some(trial) = Trial::of(service, config) else { return Ok(()) };
-        // DRBD keeps a copy of the data on each of two nodes. If one is new, both nodes must
-        // answer.
+        // DRBD keeps a copy of the data on each of two nodes. If the change adds a copy, both nodes
+        // must answer, even an absent one.
         let has_new_copy = copies::has_new_copy(old, service);
         let nodes = if has_new_copy {
             service.nodes.clone()
@@ -171,6 +173,8 @@ impl Services<'_> {
         let nodes = present_nodes(service, &config, &snapshot);
         let reports = snapshot.reports(name);
 
+        // With these three roles, something keeps the node from even trying. As there is no
+        // candidate (see below), any other report means that the node has failed.
         let has_failed = |&node: &NodeId| {
             reports.iter().any(|report| {
                 let has_not_tried = matches!(
@@ -180,6 +184,7 @@ impl Services<'_> {
                 report.node() == node && !has_not_tried
             })
         };
+        // A candidate is a node that is willing to run the service.
         Ok(StepList::new(name, &service.steps).is_some()
             && snapshot.is_quorate
             && has_no_candidate(&snapshot, name)
@@ -201,6 +206,7 @@ impl Services<'_> {
             obstacles.push("all its nodes are absent or drained".to_owned());
         }
 
+        // An address cannot be tried if its interface may appear only when the steps run.
         let work = Work::of(service);
         let addresses = service
             .addresses

@@ -1,8 +1,9 @@
 //! Builds the command line that undoes a `cman service set` after which the service has failed.
 //!
-//! It compares the service's settings before and after the change. The command is only printed, and
-//! may end up in the logs of scripts. So it has `-` in place of each secret (KP-39), which tells
-//! `cman` to read that value from standard input.
+//! It compares the service's settings before and after the change. These include its *steps*: DRBD
+//! resources, mounts, systemd units and OCF agents. The command is only printed, and may end up in
+//! the logs of scripts. So it has `-` in place of each secret (KP-39), which tells `cman` to read
+//! that value from standard input.
 
 use super::{
     agent_option::{self, FROM_INPUT},
@@ -163,6 +164,8 @@ mod tests {
     /// The passwords in the check and in the agent's parameters have changed (KP-39).
     #[test]
     fn the_command_has_no_secret() {
+        // `word` is the password. `cman_secret` marks `options` as secret, and `passwd` is secret
+        // by its name.
         let version = |word: &str| {
             let text = format!(
                 "<cluster name='a' config_version='1' feature_level='4'><clusternodes>

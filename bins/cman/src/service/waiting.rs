@@ -122,6 +122,7 @@ impl Goal<'_> {
     }
 
     pub(super) fn is_reached(self, snapshot: &Snapshot, name: &str) -> bool {
+        // Each new grant of the lock has a greater token.
         let token = |snapshot: &Snapshot| snapshot.holder(name).map(|holder| holder.token);
         match self {
             Self::Runs | Self::RunsAfterRestart => {
@@ -141,6 +142,7 @@ pub(super) fn has_no_candidate(snapshot: &Snapshot, name: &str) -> bool {
     status.state == ServiceState::Down && status.node.is_none() && status.standby.is_empty()
 }
 
+/// Whether the holder reports a problem that is worth telling the waiting operator about.
 fn is_delayed(snapshot: &Snapshot, name: &str) -> bool {
     matches!(
         snapshot.holder_state(name),
@@ -156,12 +158,15 @@ fn is_delayed(snapshot: &Snapshot, name: &str) -> bool {
 /// Whether further waiting is pointless: the holder cannot stop the service, its restart has
 /// failed, or no node is left that might run it in good health.
 fn has_failed(snapshot: &Snapshot, name: &str, goal: Goal<'_>) -> bool {
+    // A standby is a candidate that does not hold the lock.
     let has_no_standby =
         snapshot.status(name).standby.is_empty() && have_all_reported(snapshot, name);
     match snapshot.holder_state(name) {
         Some(HolderState::Stuck(_)) => true,
         Some(HolderState::Paused(_)) => matches!(goal, Goal::RunsAfterRestart),
         Some(HolderState::Unhealthy(_)) => {
+            // The service may still move to a node on which it has not failed yet. And bad health
+            // does not keep it from stopping.
             let has_untried_node = snapshot.reports(name).untried().next().is_some();
             !has_untried_node && have_all_reported(snapshot, name) && !matches!(goal, Goal::Gone)
         }
@@ -170,8 +175,9 @@ fn has_failed(snapshot: &Snapshot, name: &str, goal: Goal<'_>) -> bool {
 }
 
 /// Whether each member for which a service is meant has reported on it. The status lists an
-/// obstacle for each such member that cannot run it, which includes those that have not reported
-/// yet. So each obstacle must be backed by a report in which that node declines.
+/// *obstacle* for each such member that is not a candidate, either because it declines or because
+/// it has not reported yet. So all have reported if each node with an obstacle has a report in
+/// which it declines.
 fn have_all_reported(snapshot: &Snapshot, name: &str) -> bool {
     let reports = snapshot.reports(name);
     let declines =

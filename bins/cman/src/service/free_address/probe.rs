@@ -107,14 +107,17 @@ fn solicitation(address: Ipv6Addr) -> Vec<u8> {
     // A sum in ones' complement is a sum modulo 0xffff.
     let [.., checksum_high, checksum_low] = (!(words.sum::<u32>() % 0xffff)).to_be_bytes();
 
+    // The zeros are the traffic class, the flow label, and the high byte of the payload length.
     let ip_header: &[u8] = &[VERSION_6, 0, 0, 0, 0, PAYLOAD_BYTES, ICMPV6, HOP_LIMIT];
     let source = Ipv6Addr::UNSPECIFIED.octets();
+    // The zeros are the code, and four reserved bytes.
     let icmp_header = [SOLICITATION, 0, checksum_high, checksum_low, 0, 0, 0, 0];
     [ip_header, &source, &group, &icmp_header, &target].concat()
 }
 
 fn wait_for_answer(receiver: &OwnedFd, address: IpAddr) -> io::Result<Option<Mac>> {
     let began = Instant::now();
+    // The buffer holds all fields that are examined. The rest of a longer frame is dropped.
     let mut frame = [0; 128];
     while let Some(left) =
         ANSWER_TIMEOUT.checked_sub(began.elapsed()).filter(|left| !left.is_zero())

@@ -56,6 +56,7 @@ fn bits(address: IpAddr) -> u128 {
 }
 
 impl Subnet {
+    /// Two addresses are in the same subnet if they differ only in the bits of the host mask.
     fn contains(&self, address: IpAddr) -> bool {
         (bits(self.address) ^ bits(address)) <= self.host_mask
     }

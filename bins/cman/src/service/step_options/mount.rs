@@ -58,7 +58,8 @@ pub(super) fn parse(text: &str) -> Result<Mount, Failure> {
 
 /// The value of the option that gives this mount.
 pub(super) fn text(mount: &Mount) -> String {
-    // As in fstab, `\134` is the octal escape for a backslash, and `\072` for a colon.
+    // As in fstab, `\134` is the octal escape for a backslash, and `\072` for a colon. Backslashes
+    // are escaped only in a path that `parse` would otherwise read differently.
     let [device, directory] = [&mount.device, &mount.directory].map(|path| {
         let is_ambiguous = Mount::unescape(path) != *path;
         if is_ambiguous { path.replace('\\', "\\134") } else { path.clone() }
@@ -88,6 +89,7 @@ fn colon_fields(text: &str) -> Option<Fields<'_>> {
 
 /// Splits a line of fstab. Its last two fields are for `dump` and `fsck`, and are ignored.
 fn fstab_fields(text: &str) -> Option<Fields<'_>> {
+    // The source ends at the first blank before a slash, where the directory begins.
     let blank = [" /", "\t/"].iter().filter_map(|start| text.find(start)).min()?;
     let source = text[..blank].trim();
     // In `/dev/a:/srv/b /c`, the blank belongs to the directory.
@@ -113,6 +115,7 @@ fn refuse_network_source(fields: &Fields<'_>) -> Result<(), Failure> {
     let usual_type = if is_nfs_source(source) {
         "nfs"
     } else if source.starts_with("//") && !source.starts_with("//dev/") {
+        // A CIFS share is `//HOST/NAME`, but `//dev/...` is a device with a doubled slash.
         "cifs"
     } else {
         return Ok(());
