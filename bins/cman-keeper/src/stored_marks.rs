@@ -18,7 +18,7 @@ use std::{
 
 /// The service has failed to stop, and this machine has asked to be fenced for that. A service may
 /// cause only one such fencing until it has recovered (KP-44). Other nodes remember the fencing
-/// too, but none of them may be running.
+/// too, but they may all be down when this machine returns.
 pub(crate) const FAILED_STOPS: &str = "failed-stops";
 /// The last start of the service has failed here (KP-17).
 pub(crate) const FAILED_STARTS: &str = "failed-starts";

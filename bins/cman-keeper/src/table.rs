@@ -1,10 +1,12 @@
 //! The thread that polls the daemon's table of lock requests, because no event reports changes to
 //! it.
 //!
-//! The table has the requests of all nodes, so it shows which other nodes could take a service
-//! over. It also serves as a mailbox. A `cman` command asks the keepers of all nodes a *question*,
-//! such as whether a unit exists, by requesting a lock with a special name. Each keeper answers
-//! with requests of its own, one for each line of its answer (KP-16).
+//! On each node, this program (the *keeper*) requests a cluster-wide lock for each service, and
+//! runs the service while it holds that lock. The table has the requests of all nodes, so it shows
+//! which other nodes could take a service over. It also serves as a mailbox. A `cman` command asks
+//! the keepers of all nodes a *question*, such as whether a unit exists, by requesting a lock with
+//! a special name. Each keeper answers with requests of its own, one for each line of its answer
+//! (KP-16).
 
 mod examinations;
 
@@ -110,8 +112,10 @@ impl Table {
     /// Publishes the version of the configuration on which the main thread has acted.
     pub(crate) fn set_version(&self, version: Option<u64>) {
         *self.version.lock() = version;
-        // Begin to poll as soon as the configuration is known, whatever its feature level. A
-        // command can then ask first, and need not raise the level for a change that is refused.
+        // Begin to poll as soon as the configuration is known, even if its *feature level*, which
+        // says what the cluster may use, does not allow services yet. A command that adds the first
+        // service can then ask before it raises the level, and leaves the level alone if the
+        // service is refused.
         let is_idle = *self.interest.lock() == Interest::Nothing;
         if is_idle && version.is_some() {
             self.set_interest(Interest::RareQuestions);
@@ -152,11 +156,14 @@ impl Reader {
         loop {
             if self.interest() == Interest::QuestionsAndPeers {
                 let locks = daemon.service_locks()?;
+                // A *partner* is the other node of a service with DRBD.
                 let partners = PartnerView::all(&locks, own_node);
                 self.outbox.send(Message::Peers { peers: peers(&locks, own_node), partners });
             }
 
             let requests = daemon.locks_below(inquiry::PREFIX)?;
+            // The same prefix carries *notices* to all keepers, such as that quorum is about to
+            // end.
             let notices = Notices::of(&requests, own_node);
             if last_notices.as_ref() != Some(&notices) {
                 self.outbox.send(Message::Notices(last_notices.insert(notices).clone()));
@@ -171,7 +178,8 @@ impl Reader {
                 }
             }
 
-            // A node without quorum has no tenure to wait for, and says so in its answer.
+            // Hold the answers back while the quorum is too young. A node without quorum does not
+            // wait, and says in its answer that it has none.
             let tenure = lease.quorate_since().map(|since| clock::now().since(since));
             if tenure.is_none_or(|tenure| tenure >= TENURE_MIN) {
                 let version = *self.version.lock();
@@ -201,6 +209,8 @@ impl Reader {
         let (reply, lines) = channel();
         let mut version = None;
         match question {
+            // The command waits for this keeper to act on a new configuration. The answer is empty,
+            // and `follow` holds it back until then.
             Question::Version(awaited) => {
                 version = Some(awaited);
                 reply.send(Vec::new())?;
@@ -231,6 +241,7 @@ impl Reader {
             Question::Retry(service) => {
                 self.outbox.send(Message::Requested { service, input: Input::Retry, reply })
             }
+            // The operator accepts that DRBD starts with outdated data, but only on the named node.
             Question::AcceptLoss(service, node) if node == own_node => {
                 let input = Input::Drbd(DrbdInput::AcceptLoss);
                 self.outbox.send(Message::Requested { service, input, reply })
@@ -245,7 +256,8 @@ impl Reader {
 }
 
 impl Answer {
-    /// Publishes the lines if they have arrived, or an obstacle if the deadline has passed.
+    /// Publishes the lines if they have arrived, or an *obstacle*, which is a line that reports a
+    /// problem, if the deadline has passed.
     fn complete(&mut self, name: &LockName, is_quorate: bool) -> Result<()> {
         // Reading events also flushes the lines that did not fit into the socket earlier.
         while self.session.next_event(Some(Duration::ZERO))?.is_some() {}

@@ -14,7 +14,8 @@ const JOURNAL_DELAY: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_secs(10);
 const OUTPUT_BYTES_MAX: usize = 16 * 1024;
 
-/// Reads the log in the background. It arrives as [`Message::LogRead`] with this number.
+/// Reads the log in the background. It arrives in `outbox` as [`Message::LogRead`], with `number`,
+/// by which the caller recognizes its request.
 pub(crate) fn start(number: u64, unit: String, outbox: &Outbox) -> io::Result<()> {
     let outbox = outbox.clone();
     let cancel = Waker::new()?;
@@ -41,5 +42,6 @@ fn read(unit: &str, cancel: &Waker) -> String {
         starts_daemons: false,
     };
     let (_status, newest_first) = child::run(&mut command, options);
+    // No secrets are known here, but `hide` also masks whatever looks like a password.
     child::hide(&newest_first, iter::empty()).lines().rev().collect::<Vec<_>>().join("\n")
 }

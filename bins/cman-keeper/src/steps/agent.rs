@@ -2,7 +2,9 @@
 //! Pacemaker. The agent gets the action as its argument and its parameters in the environment, and
 //! answers with its exit status.
 //!
-//! A service is a list of *steps* that start in order, and an agent is one kind of step.
+//! A service is a list of *steps* that start in order, and an agent is one kind of step. Its start
+//! and stop run in a generated systemd unit. The *keeper*, which is the program that runs the
+//! services of this node, calls the other actions.
 
 use super::Result;
 use crate::{
@@ -135,6 +137,7 @@ impl<'a> Caller<'a> {
 
     /// Runs an action of the agent, and returns its output.
     pub(super) fn call(&self, action: Action) -> std::result::Result<String, Failure> {
+        // The parameter `trace_ra` makes the agent write a debug trace of each action.
         if self.agent.value("trace_ra").is_some() {
             create_trace_directory(Path::new(
                 self.agent.value("trace_dir").unwrap_or(TRACE_DIRECTORY),
@@ -152,7 +155,9 @@ impl<'a> Caller<'a> {
 
         // Only the metadata is parsed. Other output goes into messages, so its secrets are masked.
         if action != Action::Metadata {
-            output = child::hide(&Mask::of([self.agent]).apply(&output), iter::empty());
+            let masked = Mask::of([self.agent]).apply(&output);
+            // No further secrets are known, but `hide` also masks whatever looks like a password.
+            output = child::hide(&masked, iter::empty());
         }
         if matches!(action, Action::Start | Action::Stop) {
             let skipped = output.lines().count().saturating_sub(LOGGED_LINES_MAX);
@@ -186,11 +191,12 @@ impl<'a> Caller<'a> {
     /// whether a systemd unit or the keeper calls it.
     fn command(&self, action: Action, timeout: Duration) -> Command {
         let mut command = Command::new(self.agent.path());
-        // Agents recognize a probe by the interval 0.
+        // Agents recognize a probe by the interval 0, so a monitor has to report another one.
         let interval_ms = if action == Action::Monitor { "10000" } else { "0" };
         command.arg(action.name()).env_clear().env("PATH", PATH);
 
         for (name, value) in &self.agent.parameters {
+            // A parameter with this prefix sets a plain environment variable.
             if let Some(variable) = name.strip_prefix(ENVIRONMENT_PREFIX) {
                 command.env(variable, value);
             } else if action != Action::Metadata {
@@ -198,7 +204,8 @@ impl<'a> Caller<'a> {
                 command.env(format!("OCF_RESKEY_{name}"), value);
             }
         }
-        // Agents that do not use the shell library read the depth from this variable.
+        // Agents that do not use the shell library read the *depth*, which says how thorough a
+        // monitor is, from this variable without the prefix `OCF_RESKEY_`.
         if action == Action::Monitor
             && let Some(depth) = self.agent.value(CHECK_LEVEL)
         {

@@ -35,7 +35,7 @@ pub(super) struct Device {
     pub(super) path: String,
     /// `MAJOR:MINOR`
     pub(super) number: String,
-    /// Present once the service has mounted it.
+    /// Present once the service has mounted the device.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     mounted: Option<Mounted>,
 }
@@ -105,12 +105,16 @@ impl Device {
         {
             return match entry.btrfs_uuid() {
                 Some(uuid) => uuid == own_uuid,
-                // The entry's UUID is unknown if the table names a device that no longer exists.
+                // The entry's UUID is unknown if the table names a device that no longer exists. A
+                // matching number then counts while the btrfs is still mounted, because the kernel
+                // cannot have reused that number yet.
                 None if recorded.is_some() => btrfs::is_mounted(&own_uuid),
                 None => *source == self.path,
             };
         }
 
+        // For other file systems, the source in the table decides. It must be the one that was
+        // recorded or, if the entry's number is virtual, a path of this device.
         if recorded.is_some_and(|recorded| recorded.source == *source) {
             return true;
         }
@@ -134,7 +138,9 @@ impl Device {
         self.recorded_btrfs_uuid().is_some_and(btrfs::is_mounted)
     }
 
-    /// The values of `MAJOR:MINOR` by which its files can be recognized even without a mount.
+    /// The values of `MAJOR:MINOR` by which the files on this device can be recognized even without
+    /// a mount. The virtual numbers of a btrfs count only while it is mounted somewhere, because
+    /// the kernel reuses them afterwards.
     pub(super) fn file_numbers(&self) -> Vec<String> {
         let mut numbers = vec![self.number.clone()];
         if let Some(mounted) = &self.mounted
@@ -174,8 +180,9 @@ impl Device {
     }
 }
 
-/// Whether a path leads to DRBD. A standby must not open such a device: DRBD 8.4 refuses that, and
-/// with DRBD 9 it keeps the other node from becoming primary (DR-03).
+/// Whether a path leads to DRBD. A node that is not running the service must not open such a
+/// device: DRBD 8.4 refuses that, and with DRBD 9 it keeps the other node from becoming primary
+/// (DR-03).
 pub(crate) fn is_on_drbd(path: &str) -> bool {
     Device::find(path)
         .is_ok_and(|device| device.is_some_and(|device| device.drbd_minor().is_some()))
@@ -191,6 +198,7 @@ pub(super) fn perform(program: &str, arguments: &[&str], cancel: &Waker) -> Resu
     if status == 0 {
         return Ok(());
     }
+    // No secrets are known here, but `hide` also masks whatever looks like a password.
     let errors = child::hide(&errors, [].into_iter());
     let first_line = errors.lines().next().map(|line| one_line(line.trim_end_matches('.')));
     Err(first_line.unwrap_or_else(|| format!("{program} returned {status}")))

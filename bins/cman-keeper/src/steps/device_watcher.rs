@@ -22,7 +22,8 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const CONTAINER_MARK: &str = "/run/systemd/container";
 
 /// The handle of the polling thread, which ends when this is dropped. It is a separate thread
-/// because a disk may hang, and a slow agent must not delay it.
+/// because a disk may hang, and because other work, such as a slow OCF agent, must not delay the
+/// polling.
 #[derive(Debug)]
 pub(super) struct DeviceWatcher {
     /// Each result describes a use of a device, or is `None` if all devices are free.
@@ -32,7 +33,7 @@ pub(super) struct DeviceWatcher {
 }
 
 impl DeviceWatcher {
-    /// Watches the devices that these steps mount. `waker` is woken for the first result, and
+    /// Watches the devices of the mounts in `list`. `waker` is woken for the first result, and
     /// whenever the result changes.
     pub(super) fn start(list: &StepList, waker: Waker) -> io::Result<Self> {
         let devices: Vec<_> = list.mounts().map(|mount| mount.device.clone()).collect();
@@ -57,7 +58,7 @@ impl DeviceWatcher {
         Ok(Self { results, _alive: alive })
     }
 
-    /// The latest result, if there is a new one.
+    /// The latest result, if there is a new one. `Some(None)` means that all devices are free.
     pub(super) fn take_update(&self) -> Option<Option<String>> {
         self.results.try_iter().last()
     }
@@ -67,7 +68,8 @@ impl DeviceWatcher {
 pub(super) fn use_of(name: &str) -> Option<String> {
     let device = Device::find(name).ok()??;
     // The cheap test comes first, because the search for a user reads the files of all processes. A
-    // DRBD device is skipped, because the test opens it, which a standby must not do.
+    // DRBD device is skipped, because the test opens it, which only the node that runs the service
+    // may do.
     if is_on_drbd(name) || !device.is_busy() {
         return None;
     }

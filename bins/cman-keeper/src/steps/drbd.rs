@@ -1,5 +1,6 @@
 //! The step of a service that makes its DRBD resource primary, and secondary again (DR-03). Whether
-//! this node's copy of the data is current enough has been decided before the step starts.
+//! this node's copy of the data is current enough has been decided before the step starts, by the
+//! *keeper*: the program that runs the services of this node.
 //!
 //! This file also has the step's *trial*: a test without side effects, by which a command can
 //! refuse a configuration that would not work (DR-02).
@@ -27,7 +28,8 @@ pub(super) fn find(resource: Resource<'_>) -> Result<Finding> {
     Ok(if resource.is_primary()? { Finding::Running } else { Finding::Stopped })
 }
 
-/// Makes the resource primary. Retries while DRBD still believes that its peer is connected.
+/// Makes the resource primary. After a crash of the former primary, DRBD refuses that for as long
+/// as it believes that this peer is connected, so a failure is retried in that state.
 pub(super) fn promote(resource: Resource<'_>, run_dir: &Path) -> Result<()> {
     let end = clock::now() + PROMOTION_TIMEOUT;
     loop {
@@ -58,8 +60,8 @@ fn check_own_disk(resource: Resource<'_>) -> Result<()> {
 }
 
 /// Makes the resource secondary, even if it already appears to be. A promotion that is waiting for
-/// the fence-peer handler still shows as secondary, and the command succeeds only when that
-/// promotion has ended.
+/// the fence-peer handler still shows as secondary, and could complete after this stop. The command
+/// to demote succeeds only when such a promotion has ended.
 pub(super) fn demote(resource: Resource<'_>) -> Result<()> {
     let end = clock::now() + DEMOTION_TIMEOUT;
     loop {
@@ -97,7 +99,8 @@ pub(super) fn try_out(
         }
         return Ok(problems);
     };
-    // The kernel's settings follow from the file, so the same mistake would be listed twice.
+    // The running resource has its settings from DRBD's configuration file. So they are checked
+    // only if that file has no problem, or the same mistake would be listed twice.
     if problems.is_empty() {
         problems = resource.running_problems()?;
     }

@@ -1,10 +1,11 @@
 //! The *steps* of a service: a DRBD resource, mounts, OCF agents and units that start in order and
 //! stop in reverse.
 //!
-//! For each step that is not a systemd unit itself, the keeper generates a unit that runs
-//! `cman-services step`. Before a step starts, it gets a *trace*: a file that says that the step
-//! may be running, and that only a verified stop removes. A *probe* examines a step that should not
-//! be running, and a *monitor* examines one that should. `docs/spec/steps.md` has the rules.
+//! The *keeper* is this program, which runs the services of one node. For each step that is not a
+//! systemd unit itself, it generates a unit that runs `cman-services step`. Before a step starts,
+//! it gets a *trace*: a file that says that the step may be running, and that only a verified stop
+//! removes. A *probe* examines a step that should not be running, and a *monitor* examines one that
+//! should. `docs/spec/steps.md` has the rules.
 //!
 //! | module | content |
 //! |---|---|

@@ -72,7 +72,8 @@ pub(super) fn is_mounted(mount: &Mount, device: &Device) -> Result<bool> {
 /// activated the layer, because the effect of a unit or an unknown agent cannot be told apart then.
 pub(crate) fn unsafe_storage(list: &StepList, index: usize, is_running: bool) -> Option<String> {
     let Step::Mount(Mount { device: name, .. }) = &list.steps[index] else { return None };
-    if is_running && list.is_prepared(index) {
+    let has_earlier_activator = list.is_prepared(index);
+    if is_running && has_earlier_activator {
         return None;
     }
 
@@ -81,6 +82,7 @@ pub(crate) fn unsafe_storage(list: &StepList, index: usize, is_running: bool) ->
         earlier.any(|step| matches!(step, Step::Agent(agent) if layer.is_activated_by(agent)))
     };
     let layers = Device::find(name).ok()??.exclusive_layers();
+    // DRBD is exempt here, because `Mounter::examine` refuses it unless a DRBD step comes first.
     let is_unsafe = |layer: &&Layer| !matches!(layer, Layer::Drbd { .. }) && !has_agent(layer);
     let layer = layers.iter().find(is_unsafe)?;
     Some(format!(
@@ -166,7 +168,8 @@ impl Mounter<'_> {
     }
 
     /// Fails if `/etc/fstab` lists the device or the directory, because a boot or a unit could then
-    /// mount it without the lock. `findmnt` also recognizes a device by its label.
+    /// mount it while another node is running the service. `findmnt` also recognizes a device by
+    /// its label.
     fn check_fstab(&self) -> Result<()> {
         let Mount { device, directory, .. } = self.mount;
         for (option, path) in [("--source", device), ("--mountpoint", directory)] {
@@ -178,7 +181,8 @@ impl Mounter<'_> {
     }
 
     /// Fails unless the device contains the configured type of file system. A device that does not
-    /// exist yet is not checked, nor is a DRBD device, which a standby must not open.
+    /// exist yet is not checked, nor is a DRBD device, which only the node that runs the service
+    /// may open.
     pub(super) fn check_content(&self) -> Result<()> {
         let name = &self.mount.device;
         let Some(device) = Device::find(name)? else { return Ok(()) };
@@ -244,7 +248,9 @@ impl Mounter<'_> {
                 None => break Err(format!("{name} does not exist")),
             }
         };
-        // An error from the examination is preferred, because it is more specific.
+        // If the mount is unsafe, the examination fails. Its error is preferred to that of the
+        // wait, because it is more specific: it names the directory on which a busy device is
+        // mounted.
         self.examine(&table()?).and(device)
     }
 

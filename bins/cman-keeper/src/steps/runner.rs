@@ -1,8 +1,9 @@
 //! Starts, stops and examines one *step* of a service: a mount, an OCF agent or a DRBD resource.
 //!
 //! systemd starts and stops a step through a generated unit, which runs `cman-services step`. The
-//! keeper uses the same code to *monitor* a step that should be running, to *probe* one that should
-//! not, and to repeat a stop that has failed.
+//! *keeper*, which is the program that runs the services of this node, uses the same code to
+//! *monitor* a step that should be running, to *probe* one that should not, and to repeat a stop
+//! that has failed.
 //!
 //! Before a step starts, it gets a [`Trace`]: a file that says that it may be running. Only a
 //! verified stop removes the trace, and the service cannot move to another node until then (KP-31).
@@ -115,6 +116,7 @@ impl Runner {
             (Operation::Probe | Operation::Monitor, Step::Drbd(name)) => {
                 drbd::find(self.resource(name))
             }
+            // A step that is a systemd unit has no trace, so `stop` does nothing for it.
             (Operation::Stop, _) | (_, Step::Unit(_)) => self.stop().map(|()| Finding::Stopped),
         };
         finding.unwrap_or_else(|problem| Finding::Problem(one_line(&problem)))
@@ -123,7 +125,8 @@ impl Runner {
     fn probe_agent(&self, agent: &Agent) -> Result<Finding> {
         let mut caller = Caller::new(agent, &self.list, self.index, &self.cancel);
         let mismatch = caller.read_metadata()?.mismatch;
-        // Warn only at the first probe, before which no timeouts are stored.
+        // The parameters may contradict the agent's metadata, as after an upgrade of the agent.
+        // Warn of that only at the first probe, which is recognized by the lack of stored timeouts.
         if let Some(mismatch) = mismatch
             && !self.store.has_timeouts(self.index)
         {
@@ -131,6 +134,9 @@ impl Runner {
         }
         self.store.set_timeouts(self.index, &caller.timeouts)?;
 
+        // A failed probe makes the step *unclean*: a part of it may be running, so the keeper will
+        // stop it. But if the status shows that the agent cannot run here at all, a stop is
+        // pointless, and the failure is returned as an error.
         match caller.find(Action::Probe) {
             Err(failure) if failure.status.is_none_or(ocf::needs_stop_after_probe) => {
                 Ok(Finding::Unclean(failure.text))
@@ -203,8 +209,9 @@ impl Runner {
         self.store.set_trace(self.index, Some(&Trace::default()))?;
         let Err(failure) = self.caller(agent).call(Action::Start) else { return Ok(()) };
 
-        // Record the failure only if nothing was running before, because it relaxes the test of the
-        // stop. A start that was interrupted or has timed out has no status, and counts as started.
+        // After a recorded failure, `stop_agent` may forgive a failed stop. So the failure is
+        // recorded only if nothing was running before. A start that was interrupted or has timed
+        // out has no status, and counts as started.
         let status = if was_stopped { failure.status } else { None };
         let trace = Trace {
             has_start_failed: status.is_some(),
@@ -219,6 +226,8 @@ impl Runner {
     /// it.
     fn stop(&self) -> Result<()> {
         let Some(trace) = self.store.trace(self.index) else { return Ok(()) };
+        // The keeper forbids the stop if another node has already taken the service over, because
+        // an unmount would write to the disk that is now in use there (KP-47).
         if self.store.is_held() {
             return Err("another node has taken it over, so it is left to the watchdog".to_owned());
         }
@@ -261,6 +270,7 @@ impl Runner {
         // After a failed stop, some agents mistake their broken resource for a stopped one. Another
         // `stop` would succeed without doing anything, and the resource would then run on two
         // nodes. So the stop is repeated only while a probe still finds the resource running.
+        // Otherwise the earlier problem is returned again, with advice for the operator.
         if let Some(problem) = &trace.stop_problem
             && may_have_run
             && caller.call(Action::Probe).is_err()
@@ -280,8 +290,8 @@ impl Runner {
         Err(failure.text)
     }
 
-    /// Unmounts the file system. `traced` is the device in the trace, which is missing if this step
-    /// did not make the mount, and a probe has only found it.
+    /// Unmounts the file system. `traced` is the device in the trace, which was free before this
+    /// step mounted it. It is `None` if a probe has only found the file system mounted.
     fn stop_mount(&self, mount: &Mount, traced: Option<Device>) -> Result<()> {
         let was_free = traced.is_some();
         let device = if was_free { traced } else { Device::find(&mount.device)? };

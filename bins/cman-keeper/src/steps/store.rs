@@ -2,8 +2,9 @@
 //! order.
 //!
 //! Each such service has a directory, its *store*, and generated systemd units that start and stop
-//! the steps. The keeper and the commands of those units share their state through the store. All
-//! these files are in `/run`, so they survive a crash of the keeper, but not a reboot.
+//! the steps. The *keeper*, which is the program that runs the services of this node, and the
+//! commands of those units share their state through the store. All these files are in `/run`, so
+//! they survive a crash of the keeper, but not a reboot.
 
 use super::device::Device;
 use crate::files::{self, remove_file};
@@ -54,9 +55,11 @@ pub(super) struct Trace {
     /// Whether `start` has returned an error, while nothing was running before.
     #[serde(skip_serializing_if = "Not::not")]
     pub(super) has_start_failed: bool,
-    /// Whether the only reason for this trace is a probe that has failed.
+    /// Whether the only reason for this trace is a failed *probe*: a check that the step is not
+    /// running.
     #[serde(skip_serializing_if = "Not::not")]
     pub(super) is_precaution: bool,
+    /// Why the last stop has failed.
     pub(super) stop_problem: Option<String>,
 }
 
@@ -106,7 +109,8 @@ impl Stores {
         self.of(&list.service).trace_file(index)
     }
 
-    /// Removes the files of all other services. Returns whether there were any.
+    /// Removes the files of all services that are not in `services`. Returns whether there were
+    /// any.
     pub(crate) fn retain(&self, services: &[&str]) -> io::Result<bool> {
         let mut others = stores_in(&self.directory);
         others.retain(|store| !services.iter().any(|name| store.0.ends_with(name)));
@@ -117,7 +121,8 @@ impl Stores {
     }
 
     /// Brings the store and the generated units of a service up to date. If the steps have changed,
-    /// the store is emptied first.
+    /// the store is emptied first. `composition` lists the systemd units that belong to the
+    /// service.
     pub(super) fn install(&self, list: &StepList, composition: &Composition) -> io::Result<()> {
         let store = self.of(&list.service);
         if store.list().as_ref() != Some(list) {
@@ -127,6 +132,7 @@ impl Stores {
                 .create(&store.0)
                 .map_err(files::at(&store.0))?;
             store.clear()?;
+            // Through these links, the generated units assert that the earlier mounts are in place.
             for (place, mount) in list.mounts().enumerate() {
                 let link = store.0.join(mount_link(place));
                 symlink(&mount.directory, &link).map_err(files::at(&link))?;
@@ -307,6 +313,8 @@ mod tests {
     #[test]
     fn the_files_of_release_0_4_0_are_read_and_written_alike() {
         let store = Store("../../testing/releases/0.4.0/steps".into());
+        // In this sample, the step at index 0 has a trace, and the one at index 2 has failed to
+        // start.
         let written = [
             (store.0.join(LIST), serde_json::to_value(store.list())),
             (store.0.join(UNITS), serde_json::to_value(store.units())),

@@ -1,5 +1,5 @@
 //! Supervises the *steps* of one service, such as its mounts and OCF agents, from within the
-//! keeper.
+//! *keeper*: the program that runs the services of this node.
 //!
 //! systemd starts and stops the steps through generated units, whose files are installed here. But
 //! systemd cannot tell whether a step is really running. So a [`Schedule`] decides on *tasks*: to
@@ -38,7 +38,8 @@ pub(crate) struct Supervisor {
     worker: Option<Worker>,
     /// Wakes the thread that owns this supervisor when a task has ended.
     waker: Waker,
-    /// Whether systemd has read the files, or why it has not. `None` before the first attempt.
+    /// Whether systemd has read the generated unit files, or why it has not. `None` before the
+    /// first attempt.
     installation: Option<Result<(), String>>,
     directories: Vec<Directory>,
     /// Watches the devices of the mounts while the service is not running on this node.
@@ -100,11 +101,13 @@ impl Supervisor {
         Some(Self { installation: Some(Ok(())), ..Self::new(list, stores, waker) })
     }
 
+    /// The directory with the files of the steps, including their traces.
     fn store(&self) -> Store {
         self.stores.of(&self.list.service)
     }
 
-    /// Writes the files. Returns whether systemd has to read them.
+    /// Writes the generated unit files and the list of the steps. Returns whether systemd has to
+    /// read them.
     pub(crate) fn write_files(&self, composition: &Composition) -> Result<bool, String> {
         self.stores.install(&self.list, composition).map_err(|error| error.to_string())?;
         Ok(!self.store().is_loaded())
@@ -184,8 +187,8 @@ impl Supervisor {
         self.schedule.complete(observation);
     }
 
-    /// Takes the result of a task, and begins the next one. Returns whether the service has to be
-    /// observed.
+    /// Takes the result of a task, and begins the next one. Returns whether something has changed,
+    /// so that the caller has to call [`Self::observe`].
     pub(crate) fn advance(&mut self, mounts: &Mounts) -> bool {
         let mut has_changed = false;
         if let Some(worker) = &self.worker
@@ -194,6 +197,9 @@ impl Supervisor {
             has_changed = self.finish(worker.task, finding);
         }
 
+        // If the use of a device has changed, somebody may have mounted or unmounted it, so the
+        // mounts are examined early. The first result always counts as a change, because
+        // `is_unexamined` waits for it.
         if let Some(found) = self.device_watcher.as_ref().and_then(DeviceWatcher::take_update) {
             has_changed |= std::mem::take(&mut self.awaits_device_check);
             if found != self.foreign_use {
@@ -221,7 +227,7 @@ impl Supervisor {
         has_changed
     }
 
-    /// Records the result of a task. Returns whether the service has to be observed.
+    /// Records the result of a task. Returns whether the caller has to call [`Self::observe`].
     fn finish(&mut self, Task { index, operation }: Task, mut finding: Finding) -> bool {
         self.worker = None;
         let now = clock::now();
@@ -232,8 +238,8 @@ impl Supervisor {
                 finding = traced.map_or_else(Finding::Problem, |()| Finding::Running);
             }
             (Operation::Probe, Finding::Unclean(problem)) if self.schedule.is_cleanup_due(now) => {
-                // Agents expect a stop after a failed probe, for example to remove a stale pid
-                // file. The trace causes that stop (KP-35).
+                // The probe has failed, and no stop was tried recently. Agents expect a stop then,
+                // for example to remove a stale pid file. The trace causes that stop (KP-35).
                 let step = self.list.title(index);
                 log(&format!(
                     "{}: stopping {step}, because its probe has failed: {problem}",

@@ -54,7 +54,7 @@ pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Vec<String> 
 
         match finding.unwrap_or_else(Finding::Problem) {
             // An unclean step, whose probe has failed, is no reason to refuse. Once it is
-            // configured, the keeper will stop it and probe it again.
+            // configured, cman will stop it and probe it again.
             Finding::Stopped | Finding::Unclean(_) | Finding::NoResult => {}
             Finding::Running => return vec![format!("{title} is already active; stop it first")],
             Finding::Problem(problem) | Finding::TimedOut(problem) => {
@@ -91,6 +91,8 @@ impl Examiner<'_> {
         }
 
         let finding = mounter.examine(&table)?;
+        // A device that is not mounted may still be in use in another way. That is no conflict if a
+        // present step is the user.
         if finding == Finding::Stopped
             && !is_used_by_service
             && let Some(problem) = device_watcher::use_of(&mount.device)
@@ -117,14 +119,18 @@ impl Examiner<'_> {
             caller.validate()?;
         }
 
-        // A probe would find the resource of a present step running, which is no conflict.
+        // A *probe* checks that the resource is not running. It would find the resource of a
+        // present step running, which is no conflict.
         let mut running = self.running.iter().flat_map(|list| list.agents());
         if running.any(|running| metadata.may_be_same(agent, running)) {
             return Ok(Finding::Stopped);
         }
         match caller.find(Action::Probe) {
-            // The probe may have failed only because of a missing secret, or the present steps.
+            // The probe may have failed only because a secret is missing, or because the present
+            // steps are still running. That is no reason to refuse.
             Err(_) if !has_all_values || self.running.is_some() => Ok(Finding::Stopped),
+            // The resource may only need a cleanup. In contrast, a timeout, or a rejection of the
+            // parameters or of this node, refuses the step.
             Err(failure) if failure.status.is_some_and(|status| !ocf::is_rejection(status)) => {
                 Ok(Finding::Unclean(failure.text))
             }
@@ -133,7 +139,9 @@ impl Examiner<'_> {
     }
 
     /// Whether everything that starts before a step is known to be running on this node. If it is
-    /// not, an agent may reject parameters that are correct.
+    /// not, an agent may reject parameters that are correct, such as a path on a disk that is not
+    /// mounted yet. The service's IP addresses may start first too, and are never assumed to be
+    /// present.
     fn is_prepared(&self, index: usize) -> bool {
         let running = self.running.map_or(&[][..], |list| &list.steps);
         !self.trial.has_addresses_first && running.starts_with(&self.trial.list.steps[..index])

@@ -23,7 +23,7 @@ use std::{fs, path::Path, thread, time::Duration};
 
 /// The time between SIGTERM and SIGKILL. An interactive shell ignores SIGTERM.
 const KILL_AFTER: Duration = Duration::from_secs(1);
-/// After this time the stop has failed, and the keeper repeats it.
+/// After this time the stop has failed, and the caller repeats it later.
 const ATTEMPT_TIME: Duration = Duration::from_secs(5);
 /// The pause between two rounds starts at the minimum, and doubles up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -58,6 +58,7 @@ impl Unmounter<'_> {
             let files = self.files(&mounts)?;
             self.end_swapping(&files);
             let mut users = users::processes(|process| files.are_used_by(process));
+            // If nothing is left in this namespace, the device must be held by another one.
             if may_kill && users.is_empty() && mounts.is_empty() {
                 users = self.clear_namespaces();
             }
@@ -77,6 +78,8 @@ impl Unmounter<'_> {
 
             thread::sleep(pause);
             pause = (pause * 2).min(PAUSE_MAX);
+            // Go on while there is time. A final error names a process that uses the device, if one
+            // is known.
             match (self.try_once(&loop_devices), users.first()) {
                 (Err(_), _) if clock::now() < began + ATTEMPT_TIME => {}
                 (Err(_), Some((_, name))) => return Err(format!("{name} uses it")),
@@ -88,7 +91,7 @@ impl Unmounter<'_> {
     /// Unmounts everything that needs the device, and verifies that the device is free.
     fn try_once(&self, loop_devices: &[String]) -> Result<()> {
         let mounts = self.dependent_mounts(loop_devices)?;
-        let leaving = mounts::leaving_with(&mounts, &table()?);
+        let vanishing_file_systems = mounts::leaving_with(&mounts, &table()?);
         for entry in mounts.iter().rev() {
             // An unmount propagates to every peer of the parent mount. If somebody has bound a tree
             // of the node into this file system with `mount --rbind`, unmounting its parts would
@@ -99,9 +102,9 @@ impl Unmounter<'_> {
                 mount_point::make_private(foreign.directory(), self.cancel)?;
             }
 
-            // Wait until the keeper has thawed a frozen file system. Unmounting it would succeed,
-            // but would leave the device in use, and remove the directory that a thaw needs
-            // (KP-45).
+            // A file system may have been frozen, as by fsfreeze(8). Wait until the main process of
+            // cman-services has thawed it. Unmounting it would succeed, but would leave the device
+            // in use, and remove the directory that a thaw needs (KP-45).
             while self.device.is_source_of(entry)
                 && crate::freeze::is_frozen(&entry.mount.directory).unwrap_or(false)
             {
@@ -109,16 +112,18 @@ impl Unmounter<'_> {
             }
             mount_point::unmount(entry.directory(), self.cancel)?;
 
-            // Sandboxed services have their own copies of a tree that was bound into this file
-            // system, and those copies keep the device in use.
-            let is_bind = !self.device.is_source_of(entry) && !leaving.contains(&entry.number);
+            // This mount may have been a bind mount, into the service's file system, of another
+            // file system that stays mounted elsewhere. Sandboxed services have their own copies of
+            // such a mount, and those copies keep the device in use.
+            let is_bind =
+                !self.device.is_source_of(entry) && !vanishing_file_systems.contains(&entry.number);
             if is_bind && parent.is_some_and(|parent| self.device.is_source_of(parent)) {
                 let _is_checked_below = detach_everywhere(entry.directory());
             }
         }
 
         // Opening the device exclusively is the best test. It works only if the device was free
-        // before the mount, and its file still exists, which vanishes with a lost disk. Otherwise
+        // before the mount, and if its file in `/dev` has not vanished with a lost disk. Otherwise
         // search the mount tables of all processes.
         let is_busy = if self.was_free && self.device.is_at(&self.device.path) {
             self.device.is_busy()
@@ -207,7 +212,7 @@ impl Unmounter<'_> {
         });
 
         // If the device is still busy, the mount is in a namespace that has no process, or that
-        // hides the mount from its processes.
+        // hides the mount from its processes. Removing the directory detaches the mount there too.
         let is_busy = || self.device.is_busy() || self.device.has_live_btrfs();
         if self.was_free && users.is_empty() && is_busy() {
             let _is_checked_later = detach_everywhere(&directory);

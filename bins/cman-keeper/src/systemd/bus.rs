@@ -79,8 +79,10 @@ fn context() -> Context {
 impl Bus {
     pub(super) fn open() -> Result<Self, Error> {
         let mut socket = BufReader::new(UnixStream::connect(SOCKET)?);
-        // Wait for the reply to the authentication before sending any call, because some versions
+        // No call is sent before that OK, because some versions
         // of systemd overlook a message that they read together with BEGIN.
+        // All three lines of the authentication are sent at once. systemd may answer the first with
+        // DATA, which is skipped, and then accepts the client with OK.
         socket.get_mut().write_all(b"\0AUTH EXTERNAL\r\nDATA\r\nBEGIN\r\n")?;
         let mut lines = socket.by_ref().lines();
         let reply = lines.find(|line| !line.as_ref().is_ok_and(|text| text.starts_with("DATA")));
@@ -106,6 +108,7 @@ impl Bus {
     ) -> Result<Message, Error> {
         let body = zvariant::to_bytes(context(), arguments)?;
         let size = u32::try_from(body.len()).map_err(io::Error::other)?;
+        // The serial number 0 is not allowed.
         self.serial = self.serial.checked_add(1).unwrap_or(1);
         let fields = vec![
             (PATH, Field::Value(ObjectPath::try_from(path)?.into())),
@@ -129,6 +132,7 @@ impl Bus {
                     let text: String = message.body()?;
                     return Err(Error::Refused(text.trim_end_matches('.').to_owned()));
                 }
+                // Only one call is open at a time, so this is its reply.
                 _ => return Ok(message),
             }
         }

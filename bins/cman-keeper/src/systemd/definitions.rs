@@ -1,8 +1,9 @@
 //! Interprets the D-Bus properties of systemd units.
 //!
 //! The main result is a unit's [`Definition`]: its dependencies, its commands, and what it needs in
-//! order to start. From these, the keeper works out which units belong to a service. The properties
-//! are documented in org.freedesktop.systemd1(5).
+//! order to start. From these, the *keeper*, which is the program that runs the services of this
+//! node, works out which units belong to a service. The properties are documented in
+//! org.freedesktop.systemd1(5).
 
 use super::{
     Error,
@@ -145,17 +146,23 @@ impl Properties {
         self.commands(names).into_iter().map(|command| command.line).collect()
     }
 
-    /// Finds out whether the stop commands of a failed unit were skipped or have failed. A final
-    /// command that only unmounts is reported separately.
+    /// Finds out whether the stop commands of a failed unit were skipped or have failed. If the
+    /// last command of a list only unmounts, its failure is reported separately, because the mount
+    /// table shows whether it matters. The other fields of the result have their defaults.
     pub(super) fn stop_results(&self) -> UnitState {
         // A reload of systemd erases all statuses, including those of the start commands. Any stop
         // command may then have failed, so each is assumed to have.
         let starts = self.commands(&["ExecStartPre", "ExecStart"]);
         let are_statuses_erased = starts.iter().all(|command| command.status.is_none());
         let has_failed = |command: &Command| {
-            !command.may_fail && command.status.map_or(are_statuses_erased, |status| status != 0)
+            // A command without a status has not run, and so has not failed, unless its status was
+            // erased.
+            let has_bad_status = command.status.map_or(are_statuses_erased, |status| status != 0);
+            !command.may_fail && has_bad_status
         };
 
+        // After a reload this is true even if the command has run, because that cannot be told any
+        // more.
         let is_skipped =
             self.commands(&["ExecStop"]).first().is_some_and(|command| command.status.is_none());
         let mut state = UnitState { has_skipped_stop: is_skipped, ..UnitState::default() };
@@ -275,8 +282,8 @@ impl Properties {
             || !self.elements(&["BindPaths", "BindReadOnlyPaths", "ExtensionImages"]).is_empty()
     }
 
-    /// The files without which the unit cannot start: those that it asserts, and its first
-    /// programs.
+    /// The files without which the unit cannot start: those in `AssertPathExists=`, and the
+    /// programs of its first `ExecStartPre=` and its first `ExecStart=`.
     fn needed_files(&self) -> Vec<String> {
         let mut files = Vec::new();
         // systemd tests an assertion itself, before it changes the root directory.
@@ -313,15 +320,17 @@ impl Properties {
                 files.extend(text(path).filter(|path| !path.contains(['*', '?', '['])));
             }
         }
-        // An optional directory begins with `!`. The caller examines only paths below certain
-        // directories, and so ignores it.
+        // An optional directory begins with `!`. It needs no special case, because the caller
+        // examines only paths that begin with `/etc`, `/usr`, `/opt` and the like.
         if !self.has_own_files() {
             files.push(self.text("WorkingDirectory"));
         }
         files
     }
 
-    /// The name of the user as whom the unit runs, unless systemd needs no account for that.
+    /// The name of the user as whom the unit runs, if that account must exist on this machine. It
+    /// need not for a numeric id, for a dynamic user, or for a unit that sees other files than the
+    /// machine's.
     fn needed_user(&self) -> Option<String> {
         let user = self.text("User");
         let is_name = user.chars().any(|character| !character.is_ascii_digit());

@@ -108,7 +108,8 @@ impl Manager {
         ignore_refusal(self.call("StopUnit", &(unit, "replace"))).map(drop)
     }
 
-    /// Starts a transient unit that is `PartOf=` this one, and runs its stop commands when stopped.
+    /// Starts a transient unit that is `PartOf=` `unit`. When it is stopped, it runs the stop
+    /// commands of `unit`, which systemd skips after a failed start.
     pub(crate) fn add_cleanup(&mut self, unit: &str) -> Result<(), Error> {
         let name = format!("cman-cleanup-{unit}").replace('@', "-");
         let properties = self.get_all(unit, ALL_INTERFACES)?;
@@ -163,7 +164,8 @@ impl Manager {
             "stop" => Some(Job::Stop),
             _ => Some(Job::Other),
         };
-        // Between two automatic starts a unit is inactive for a moment, with a job.
+        // Between two automatic starts a unit is inactive for a moment, with a job. Its count of
+        // restarts has to be read then too.
         let specific_names = if job.is_some() { &["NRestarts"] } else { specific_names };
         let common = self.get(path, UNIT, common_names)?;
         let specific = self.get(path, &interface_of(unit), specific_names)?;
@@ -207,9 +209,10 @@ impl Manager {
     /// Lets the waiting job of a unit ignore its ordering, unless it has to wait for the stop of an
     /// ordinary unit.
     ///
-    /// Units stop in the reverse of their start order. So the job may be waiting for a unit that
-    /// the machine's boot needs. Such units stop only after the keeper has exited, while the keeper
-    /// in turn waits for this job (KP-12).
+    /// Units stop in the reverse of their start order. So the job may be waiting for the stop of a
+    /// unit that the machine's boot needs; any other unit is *ordinary*. The units of the boot stop
+    /// only after this program has exited, while this program in turn waits for the job. That would
+    /// be a deadlock (KP-12).
     pub(crate) fn expedite(&mut self, unit: &str, jobs: &Jobs, boot: &Boot) -> Result<(), Error> {
         let method = match jobs.0.get(unit).map(|(kind, state)| (kind.as_str(), state.as_str())) {
             Some(("stop", "waiting")) => "StopUnit",
@@ -217,6 +220,7 @@ impl Manager {
             _ => return Ok(()),
         };
 
+        // `Before=` lists the units that start after this one, and so stop before it.
         let ordered_after = self.get(&path_of(unit), UNIT, &["Before"])?.names(&["Before"]);
         if !ordered_after.iter().any(|other| jobs.stops(other) && !boot.needs(other)) {
             ignore_refusal(self.call(method, &(unit, "ignore-dependencies")))?;

@@ -1,8 +1,9 @@
 //! Finds out whether the order of two units comes only from a drop-in that cman has generated.
 //!
-//! cman orders the units of a service as its steps are listed. When the steps are rearranged, an
-//! order that cman itself has added can be dropped, while one from the units' own files cannot.
-//! systemd reports only the merged settings, so the files have to be read.
+//! cman starts the units of a service in the order in which the configuration lists them as
+//! *steps*. When the steps are rearranged, an order that cman itself has added can be dropped,
+//! while one from the units' own files cannot. systemd reports only the merged settings, so the
+//! files have to be read.
 
 use cman_config::GENERATED_PREFIX;
 use std::{fs, path::Path};
@@ -38,8 +39,6 @@ fn lists(path: &str, setting: &str, unit: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// The arguments are the contents of `a.service`, of `b.service`, and of cman's drop-in for
-    /// `a.service` (KP-30).
     #[test]
     fn an_order_is_generated_only_if_neither_unit_asks_for_it() {
         let directory = tempfile::tempdir().unwrap();
@@ -48,6 +47,8 @@ mod tests {
             fs::write(&path, text).unwrap();
             path.to_str().unwrap().to_owned()
         };
+        // The arguments are the contents of `a.service`, of `b.service`, and of cman's drop-in for
+        // `a.service` (KP-30).
         let is_generated_with = |of_a: &str, of_b: &str, of_cman: &str| {
             let paths = vec![file("a.service", of_a), file("cman-service-db.conf", of_cman)];
             let later = UnitFiles { name: "a.service", paths };

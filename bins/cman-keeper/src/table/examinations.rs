@@ -1,6 +1,6 @@
-//! Answers those questions of the `cman` tool for which the keeper has to run a program or inspect
-//! processes. The tool asks the keepers of all nodes, for example to test a new health check before
-//! it is configured.
+//! Answers those questions of the `cman` tool for which the *keeper*, the program that runs the
+//! services of a node, has to run a program or inspect processes. The tool asks the keepers of all
+//! nodes, for example to test a new health check before it is configured.
 //!
 //! An answer is a list of [`Line`]s. An *obstacle* line reports a problem, and an empty answer
 //! means that this node has no objection.
@@ -35,6 +35,7 @@ const RUN_TIME_MAX: Duration = ANSWER_TIME_MAX.saturating_sub(Duration::from_sec
 
 /// Looks a program up as the shell of a check would, without running it (KP-36).
 pub(super) fn find_program(program: &str) -> Result<Vec<Line>> {
+    // `command -v` prints a path, which must be executable, or just the name of a shell builtin.
     let script = r#"path=$(command -v -- "$PROGRAM") && { test ! -e "$path" || test -x "$path"; }"#;
     let variables = [("PROGRAM", program.to_owned())];
     let outcome = check::run_command(script, &variables, RUN_TIME_MAX, &Waker::new()?);
@@ -46,7 +47,7 @@ pub(super) fn find_program(program: &str) -> Result<Vec<Line>> {
 
 /// Tests a proposed health check once (KP-36).
 ///
-/// If the trial names a node as the client, only that node answers, by connecting to the port over
+/// If `trial` names a node as the client, only that node answers, by connecting to the port over
 /// the network. Otherwise the node that is running the service runs the whole check.
 pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> {
     let mut daemon = daemon::connect(run_dir)?;
@@ -81,7 +82,8 @@ pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> 
     // There is no outcome if this node is short of processes or file descriptors.
     let Ok(outcome) = check.run(&Waker::new()?) else { return Ok(Vec::new()) };
 
-    // A check that was cut short might still have passed within its own time limit.
+    // A check that was cut short by `RUN_TIME_MAX` might still have passed within its configured
+    // timeout, so its failure is no objection.
     let was_cut_short = timeout < trial.timeout && clock::now() >= began + timeout;
     Ok(match outcome.result {
         Err(_) if was_cut_short => Vec::new(),
@@ -91,7 +93,8 @@ pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> 
     })
 }
 
-/// Connects to each address of a service that runs on another node, up to the first failure.
+/// Connects to each address of a service that runs on another node. Returns the first failure, or
+/// else a remark for each address that was reached.
 fn connect_as_client(service: &ServiceConfig, port: u16, timeout: Duration) -> Vec<Line> {
     let mut lines = Vec::new();
     // A link-local address means nothing without the interface of the client.

@@ -1,5 +1,5 @@
-//! In-memory copies of the files that the keeper has generated for a service, from which they are
-//! restored if something removes them (KP-41).
+//! In-memory copies of the files that cman has generated in `/run` for a service, such as its
+//! systemd units, from which they are restored if something removes them (KP-41).
 //!
 //! The files cannot simply be generated again. The configuration may have changed, and a running
 //! service has to be stopped by the same files that started it. Some files also record what

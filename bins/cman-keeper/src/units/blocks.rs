@@ -1,6 +1,7 @@
-//! The list of *blocked* units, which systemd starts only if the keeper has created a permit file
-//! for them. This keeps a boot, a package or an operator from starting a service on a node that
-//! does not hold its lock (KP-15).
+//! The list of *blocked* units, which systemd starts only if a permit file exists for them. The
+//! *keeper*, which is this program, creates the permits while it holds the cluster-wide lock of
+//! their service. This keeps a boot, a package or an operator from starting a service on a node
+//! that does not hold its lock (KP-15).
 //!
 //! The configuration names one unit for each service, but its sockets, mounts and parts are blocked
 //! too. Each line of the list has a blocked unit, followed by the configured unit of its service. A
@@ -36,6 +37,8 @@ impl Blocks {
         let lines = lines.filter_map(|line| line.split_once(' '));
         let lines = lines.map(|(name, unit)| (name.to_owned(), unit.to_owned())).collect();
         let mut blocks = Self { file, lines, is_loaded: true };
+        // The generator creates the drop-ins at a reload, so they show that systemd has read the
+        // list.
         blocks.is_loaded = blocks.lines.iter().all(|(name, _)| has_drop_in(name));
         blocks
     }
@@ -45,7 +48,7 @@ impl Blocks {
         self.lines.is_empty() && self.is_loaded
     }
 
-    /// The units that the list records for the service with this configured unit.
+    /// The units that belonged to the service with this configured unit when the list was written.
     pub(super) fn former(&self, unit: &str) -> Former {
         let lines = self.lines.iter().filter(|(_, configured)| configured == unit);
         let units = lines.map(|(name, _)| name.clone());
@@ -79,7 +82,7 @@ impl Blocks {
         Ok(())
     }
 
-    /// Whether the file has the present lines.
+    /// Whether the file has the present lines. Without any lines, no file is needed.
     fn is_written(&self) -> bool {
         let Some(file) = &self.file else { return true };
         if self.lines.is_empty() {

@@ -1,10 +1,12 @@
-//! The loop of the *units thread*, which does all the keeper's work with systemd.
+//! The loop of the *units thread*, which does all work with systemd for the *keeper*: the program
+//! that runs a service on this node while it holds the service's cluster-wide lock.
 //!
 //! The main thread sends it *orders*, such as to start or stop a service. In return it *observes*
 //! services: it reads the state of their units, and reports it. A service's *composition* is the
 //! set of units that belong to it, and an *obstacle* is a reason why it cannot start on this node.
 //! The thread also installs the *blocks*: drop-ins that keep units from starting without the
-//! service's lock.
+//! service's lock. Some services consist of *steps*, such as mounts and OCF agents. For these the
+//! thread generates units, and keeps a directory of files, the service's *store*.
 //!
 //! The thread follows systemd's D-Bus signals instead of polling, so a service in which nothing
 //! changes puts no load on systemd. Each round carries out all orders, and then observes only one
@@ -63,14 +65,15 @@ pub(super) struct Follower {
     /// Whether `services` reflects the configuration. Until then no files are updated, because the
     /// missing services would lose their blocks.
     is_complete: bool,
-    /// An order stays here until systemd has answered, so a new connection repeats it.
+    /// Each order with its *slot*, the number that identifies its service in the main thread. An
+    /// order stays here until systemd has answered, so a new connection repeats it.
     orders: VecDeque<(u64, Order)>,
-    /// The services that are waiting to be observed, by the number of their slot in the main
-    /// thread.
+    /// The services that are waiting to be observed, by their slots.
     due: VecDeque<u64>,
     /// The unanswered questions of `cman` commands, each with the channel for its reply.
     questions: Vec<(Subject, Sender<Vec<Line>>)>,
-    /// `Some` while the keeper exits. The value says whether the daemon is still connected.
+    /// `Some` while the keeper exits. The value says whether the cluster daemon, cmand, is still
+    /// connected.
     ending: Option<bool>,
     /// A cache of the units that the machine's boot needs.
     boot: Option<Boot>,
@@ -147,10 +150,11 @@ impl Follower {
         !(self.services.is_empty() && self.questions.is_empty() && self.blocks.is_empty())
     }
 
-    /// Reports an unreachable systemd as an obstacle, so that this node is not a candidate.
+    /// Reports an unreachable systemd as an obstacle, so that no service is moved to this node.
     /// Services whose units may be running keep their last known state.
     fn report_systemd_unreachable(&mut self, problem: &str) {
         for service in &self.services {
+            // `is_held` is set from a start under the lock until the units have stopped.
             if service.is_held || service.last.running().is_some() {
                 continue;
             }
@@ -181,12 +185,16 @@ impl Follower {
                 self.observe(slot, &mut manager)?;
             }
 
+            // The files and the answers are derived from the compositions, so they wait until all
+            // of those are up to date.
             if self.is_composed() {
                 self.update_files(&mut manager)?;
             }
-            // Check again, because updating the files may have reloaded systemd.
+            // Check again, because updating the files may have reloaded systemd, which makes
+            // compositions out of date.
             if self.is_composed() {
                 self.answer(&mut manager)?;
+                // The cache is needed only while compositions are being read.
                 self.definitions.clear();
             }
 
@@ -369,8 +377,9 @@ impl Follower {
 
         if self.services[index].is_reportable() {
             let mut observation = self.services[index].last.clone();
-            // A mount that appeared during the start is normally attributed to this service. Leave
-            // out those that a service is known to own (KP-06).
+            // A mount that appeared during the start is normally attributed to this service. But
+            // two services may start at the same time, so leave out the mounts that any service is
+            // known to own (KP-06).
             observation
                 .further_mounts
                 .retain(|found| !self.services.iter().any(|service| service.has_directory(found)));
@@ -485,6 +494,8 @@ impl Follower {
     fn install_steps(&mut self, manager: &mut Manager) -> Result<Result<(), String>, Error> {
         // Steps must be stopped by the files that started them, so the files of a service that may
         // be running stay unchanged (KP-31).
+        // For each service, the result is `None` if nothing was written, and otherwise an error or
+        // whether systemd has to read the files.
         let write = |service: &TrackedService| match &service.steps {
             Some(steps) if !service.is_held => Some(steps.write_files(&service.composition)),
             _ => None,
@@ -613,11 +624,14 @@ impl Follower {
         self.repair(manager)?;
         self.enqueue_if(|service, mounts| service.warnings(mounts) != service.last.warnings);
 
-        // An installation of files that has failed is tried again.
+        // An installation of files that has failed is tried again. For steps, such a failure shows
+        // as an obstacle.
         let has_problem =
             |service: &TrackedService| service.steps.is_some() && service.last.obstacle.is_some();
         self.are_files_due |= self.block_problem.is_some() || self.services.iter().any(has_problem);
 
+        // Read the services that had or have an obstacle again, because it may have gone or
+        // appeared. This can wait while other observations are pending.
         if self.due.is_empty() {
             self.invalidate(|service| {
                 service.last.obstacle.is_some() || service.obstacle().is_some()
@@ -626,9 +640,10 @@ impl Follower {
         Ok(())
     }
 
-    /// systemd holds some jobs back until the keeper has exited, but two kinds cannot wait. At a
-    /// shutdown, the keeper is itself waiting for its units to stop. And if the daemon is being
-    /// restarted, the node would be fenced for staying without it (KP-12).
+    /// systemd holds some jobs back until the keeper has exited, but two kinds cannot wait, and are
+    /// made to ignore their ordering here. At a shutdown, the keeper is itself waiting for its
+    /// units to stop. And if cmand is being restarted, its start must go ahead, or the other nodes
+    /// would fence this one for staying away (KP-12).
     fn expedite_jobs(&mut self, has_daemon: bool, manager: &mut Manager) -> Result<(), Error> {
         let boot = self.boot(manager)?;
         let jobs = manager.jobs()?;
@@ -650,7 +665,8 @@ impl Follower {
                 Some(Change::Reloaded) => {
                     self.are_files_due = true;
                     self.invalidate_all();
-                    // systemd forgets how to stop a unit whose file was missing at the reload.
+                    // systemd forgets how to stop a unit whose file was missing at the reload, so
+                    // restore such files at once.
                     for index in 0..self.services.len() {
                         self.repair_service(index, manager)?;
                     }
@@ -664,6 +680,8 @@ impl Follower {
                 // Inactive units are ignored to avoid an endless loop: asking about one loads it,
                 // which causes this signal again.
                 Some(Change::State(unit)) => self.enqueue_if(|service, _| service.is_live(&unit)),
+                // Examining a unit calls systemd, which may buffer further signals. So that happens
+                // within this loop.
                 None => match unknown_units.pop_first() {
                     Some(unit) => self.examine_unknown_unit(unit, manager)?,
                     None => break,

@@ -1,6 +1,7 @@
 //! The *units thread*, which starts, stops and observes the systemd units of all services, so that
-//! the keeper's main thread never waits for systemd. It also *blocks* these units: systemd starts
-//! them only with a permit, which the main thread creates while it holds the service's lock.
+//! the main thread of this program (the *keeper*) never waits for systemd. It also *blocks* these
+//! units: systemd starts them only with a permit, which the main thread creates while it holds the
+//! service's lock.
 //!
 //! | module | content |
 //! |---|---|
@@ -37,6 +38,7 @@ pub(crate) struct Watch {
     pub(crate) slot: u64,
     pub(crate) service: String,
     pub(crate) unit: String,
+    /// The mounts, OCF agents and further units that start in order, if the service has any.
     pub(crate) steps: Vec<Step>,
     /// If a former keeper has died while running this service, the units that it had recorded.
     pub(crate) left_over: Option<Vec<String>>,
@@ -85,6 +87,7 @@ pub(crate) enum Command {
     /// The keeper is exiting, and waits for its units to stop. systemd may in turn hold their jobs
     /// back until the keeper has exited, so the thread has to expedite those jobs (KP-12).
     End {
+        /// Whether the keeper is still connected to the cluster daemon.
         has_daemon: bool,
     },
 }

@@ -28,7 +28,7 @@ fn lacks_file(file: &Path) -> bool {
 }
 
 /// Whether an account is certainly missing. Only local files are read, because a directory server
-/// such as LDAP could keep the keeper waiting.
+/// such as LDAP could block this thread.
 fn lacks_user(name: &str) -> bool {
     let Ok(accounts) = fs::read_to_string("/etc/passwd") else { return false };
     let has_record = |directory| Path::new(directory).join(format!("{name}.user")).exists();

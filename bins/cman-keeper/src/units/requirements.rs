@@ -1,9 +1,9 @@
 //! Finds the services whose units require a unit of another service (KP-14).
 //!
 //! Suppose that the unit of `web` requires the unit of `db`, and `db` is running on another node.
-//! If cman has blocked the unit of `db` here, systemd skips it, and starts `web` without it. If it
-//! is not blocked, because `db` is not meant for this node, systemd starts a second instance. So
-//! `web` may run only on the node that runs `db`.
+//! If `db` may run on this node too, cman has *blocked* its unit here: systemd then skips that
+//! unit, and starts `web` without it. If it is not blocked, because `db` is not meant for this
+//! node, systemd starts a second instance. So `web` may run only on the node that runs `db`.
 
 use super::tracked::TrackedService;
 use cman_service::{reports::MissingService, units::Requirement};
@@ -38,6 +38,8 @@ pub(super) fn dependencies<'a>(
                 continue;
             }
 
+            // Find the service that owns the unit: a local one, or else the configured service of
+            // the unit itself or of a unit that it is `PartOf=`.
             let mut names = [&requirement.unit].into_iter().chain(&requirement.part_of);
             let owner = local.map(|other| &other.watch.service);
             let owner = owner.or_else(|| names.find_map(|name| configured.get(name)));

@@ -5,8 +5,8 @@
 //! node may take over only when nothing is left of them. An *obstacle* is a reason why the service
 //! cannot start on this node.
 //!
-//! A service may also have *steps*, such as mounts and OCF agents, for which the keeper generates
-//! units. While a step may be running, it has a file called a *trace*.
+//! A service may also have *steps*, such as mounts and OCF agents, for which this program (the
+//! *keeper*) generates units. While a step may be running, it has a file called a *trace*.
 
 use super::{
     Order, Watch,
@@ -99,7 +99,8 @@ impl TrackedService {
         self.names().any(|name| name == unit)
     }
 
-    /// Whether it was started under the lock, and is not being stopped.
+    /// Whether this keeper has started the service under the lock, and is not stopping it. A
+    /// service that is *left over* from a keeper that has died does not count.
     pub(super) const fn is_started(&self) -> bool {
         self.is_held && !self.is_stopping && self.watch.left_over.is_none()
     }
@@ -177,8 +178,9 @@ impl TrackedService {
         self.is_stopping = false;
         self.former.running = self.names().map(str::to_owned).collect();
         self.run.is_starting = true;
-        // After a maintenance, the units can be started again while their mounts still exist. Keep
-        // the first table, so that those mounts still count as the service's own (KP-25).
+        // After a maintenance, in which cman leaves the service alone, the units can be started
+        // again while their mounts still exist. Keep the first table, so that those mounts still
+        // count as the service's own (KP-25).
         self.run.mounts_before.get_or_insert_with(|| mounts.entries().to_vec());
         if let Some(obstacle) = self.obstacle() {
             return Err(Error::Refused(obstacle));
@@ -197,6 +199,7 @@ impl TrackedService {
         // The units of steps are pulled in by the service's target. Starting them here too would
         // rerun a step that has just failed.
         for unit in self.composition.units.iter().rev() {
+            // `is_started` selects the units that cman has to start explicitly.
             if unit.is_started && !self.composition.step_units.contains(&unit.name) {
                 manager.start(&unit.name)?;
             }
@@ -244,8 +247,8 @@ impl TrackedService {
         }
     }
 
-    /// Saves what the steps themselves have written: the results of their probes, and the traces of
-    /// those that the last observation shows as active.
+    /// Saves what the steps themselves have written: the files that appear only when a step is
+    /// first examined, and the traces of the steps that the last observation shows as active.
     pub(super) fn save_step_files(&mut self, stores: &Stores) {
         self.backup.complete();
         let Some(Supervisor { list, .. }) = &self.steps else { return };
@@ -281,7 +284,9 @@ impl TrackedService {
         for (&index, saved) in &self.traces {
             let path = stores.trace_file(list, index);
             // A real stop also removes the trace. So systemd is asked only after the trace was
-            // found missing, and the trace is restored only if the step is still active then.
+            // found missing, and the trace is restored only if the step is still active then. The
+            // second test of the file keeps a trace that was written meanwhile from being
+            // overwritten.
             if backup::is_missing(&path)
                 && manager.states(&[&list.unit(index)])?.iter().all(is_steady)
                 && backup::is_missing(&path)
@@ -330,11 +335,13 @@ impl TrackedService {
         let states = manager.states(&self.names().collect::<Vec<_>>())?;
         mounts.refresh()?;
         self.follow_mounts(mounts);
+        // The start is over once no unit has a job.
         self.run.is_starting &= states.iter().any(|state| state.job.is_some());
 
         let complete = |(unit, mut state): (&ServiceUnit, UnitState)| {
             state.has_processes = has_processes(unit);
             state.is_mounted = self.is_mounted(unit, mounts);
+            // The mount has outlasted its stop job, so find out who keeps it busy.
             if self.is_stopping && state.is_mounted && state.job.is_none() {
                 let users =
                     unit.directory.iter().flat_map(|directory| self.users(directory, mounts));
@@ -363,12 +370,15 @@ impl TrackedService {
         else {
             return;
         };
+        // Any mount that appears during the start may have been made by a unit's commands.
         if *is_starting {
             self.last.further_mounts =
                 mounts.added(before).map(|entry| entry.mount.directory.clone()).collect();
         }
         self.last.further_mounts.retain(|directory| mounts.has(directory));
 
+        // Remember the file systems on the service's own directories. After an unmount here, one
+        // may live on in another mount namespace, and keep its disk in use.
         file_systems.retain(|former| mounts.still_has(former));
         for entry in mounts.new_file_systems(before) {
             let mut directories = self.composition.units.iter().flat_map(|unit| &unit.directory);
@@ -418,6 +428,9 @@ impl TrackedService {
     /// main process, which could leave a container or other lasting work behind (KP-06).
     fn clean_up_failed_starts(&mut self, manager: &mut Manager) -> Result<(), Error> {
         for (ServiceUnit { name, has_lasting_work, uses_engine, .. }, state) in &self.last.units {
+            // `has_lasting_work` means that only a stop command ends the unit's work. `uses_engine`
+            // means that the unit may run containers, whose processes are outside of its control
+            // group.
             let may_leave_work = *has_lasting_work || *uses_engine;
             if may_leave_work && state.has_skipped_stop && !self.run.cleaned.contains(name) {
                 match manager.add_cleanup(name) {

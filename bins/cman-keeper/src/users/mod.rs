@@ -70,9 +70,10 @@ impl Files {
     }
 }
 
-/// The users of the mounts on and below a directory. One of these may be a bind mount of a file
-/// system that stays mounted elsewhere. Its users can then be told from others only by their paths,
-/// so those are compared too.
+/// The users of the mounts on and below a directory. A file system that is mounted only there is
+/// recognized by its device number. But a bind mount shares that number with a file system that
+/// stays mounted elsewhere, so the users of such a mount are recognized by the paths of their open
+/// files.
 pub(crate) fn of_directory(directory: &str, table: &[Entry]) -> Vec<(Pid, String)> {
     let mounts = table.iter().filter(|entry| entry.directory().starts_with(directory));
     let files = Files::new(leaving_with(&Vec::from_iter(mounts.cloned()), table), Vec::new());
@@ -147,7 +148,8 @@ mod tests {
         let mut child = sleep.arg("600").current_dir(root.join("data2/sub")).spawn().unwrap();
 
         let pids_in = |name: &str| {
-            let users = of_directory(root.join(name).to_str().unwrap(), &[]);
+            let no_mounts = [];
+            let users = of_directory(root.join(name).to_str().unwrap(), &no_mounts);
             Vec::from_iter(users.into_iter().map(|(pid, _)| pid))
         };
         let in_similar_name = pids_in("data");

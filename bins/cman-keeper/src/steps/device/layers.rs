@@ -95,7 +95,7 @@ impl fmt::Display for Layer {
     }
 }
 
-/// All such layers of the device with this `MAJOR:MINOR`, the lowest one first.
+/// All exclusive layers of the device with this `MAJOR:MINOR`, the lowest one first.
 pub(in crate::steps) fn exclusive_layers(sysfs: &Path, number: &str) -> Vec<Layer> {
     if let Some(minor) = number.strip_prefix(DRBD_MAJOR).and_then(|minor| minor.parse().ok()) {
         return vec![Layer::Drbd { minor }];
@@ -160,6 +160,7 @@ fn classify_volume(mapping: &str) -> Option<Layer> {
     let hidden = HIDDEN_VOLUMES.iter().find(|(marker, _)| volume.contains(marker));
     let kind = match (hidden, parts.next()) {
         (Some((_, kind)), _) => kind,
+        // LVM gives these LAYER names to the origin and to the changed blocks of a snapshot.
         (None, Some("real" | "cow")) => "an LVM volume with a snapshot",
         (None, _) => return None,
     };
@@ -207,7 +208,7 @@ mod tests {
         root
     }
 
-    /// `layers.txt` describes the device behind each number (KP-32).
+    /// Each case has the number of a device in `layers.txt`, and its exclusive layers (KP-32).
     #[test]
     fn only_layers_with_changing_state_are_exclusive() {
         let tree = sysfs(include_str!("layers.txt"));
@@ -217,23 +218,23 @@ mod tests {
             Vec::from_iter(layers.iter().map(Layer::to_string)).join(", ")
         };
         for (number, expected) in [
-            ("8:1", ""),
-            ("253:0", ""),
-            ("253:1", ""),
-            ("253:2", ""),
-            ("253:3", ""),
+            ("8:1", ""),   // a partition
+            ("253:0", ""), // a multipath map
+            ("253:1", ""), // a linear LVM volume
+            ("253:2", ""), // LUKS on a linear volume
+            ("253:3", ""), // a linear volume whose names only resemble markers
             ("253:13", "a thin LVM volume"),
-            ("253:14", "a thin LVM volume"),
+            ("253:14", "a thin LVM volume"), // LUKS on a thin volume
             ("253:23", "a cached LVM volume"),
             ("253:34", "an LVM RAID volume"),
-            ("253:42", "an LVM volume with a snapshot"),
-            ("253:43", "an LVM volume with a snapshot"),
-            ("253:50", "an md array"),
-            ("253:51", "DRBD"),
+            ("253:42", "an LVM volume with a snapshot"), // the origin
+            ("253:43", "an LVM volume with a snapshot"), // the snapshot
+            ("253:50", "an md array"),                   // a linear volume on the array
+            ("253:51", "DRBD"),                          // a linear volume on DRBD
             ("253:52", "a VDO volume"),
             ("9:0", "an md array"),
-            ("259:0", "an md array"),
-            ("9:1", ""),
+            ("259:0", "an md array"), // a partition of the array
+            ("9:1", ""),              // a clustered array
             ("252:0", "a bcache device"),
         ] {
             assert_eq!(found(number), expected, "{number}");
