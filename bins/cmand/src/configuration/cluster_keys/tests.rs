@@ -2,8 +2,9 @@
 //!
 //! A new key is *staged* in a file, and travels with the next proposed configuration. A node that
 //! *stores* the proposal accepts the new key, and seals with it once it *switches*. Later it
-//! *retires* the earlier keys. Keys have ids: all nodes begin with key 0. `ClusterKeys::ids` lists
-//! the accepted keys, beginning with the one that the node seals with; `None` means unencrypted.
+//! *retires* the earlier keys. Keys have ids: all nodes begin with key 0, and each new key gets the
+//! next id. `ClusterKeys::ids` lists the accepted keys, beginning with the one that the node seals
+//! with; `None` means unencrypted.
 
 use super::*;
 use std::fs::Permissions;
@@ -196,6 +197,7 @@ fn a_key_staged_for_another_configuration_is_not_proposed() {
 }
 
 /// Proposes the configuration of this version with a new key, which all these nodes store.
+/// The first node is the proposer. Version 1 has key 0, so the new key gets the id `version - 1`.
 fn store_new_key(nodes: &[&Machine], version: u8) -> ConfigId {
     let key = KeyFile::new(ClusterKey::from_random([100 + version; 32]));
     key_file::write(&KeyFile::next_path(&nodes[0].path, CONTENT), &key).unwrap();
@@ -221,6 +223,7 @@ fn a_member_that_retired_earlier_keys_first_opens_a_proposal() {
     let [a, b] = ["a", "b"].map(|name| Machine::new(dir.path(), name));
     rotate(&[&a, &b], 2);
     b.keys.retire_others().unwrap();
+    // `rotate` asserts that `b` opens this proposal and switches to its key.
     rotate(&[&a, &b], 3);
 }
 
@@ -228,6 +231,7 @@ fn a_member_that_retired_earlier_keys_first_opens_a_proposal() {
 fn an_absent_node_opens_a_configuration_whichever_key_it_has() {
     let dir = tempfile::tempdir().unwrap();
     let [a, first, second] = ["a", "first", "second"].map(|name| Machine::new(dir.path(), name));
+    // `first` keeps only key 0, and `second` ends up with only key 1. `a` goes on to key 2.
     rotate(&[&a, &second], 2);
     second.keys.retire_others().unwrap();
     rotate(&[&a], 3);
@@ -243,6 +247,7 @@ fn the_key_of_a_stored_configuration_is_not_retired() {
     let dir = tempfile::tempdir().unwrap();
     let [a, b] = ["a", "b"].map(|name| Machine::new(dir.path(), name));
     rotate(&[&a, &b], 2);
+    // Key 1 is current, and key 2 is stored but not yet in force, so only key 0 may be retired.
     let id = store_new_key(&[&a, &b], 3);
     b.keys.retire_others().unwrap();
 

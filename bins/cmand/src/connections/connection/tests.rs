@@ -36,6 +36,9 @@ use cman_types::{Instant, NodeId};
 use std::{net::Ipv4Addr, thread};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+/// An arbitrary wall-clock time for events.
+const WALL_NS: u64 = 1;
+
 /// Serves any number of clients. The engine accepts every command.
 struct Harness {
     context: Arc<Context>,
@@ -62,6 +65,9 @@ impl Harness {
         let waker = Waker::new().unwrap();
         let inbox = Inbox::new(waker.clone());
 
+        let memory_locked = false;
+        let realtime = false;
+        let force_clean = false;
         let plain = Config { encryption: false, ..config.clone() };
         let context = Context {
             engine: EngineHandle { commands, waker, control: Arc::default() },
@@ -71,7 +77,7 @@ impl Harness {
             overlaps: crate::events::overlaps::Overlaps::new(None),
             announcements: Default::default(),
             blockade_mark: crate::flag_files::blockade_mark::BlockadeMark::in_run_dir(dir.path()),
-            health: Health::new(Arc::default(), false, false),
+            health: Health::new(Arc::default(), memory_locked, realtime),
             key_map: SharedKeyMap::new(&config, own_node.id),
             configuration: Configuration::new(
                 dir.path(),
@@ -90,7 +96,7 @@ impl Harness {
             ),
             keys: Arc::new(ClusterKeys::read(None, &plain, None, &[]).unwrap()),
             lease: Arc::new(LeaseWriter::create(dir.path(), own_node.id).unwrap()),
-            dirty_flag: DirtyFlag::check(dir.path(), false).unwrap(),
+            dirty_flag: DirtyFlag::check(dir.path(), force_clean).unwrap(),
             log: Log::start().unwrap(),
             startup: startup_info(config, own_node),
         };
@@ -112,10 +118,11 @@ impl Harness {
         client
     }
 
-    /// Publishes an event with this text to all subscribers.
+    /// Publishes an event with this text to all subscribers. A shutdown event is used only because
+    /// it carries nothing but a text.
     fn publish(&self, text: &str) {
         let event = Event::Shutdown(ShutdownEvent { text: text.to_owned() });
-        let message = Message::Event(EventMessage { at: 1, monotonic_ns: 2, event });
+        let message = Message::Event(EventMessage { at: WALL_NS, monotonic_ns: 2, event });
         self.context.events.subscribers.publish(Topic::Cluster, &message);
     }
 }
@@ -299,7 +306,7 @@ async fn subscriber_receives_reply_then_current_state_then_all_events() {
     let text = "2 of 2 votes".to_owned();
     let quorum_gained =
         cman_node::Event::Quorum { quorate: true, votes: 2, expected: 2, needed: 2, text };
-    harness.context.events.membership_log().record(1, Instant::from_nanos(2), &quorum_gained);
+    harness.context.events.membership_log().record(WALL_NS, Instant::from_nanos(2), &quorum_gained);
     let mut client = harness.welcome(Access::Public).await;
     assert_eq!(client.request(Request::Subscribe).await, Reply::Done);
 
@@ -308,7 +315,7 @@ async fn subscriber_receives_reply_then_current_state_then_all_events() {
     let text = "the other members have not confirmed this node's quorum in time".to_owned();
     let quorum = QuorumEvent { quorate: false, votes: 2, expected_votes: 2, needed: 2, text };
     let event = Event::Quorum(quorum);
-    let present = Message::Event(EventMessage { at: 1, monotonic_ns: 2, event });
+    let present = Message::Event(EventMessage { at: WALL_NS, monotonic_ns: 2, event });
     assert_eq!(client.receive().await, Some(present));
 
     harness.publish("first");
@@ -324,20 +331,21 @@ async fn subscriber_receives_reply_then_current_state_then_all_events() {
 
 #[tokio::test(flavor = "current_thread")]
 async fn subscriber_receives_the_votes_of_a_view_that_is_being_published() {
-    // The engine is in view 6 with 3 votes, but the event of that view is still on its way.
+    // A *view* is a numbered list of members. The engine is in view 6 with 3 votes, but the event
+    // of that view is still on its way.
     let harness = Harness::with_status(Some(status(6, 3)));
     let text = "2 of 3 votes".to_owned();
     let quorum_gained =
         cman_node::Event::Quorum { quorate: true, votes: 2, expected: 3, needed: 2, text };
-    harness.context.events.membership_log().record(1, Instant::ZERO, &view_of_one(5));
-    harness.context.events.membership_log().record(1, Instant::ZERO, &quorum_gained);
+    harness.context.events.membership_log().record(WALL_NS, Instant::ZERO, &view_of_one(5));
+    harness.context.events.membership_log().record(WALL_NS, Instant::ZERO, &quorum_gained);
     let mut client = harness.welcome(Access::Public).await;
 
     // That event arrives while the subscription waits for it.
     let context = harness.context.clone();
     tokio::spawn(async move {
         sleep(STATUS_RETRY_INTERVAL / 2).await;
-        context.events.membership_log().record(2, Instant::ZERO, &view_of_one(6));
+        context.events.membership_log().record(WALL_NS + 1, Instant::ZERO, &view_of_one(6));
     });
     assert_eq!(client.request(Request::Subscribe).await, Reply::Done);
 
@@ -436,11 +444,14 @@ async fn client_rejected_without_waiting_receives_the_reason() {
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_monitor_reads_the_state_and_nothing_else() {
-    let harness = Harness::with_status(Some(status(6, 3)));
+    let epoch = 6;
+    let votes = 3;
+    let harness = Harness::with_status(Some(status(epoch, votes)));
     let mut monitor = harness.welcome(Access::Monitor).await;
     assert!(matches!(monitor.request(Request::Status).await, Reply::Status(_)));
     assert_eq!(monitor.request(Request::Subscribe).await, Reply::Done);
 
+    // A new connection keeps the events of that subscription from mixing with the replies.
     let mut monitor = harness.welcome(Access::Monitor).await;
     let refused = [
         Request::Logs,

@@ -18,6 +18,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 /// A write or a request that takes this long counts as blocked.
 pub(super) const BLOCKED_AFTER: Duration = Duration::from_millis(300);
 
+/// The process id with which every client joins.
+const PID: u32 = 9;
+
 /// Controls the node, and shows what happened to it.
 #[derive(Debug, Default)]
 pub(super) struct Switches {
@@ -58,7 +61,7 @@ impl TestNode for Alone {
                 let groups = [(&chat(), members.as_slice()), (&other(), members.as_slice())];
                 return Ok(group_list::list_reply(groups.into_iter()));
             }
-            NodeRequestKind::GroupMembers(_) => return Ok(Reply::GroupMembers(vec![process(9)])),
+            NodeRequestKind::GroupMembers(_) => return Ok(Reply::GroupMembers(vec![process(PID)])),
             other => panic!("{other:?}"),
         }
         Ok(Reply::Done)
@@ -89,7 +92,7 @@ impl Alone {
                 self.switches.accepted_bytes.fetch_add(payload.len(), Ordering::Relaxed);
                 let message = GroupMessage {
                     group,
-                    sender: process(9),
+                    sender: process(PID),
                     incarnation: Incarnation(1),
                     number: 1,
                     payload,
@@ -182,7 +185,7 @@ impl GroupHarness {
     /// Opens a stream connection that is a member of the chat group.
     async fn member(&self) -> Client {
         let (mut client, _) = self.greet(Channel::Stream).await;
-        client.send(&Message::Request(Request::GroupJoin { group: chat(), pid: 9 })).await;
+        client.send(&Message::Request(Request::GroupJoin { group: chat(), pid: PID })).await;
         let received = [client.receive().await.unwrap(), client.receive().await.unwrap()];
         assert!(received.contains(&Message::Reply(Reply::Done)), "{received:?}");
         client
@@ -192,7 +195,7 @@ impl GroupHarness {
     async fn pair(&self) -> (Client, Client) {
         let (mut calls, ticket) = self.greet(Channel::Calls).await;
         let (mut events, _) = self.greet(Channel::Events(ticket.unwrap())).await;
-        let join = Request::GroupJoin { group: chat(), pid: 9 };
+        let join = Request::GroupJoin { group: chat(), pid: PID };
         assert_eq!(calls.request(join).await, Reply::Done);
         assert!(matches!(events.receive_event().await, GroupEvent::Config(_)));
         (calls, events)
@@ -267,7 +270,7 @@ async fn stream_messages_return_in_order_without_replies() {
     // Other requests still have replies.
     assert_eq!(client.request(Request::GroupFlush).await, Reply::Done);
     let members = client.request(Request::GroupMembers { group: chat() }).await;
-    assert_eq!(members, Reply::GroupMembers(vec![process(9)]));
+    assert_eq!(members, Reply::GroupMembers(vec![process(PID)]));
 }
 
 #[tokio::test(flavor = "current_thread")]
@@ -326,7 +329,9 @@ async fn stream_is_not_read_while_the_node_is_full_and_nothing_is_lost() {
     let mut client = harness.member().await;
     harness.switches.full.store(true, Ordering::Relaxed);
     let message = encode(&Message::Request(send(chat(), 100_000))).unwrap();
-    let (complete, offset) = client.write_until_blocked(&message, 40).await;
+    // The daemon stops reading at about 1 MiB of pending requests, far below these 4 MB.
+    let messages_max = 40;
+    let (complete, offset) = client.write_until_blocked(&message, messages_max).await;
 
     harness.switches.full.store(false, Ordering::Relaxed);
     client.stream.write_all(&message[offset..]).await.unwrap();
@@ -417,7 +422,7 @@ async fn messages_of_a_dead_member_are_still_sent() {
 
     // Other clients are still served.
     let members = observer.request(Request::GroupMembers { group: chat() }).await;
-    assert_eq!(members, Reply::GroupMembers(vec![process(9)]));
+    assert_eq!(members, Reply::GroupMembers(vec![process(PID)]));
 }
 
 #[tokio::test(flavor = "current_thread")]
@@ -435,6 +440,8 @@ async fn slow_member_receives_the_reason_for_its_disconnect() {
             other => panic!("{other:?}"),
         }
     }
+    // The limit for a client that does not read is 64 MiB, or 16 messages. A few more pass until
+    // the daemon notices that the client has stopped reading.
     assert!((16..40).contains(&sent), "{sent} messages of 4 MiB");
 
     // Other clients are not affected.

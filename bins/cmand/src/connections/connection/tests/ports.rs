@@ -110,12 +110,14 @@ fn send(port: u8, payload: impl Into<Bytes>) -> Message {
     Message::Request(Request::Classic(ClassicRequest::PortSend { to: None, port, payload }))
 }
 
+/// A message as its binder receives it. `port` is that of the *sender*, or 0 if the sender has
+/// bound none.
 fn received(port: u8, payload: impl Into<Bytes>) -> Option<Message> {
     let payload = payload.into();
     Some(Message::Notice(Notice::PortMessage { node: node(), port, payload }))
 }
 
-/// Connections for calls and notifications of one client.
+/// Opens the two connections of one client: for its calls, and for what it receives.
 async fn pair(harness: &GroupHarness) -> (Client, Client) {
     let (calls, ticket) = harness.greet(Channel::Calls).await;
     let (notices, _) = harness.greet(Channel::Events(ticket.unwrap())).await;
@@ -197,7 +199,9 @@ async fn sender_waits_for_capacity_and_nothing_is_lost() {
     let (mut calls, mut notices) = binder(&harness, 11).await;
     harness.switches.full.store(true, Ordering::Relaxed);
     let message = encode(&send(11, vec![7; 1000])).unwrap();
-    let (complete, offset) = calls.write_until_blocked(&message, 4000).await;
+    // The daemon stops reading at about 1 MiB of pending requests, far below these 4 MB.
+    let messages_max = 4000;
+    let (complete, offset) = calls.write_until_blocked(&message, messages_max).await;
 
     let (mut other, mut other_notices) = pair(&harness).await;
     assert_eq!(other.request(is_bound(11)).await, Reply::Is(true), "a query needs no room");
@@ -248,6 +252,7 @@ async fn only_the_slow_binder_is_disconnected() {
         sender.stream.write_all(&message).await.unwrap();
         sent += 100;
     }
+    // That takes roughly the 64 MiB that may wait for a client that does not read.
     assert!((30_000..100_000).contains(&sent), "{sent} messages");
 
     // Its connections end, after some of the messages and an error.
@@ -320,7 +325,8 @@ async fn another_request_ends_the_wait_at_a_barrier() {
     let register = ClassicRequest::BarrierRegister { name: name.clone(), flags: 0, nodes: 2 };
     assert_eq!(calls.request(Request::Classic(register)).await, Reply::Done);
 
-    // The first reply ends the wait, and the second answers the new request.
+    // The barrier needs two nodes, so a wait never succeeds. After a new request, the first reply
+    // ends the wait, and the second answers that request.
     for _ in 0..3 {
         let wait = ClassicRequest::BarrierWait { name: name.clone() };
         calls.send(&Message::Request(Request::Classic(wait))).await;

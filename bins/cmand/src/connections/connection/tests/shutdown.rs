@@ -44,11 +44,14 @@ async fn wait_for_end_of_vote(harness: &Harness) {
 async fn objection_is_the_reply() {
     let harness = Harness::new();
     let (mut requester, mut voter) = open_vote(&harness, UNFORCED).await;
+    // Only one vote can be open at a time.
     assert_eq!(code(&voter.request(shutdown(FORCED)).await), ErrorCode::Already);
 
     answer(&mut voter, OBJECTS).await;
     let Some(Message::Reply(Reply::Error(error))) = requester.receive().await else { panic!() };
+    // The voter's program is called "test".
     assert_eq!(error.text, "this node stays in the cluster: test objects");
+    // `decide_to_leave` returns false if the node is leaving already.
     assert!(harness.context.events.shutdown.decide_to_leave(), "the node had not decided to leave");
 }
 
@@ -59,6 +62,7 @@ async fn successful_or_forced_request_is_answered_when_the_daemon_ends() {
         let (mut requester, mut voter) = open_vote(&harness, anyway).await;
         answer(&mut voter, agree).await;
         wait_for_end_of_vote(&harness).await;
+        // The node has decided to leave, so a further request is refused.
         assert_eq!(code(&voter.request(shutdown(FORCED)).await), ErrorCode::Already);
 
         // The daemon ends, with a reply that the test can recognize.
@@ -74,5 +78,6 @@ async fn vote_is_cancelled_when_the_requester_disconnects() {
     let (requester, _voter) = open_vote(&harness, FORCED).await;
     drop(requester);
     wait_for_end_of_vote(&harness).await;
+    // `decide_to_leave` returns false if the node is leaving already.
     assert!(harness.context.events.shutdown.decide_to_leave(), "the node had not decided to leave");
 }
