@@ -49,7 +49,8 @@ impl Announcements {
         self.withdrawals.lock().clone()
     }
 
-    /// Changes what this node announces. The engine sends it if it is new.
+    /// Changes what this node announces. The *engine*, which is the thread that runs the cluster
+    /// protocol, sends the announcement if it differs from the last one.
     pub(crate) async fn announce(
         &self,
         own: NodeId,
@@ -110,8 +111,8 @@ impl Announcements {
     /// Describes each pair of members that cannot reach each other on some or all links. The text
     /// of an entry calls the first node of the pair "it".
     pub(crate) fn separated(&self, status: &node::Status, config: &Config) -> Vec<PathTrouble> {
-        // A silent member may be kept in the view because there is no quorum without it (R-260).
-        // Nobody relays for it, so it does not count here.
+        // A silent member may be kept in the list of members because there is no quorum without it
+        // (R-260). Nobody relays for it, so it does not count here.
         let member = |id| {
             if status.awaited.contains(&id) {
                 return None;
@@ -123,6 +124,7 @@ impl Announcements {
         let mut troubles = Vec::new();
         for ((one, other), links) in self.failed_links_by_pair() {
             let (Some(first), Some(second)) = (member(one), member(other)) else { continue };
+            // The cluster has one link more than its `further_links`.
             let all_links_failed = links.len() > config.further_links.len();
 
             // The status of this node already reports its own failed links, and the nodes that it
@@ -242,12 +244,15 @@ mod tests {
     /// value.
     #[test]
     fn unknown_and_damaged_fields_are_skipped() {
+        // A field with the unknown tag 0x7f.
         let later = [&*full().encode(), b"\x7f\0\0\0\x05later"].concat();
         assert_eq!(Announcement::decode(&later), full());
 
+        // The field of the quorum device, tag 2, with a value that is too short.
         let damaged = [b"\x02\0\0\0\x01x", &*failed(&[(2, 0)]).encode()].concat();
         assert_eq!(Announcement::decode(&damaged), failed(&[(2, 0)]));
 
+        // An empty announcement, and one that ends within the length of its first field.
         for nothing in [&[][..], &[9, 9, 1]] {
             assert_eq!(Announcement::decode(nothing), Announcement::default());
         }
@@ -271,21 +276,27 @@ mod tests {
                     </clusternodes></cluster>";
         let config = cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config;
         let all = Announcements::default();
+        // There are two links. n2 has lost n1 on link 0, and n2 and n3 have lost each other on link
+        // 1.
         all.set(id(2), failed(&[(1, 0), (3, 1)]));
         all.set(id(3), failed(&[(2, 1)]));
 
         // What the node `own` shows. Each line begins with the id of the node that is called "it".
         let texts = |own| {
-            let mut status = status(1, 3);
+            let epoch = 1;
+            let votes = 3;
+            let mut status = status(epoch, votes);
             status.nodes = (1..=3).map(|node| peer(&status, node)).collect();
             status.me.node = id(own);
             let troubles = all.separated(&status, &config).into_iter();
             troubles.map(|trouble| format!("{} {}", trouble.node, trouble.text)).collect::<Vec<_>>()
         };
 
+        // Each node leaves out the pair that it belongs to, because its own status reports that.
         assert_eq!(texts(1), ["2 it and n3 cannot reach each other on link 1"]);
         assert_eq!(texts(3), ["1 it and n2 cannot reach each other on link 0"]);
 
+        // Now n2 and n3 have lost each other on both links.
         all.set(id(3), failed(&[(2, 0)]));
         let relayed = "2 it and n3 cannot reach each other; other members relay for them";
         assert_eq!(texts(1), [relayed]);

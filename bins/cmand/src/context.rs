@@ -1,4 +1,5 @@
-//! The state that all client connections and tasks of the client thread share.
+//! The state that all client connections and background tasks of the daemon share. They all run on
+//! the *client thread*. The cluster protocol has a thread of its own.
 
 use crate::{
     announcements::Announcements,
@@ -26,19 +27,30 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 /// Everything that a request handler may need.
 #[derive(Debug)]
 pub(crate) struct Context {
+    /// Sends commands to the thread that runs the cluster protocol.
     pub(crate) engine: EngineHandle,
     pub(crate) clients: Clients,
     pub(crate) events: Events,
+    /// The problems of this machine, from which the alarms are made.
     pub(crate) health: Health,
+    /// When services were down.
     pub(crate) outages: Outages,
+    /// When a service ran on two nodes at once.
     pub(crate) overlaps: Overlaps,
+    /// What each member has told the others about itself.
     pub(crate) announcements: Announcements,
+    /// The keys and values for programs that use corosync's `cmap`.
     pub(crate) key_map: SharedKeyMap,
     pub(crate) configuration: Configuration,
+    /// The keys that encrypt cluster traffic.
     pub(crate) keys: Arc<ClusterKeys>,
     pub(crate) startup: StartupInfo,
+    /// Set while programs here have state, such as locks, that must not be merged with that of
+    /// another partition.
     pub(crate) dirty_flag: DirtyFlag,
+    /// Keeps this node out of the cluster until its state directory is writable again.
     pub(crate) blockade_mark: BlockadeMark,
+    /// The shared memory that shows clients until when this node may act for the cluster.
     pub(crate) lease: Arc<LeaseWriter>,
     pub(crate) log: Log,
 }
@@ -46,8 +58,10 @@ pub(crate) struct Context {
 /// The state that all client connections share.
 #[derive(Debug)]
 pub(crate) struct Clients {
+    /// The clients that use process groups, ports, barriers or locks.
     pub(crate) sessions: Arc<SessionTable>,
     pub(crate) large_messages: LargeMessageSlots,
+    /// Collects the event histories of the other members.
     pub(crate) member_events: MemberEvents,
     pub(crate) access_log: AccessLog,
     pub(crate) pacemaker_account: PacemakerAccount,
@@ -73,8 +87,8 @@ impl Clients {
 pub(crate) struct StartupInfo {
     /// What the node started with. `Context::configuration` has what is in force now.
     pub(crate) config: Config,
-    /// The longest token timeout that this or an earlier daemon may have used. It determines how
-    /// long a restarted node waits before it votes.
+    /// The longest token timeout (how long a member may be silent) that this or an earlier daemon
+    /// may have used. It determines how long a restarted node waits before it votes.
     pub(crate) longest_token: Duration,
     pub(crate) config_file: String,
     pub(crate) state_dir: String,

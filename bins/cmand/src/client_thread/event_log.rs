@@ -9,7 +9,7 @@ use cman_wire::frame::MembershipReason;
 /// The largest number of nodes that one line lists by name.
 const LISTED_MAX: usize = 8;
 
-/// Logs an event. Some events concern only the engine thread and are not logged.
+/// Logs an event. Events that are internal to the daemon are not logged.
 /// `was_quorate` says whether this node had quorum before the event.
 pub(super) fn log_event(event: &Event, was_quorate: bool, config: &Config) {
     match event {
@@ -62,7 +62,8 @@ fn evictions(view: &ViewEvent, config: &Config) -> Option<String> {
     let evicted: Vec<_> = view.reasons.iter().filter(is_eviction).collect();
 
     let describe = |change: &&MemberChange| {
-        // After a partition, either side may be the one without quorum.
+        // After a partition, either side may be the one without quorum, so neither can claim to
+        // have evicted the other.
         let verb = if change.reason == MembershipReason::Parted { "lost" } else { "evicted" };
         format!("{} was {verb} ({})", config.node_name(change.node), change.evidence)
     };
@@ -92,7 +93,11 @@ mod tests {
 
     /// The line about a view of nodes 1 and 2 after these changes.
     fn line(changes: &[(u32, MembershipReason)]) -> Option<String> {
-        let Event::View(mut view) = view(5, &[id(1, 1), id(2, 1)], &[1]) else { panic!("no view") };
+        let epoch = 5;
+        let incarnation = 1;
+        let members = [id(1, incarnation), id(2, incarnation)];
+        let stayed = [1];
+        let Event::View(mut view) = view(epoch, &members, &stayed) else { panic!("no view") };
         let change = |&(node, reason): &(u32, MembershipReason)| MemberChange {
             node: NodeId::new(node).unwrap(),
             reason,

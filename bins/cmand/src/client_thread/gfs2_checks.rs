@@ -26,6 +26,7 @@ pub(super) async fn run(context: Arc<Context>) {
     loop {
         sleep(CHECK_INTERVAL).await;
         let mut state = in_thread(read_state).await;
+        // On a machine without GFS2 nothing is found, and the status need not be fetched.
         if state != Gfs2State::default() {
             let Ok(snapshot) = context.engine.status().await else { continue };
             state.abandoned_lockspaces.retain(|name| !snapshot.lockspaces.contains(name));
@@ -34,12 +35,15 @@ pub(super) async fn run(context: Arc<Context>) {
                 state.missing.clear();
             }
         }
+        // The previous state is passed too, so that a passing condition can be told from a lasting
+        // one.
         *context.health.gfs2.lock() = state.alarms(&earlier);
         earlier = state;
     }
 }
 
-/// Lists all lockspaces of the kernel as abandoned. The caller removes those that are in use.
+/// Lists all lockspaces of the kernel as abandoned. The caller removes those that a daemon still
+/// manages.
 fn read_state() -> Gfs2State {
     let has_withdrawn =
         |path: &PathBuf| fs::read(path.join("withdraw")).is_ok_and(|flag| flag.starts_with(b"1"));

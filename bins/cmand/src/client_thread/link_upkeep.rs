@@ -69,7 +69,7 @@ struct Observed {
 #[derive(PartialEq)]
 struct LinkPlan {
     links: Vec<LinkSetup>,
-    /// Whether messages travel on one path instead of all.
+    /// Whether each message travels over only one of the links, instead of over all of them.
     passive: bool,
 }
 
@@ -136,6 +136,7 @@ pub(super) async fn run(context: Arc<Context>) {
         report_multicast(&context, &status, &mut reported.multicast);
         let failed_paths = report_paths(&context, &status, &mut reported.failed_paths);
         context.health.further_links.set(FurtherLinkReport { links, failed_paths, addresses });
+        // Programs written for corosync read the members' addresses from the *key map*.
         context.key_map.on_links(|first| context.health.further_links.addresses_of(first));
     }
 }
@@ -227,6 +228,8 @@ fn observe(
         let number = u8::try_from(index + 1).unwrap_or(u8::MAX);
         let setup = interface.map(|interface| {
             let others = config.nodes.iter().filter(|node| node.id != own);
+            // The engine knows each other node by its address on the first link, so that address is
+            // paired with the one on this link.
             let peer_addresses = |node: &cman_config::NodeConfig| {
                 let known = members.get(&node.id).copied();
                 let on_first_link = known.or_else(|| reachable_address(node.host(), first))?;
@@ -316,7 +319,7 @@ fn report_links(
 }
 
 /// Reports links on which multicast has failed or works again. `known` has the last state of each
-/// link.
+/// link. Multicast is assumed to have worked on a new link, so that only a failure is reported.
 fn report_multicast(context: &Context, status: &Status, known: &mut BTreeMap<u8, bool>) {
     let paths = status.nodes.iter().flat_map(|node| &node.paths);
     for (link, carries) in multicast_by_link(paths.filter(|path| path.works)) {
@@ -355,7 +358,7 @@ fn report_paths(
                 works.insert(key);
             } else if path.is_down() && (any_works || before.contains(&key)) {
                 // A new failure counts only if another path works. Otherwise the member itself may
-                // be dead, which is reported elsewhere.
+                // be dead, which is reported elsewhere. A path that had failed before stays failed.
                 failed.insert(key);
             }
         }
@@ -400,6 +403,7 @@ fn poor_path(path: &PathStatus) -> Option<String> {
     if *is_lossy {
         return Some(format!("link {link} loses {loss_percent} % of the datagrams to it"));
     }
+    // A *narrow* path loses large datagrams. `size_max` is 0 if no size is known to pass.
     is_narrow.then(|| {
         let size = if *size_max == 0 { FIRST_PROBE_SIZE } else { *size_max };
         format!(

@@ -3,7 +3,7 @@
 //! A *service* runs on one node at a time. On each node a program, the *keeper*, requests the
 //! service's cluster-wide lock, and runs the service while it holds the lock. So the state of all
 //! services can be derived from the locks. This task does that whenever the locks change, and
-//! reports only the states that last: a move gives one event, not one for each of its steps.
+//! reports only the states that last: a move gives one event, not one for each of its stages.
 
 use crate::{context::Context, handlers::diagnosis::observe};
 use cman_config::Config;
@@ -16,7 +16,7 @@ use cman_types::{Instant, NodeId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
-/// The steps of one move arrive within this time, and are read together.
+/// The lock changes of one move arrive within this time, and are read together.
 const GATHER_TIME: Duration = Duration::from_millis(10);
 /// A service is reported as down only after this time, because keepers that have just started need
 /// a moment to request its lock.
@@ -30,7 +30,8 @@ const PENDING_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Publishes the events of services for as long as the daemon runs.
 pub(crate) async fn run(context: Arc<Context>) {
     let mut reported = Reported::default();
-    // Set while a service waits to start, or this task waits for the events of a view.
+    // Set while a service waits to start, or this task waits for the events of a new view (list of
+    // members).
     let mut is_waiting = false;
     loop {
         let changed = context.engine.control.services_changed.notified();
@@ -51,6 +52,8 @@ pub(crate) async fn run(context: Arc<Context>) {
             continue;
         }
 
+        // Derive the states of the services, and update the log of their outages. That gives the
+        // interruptions to report, and the part of the log that is shared with the other members.
         let (services, interruptions, shared_outages) =
             observe(&context, &snapshot, |observations| {
                 let services = observations.services_for_events();
@@ -104,8 +107,8 @@ struct LastReport {
 }
 
 impl Reported {
-    /// Called when an interruption is reported. An event must then report its end, even if the
-    /// service returns to the same state on the same node.
+    /// Called when an interruption of the service is reported. An event must then report that the
+    /// interruption is over, even if the service returns to the same state on the same node.
     fn force_next_event(&mut self, service: &str) {
         if let Some(last) = self.0.get_mut(service) {
             last.shown = None;
@@ -148,6 +151,8 @@ impl LastReport {
                 false
             }
             ServiceState::Running | ServiceState::Down | ServiceState::Stopped => !is_shown,
+            // This is not reported, but the next lasting state will be, even if it is the same as
+            // before.
             ServiceState::Stopping => {
                 self.shown = None;
                 self.stopped_because.clone_from(&service.reason);
@@ -172,7 +177,8 @@ impl LastReport {
         let ServiceStatus { name, state, node, reason, .. } = service.clone();
 
         // If only a problem of the service has appeared or ended, it has neither moved nor
-        // restarted, so the event names no previous node.
+        // restarted, so the event names no previous node. `reason` describes such a problem. A
+        // restart in place is different: it has cleared `shown`, and its event says "again".
         let is_health_change =
             self.shown.as_ref().is_some_and(|(_, shown_node, _)| *shown_node == node)
                 || !reason.is_empty();
@@ -255,13 +261,15 @@ mod tests {
             events.into_iter().map(|event| event.text).collect::<String>()
         };
 
+        // The arguments are the time in milliseconds, the state, the node and the reason.
         // The service starts on n1.
         assert_eq!(update(0, ServiceState::Down, None, "no keeper"), "");
         assert_eq!(update(10, ServiceState::Starting, Some(1), ""), "");
         assert_eq!(update(20, ServiceState::Running, Some(1), ""), "service web runs on n1");
         assert_eq!(update(30, ServiceState::Running, Some(1), ""), "");
 
-        // n1 is a member only for the first 100 ms. The service fails over to n2.
+        // n1 is a member only for the first 100 ms. The service is reported as down after
+        // `DOWN_AFTER`, and fails over to n2.
         assert_eq!(update(2000, ServiceState::Down, None, "fencing"), "");
         let down = "service web is down: fencing; it ran on n1, which is absent";
         assert_eq!(update(3000, ServiceState::Down, None, "fencing"), down);

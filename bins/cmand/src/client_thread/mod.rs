@@ -203,7 +203,8 @@ impl ClientThread {
         tasks.spawn(monitor::run(context.clone()));
         tasks.spawn(other_family::run(context.clone()));
         tasks.spawn(wall_clock::follow(context.clone()));
-        // This task and `history` are not in the set, because they have work to finish at the end.
+        // This task and `history` are not in the set, because they have work to finish when the
+        // daemon ends, after the set has been aborted.
         let configuration = tokio::spawn(config_changes::run(context.clone()));
         tasks.spawn(config_changes::maintenance_end::run(context.clone()));
         tasks.spawn(file_checks::run(context.clone()));
@@ -221,6 +222,7 @@ impl ClientThread {
 
         let outcome = loop {
             tokio::select! {
+                // The branches are checked in this order.
                 biased;
                 _ = self.listeners.signals.terminate.recv() => self.on_stop_signal("SIGTERM"),
                 _ = self.listeners.signals.interrupt.recv() => self.on_stop_signal("SIGINT"),
@@ -228,8 +230,9 @@ impl ClientThread {
                     "SIGHUP has no effect; use `cman config apply FILE` to apply a new \
                      configuration"
                 ),
-                // Any local user can keep the next branch ready by connecting again and again. If
-                // that delayed the watchdog, systemd would kill the daemon.
+                // The watchdog comes before new clients, because any local user can keep that
+                // branch ready by connecting again and again. Without its pings, systemd would kill
+                // the daemon.
                 never = &mut watchdog => match never {},
                 (client, socket) = next_client(&self.listeners.sockets, self.accept_after) => {
                     self.accept(client, socket);
@@ -286,7 +289,8 @@ impl ClientThread {
         }
     }
 
-    /// Delivers the messages and events of the engine thread, in order.
+    /// Delivers the messages and events of the engine thread. They arrive in two lists, and
+    /// `messages_before` of each event restores their common order.
     fn deliver(&self, Outgoing { messages, events, .. }: Outgoing) {
         let mut events = events.into_iter().peekable();
         for (index, (recipients, message)) in messages.into_iter().enumerate() {
@@ -295,7 +299,7 @@ impl ClientThread {
             }
 
             match (&*recipients, message) {
-                // The daemons use a port of their own to talk to each other.
+                // This message is not for a client: it comes from the daemon of another member.
                 ([Session::DAEMON], Message::Notice(Notice::PortMessage { node, payload, .. })) => {
                     member_events::on_message(&self.context, node, &payload);
                 }
@@ -323,6 +327,8 @@ impl ClientThread {
                 }
 
                 let quorate = self.context.lease_is_valid();
+                // *Ring* is corosync's word for a list of members. `rings` informs the programs
+                // that were written for corosync.
                 events.rings.on_event(&event, quorate);
                 notifications::on_event(&events.subscribers, &event, quorate);
             }
@@ -358,6 +364,9 @@ impl ClientThread {
         debug::log_event(event);
 
         match *event {
+            // A *view* is a new list of members. One that only switches to another configuration
+            // changes nothing for systemd's status line. `key_map` has the values that programs
+            // written for corosync read.
             Event::View(ref view) => {
                 if !view.is_switch() {
                     self.systemd.status(&view.text);
@@ -381,6 +390,8 @@ impl ClientThread {
                 key_map.on_quorum_gained();
                 configuration.add_task(ConfigTask::Agreed);
             }
+            // The other nodes have rejected this one, because a newer configuration no longer lists
+            // it.
             Event::Fatal { rejection: Some(ref rejection), .. }
                 if proves_removal(rejection, configuration.version()) =>
             {
@@ -389,6 +400,8 @@ impl ClientThread {
             Event::LockConflict(ref conflict) => {
                 health.lock_conflicts.report(clock::now(), conflict, &configuration.config());
             }
+            // This node is back among members that have fenced it, or granted locks, in its
+            // absence.
             Event::Returned(ref news) => replacement::on_return(&self.context, news),
             Event::ConfigReceived { ref file, adopts, is_voter } => {
                 configuration.add_task(ConfigTask::Store { file: file.clone(), adopts, is_voter });
@@ -524,7 +537,8 @@ impl ClientThread {
 }
 
 /// Pings systemd's watchdog twice within the time that systemd allows, but only if the engine
-/// thread is alive. Each tick wakes that thread, so its loop must have run by the next tick.
+/// thread is alive. Reading its `progress` counter also wakes that thread, so the counter must have
+/// changed by the next tick.
 async fn run_watchdog(context: Arc<Context>, systemd: Rc<Systemd>) -> Infallible {
     let Some(limit) = systemd.watchdog() else { return pending().await };
     let mut ticks = interval(limit / 2);
@@ -581,6 +595,8 @@ mod tests {
         let mut clients = JoinSet::new();
         // Blocking the only thread simulates a pause that is longer than all slices together.
         clients.spawn(async { std::thread::sleep(SHUTDOWN_SLICE * (SHUTDOWN_SLICES + 10)) });
+        // This client needs a few more turns after the pause, which a single timeout would not give
+        // it.
         clients.spawn(async {
             for _ in 0..5 {
                 yield_now().await;

@@ -51,9 +51,10 @@ pub(crate) async fn run(context: Arc<Context>) {
     loop {
         ticks.tick().await;
         context.key_map.refresh_statistics();
-        // An engine thread that does not reply is left to systemd's watchdog.
+        // The *engine* is the thread that runs the protocol. If it hangs, systemd's watchdog acts.
         let Ok(snapshot) = context.engine.status().await else { continue };
 
+        // Leave the cluster if this node keeps a service from running elsewhere (LK-16).
         departure.check(&context, &snapshot);
         monitor.check_stream(snapshot.stream);
         report_slow_receiver(&context, &snapshot);
@@ -75,7 +76,8 @@ pub(crate) async fn run(context: Arc<Context>) {
         for event in monitor.check_network(snapshot.at, &link, &snapshot.status) {
             publish_link_event(&context, event);
         }
-        // An interface that was deleted and created again has a new index.
+        // An interface that was deleted and created again has a new index, and the engine has to
+        // bind its sockets to that.
         if let Some(interface) = link.interface
             && interface.up
             && interface.index != interface_index
@@ -87,14 +89,17 @@ pub(crate) async fn run(context: Arc<Context>) {
         }
 
         update_announcement(&context, &snapshot).await;
+        // An *overlap* is a time in which a service ran on two nodes.
         crate::handlers::replacement::announce_overlaps(&context).await;
+        // Note the members that have not requested the locks of their services.
         context.health.missing_requests.observe(&context.configuration.config(), &snapshot);
         publish_disallowed(&context, &monitor.check_disallowed(&snapshot.status));
     }
 }
 
-/// Tells the other members about this node's failed paths, problems and long waits, and whether it
-/// is prepared for an announced maintenance.
+/// Tells the other members about this node's failed paths and problems. During a *maintenance*, the
+/// cluster tolerates a longer outage. So this also tells whether the node is prepared for that, and
+/// what it is still waiting for afterwards.
 async fn update_announcement(context: &Context, snapshot: &Snapshot) {
     let status = &snapshot.status;
     let failed_paths = failed_paths(status);
@@ -288,12 +293,15 @@ impl StatusMonitor {
         let others = status.nodes.iter().filter(|node| node.id != status.me.node);
         for node in others.filter(|node| node.member.is_some()) {
             let mut path = before.remove(&node.id).unwrap_or_default();
-            // With several links, it is not known which of them blocks multicast.
+            // `node.paths` has one entry for each link, but only if there are several links, which
+            // are then tested with *probes*. In that case it is not known which link blocks
+            // multicast.
             let multicast_blocked = node.paths.len() <= 1
                 && node.multicast.map_or(path.observed.multicast_blocked, |passes| !passes);
             let is_probed = !node.paths.is_empty();
             let state = match node.last_evidence {
-                // The coordinator monitors all members, but the others monitor only the
+                // This node does not monitor the member, and so has no evidence that it is alive.
+                // One member, the *coordinator*, monitors all others, but they monitor only the
                 // coordinator. So between two ordinary members, only probes show a broken path.
                 None => PathState {
                     relayed: is_probed && node.paths.iter().all(node::PathStatus::is_down),
@@ -336,7 +344,8 @@ fn disallowed_event(node: NodeId, disallowed: bool, state: NodeState) -> NodeEve
     NodeEvent { node, state, change, reason: "dirty".to_owned(), text: text.to_owned() }
 }
 
-/// Adds the votes if the node waits for all members, to show how many are missing.
+/// Says why the node has no quorum. If the option `wait_for_all` is the reason, the votes are
+/// added, to show how many are missing.
 fn describe_missing_quorum(status: &node::Status) -> String {
     let node::Status { votes, expected_votes, needed, why_quorate, .. } = status;
     if status.waiting_for_all {
@@ -374,6 +383,9 @@ mod tests {
     use crate::events::test_support::{peer, status};
 
     const NOW: Instant = Instant::from_nanos(60_000_000_000);
+    /// Arbitrary arguments of `status`: the number of the membership, and its votes.
+    const EPOCH: u64 = 5;
+    const VOTES: u32 = 2;
     const NO_EVENTS: [&str; 0] = [];
     const DIRECT: PathState = PathState { relayed: false, multicast_blocked: false };
     const VIA_RELAY: PathState = PathState { relayed: true, ..DIRECT };
@@ -404,7 +416,7 @@ mod tests {
             quorate: false,
             expected_votes: 3,
             needed: 2,
-            ..status(5, votes)
+            ..status(EPOCH, votes)
         };
         let alone = with_votes(1);
         let waiting_for_all = node::Status { waiting_for_all: true, ..with_votes(2) };
@@ -431,13 +443,14 @@ mod tests {
             let rejected = node::Rejected { unauthenticated, ..node::Rejected::default() };
             monitor.check_authentication(&rejected)
         };
+        // Each number is the total of such datagrams at one check.
         assert_eq!([0, 3, 3, 4].map(&mut arrived), [false, true, false, true]);
     }
 
     #[test]
     fn link_is_reported_when_it_goes_down_and_up() {
         let mut monitor = StatusMonitor::default();
-        let status = status(5, 2);
+        let status = status(EPOCH, VOTES);
         let mut check = |seconds, problem: Option<&str>| {
             let now = NOW + Duration::from_secs(seconds);
             let link = FirstLink { problem: problem.map(str::to_owned), ..healthy_link() };
@@ -454,7 +467,7 @@ mod tests {
     #[test]
     fn multicast_failure_is_reported() {
         let mut monitor = StatusMonitor::default();
-        let status = status(5, 2);
+        let status = status(EPOCH, VOTES);
         let mut check = |link: &FirstLink| reported(monitor.check_network(NOW, link, &status));
         let blocked = FirstLink { multicast: Some(false), ..healthy_link() };
 
@@ -468,7 +481,7 @@ mod tests {
     fn path_change_is_reported_when_observed_twice() {
         let mut monitor = StatusMonitor::default();
         let mut check = |path: PathState| {
-            let mut status = status(5, 2);
+            let mut status = status(EPOCH, VOTES);
             let mut other = peer(&status, 2);
             other.relayed = path.relayed;
             other.multicast = Some(!path.multicast_blocked);
@@ -496,7 +509,7 @@ mod tests {
         let mut monitor = StatusMonitor::default();
         let two = NodeId::new(2).unwrap();
         let mut check_with_disallowed = |disallowed| {
-            let mut status = status(5, 2);
+            let mut status = status(EPOCH, VOTES);
             let other = node::NodeStatus { disallowed, member: None, ..peer(&status, 2) };
             status.nodes.push(other);
             monitor.check_disallowed(&status)
@@ -515,7 +528,7 @@ mod tests {
         let mut monitor = StatusMonitor::default();
         // Returns the number of events in each of two checks.
         let mut check_twice = |last_evidence, multicast: Option<bool>| {
-            let mut status = status(5, 2);
+            let mut status = status(EPOCH, VOTES);
             status.nodes.push(node::NodeStatus { last_evidence, multicast, ..peer(&status, 2) });
             let link = FirstLink { multicast, ..healthy_link() };
             [(); 2].map(|()| monitor.check_network(NOW, &link, &status).len())
@@ -537,7 +550,7 @@ mod tests {
     fn path_problem_ends_when_another_node_monitors_it() {
         let mut monitor = StatusMonitor::default();
         let mut check = |last_evidence, PathState { relayed, .. }| {
-            let mut status = status(5, 2);
+            let mut status = status(EPOCH, VOTES);
             status.nodes.push(node::NodeStatus { last_evidence, relayed, ..peer(&status, 2) });
             reported(monitor.check_network(NOW, &healthy_link(), &status))
         };
@@ -555,7 +568,7 @@ mod tests {
         const ABSENT: bool = false;
         let mut monitor = StatusMonitor::default();
         let mut count_events = |is_member: bool, PathState { relayed, .. }| {
-            let mut status = status(5, 2);
+            let mut status = status(EPOCH, VOTES);
             let mut other = peer(&status, 2);
             other.relayed = relayed;
             other.last_evidence = Some(NOW);

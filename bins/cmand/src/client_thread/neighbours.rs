@@ -23,14 +23,16 @@ use tokio::time::sleep;
 
 /// The pause for each request that was reset.
 const PAUSE_PER_REQUEST: Duration = Duration::from_millis(250);
-/// How often the daemon checks for requests to reset while a member is late. Without a carrier it
-/// resets nothing, so that it is not in one of the longer pauses when the carrier returns.
+/// How often the daemon checks for requests to reset while a member is late. While the interface
+/// has no carrier, nothing is reset. So when the carrier returns, the task is in this short pause,
+/// and not in `PAUSE_PER_REQUEST`.
 const LATE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest time between two checks whether a member is late.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// With more late members than this, nothing is reset: at the fixed rate, each would be asked less
-/// often than the kernel asks anyway. Only the coordinator monitors that many members, and it also
-/// learns their addresses from their own requests.
+/// often than the kernel asks anyway. Only the *coordinator*, the one member that monitors all
+/// others, can have that many late members. It also learns their addresses when they ask for its
+/// own.
 const ADDRESSES_MAX: usize = 4;
 
 /// Runs until it is aborted.
@@ -44,12 +46,14 @@ pub(super) async fn run(context: Arc<Context>) {
         {
             let late = late_addresses(&snapshot.status);
             if late.is_empty() {
+                // Check often enough to notice a late member early within the tolerance.
                 pause = pause.min(timing.tolerance / 4);
             } else if late.len() > ADDRESSES_MAX {
                 pause = PAUSE_PER_REQUEST;
             } else {
                 let own = context.startup.interface.address;
-                // This needs a privilege, and without it the kernel merely keeps its own pace.
+                // A reset needs `CAP_NET_ADMIN`. Errors are ignored, because the kernel then merely
+                // keeps its own pace.
                 let restarted = in_thread(move || restart_requests(own, &late)).await;
                 pause = LATE_CHECK_INTERVAL.max(PAUSE_PER_REQUEST * restarted.unwrap_or(0));
             }
@@ -81,7 +85,7 @@ fn restart_requests(own: IpAddr, addresses: &[IpAddr]) -> io::Result<u32> {
 
         if state_of(&mut netlink, &entry) == Some(NeighbourState::Incomplete) {
             // Deleting the entry would fail the packets that wait for it, so `connect` in other
-            // programs would report "No route to host". In this state they stay queued.
+            // programs would report "No route to host". With the state `None` they stay queued.
             entry.header.state = NeighbourState::None;
             let reset = RouteNetlinkMessage::NewNeighbour(entry);
             let _refused = netlink.request(reset, NLM_F_ACK | NLM_F_REPLACE, |_| {});

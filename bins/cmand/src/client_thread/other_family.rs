@@ -128,6 +128,7 @@ mod tests {
 
     #[test]
     fn links_may_have_different_families() {
+        // The arguments are this node's address on the first link, and those on the further links.
         let uses = |own: &str, further: &[&str]| {
             uses_other_family(
                 own.parse().unwrap(),

@@ -1,8 +1,9 @@
 //! Tells the protocol state machine (the *node*) when the wall clock is set, as by NTP after a
 //! boot.
 //!
-//! The node reads no clock itself. It needs the wall clock to keep the fencing tokens of locks
-//! growing when quorum passes to machines that were absent (LK-14).
+//! The node reads no clock itself. Each holder of a lock gets a *fencing token*, a number that must
+//! be greater than that of the previous holder. When quorum passes to machines that were absent,
+//! they do not know the last token, and rely on the wall clock to choose a greater one (LK-14).
 
 use crate::context::Context;
 use cman_io::clock;

@@ -14,7 +14,8 @@
 //! 5. [`ClusterKeys::retire_others`] deletes the earlier keys when no node needs them any more.
 //!
 //! Configurations are sealed separately from the datagrams that carry them. They may hold passwords
-//! of fence devices, and the daemon's recordings contain all messages in readable form.
+//! of fence devices, which would otherwise end up in the daemon's debug recordings, where all
+//! messages appear decrypted.
 
 use super::{
     envelope,
@@ -152,6 +153,7 @@ impl ClusterKeys {
             None
         };
 
+        // These are the keys that the node accepts.
         let mut keys = file.as_ref().map(KeyFile::keys).unwrap_or_default();
         let mut extra_ids = Vec::new();
         if !config.encryption {
@@ -210,7 +212,8 @@ impl ClusterKeys {
         identity(parsed, key.as_deref())
     }
 
-    /// Seals a configuration that this node proposes, together with its key and its lineage.
+    /// Seals a configuration that this node proposes, together with its key and its *lineage*, the
+    /// list of the versions that led to it.
     pub(crate) fn seal_proposal(
         &self,
         parsed: &Parsed,
@@ -352,6 +355,7 @@ impl ClusterKeys {
         let is_same_file = path == state.path && state.file.is_some();
         let wanted = if is_same_file { &file } else { &switched };
         match key_file::read(&path) {
+            // Never overwrite an unrelated key at the new path.
             Ok(found) if !is_same_file && *found.current() != key => {
                 return Err(format!("{} has another key", path.display()));
             }
@@ -481,13 +485,15 @@ impl ClusterKeys {
 /// Chooses the id of a new key.
 ///
 /// Two partitions may each rotate the key. When they meet, they can accept each other's keys only
-/// if the ids differ. So the ids are divided among the nodes by their remainder, and a
-/// proposer prefers the next unused id of its own share.
+/// if the ids differ. So the ids are divided among the nodes by their remainder: with three
+/// nodes, one has the share 1, 4, 7 and so on. A proposer prefers the next unused id of its own
+/// share.
 fn new_id(current: &ClusterKey, known: &[ClusterKey], config: &Config, proposer: NodeId) -> u8 {
     let shares = config.nodes.len().clamp(1, ID_SHARES_MAX);
     let share = config.nodes.iter().filter(|node| node.id <= proposer).count() % shares;
     let following = (1..=u8::MAX).map(|step| current.id().wrapping_add(step));
     let is_used = |id: u8| known.iter().any(|key| key.id() == id);
+    // `false` sorts first, so an unused id wins, and among those one of the proposer's share.
     following.min_by_key(|&id| (is_used(id), usize::from(id) % shares != share)).unwrap_or_default()
 }
 

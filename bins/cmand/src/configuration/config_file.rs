@@ -15,8 +15,9 @@ pub(crate) enum ConfigFileError {
     Read { path: PathBuf, source: io::Error },
     #[error("the configuration cannot be used:\n{0}")]
     Invalid(Diagnostics),
-    /// The file needs a feature level that this release does not know. The cluster may have agreed
-    /// on that file, so the node must not fall back on an older one (CF-10).
+    /// The file needs a *feature level*, which is a set of features, that this release does not
+    /// know. The cluster may have agreed on that file, so the node must not fall back on an older
+    /// one (CF-10).
     #[error("{}: {problem}; {LEVEL_ADVICE}", .path.display())]
     LevelUnknown { path: PathBuf, problem: String },
 }
@@ -45,6 +46,7 @@ impl ConfigFileError {
         let Some(first) = first else { return (problems.to_string(), "") };
         let (file, message) = (problems.file_name(), &first.message);
         let text = match (first.line, first.column) {
+            // Line 0 means that the problem has no position.
             (0, _) => format!("{file}: {message}"),
             (line, column) => format!("{file}:{line}:{column}: {message}"),
         };

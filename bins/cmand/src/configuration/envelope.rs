@@ -18,12 +18,15 @@ use cman_crypto::{Aead, Cipher, ClusterKey, SEAL_MAX, Seal, key::KEY_SIZE};
 use cman_types::{Incarnation, MemberId, NodeId, Salt};
 use zeroize::Zeroizing;
 
-/// The cipher derives a separate key for each sender and *lane*. The two UDP ports use lanes 0 and
-/// 1, so envelopes have a lane of their own.
+/// The cipher derives a separate key for each sender and *lane*, which is a kind of traffic. The
+/// two UDP ports use lanes 0 and 1, so sealed configurations (*envelopes*) have a lane of their
+/// own.
 const LANE: u8 = 2;
 /// The salt is new for each envelope, so each derived key seals only one text, and the nonce can be
 /// constant.
 const NONCE: u64 = 0;
+/// No unencrypted data is authenticated along with a text.
+const NO_HEADER: &[u8] = &[];
 const SALT_SIZE: usize = 16;
 /// The id of a cluster key, followed by the sealed content key.
 const SLOT_SIZE: usize = 1 + KEY_SIZE + SEAL_MAX;
@@ -44,14 +47,19 @@ pub(super) fn seal(
     let mut sealed = [&salt[..], &count.to_be_bytes()].concat();
     for &id in ids {
         sealed.push(id);
-        cipher.derive(Some(id), &sender, LANE).seal(NONCE, &[], content_key.as_ref(), &mut sealed);
+        cipher.derive(Some(id), &sender, LANE).seal(
+            NONCE,
+            NO_HEADER,
+            content_key.as_ref(),
+            &mut sealed,
+        );
     }
 
     let seal = match ids {
         [] => cipher.derive(None, &sender, LANE),
         _ => content_seal(&content_key, &sender),
     };
-    seal.seal(NONCE, &[], plain, &mut sealed);
+    seal.seal(NONCE, NO_HEADER, plain, &mut sealed);
     Ok(sealed)
 }
 
@@ -77,7 +85,7 @@ pub(super) fn open(cipher: &dyn Cipher, sealed: &[u8]) -> Option<Zeroizing<Vec<u
 /// Opens a copy of `sealed`, because a [`Seal`] decrypts in place.
 fn open_copy(seal: &dyn Seal, sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let mut copy = Zeroizing::new(sealed.to_vec());
-    seal.open(NONCE, &[], &mut copy).map(|plain| plain.to_vec().into())
+    seal.open(NONCE, NO_HEADER, &mut copy).map(|plain| plain.to_vec().into())
 }
 
 /// Keys are normally bound to the name of the cluster. A random key needs no such name.
@@ -108,9 +116,11 @@ mod tests {
     fn only_the_keys_of_an_envelope_open_it() {
         let sealed = seal(&cipher(&[(1, 1), (0, 7)]), &[1, 0], TEXT).unwrap();
         assert!(!sealed.windows(TEXT.len()).any(|part| part == TEXT));
+        // Either key alone, and a right key beside a wrong one.
         for keys in [&[(0, 7)][..], &[(1, 1)], &[(1, 9), (0, 7)]] {
             assert_eq!(open(&cipher(keys), &sealed).unwrap().as_slice(), TEXT, "{keys:?}");
         }
+        // No key, a right secret under another id, and the right ids with wrong secrets.
         for keys in [&[][..], &[(2, 1)], &[(0, 9), (1, 9)]] {
             assert_eq!(open(&cipher(keys), &sealed), None, "{keys:?}");
         }

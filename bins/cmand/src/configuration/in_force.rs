@@ -16,7 +16,7 @@ pub(crate) struct ConfigState {
     /// The path of the operator's file, for messages.
     file: String,
     own_node: NodeId,
-    /// The address that the node uses on the first link.
+    /// The address that the node uses on the cluster's main network.
     own_address: IpAddr,
     /// The configuration with which the daemon started.
     started_with: Config,
@@ -105,7 +105,8 @@ impl ConfigState {
 
     /// The content that the node writes to its files. Once it is agreed, it gets a marker that
     /// tells it from a hand-written file. A node that finds the marker but no stored state then
-    /// knows that it has lost its state, and must not vote.
+    /// knows that it has been a member, and has lost its state directory. It must then not vote
+    ///
     pub(crate) fn file_content(&self) -> Vec<u8> {
         if self.agreed { mark::marked(&self.content) } else { self.content.clone() }
     }
@@ -163,8 +164,10 @@ impl ConfigState {
         let own = self.config.node(self.own_node)?;
         let written = own.written_address()?;
 
-        // If the node started with another configured address, that came from a newer file, which
-        // the cluster has yet to agree on. The operator has then made the correction already.
+        // There is no alarm if the node uses the written address. Nor is there one if the node
+        // started with another written address than the one in force. That came from a newer file
+        // of the operator, who has thus made the correction already, and the cluster has yet to
+        // agree on it.
         let at_start = self.started_with.node(self.own_node)?.written_address();
         if written == self.own_address || at_start != Some(written) {
             return None;

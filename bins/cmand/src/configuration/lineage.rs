@@ -10,8 +10,9 @@ use core::fmt;
 
 /// How many versions are remembered.
 const LENGTH_MAX: usize = 256;
-/// On the network, the lineage is appended to the file as an XML comment. An older release can then
-/// still parse the file, and report the unknown feature level instead of a syntax error.
+/// On the network, the lineage is appended to the file as an XML comment. Each configuration names
+/// a *feature level*, which says what the nodes must support. A release that is too old for that
+/// level can then still parse the file, and report the level instead of a syntax error.
 const OPENING: &str = "<!-- cman-lineage ";
 const CLOSING: &str = "-->";
 
@@ -57,8 +58,8 @@ impl Lineage {
         oldest.version <= replaced.version && !self.0.contains(replaced)
     }
 
-    /// Appends the lineage to a file that is sent to other nodes. At a lower feature level nothing
-    /// is appended, because older releases would store the comment as a part of the file.
+    /// Appends the lineage to a file that is sent to other nodes. Below [`FeatureLevel::LINEAGE`]
+    /// nothing is appended, because older releases would store the comment as a part of the file.
     pub(crate) fn attached_to(&self, file: &[u8], level: FeatureLevel) -> Vec<u8> {
         if level < FeatureLevel::LINEAGE {
             return file.to_vec();
@@ -100,6 +101,7 @@ mod tests {
     /// An alarm about lost changes needs proof that the lineages have diverged (CF-15).
     #[test]
     fn a_lineage_overrules_only_if_it_has_certainly_diverged() {
+        // Two partitions have each made a different version 2 from version 1.
         let common = Lineage::of(&config(1, "a"), b"");
         let ours = common.followed_by(&config(2, "a"));
         let theirs = common.followed_by(&config(2, "b")).followed_by(&config(3, "b"));
@@ -107,6 +109,8 @@ mod tests {
         assert!(theirs.overrules(&ours) && ours.overrules(&theirs) && common.overrules(&ours));
         assert!(!theirs.overrules(&common) && !ours.overrules(&ours));
 
+        // After more than `LENGTH_MAX` further versions, the lineage no longer reaches back to
+        // version 1.
         let late =
             (4..400).fold(theirs, |lineage, version| lineage.followed_by(&config(version, "b")));
         assert_eq!(late.0.len(), LENGTH_MAX);

@@ -1,8 +1,9 @@
 //! Tracks the longest token timeout under which this node may have a promise outstanding.
 //!
-//! A node helps to renew the leases of other nodes by promising not to support a rival majority for
-//! a time, which is derived from the *token timeout* ("token" for short). A daemon that restarts
-//! has forgotten its promises, so it must wait until they have expired.
+//! A node may act only while it has a *lease*, which a majority keeps renewing. A node helps to
+//! renew the leases of other nodes by promising not to support a rival majority for a time, which
+//! is derived from the *token timeout* ("token" for short). A daemon that restarts has forgotten
+//! its promises, so it must wait until they have expired.
 //!
 //! After a reboot, the configuration on disk may have a shorter token than those promises had. So
 //! the state directory stores the longest token. The stored value is raised before the node uses a
@@ -34,8 +35,8 @@ impl LongestToken {
     }
 
     /// Lowers the value to the token `in_use` if that is safe, and then returns the value to store.
-    /// `promised_for` is the time until the last promise expires. A restarted daemon waits for one
-    /// lease of the stored token, so that lease must be at least as long.
+    /// `promised_for` is the time until the last promise expires. A restarted daemon waits for as
+    /// long as a lease lasts with the stored token, and that wait must cover `promised_for`.
     pub(crate) fn lower(&mut self, in_use: Duration, promised_for: Duration) -> Option<Duration> {
         if in_use >= self.token || promised_for > Timing::new(in_use).lease {
             return None;

@@ -53,13 +53,14 @@ use std::{
 use storage::ConfigStorage;
 use tokio::sync::mpsc;
 
-/// The configuration, shared by all tasks of the client thread.
+/// The configuration, shared by all tasks of the *client thread*, which serves local programs and
+/// does the work on files.
 #[derive(Debug)]
 pub(crate) struct Configuration {
     path: PathBuf,
     storage: ConfigStorage,
     state: Lock<ConfigState>,
-    /// The two ends of the queue of tasks.
+    /// This field and the next are the two ends of the queue of [`ConfigTask`]s.
     tasks: mpsc::UnboundedSender<ConfigTask>,
     next_tasks: tokio::sync::Mutex<mpsc::UnboundedReceiver<ConfigTask>>,
     /// The operator's file at the start, until the node proposes it.
@@ -94,7 +95,8 @@ pub(crate) enum ConfigTask {
 }
 
 impl Configuration {
-    /// `started_with` is the selected configuration with the overrides of the command line.
+    /// The [`Selection`] is the configuration that was chosen for the start. `started_with` is the
+    /// same with the overrides of the command line.
     pub(crate) fn new(
         path: &Path,
         state_dir: &Path,

@@ -21,8 +21,9 @@ pub(super) fn restart_reasons(
         clauses.push(format!("the name of this node is {}, was {}", new.name, old.name));
     }
 
-    // Without an `address`, the host of a node is its name, whose change is reported above. And
-    // writing the address in use into the file changes nothing.
+    // The *host* of a node is its `address`, or else its name. A new host needs a restart, with two
+    // exceptions. If it is only the name, that change is reported above. And if the new `address`
+    // is the one that the node already uses, nothing changes.
     let host_is_name = old.address.is_none() && new.address.is_none();
     let is_in_use = new.written_address() == Some(own_address);
     if old.host() != new.host() && !host_is_name && !is_in_use {
@@ -61,6 +62,7 @@ mod tests {
     #[test]
     fn only_the_renamed_node_needs_a_restart_after_many_changes() {
         let old = config("config_version=\"1\"", "", &THREE_NODES);
+        // Many settings change, n1 gets another vote, n2 is renamed, and n4 replaces n3.
         let inside = "<cman shutdown_timeout=\"9\" wait_for_all=\"1\" port=\"6809\" \
              transport=\"udpu\" cluster_id=\"7\"/><totem token=\"700\"/>";
         let new = [(1, "n1", 2), (2, "m2", 3), (4, "n4", 1)];

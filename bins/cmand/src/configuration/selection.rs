@@ -117,7 +117,7 @@ fn use_addresses_of(file: &Config, config: &mut Config) {
 mod tests {
     use super::*;
 
-    /// The names of the nodes begin with `prefix`.
+    /// A file of the cluster `name` with this many nodes, whose names begin with `prefix`.
     fn file(name: &str, version: u64, nodes: u32, prefix: &str) -> ReadFile {
         let nodes: String = (1..=nodes)
             .map(|id| format!("<clusternode name=\"{prefix}{id}\" nodeid=\"{id}\"/>"))
@@ -153,12 +153,15 @@ mod tests {
     /// A file that adds nodes must not change the votes before the cluster has agreed (CF-07).
     #[test]
     fn votes_come_from_the_agreed_file_and_names_from_the_newest() {
+        // Version 4 with three nodes is agreed. The operator's version 5 has five nodes and new
+        // names.
         let agreed = || Some(file("a", 4, 3, "n"));
         let agreed_with_name =
             |name: &str| Selected { version: 4, nodes: 3, first_name: name.into(), agreed: true };
         assert_eq!(selected(file("a", 5, 5, "m"), agreed()), agreed_with_name("m1"));
 
-        // A file that is not newer has no effect.
+        // A file that is not newer has no effect: the same one, an edit without a new version, and
+        // an older version.
         for (version, nodes, prefix) in [(4, 3, "n"), (4, 5, "m"), (3, 5, "m")] {
             let file = file("a", version, nodes, prefix);
             assert_eq!(selected(file, agreed()), agreed_with_name("n1"));

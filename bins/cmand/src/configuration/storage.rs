@@ -83,8 +83,9 @@ impl ConfigStorage {
         replace_file::write(&self.0.join(LINEAGE), lineage.to_string().as_bytes(), MODE)
     }
 
-    /// The stored token timeout, from which a restarted daemon derives how long it must wait for
-    /// the leases that it has helped to renew. `None` if the file is missing or unusable.
+    /// The stored token timeout, which is how long a member may be silent. A restarted daemon
+    /// derives from it how long it must wait until its earlier promises to other nodes have
+    /// expired. `None` if the file is missing or unusable.
     pub(crate) fn longest_token(&self) -> Option<Duration> {
         let content = self.read(TOKEN_FILE)?;
         let path = self.0.join(TOKEN_FILE);
@@ -185,6 +186,8 @@ mod tests {
             assert_eq!(storage.longest_token(), Some(token));
         }
 
+        // A file in the format of a later release is ignored, and moved aside before it is
+        // replaced.
         fs::write(&path, "cman-token-3\n9\n").unwrap();
         assert_eq!(storage.longest_token(), None);
         storage.store_longest_token(token).unwrap();
@@ -241,6 +244,8 @@ mod tests {
             child.wait().unwrap();
 
             let agreed = version_of(&storage.agreed().unwrap());
+            // `version_of` asserts that each file is complete. The kill may have come before the
+            // next version was put in force, or before its file was removed.
             let next = storage.read(NEXT).map(|next| version_of(&next));
             assert!(next.is_none_or(|next| next == agreed || next == agreed + 1), "{next:?}");
             let earlier = fs::read(dir.path().join(format!("{AGREED}.{}", agreed - 1)));

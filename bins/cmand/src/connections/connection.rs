@@ -51,7 +51,7 @@ use tokio::{
 };
 
 /// If more than this is queued, the next reply waits until the client has read the last one. This
-/// keeps a long series of large replies, such as a recording, from filling the queue.
+/// keeps a long series of large replies, such as a debug recording, from filling the queue.
 const PENDING_REPLY_BYTES_MAX: usize = 128 << 10;
 /// If more than this is queued, messages of a client that expects no replies are not read: the
 /// client must first read the events that it caused.
@@ -80,6 +80,8 @@ pub(crate) async fn serve(
         Err(error) => return tracing::debug!("cannot serve a client: {error}"),
     };
     let mut replies = context.clients.sessions.new_queue(peer.party());
+    // The connection ends if its queue of replies or of events is closed. Until the greeting says
+    // otherwise, both are the same queue.
     let signals = CloseSignals { queues: [replies.clone(), replies.clone()], stopping };
     let slots = context.clients.large_messages.for_party(peer.party());
     let mut reader = RequestReader::new(reader, signals, &slots);
@@ -94,6 +96,7 @@ pub(crate) async fn serve(
 
     let connection = async {
         let end = match role {
+            // A client sends nothing here, so this only waits for the end of the connection.
             Ok(Role::Events(_)) => reader.read_message().await.err().unwrap_or_else(|| {
                 CloseReason::ProtocolViolation("this connection is only for events".to_owned())
             }),
@@ -127,7 +130,8 @@ pub(crate) async fn serve(
 struct ClientConnection {
     reader: RequestReader,
     peer: Peer,
-    /// Whether messages to groups are one-way requests, which wait while the node is full.
+    /// Whether messages to groups are one-way requests. They then wait, instead of being refused,
+    /// while the node has no room for more messages.
     streaming: bool,
     replies: Arc<ClientQueue>,
     /// The same queue as `replies`, or that of a second connection.
@@ -143,7 +147,7 @@ struct ClientConnection {
     has_witness: bool,
     /// A message that arrived while the client waited for a reply.
     next: Option<Message>,
-    /// The write position at the end of the last reply.
+    /// How many bytes will have been written to the client when the last reply is complete.
     replies_end: u64,
     traffic: Arc<Traffic>,
     /// The name under which corosync's key-value interface shows this client's statistics, if any.
@@ -205,6 +209,7 @@ impl ClientConnection {
     /// Handles the one-way requests that a client sent before it disconnected, including those that
     /// were not read yet because of backpressure. Requests that need a reply are dropped (PT-13).
     fn drain_one_way(&mut self) {
+        // A client of the status socket may not send any one-way request.
         if self.peer.access == Access::Monitor {
             return;
         }
@@ -256,6 +261,7 @@ impl ClientConnection {
                 };
                 reader.wait(may_read).await?;
             }
+            // Let many small messages accumulate, so that they are read together.
             if *streaming && let Some(pause) = reader.pace.pause(Instant::now()) {
                 reader.wait(sleep(pause)).await?;
             }
@@ -282,11 +288,13 @@ impl ClientConnection {
                 return Ok(Some(Message::Request(request)));
             }
             self.context.clients.access_log.on_request(&self.peer, self.events.program(), &request);
+            // A client that sends such requests may send many or large ones, so read more at once.
             self.reader.read_bytes = READ_BYTES_GROUPS;
             if let Request::Classic(request) = &request {
                 debug::log_request(self.events.program(), request);
             }
 
+            // `Err` gives back a request that is not for the node.
             match NodeRequestKind::of(request) {
                 Ok(kind) => self.session().send_one_way(kind),
                 Err(Request::Classic(ClassicRequest::ShutdownReply { agree })) => {
@@ -345,6 +353,7 @@ impl ClientConnection {
     fn prepare_lists(&self, reply: Reply) -> Vec<Reply> {
         match reply {
             Reply::LockList(list) if self.peer.has(Permission::Secrets) => locks::split_list(list),
+            // Some lock requests carry questions about services, whose parameters may be secret.
             Reply::LockList(list) => locks::split_list(locks::without_questions(list)),
             reply => group_list::split_reply(reply),
         }
@@ -419,8 +428,8 @@ impl ClientConnection {
     /// Waits until the other nodes have arrived at the barrier. That may never happen, so the wait
     /// also ends when the client sends another request (PT-16).
     async fn wait_at_barrier(&mut self, kind: NodeRequestKind) -> Result<Reply, CloseReason> {
-        // The wait gets a session of its own. Dropping that cancels the wait, and nothing else of
-        // the client's (G-18).
+        // The wait gets a session of its own. Dropping that session cancels the wait, and leaves
+        // the client's ports and groups alone (G-18).
         let mut session =
             NodeSession::open(&self.context.clients.sessions, &self.events, self.streaming);
         let reply = self.wait_until_next_request(pin!(session.request(kind))).await?;
@@ -507,8 +516,9 @@ impl ClientConnection {
         Ok(())
     }
 
-    /// Sends the parts of a reply. Each waits until the client has read the last one, or little is
-    /// queued. So a client that receives more events than it can read still gets its reply.
+    /// Sends the parts of a reply. Each waits until the previous part has been written, or little
+    /// is queued. It does not wait for an empty queue, which a client that receives more events
+    /// than it can read would never have.
     async fn send_frames(
         &mut self,
         frames: impl IntoIterator<Item = Bytes>,

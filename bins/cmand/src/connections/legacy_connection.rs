@@ -49,6 +49,8 @@ pub(crate) async fn serve(
     context: Arc<Context>,
     stopping: watch::Receiver<bool>,
 ) {
+    // The translator talks to the daemon through `daemon`. The ordinary connection serves the other
+    // end, `internal`, as if it were a client's socket.
     let (daemon, internal) = match UnixStream::pair() {
         Ok(pair) => pair,
         Err(error) => return tracing::debug!("cannot serve a client: {error}"),
@@ -71,8 +73,9 @@ async fn run_bridge(client: UnixStream, daemon: UnixStream, access: Access, cont
         Access::Admin => SocketKind::Admin,
         Access::Public | Access::User | Access::Monitor => SocketKind::Client,
     };
-    // The old library does not read while it sends. This kind of connection disconnects such a
-    // client when its queue is full, instead of blocking it for ever.
+    // The old library does not read while it sends. If the daemon waited for it to read its events,
+    // both would wait for ever. With this kind of connection, the daemon disconnects a client whose
+    // queue is full instead.
     let channel = Channel::CallsAndEvents;
     let hello = Message::Hello(Hello { channel, ..Hello::from_program(&program_name(&client)) });
 

@@ -73,6 +73,7 @@ pub(super) struct RequestReader {
     slots: LargeMessageSlots,
     /// Held while a large message arrives.
     slot: Option<Slot>,
+    /// Tells the caller when to pause, so that many small messages are read together.
     pub(super) pace: ReadPace,
 }
 
@@ -108,6 +109,7 @@ impl RequestReader {
     /// Returns the next message that has arrived completely.
     pub(super) fn next_message(&mut self) -> Result<Option<Message>, CloseReason> {
         let message = self.decoder.next_message();
+        // The message is complete or invalid, so its slot is no longer needed.
         if !matches!(message, Ok(None)) {
             self.slot = None;
         }
@@ -219,7 +221,8 @@ async fn read_shared(
         if length > 0 {
             return Ok(length);
         }
-        // `wait` asks the client for a wake-up, and returns false if data has arrived meanwhile.
+        // `wait` asks the client for a wake-up, and returns false if data has arrived meanwhile. If
+        // the socket is closed instead, take what the client has written last.
         if shared.wait() && socket.read(&mut [0; READ_BYTES]).await? == 0 {
             return take_shared(shared, decoder, bytes_max);
         }

@@ -82,6 +82,8 @@ impl CorosyncFile {
     /// Imports the edits of `corosync.conf` into the `cluster.conf` at `config`, which is created
     /// if it does not exist. Returns `None` if there was nothing to import or to refuse.
     pub(crate) fn import(&self, config: &Path, moment: Moment) -> Result<Option<Import>, String> {
+        // `found` is `corosync.conf` as it is now, and `written` is what the daemon last generated.
+        // Below, `present` is `cluster.conf`.
         let Some(found) = read(&self.path).map_err(error_text)? else { return Ok(None) };
         let written = read(&self.written_copy).map_err(error_text)?;
         if written.as_ref() == Some(&found) {
@@ -90,6 +92,8 @@ impl CorosyncFile {
 
         let present = read(config).map_err(error_text)?;
         let edited = self.parse(&found)?;
+        // The daemon always writes a version. A file without one comes from a tool that has set up
+        // a new cluster while the daemon was stopped.
         let is_replaced_by_new_cluster =
             written.is_some() && moment == Moment::Start && !has_version(&edited);
         let is_new_cluster = present.is_none() || is_replaced_by_new_cluster;
@@ -125,6 +129,8 @@ impl CorosyncFile {
                 replace_file::replace_config(config, present.as_deref(), &new, has_secrets);
             written.map_err(|error| format!("cannot write {}: {error}", config.display()))?;
         }
+        // What the daemon has generated belongs to the old cluster. The tool's file is the new
+        // original.
         if is_new_cluster {
             remove(&self.written_copy).map_err(error_text)?;
             replace_file::write(&self.original_copy, &found, PRIVATE_MODE).map_err(error_text)?;
@@ -159,9 +165,11 @@ impl CorosyncFile {
 
         match self.import(config, Moment::Start) {
             Ok(None) => {}
+            // `cluster.conf` is unchanged, so the whole edit was refused.
             Ok(Some(Import { old, new, unsupported })) if old.as_ref() == Some(&new) => {
                 self.refuse(&format!("is not used: {}", unsupported.join("; ")));
             }
+            // The edit was imported. Only a new cluster can have unsupported settings here.
             Ok(Some(Import { unsupported, .. })) => {
                 tracing::info!("{path} was taken over into {}", config.display());
                 if !unsupported.is_empty() {
@@ -270,6 +278,8 @@ impl CorosyncFile {
             return Ok(());
         }
 
+        // `found` is the file as it is now, `written` is what the daemon generated last time, and
+        // `text` is what it generates now.
         let found = read(&self.path)?;
         let written = read(&self.written_copy)?;
         let in_force = EditableFile::read("cluster.conf", content).map_err(io::Error::other)?;
@@ -352,11 +362,13 @@ impl CorosyncFile {
     fn link_key(&self, key: &Path) -> io::Result<()> {
         let link = self.authkey();
         match fs::read_link(&link) {
+            // `authkey` is the cluster's key file itself.
             _ if link == key => Ok(()),
             Ok(found) if found == key => Ok(()),
             Ok(_) => fs::remove_file(&link).and_then(|()| symlink(key, &link)),
             Err(error) if error.kind() == ErrorKind::NotFound => symlink(key, &link),
-            // `authkey` is a copy of the key, which would be out of date after a key rotation.
+            // `authkey` is a regular file with a copy of the key, which would be out of date after
+            // a key rotation.
             Err(_) if fs::read(key).is_ok_and(|key| has_content(&link, &key)) => {
                 fs::remove_file(&link).and_then(|()| symlink(key, &link))
             }
@@ -481,7 +493,7 @@ mod tests {
             self.file.import(&self.path("cluster/cluster.conf"), Moment::Start)
         }
 
-        /// Changes a file as a tool does.
+        /// Changes `corosync.conf` as a tool does.
         fn edit(&self, old: &str, new: &str) {
             let text = self.text("corosync/corosync.conf");
             assert!(text.contains(old), "{text}");
@@ -606,6 +618,7 @@ mod tests {
         assert_eq!(machine.text("corosync/authkey"), "next", "it follows the key");
         let config = machine.text("cluster/cluster.conf");
         let parsed = cman_config::parse("cluster.conf", config.as_bytes()).unwrap();
+        // The member's version 7 was left out, so the new node starts with version 1.
         assert_eq!((parsed.config.config_version, parsed.config.nodes.len()), (1, 1));
     }
 

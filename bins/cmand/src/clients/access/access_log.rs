@@ -38,6 +38,7 @@ impl AccessLog {
 
     pub(crate) fn on_refused_request(&self, peer: &Peer, program: &str, request: &Request) {
         // `cman status` asks for the groups on every socket, and leaves them out if it is refused.
+        // That refusal is routine, and is not logged.
         if *request == Request::GroupList {
             return;
         }
@@ -178,9 +179,12 @@ mod tests {
         }
         assert_eq!(limits.by_subject.len(), SUBJECTS_MAX);
 
+        // A minute later all have been quiet, so their limits are dropped to make room for a new
+        // user.
         let later = Instant::ZERO + Duration::from_secs(60);
-        limits.of(usize::MAX, later);
-        assert_eq!(limits.by_subject.keys().collect::<Vec<_>>(), [&usize::MAX]);
+        let new_user = usize::MAX;
+        limits.of(new_user, later);
+        assert_eq!(limits.by_subject.keys().collect::<Vec<_>>(), [&new_user]);
     }
 
     #[test]

@@ -16,12 +16,12 @@ const CLIENTS_MAX: u64 = 4096;
 const DESCRIPTORS_PER_CLIENT: u64 = 3;
 /// Descriptors for everything else.
 const DESCRIPTORS_RESERVED: u64 = 128;
-/// One connection in this many is reserved for administrators, so that other users cannot lock them
-/// out.
+/// An eighth of the places is reserved for the admin socket, so that other users cannot lock
+/// administrators out.
 const RESERVED_ONE_IN: u64 = 8;
 
-/// Of the places for users other than root, the last one in this many is only for users who have
-/// few connections. So a program that leaks connections does not lock out other users.
+/// Of the places for users other than root, the last sixteenth is only for users who have few
+/// connections. So a program that leaks connections does not lock out other users.
 const FOR_SMALL_USERS_ONE_IN: usize = 16;
 /// A user has few connections up to this many, which is more than Pacemaker needs.
 const SMALL_USER_PLACES_MAX: usize = 32;
@@ -142,6 +142,8 @@ mod tests {
         let mut places = usual_places();
         let by_users: usize =
             (1..100).map(|user| take_all(&mut places, of_user(user), OTHER_SOCKET)).sum();
+        // There are 4096 places. Users get half of them, and an eighth is only for the admin
+        // socket.
         assert_eq!(by_users, 2048);
         assert_eq!(take_all(&mut places, ROOT, OTHER_SOCKET), 1536);
         assert_eq!(take_all(&mut places, ROOT, ADMIN_SOCKET), 512);
@@ -150,6 +152,7 @@ mod tests {
     #[test]
     fn a_user_who_leaks_connections_does_not_lock_out_other_users() {
         let mut places = usual_places();
+        // One user gets the users' 2048 places, except for the last sixteenth.
         assert_eq!(take_all(&mut places, of_user(1), OTHER_SOCKET), 1920);
         assert_eq!(take_all(&mut places, of_user(2), OTHER_SOCKET), SMALL_USER_PLACES_MAX);
         assert_eq!(places.take(of_user(3), OTHER_SOCKET), Ok(()));
@@ -175,6 +178,7 @@ mod tests {
         }
 
         let all = |descriptors| ClientLimits::with_descriptors(descriptors).all;
+        // Of 64 descriptors, clients may use 32, and each client needs 3.
         assert_eq!(all(64), 10);
         assert_eq!(all(DESCRIPTORS_WANTED), 4096);
         assert_eq!(all(u64::MAX), 4096);

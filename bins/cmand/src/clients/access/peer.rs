@@ -40,8 +40,9 @@ impl Peer {
         Self { access, user: ROOT, group: ROOT, pid: 0 }
     }
 
-    /// Whether this client may connect only if a `uidgid` key admits it. Like corosync, the daemon
-    /// admits the user root and the group root without that.
+    /// Whether this client may connect only if its user or group is admitted by a setting
+    /// `uidgid.*`, as under corosync. That applies to the socket for corosync's libraries, which
+    /// anybody can open. The user root and the group root are always admitted.
     pub(crate) fn needs_admission(&self) -> bool {
         self.access == Access::User && self.user != ROOT && self.group != ROOT
     }
@@ -63,6 +64,8 @@ impl Peer {
         match self.access {
             Access::Admin => true,
             Access::User => is_root || permission.is_for_corosync_users(),
+            // Some process groups are reserved for root even on the public socket. `may_send` makes
+            // the exception for Pacemaker's user.
             Access::Public
                 if matches!(permission, Permission::RootGroups | Permission::PacemakerGroups) =>
             {

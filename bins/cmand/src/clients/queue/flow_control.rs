@@ -23,8 +23,8 @@ const REQUEST_BYTES_LOW: usize = REQUEST_BYTES_MAX / 2;
 /// disconnected (PT-14). A client that reads may have more: when a node receives a missing
 /// datagram, it delivers everything behind it at once.
 pub(crate) const STALLED_CLIENT_BYTES_MAX: usize = 64 << 20;
-/// Bytes of replies and events that may wait for a client without a session, which uses no group,
-/// port or barrier. A client that exceeds this is disconnected.
+/// Bytes of replies and events that may wait for a client without a *session*, that is, one that
+/// uses no process group, port, barrier or lock. A client that exceeds this is disconnected.
 pub(crate) const SESSIONLESS_CLIENT_BYTES_MAX: usize = 4 << 20;
 /// Bytes of events that may wait for all clients together.
 const ALL_CLIENTS_BYTES_MAX: usize = 256 << 20;
@@ -96,7 +96,7 @@ impl Drop for TrackedBytes {
 #[derive(Debug, Default)]
 pub(crate) struct ClientQuota {
     memory: Arc<QueueMemory>,
-    /// Bytes of requests that the engine thread has not handled.
+    /// Bytes of requests that the thread of the cluster protocol has not handled.
     request_bytes: AtomicUsize,
     /// Bytes of replies and events that are not in the client's socket yet.
     queued_bytes: AtomicUsize,
@@ -143,9 +143,10 @@ impl ClientQuota {
         before == 0 || before.saturating_add(bytes) <= event_bytes_max
     }
 
-    /// The limit for this client: the memory that is free for all clients. So clients that read
-    /// always have room, however many do not read (Choudhury and Hahne, Dynamic Queue Length
-    /// Thresholds, 1998).
+    /// The limit for this client: the memory that is free for all clients. The limit shrinks as
+    /// queues grow, so clients that do not read reach it while some memory is still free. Clients
+    /// that read then always have room (Choudhury and Hahne, Dynamic Queue Length Thresholds,
+    /// 1998).
     fn event_bytes_max(&self) -> usize {
         let stalled = self.stalled.load(Ordering::Relaxed);
         let bytes_max = if stalled { STALLED_CLIENT_BYTES_MAX } else { ALL_CLIENTS_BYTES_MAX };
@@ -223,6 +224,8 @@ mod tests {
             waiting.extend(open.iter().map(|_| memory.track(Bytes::from(vec![0; 8 << 10]))));
         }
 
+        // A client's limit is the free memory, so the 100 queues and the free memory each end up
+        // with about 1/101 of the total, or 2.5 MiB. The bounds leave a margin of about half.
         assert!(memory.free() > 1 << 20, "other clients still have memory");
         let least = ALL_CLIENTS_BYTES_MAX / 200;
         assert!(quotas.iter().all(|quota| quota.queued_bytes() > least), "each has its share");

@@ -178,7 +178,8 @@ impl ClientQueue {
     }
 
     /// Queues a group message. Returns false if the client was disconnected because its queue is
-    /// full. [`QueueMemory`] already counts a payload of [`SHARED_PAYLOAD_BYTES_MIN`] or more.
+    /// full. A payload of [`SHARED_PAYLOAD_BYTES_MIN`] or more is shared by its recipients, so the
+    /// caller must have counted it once in [`QueueMemory`].
     pub(crate) fn push_group_message(&self, message: &GroupMessage) -> bool {
         self.push_with(|queue| queue.append_message(message))
     }
@@ -213,7 +214,8 @@ impl ClientQueue {
             return self.push(&frame);
         };
 
-        // The queue is empty, and a single frame is always allowed.
+        // The queue is empty, and a single frame is always allowed. The whole frame is counted
+        // first, because `on_written` subtracts the written part.
         let _fits = self.quota.reserve_events(frame.len());
         self.quota.on_written(written);
         self.written.notify_one();
