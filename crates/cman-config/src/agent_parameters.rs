@@ -1,9 +1,11 @@
 //! The parameters that cman accepts for every OCF agent, although the agent does not list them.
 //!
-//! An OCF agent is a script that starts, stops and monitors a resource. Its metadata list the
-//! parameters that it understands. The parameters here are for cman itself or for the agents' shell
-//! library, and are stored in the same list. An earlier release that does not know one of them
-//! refuses to run the step, which is safer than ignoring an instance name or a secret.
+//! An OCF agent is a script that starts, stops and monitors a resource. It can be one of the
+//! *steps* of a service, which are the parts that the service starts in order. Its metadata list
+//! the parameters that it understands. The parameters here are for cman itself or for the agents'
+//! shell library, and are stored together with the agent's own parameters. An earlier release that
+//! does not know one of them refuses to run the step, which is safer than ignoring an instance name
+//! or a secret.
 
 use crate::steps::Agent;
 use cman_types::{
@@ -19,7 +21,8 @@ pub const SECRET: &str = "cman_secret";
 pub const ENVIRONMENT_PREFIX: &str = "cman_env_";
 /// With the value `off`, cman does not call `validate-all` when it checks a new step.
 pub const VALIDATE: &str = "cman_validate";
-/// The parameters that extend time limits of the metadata, each with its action.
+/// The parameters that extend the time limit which the agent's metadata give for an action, each
+/// with that action.
 pub const TIMEOUTS: [(&str, &str); 3] = [
     ("cman_start_timeout", "start"),
     ("cman_stop_timeout", "stop"),
@@ -63,7 +66,8 @@ pub fn is_universal(parameter: &str) -> bool {
     is_for_cman(parameter) || parameter == CHECK_LEVEL || is_extension(parameter)
 }
 
-/// Whether a parameter needs [`FeatureLevel::AGENT_EXTENSIONS`].
+/// Whether a parameter needs [`FeatureLevel::AGENT_EXTENSIONS`]. The *feature level* of a
+/// configuration says which features all nodes support.
 pub(crate) fn is_extension(parameter: &str) -> bool {
     [NAME, SECRET].contains(&parameter)
         || TRACING.contains(&parameter)
@@ -135,7 +139,8 @@ impl Agent {
     }
 
     /// Returns the feature level from which this `Filesystem` agent is accepted. The result is
-    /// `None` for other agents, and for a file system on a block device, which needs a mount step.
+    /// `None` for other agents, and for a file system on a block device. Such a file system is
+    /// refused here, and has to be configured as a mount step.
     pub(crate) fn level_without_disk(&self) -> Option<FeatureLevel> {
         if self.name != "Filesystem" {
             return None;
@@ -148,6 +153,7 @@ impl Agent {
             return Some(FeatureLevel::SERVICE_STEPS);
         }
 
+        // `//server/share` and `server:/export` are remote.
         let is_remote = device.starts_with("//")
             || device == HIDDEN
             || !device.starts_with('/') && device.contains(":/");
@@ -182,6 +188,7 @@ mod tests {
         );
         match crate::parse("", text.as_bytes()) {
             Ok(parsed) => {
+                // The file must stay valid when its secrets are hidden.
                 crate::parse("", crate::redact(&text).as_bytes()).unwrap();
                 let texts = parsed.warnings.iter().map(|warning| warning.message.as_str());
                 texts.filter(|text| text.contains("feature level")).collect()
@@ -200,6 +207,7 @@ mod tests {
             assert!(problems(3, &[&agent]).contains("needs feature level 4"), "{source}");
         }
         assert_eq!(problems(3, &["Filesystem fstype=nfs"]), "");
+        // A local device is a disk, even if its path contains `:/`.
         assert!(problems(4, &["Filesystem fstype=xfs device=/dev/a:/b"]).contains("--mount"));
     }
 
@@ -209,6 +217,7 @@ mod tests {
         assert_eq!(problems(4, &["a lun=1 cman_name=lun.1", "a lun=2 cman_name=lun.2", "a"]), "");
         for agents in [
             ["a cman_name=x", "b cman_name=x"],
+            // `s1-1` is the default instance name of the first step of the second service.
             ["a cman_name=s1-1", "b"],
             // A name does not make it another resource.
             ["a pool=p cman_name=x", "a pool=p"],
@@ -223,6 +232,7 @@ mod tests {
     fn any_parameter_can_be_marked_as_secret() {
         let given = [("options", "-phush"), ("port", "1"), ("passwd", "a"), (SECRET, "options")];
         let agent = Agent::new("a", given.map(|(name, value)| (name.into(), value.into())).into());
+        // `options` is marked as secret, and `passwd` looks like a secret.
         assert_eq!(given.map(|(name, _)| agent.is_secret(name)), [true, false, true, false]);
         assert_eq!(problems(4, &["a x=1 y=2 cman_secret=x,y"]), "");
         assert!(problems(4, &["a options=x cman_secret=option"]).contains("is not a parameter"));

@@ -12,7 +12,7 @@ use roxmltree::Node;
 /// How alerts are sent.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AlertConfig {
-    /// A command line for `/bin/sh`. It often contains a token, so no output may show it.
+    /// A command line for `/bin/sh`. It often contains an access token, so no output may show it.
     pub command: String,
     /// How long a problem must last, or be gone, before that is reported.
     pub delay: Duration,

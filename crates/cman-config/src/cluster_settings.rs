@@ -1,9 +1,9 @@
 //! The table of the numeric settings of the cluster: timeouts, ports and counts.
 //!
-//! Each entry has the name of an attribute, its limits, its feature level, and the advice for a
-//! value that is refused. The schema lists the entry under its element, and the feature levels are
-//! derived from the schema. The settings of a service have [their own
-//! table](crate::service_settings).
+//! Each entry has the name of an attribute, its limits, the advice for a value that is refused, and
+//! its *feature level*, which a file must have for the attribute to count. `schema.rs` lists each
+//! entry under its XML element, and the check of feature levels finds the entries there. The
+//! settings of a service have [their own table](crate::service_settings).
 //!
 //! To add a setting, declare it here with a new feature level, and list it in `schema.rs`. Then
 //! give [`Config`](crate::Config) a field, fill the field with [`Setting::read`], and update the
@@ -55,8 +55,9 @@ pub(crate) const TOLERANCE: Setting<u64> = Setting {
     ),
 };
 
-/// The shortest token timeout that the original cman accepted. The author of a lower value has
-/// probably meant seconds.
+/// The shortest token timeout that the original cman accepted. A lower value is an error, because
+/// its author has probably meant seconds. Any other value outside the range is replaced by the
+/// nearest limit.
 const ORIGINAL_TOKEN_MIN_MS: u64 = 30;
 
 /// `<totem token>`: how long a node may be silent before it counts as dead.
@@ -147,7 +148,8 @@ pub(crate) const LAST_MAN_STANDING_WINDOW: Setting<u64> = Setting::new(
 /// The longest timeout of a watchdog. Earlier releases refuse a file with a longer one.
 pub(crate) const WATCHDOG_TIMEOUT_MAX_SECONDS: u64 = 30;
 
-/// `<guard timeout>`: the time without renewal after which the watchdog resets the machine.
+/// `<guard timeout>`: the time without renewal after which the watchdog resets the machine. The
+/// *guard* is the program that renews the watchdog.
 pub(crate) const GUARD_TIMEOUT: Setting<u64> = Setting::new(
     "timeout",
     Number::seconds(
@@ -167,8 +169,8 @@ pub(crate) const GUARD_STOP_TIME: Setting<u64> = Setting::new(
     ),
 );
 
-/// `<witness poll>`: how often the nodes read the witness. With a shorter period than 200 ms,
-/// delays of the scheduler alone would make the vote come and go.
+/// `<witness poll>`: how often the nodes read the witness, a tie-breaker on shared storage. With a
+/// shorter period than 200 ms, delays of the scheduler alone would make the vote come and go.
 pub(crate) const WITNESS_POLL: Setting<u64> = Setting::new(
     "poll",
     Number::milliseconds(200..=in_ms(DEVICE_POLL_MAX), "leave it out for the default of 1000"),

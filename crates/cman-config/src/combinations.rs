@@ -28,6 +28,7 @@ impl Arbiter {
     /// Returns the tie-breaker that a configuration uses.
     #[must_use]
     pub fn of(config: &Config) -> Self {
+        // If several options are set, the first one in this list counts.
         let settings = [
             (config.last_man_standing.is_some(), Self::LastManStanding),
             (config.two_node, Self::TwoNode),
@@ -62,7 +63,7 @@ pub enum FenceKind {
     Power,
     /// A device takes the storage from the machine.
     Storage,
-    /// The machine's guard lets the watchdog reset it.
+    /// The machine's *guard*, a program that acts when quorum is lost, lets the watchdog reset it.
     Guard,
     /// A power switch is tried first, and the guard is the fallback.
     PowerThenGuard,
@@ -123,8 +124,8 @@ const UNIFORM: &[FenceKind] = &[
     FenceKind::PowerThenGuard,
 ];
 
-/// The clusters that the simulator generates. The first two rows are the recommended set-ups. Later
-/// rows include them too, so the first two only make them more frequent.
+/// The clusters that the simulator generates. The first two rows are the recommended set-ups. The
+/// later rows cover these set-ups too, so the first two rows only increase their share.
 pub static SIMULATED: [Combinations; 7] = [
     Combinations { nodes: 2..=2, arbiter: Arbiter::Witness, fencing: GUARDED, percent: 25 },
     Combinations { nodes: 3..=3, arbiter: Arbiter::Majority, fencing: GUARDED, percent: 20 },
@@ -179,6 +180,7 @@ mod tests {
         };
         let (recommended, others) = SIMULATED.split_at(2);
         for rows in [recommended, others] {
+            // `---|` is the end of the line below the heading of a Markdown table.
             let table = format!("---|\n{}\n", rows.iter().map(line).collect::<String>());
             assert!(include_str!("../../../docs/manual/choosing.md").contains(&table), "{table}");
         }
@@ -198,6 +200,7 @@ mod tests {
         };
         let service = r#"<services><service name="web" address="10.0.0.9"/></services>"#;
 
+        // The simulator has at most six nodes.
         assert_eq!(warning_for(6, service), None);
         assert_eq!(warning_for(7, ""), None);
         assert!(warning_for(7, service).unwrap().contains("7 nodes; tie-breaker: none"));

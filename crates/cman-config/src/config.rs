@@ -38,9 +38,10 @@ pub const TOKEN_MIN: Duration = Duration::from_millis(200);
 pub const TOKEN_MAX: Duration = Duration::from_millis(300_000);
 /// The longest token timeout during a maintenance.
 pub const MAINTENANCE_TOKEN_MAX: Duration = Duration::from_secs(1500);
-/// The tolerances that a cluster may have. The default token timeout alone gives nearly a second.
+/// The range of the *tolerance*, the longest interruption that has no effect. It begins at a
+/// second, because the default token timeout already tolerates nearly that much.
 pub const TOLERANCES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(300);
-/// The default time that clients have to object to a shutdown.
+/// The default time that the daemon's clients have to object when their node is to leave.
 pub const SHUTDOWN_TIMEOUT_DEFAULT: Duration = Duration::from_millis(5000);
 /// The longest time that clients can be given to object.
 pub const SHUTDOWN_TIMEOUT_MAX: Duration = Duration::from_millis(300_000);
@@ -118,9 +119,9 @@ pub struct Config {
     pub shutdown_timeout: Duration,
     /// The quorum device on another machine, if there is one.
     pub quorum_device: Option<QuorumDevice>,
-    /// Whether the file has a `quorumd`, of any kind.
+    /// Whether the file has the element `quorumd`, for either a quorum disk or a quorum device.
     pub has_quorumd: bool,
-    /// The witness on storage, if there is one.
+    /// The witness, a tie-breaker on shared storage, if there is one.
     pub witness: Option<WitnessConfig>,
     /// How often the quorum device of this node must be polled: 1 ms to [`DEVICE_POLL_MAX`].
     pub device_poll: Duration,
@@ -222,8 +223,9 @@ impl Config {
         (self.transport == Transport::Multicast).then_some(group)
     }
 
-    /// Returns the expected votes, and whether one of two nodes has quorum by itself. It does not
-    /// if it first has to fence the other node.
+    /// Returns the expected votes, and whether one of two nodes has quorum by itself. With
+    /// `survivor_acts`, a node has no quorum by itself: it first has to fence the other node, so
+    /// both votes are expected.
     #[must_use]
     pub const fn quorum_rule(&self) -> (u32, bool) {
         if self.survivor_acts { (2, false) } else { (self.expected_votes, self.two_node) }
@@ -291,13 +293,14 @@ mod tests {
     #[test]
     fn the_cluster_id_is_the_historic_one() {
         assert_eq!(cluster_id_of("alpha"), 3169);
-        assert_eq!(cluster_id_of("a"), 97);
+        assert_eq!(cluster_id_of("a"), u16::from(b'a'));
     }
 
     #[test]
     fn programs_see_the_beginning_of_a_long_name() {
         assert_eq!(usable_name("alpha"), "alpha");
         assert_eq!(usable_name("0123456789abcdefgh"), "0123456789abcdef");
+        // `ß` has two bytes, of which only one would fit.
         assert_eq!(usable_name("0123456789abcdeß"), "0123456789abcde");
     }
 
@@ -307,6 +310,7 @@ mod tests {
         let config = cluster(&["n1"]);
         let v4: IpAddr = "10.0.0.1".parse().unwrap();
         let v6: IpAddr = "2001:db8::1".parse().unwrap();
+        // The id of "alpha" is 3169, or 0xc61. Its high byte is 12, and 3169 modulo 255 is 109.
         assert_eq!(config.multicast_for(v4).to_string(), "239.192.12.109");
         assert_eq!(config.multicast_for(v6).to_string(), "ff15::c61");
     }

@@ -61,16 +61,21 @@ mod tests {
     fn the_encoding_is_as_specified() {
         let document = Document::parse("<a c='ü&amp;' b=''><d xmlns='x'/></a>").unwrap();
         let expected: [&[u8]; 5] = [
+            // The element `a`: its empty namespace, its name, and the number of its attributes.
             b"\0\0\0\0\0\0\0\x01a\0\0\0\x02",
+            // The attributes `b` and `c`, in sorted order: namespace, name and value.
             b"\0\0\0\0\0\0\0\x01b\0\0\0\0",
             b"\0\0\0\0\0\0\0\x01c\0\0\0\x03\xc3\xbc&",
+            // The number of children.
             b"\0\0\0\x01",
+            // The element `d` in the namespace `x`, with no attributes and no children.
             b"\0\0\0\x01x\0\0\0\x01d\0\0\0\0\0\0\0\0",
         ];
         assert_eq!(encode(document.root_element()), expected.concat());
     }
 
-    /// CF-08: the XML reader must keep replacing references and line ends as XML 1.0 says.
+    /// The hash relies on the XML parser to normalize character references and line ends as XML 1.0
+    /// says. A new version of the parser must not change that (CF-08).
     #[test]
     fn layout_does_not_count() {
         let plain = hash("<a b=\"1 2 3\" c=\"&#10;\"><d/></a>");

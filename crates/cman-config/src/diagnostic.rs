@@ -1,4 +1,7 @@
-//! Problems with their places, and the list of all problems of a file.
+//! The problems that are found in a `cluster.conf`, each with its place in the file.
+//!
+//! The readers of the file report to [`Findings`]. The result is a [`Diagnostics`], which prints
+//! the problems as a compiler would.
 
 use crate::{
     code::{Code, Severity},
@@ -31,7 +34,7 @@ pub struct Diagnostic {
     pub length: usize,
     /// The offending text itself; may be empty.
     pub text: String,
-    /// The line it is on, shortened around it.
+    /// The line that has the problem, shortened if it is long.
     pub(crate) excerpt: Excerpt,
 }
 

@@ -20,8 +20,8 @@ pub const FILE_SIZE_MAX: usize = 4 << 20;
 const NODES_MAX: u32 = 200_000;
 /// The most attributes of one element. The parser needs quadratic time to check them.
 const ATTRIBUTES_MAX: usize = 2_000;
-/// The deepest nesting of elements, so that programs may walk the tree recursively. Fencing needs
-/// six.
+/// The deepest nesting of elements, so that programs may walk the tree recursively. A real
+/// configuration needs six levels, for the fence devices of a node.
 const DEPTH_MAX: usize = 100;
 /// The most declarations of XML namespaces. The parser copies them from element to element.
 const NAME_SPACES_MAX: usize = 100;
@@ -66,7 +66,8 @@ fn find_excess(source: &Source<'_>) -> Option<Diagnostic> {
     }
 
     // A tag cannot contain `<`, so all attributes of an element lie between two of these
-    // characters. Each attribute has two quotation marks.
+    // characters. Each attribute has two quotation marks. A piece that begins with `!` is a comment
+    // or a declaration, and has no attributes.
     let mut offset = 0;
     for piece in text.split('<') {
         if !piece.starts_with('!') && piece.matches(['"', '\'']).count() / 2 > ATTRIBUTES_MAX {
@@ -128,6 +129,7 @@ pub(crate) fn document<'m>(
         let options = ParsingOptions { allow_dtd, nodes_limit: NODES_MAX, entity_resolver: None };
         Document::parse_with_options(markup, options)
     };
+    // The first attempt allows no document type declaration (DTD).
     let mut parsed = parse(false);
 
     // A document type declaration is harmless as long as it declares no entities or defaults.
@@ -147,7 +149,8 @@ pub(crate) fn document<'m>(
 
 /// Refuses the first element that has [`DEPTH_MAX`] elements around it.
 fn check_depth(source: &Source<'_>, document: &Document<'_>) -> Result<(), Box<Diagnostic>> {
-    // The root of the document is an ancestor, too, and so is the element itself.
+    // `ancestors` also yields the element itself, and the document node above the outermost
+    // element.
     let is_too_deep = |element: &Node<'_, '_>| element.ancestors().nth(DEPTH_MAX + 1).is_some();
     let Some(element) = document.descendants().filter(Node::is_element).find(is_too_deep) else {
         return Ok(());
@@ -248,7 +251,7 @@ fn explanation(error: &Error) -> (Code, String, String) {
             "remove it; everything must be inside one `<cluster>` element".to_owned(),
         ),
         other => {
-            // The reader repeats the place, which is shown anyway.
+            // The parser's message ends with the line and the column, which are shown anyway.
             let text = other.to_string();
             let message = text.rsplit_once(" at ").map_or(text.as_str(), |(before, _)| before);
             malformed(shown(message), GENERAL_HELP.to_owned())

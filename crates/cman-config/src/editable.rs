@@ -19,8 +19,10 @@ pub struct EditableFile {
     name: String,
     bytes: Vec<u8>,
     text: String,
-    /// The text that is given to the XML parser. It has the same offsets as `text`.
+    /// The text that is given to the XML parser: `text`, with a misplaced XML declaration replaced
+    /// by spaces. So both have the same offsets.
     markup: String,
+    /// The encoding, and whether there is a byte order mark.
     form: Form,
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct NodeRead<'a, 'input> {
     pub(crate) votes: Option<u32>,
     pub(crate) votes_only: bool,
     pub(crate) drained: bool,
-    /// Its names on further links.
+    /// Its names on the additional networks between the nodes.
     pub(crate) altnames: Vec<AltName<'a, 'input>>,
 }
 
@@ -153,6 +153,7 @@ pub(crate) struct Cman<'a, 'input> {
 }
 
 impl<'a, 'input> Cman<'a, 'input> {
+    /// `shortest_poll` is the lowest value that `quorum_dev_poll` may have.
     pub(crate) fn read(
         cman: Node<'a, 'input>,
         shortest_poll: Duration,
@@ -173,6 +174,7 @@ impl<'a, 'input> Cman<'a, 'input> {
             multicast: multicast
                 .and_then(|element| multicast_address(element, transport, findings)),
             multicast_ttl: multicast.and_then(|element| MULTICAST_TTL.read(element, findings)),
+            // The port may also be given in `multicast`, but the one in `cman` takes precedence.
             port: PORT
                 .read(cman, findings)
                 .or(multicast.and_then(|element| PORT.read(element, findings))),
@@ -188,24 +190,25 @@ impl<'a, 'input> Cman<'a, 'input> {
 fn cluster_id(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u16> {
     let attribute = value::optional(cman, "cluster_id", findings)?;
     let help = "leave it out: it is then derived from the name of the cluster";
-    let large = attribute.value().trim().parse::<u32>().ok().filter(|&id| id > u16::MAX.into());
-    let Some(large) = large else {
+    let too_large = attribute.value().trim().parse::<u32>().ok().filter(|&id| id > u16::MAX.into());
+    let Some(too_large) = too_large else {
         return Number::or_zero(1..=u16::MAX, help).read(&attribute, findings);
     };
 
-    let [.., high, low] = large.to_be_bytes();
+    // If the lower 16 bits are 0, the id is derived from the name, as if none were given.
+    let [.., high, low] = too_large.to_be_bytes();
     let id = Some(u16::from_be_bytes([high, low])).filter(|&id| id > 0);
     let used = id.map_or_else(|| "the default".to_owned(), |id| id.to_string());
     let message =
-        format!("`cluster_id` is \"{large}\", expected at most {}; {used} is used", u16::MAX);
+        format!("`cluster_id` is \"{too_large}\", expected at most {}; {used} is used", u16::MAX);
     findings.report(Code::ValueReplaced, attribute.range_value(), message, help);
     id
 }
 
 /// Reads `transport` and the older attribute `broadcast`.
 ///
-/// The original cman also offered broadcasts and InfiniBand's RDMA. These are replaced by unicast
-/// and by multicast, with a warning.
+/// The original cman also offered broadcasts and InfiniBand's RDMA. Broadcasts are replaced by
+/// unicast, and RDMA by multicast, each with a warning.
 fn transport(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Transport> {
     let transport = value::optional(cman, "transport", findings);
     let is_one_of = |attribute: &Attribute<'_, '_>, words: &[&str]| {
@@ -237,8 +240,9 @@ fn transport(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Transpor
             report_replaced(broadcast, NO_BROADCAST, findings);
             Some(Transport::Unicast)
         }
+        // `broadcast` is neither "yes" nor a word for off.
         (None, Some(broadcast)) => {
-            report_replaced(broadcast, NO_SWITCH, findings);
+            report_replaced(broadcast, NEITHER_YES_NOR_NO, findings);
             None
         }
         (None, None) => None,
@@ -257,7 +261,8 @@ const NO_RDMA: Replacement = (
     "write transport=\"udp\", or leave it out",
 );
 const TRANSPORT_DECIDES: Replacement = ("`transport` decides", "remove it");
-const NO_SWITCH: Replacement = ("\"no\" is used", "write broadcast=\"no\", or leave it out");
+const NEITHER_YES_NOR_NO: Replacement =
+    ("\"no\" is used", "write broadcast=\"no\", or leave it out");
 
 fn report_replaced(
     attribute: &Attribute<'_, '_>,

@@ -1,7 +1,8 @@
 //! Decodes the bytes of a file into text.
 //!
-//! A byte order mark decides, then the encoding that the XML declaration names, then UTF-8. Nothing
-//! is guessed: a file in another encoding without a declaration is refused, with the place of its
+//! If the file has a byte order mark, that decides the encoding. Otherwise the XML declaration
+//! decides, and the default is UTF-8. UTF-16 is also recognised by its first bytes. Nothing else is
+//! guessed: a file in another encoding without a declaration is refused, with the place of its
 //! first byte that is not UTF-8.
 
 use crate::{code::Code, diagnostic::Diagnostic, source::Source, text::shown};
@@ -42,7 +43,7 @@ impl Form {
             units().flat_map(u16::to_be_bytes).collect()
         } else {
             let (bytes, _, _) = self.encoding.encode(text);
-            // Of the other encodings, only UTF-8 has a mark.
+            // Apart from UTF-16, only UTF-8 can have a mark, so the mark is written in UTF-8.
             [mark.as_bytes(), &bytes].concat()
         }
     }
@@ -137,10 +138,11 @@ fn declared_label(bytes: &[u8]) -> Option<&[u8]> {
     value.split(|byte| byte == quote).next().filter(|label| is_quote && !label.is_empty())
 }
 
-/// Decodes UTF-8, for a file that declares no encoding, or one that is not known.
+/// Decodes a file as UTF-8. If the file declares an encoding that is not known, `unknown_label` is
+/// its name, which is mentioned in the error.
 fn decode_utf_8<'b>(
     bytes: &'b [u8],
-    declared: Option<&[u8]>,
+    unknown_label: Option<&[u8]>,
 ) -> Result<Cow<'b, str>, Box<Diagnostic>> {
     let error = match core::str::from_utf8(bytes) {
         Ok(text) => return without_nul(Cow::Borrowed(text)),
@@ -160,7 +162,7 @@ fn decode_utf_8<'b>(
     let found = text.get(offset..).and_then(|rest| rest.chars().next()).unwrap_or(' ');
     let byte = bytes.get(wrong_at).copied().unwrap_or(0);
 
-    let (message, help) = match declared {
+    let (message, help) = match unknown_label {
         Some(label) => (
             format!(
                 "byte 0x{byte:02x} is not UTF-8, and the encoding \"{}\" is not known here",
@@ -197,7 +199,10 @@ fn decode_as<'b>(
     let mut decoder = encoding.new_decoder_without_bom_handling();
     let mut before = String::new();
     before.reserve(decoder.max_utf8_buffer_length_without_replacement(bytes.len()).unwrap_or(0));
-    let (result, read) = decoder.decode_to_string_without_replacement(bytes, &mut before, true);
+    let is_last_input = true;
+    let (result, read) =
+        decoder.decode_to_string_without_replacement(bytes, &mut before, is_last_input);
+    // The decoder has read the malformed sequence, and possibly some bytes after it.
     let malformed = match result {
         DecoderResult::Malformed(length, after) => usize::from(length) + usize::from(after),
         DecoderResult::InputEmpty | DecoderResult::OutputFull => 0,
@@ -284,6 +289,7 @@ mod tests {
         let text = declaring("ISO-8859-15").replace('–', "-");
         let (bytes, _, _) = encoding_rs::ISO_8859_15.encode(&text);
         let form = decode(&bytes).unwrap().form;
+        // ISO-8859-15 has `€` as the byte 0xa4, but lacks `ж`.
         assert_eq!(form.encode("<a b=\"€ж\"/>"), b"<a b=\"\xa4&#1078;\"/>");
     }
 
@@ -317,10 +323,11 @@ mod tests {
 
     #[test]
     fn binary_content_is_refused() {
-        let odd_length = utf_16("\u{feff}<a/>", u16::to_le_bytes);
+        let whole_utf_16 = utf_16("\u{feff}<a/>", u16::to_le_bytes);
+        let odd_length = &whole_utf_16[..whole_utf_16.len() - 1];
         let utf_32: Vec<u8> = "<a/>".chars().flat_map(|c| u32::from(c).to_le_bytes()).collect();
         let elf = b"\x7fELF\x02\x01\x01\0\0\xff";
-        for wrong in [&odd_length[..9], &utf_32, elf, b"<a>\0</a>"] {
+        for wrong in [odd_length, &utf_32, elf, b"<a>\0</a>"] {
             assert_eq!(decode(wrong).unwrap_err().code, Code::NotText, "{wrong:?}");
         }
     }

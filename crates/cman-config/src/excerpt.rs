@@ -53,8 +53,9 @@ fn piece(line: &str, skipped: usize) -> (String, bool) {
 
     let tag = before.rfind('<').unwrap_or(0);
     let tag_and_piece = line.get(tag..start + end).unwrap_or_default();
-    let before = before.get(tag..).unwrap_or_default().chars().count();
-    (hidden(tag_and_piece).chars().skip(before).collect(), end < rest.len())
+    // Hiding keeps the number of characters, so the added beginning can be cut off again.
+    let added_chars = before.get(tag..).unwrap_or_default().chars().count();
+    (hidden(tag_and_piece).chars().skip(added_chars).collect(), end < rest.len())
 }
 
 /// Returns the byte offset at which the first `count` characters end.
@@ -74,6 +75,7 @@ mod tests {
     #[test]
     fn a_secret_that_begins_earlier_is_hidden() {
         let line = format!("<a b=\"c\"/><a passwd=\"{}X", "hush".repeat(30));
+        // The problem is the last character, so the excerpt begins inside the password.
         let excerpt = Excerpt::new(&line, line.len(), 1);
         assert!(excerpt.text.starts_with("...**") && !excerpt.text.contains("hush"), "{excerpt:?}");
         assert_eq!(excerpt.indent, excerpt.text.len() - 1);
@@ -84,12 +86,13 @@ mod tests {
         let line = format!("{}X{}", "a".repeat(500), "b".repeat(500));
         let excerpt = Excerpt::new(&line, 501, 1);
         assert_eq!(excerpt.text.chars().nth(excerpt.indent), Some('X'));
-        assert!(excerpt.text.len() <= WIDTH_MAX + 6);
+        assert!(excerpt.text.len() <= WIDTH_MAX + 2 * "...".len());
         assert!(excerpt.text.starts_with("...a") && excerpt.text.ends_with("b..."));
     }
 
     #[test]
     fn an_underline_stays_within_its_line() {
+        // The problem begins at column 4, and claims 100 characters, of which the line has two.
         let excerpt = Excerpt::new("ab\tcd", 4, 100);
         assert_eq!((excerpt.text.as_str(), excerpt.indent, excerpt.underline), ("ab cd", 3, 2));
         assert_eq!(Excerpt::new("", 1, 1).underline, 1);

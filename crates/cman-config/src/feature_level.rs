@@ -163,7 +163,8 @@ mod tests {
     use crate::{Diagnostics, Parsed, parse_with};
     use std::collections::BTreeSet;
 
-    /// A release in which the guard and the votes of nodes are new.
+    /// An imaginary release in which the element `guard` and the attribute `votes` are later
+    /// settings.
     const LATER: Levels = Levels {
         highest: FeatureLevel(3),
         settings: || {
@@ -174,6 +175,7 @@ mod tests {
         },
     };
 
+    /// A release that knows only the first level.
     const FIRST: Levels = Levels { highest: FeatureLevel::BASE, settings: Vec::new };
 
     fn parse(levels: Levels, level: &str, inside: &str) -> Result<Parsed, Diagnostics> {
@@ -197,7 +199,9 @@ mod tests {
             (config.feature_level.0, config.guard.is_some(), config.expected_votes, warnings.len())
         };
 
-        // The columns are: level, whether there is a guard, expected votes, number of warnings.
+        // The columns are: level, whether there is a guard, expected votes, number of warnings. The
+        // nodes have 2 + 3 votes, or one each while `votes` is ignored. Each ignored setting gives
+        // a warning.
         assert_eq!(read(""), (1, false, 2, 3));
         assert_eq!(read("feature_level=\"1\""), (1, false, 2, 3));
         assert_eq!(read("feature_level=\"2\""), (2, true, 2, 2));
@@ -205,7 +209,7 @@ mod tests {
     }
 
     /// The file may have been activated when no node knew the element, so a later release must not
-    /// refuse it (CF-10).
+    /// refuse the file, even if the element is invalid (CF-10).
     #[test]
     fn below_its_level_a_setting_is_only_a_warning_whatever_it_contains() {
         let guard = "<guard timeout=\"größer\">text</guard>";
@@ -215,7 +219,7 @@ mod tests {
         assert!(parse(LATER, "feature_level=\"2\"", guard).is_err());
     }
 
-    /// Otherwise the two releases could not form a cluster (CF-08, CF-10).
+    /// Two releases that read the same file differently could not form a cluster (CF-08, CF-10).
     #[test]
     fn releases_with_and_without_a_setting_read_a_file_of_the_first_level_alike() {
         const SITES: Levels = Levels {
@@ -228,7 +232,7 @@ mod tests {
         assert_eq!([codes(&old.warnings), codes(&new.warnings)], [[Code::UnknownElement]; 2]);
     }
 
-    /// The other settings might mean something else at that level (CF-10).
+    /// The file's other settings look wrong, but might be valid at the unknown level (CF-10).
     #[test]
     fn an_unknown_level_is_the_only_problem_that_is_reported() {
         let refused = parse(FIRST, "feature_level=\"2\"", "<witness/><cman port=\"x\"/>");
@@ -265,6 +269,8 @@ mod tests {
             (FeatureLevel(5), include_str!("../../../testing/releases/0.6.0/settings.txt")),
         ];
         let mut stored = BTreeSet::new();
+        // At the highest level of each release, exactly the settings that it knew must have an
+        // effect.
         for (level, added) in releases {
             let is_later = |path: &String| {
                 let mut later =

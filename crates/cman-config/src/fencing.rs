@@ -16,8 +16,9 @@ use std::sync::Arc;
 /// The longest time that fencing can be delayed.
 pub const FENCE_DELAY_MAX: Duration = Duration::from_secs(3600);
 
-/// The agent that waits until the guard of a node has let its watchdog reset the machine. A file
-/// may also call it `cman`.
+/// The *guard* is a program on each node that lets the watchdog reset the machine after a loss of
+/// quorum. This agent fences a node by waiting for that. A configuration may also call the agent
+/// `cman`.
 pub const GUARD_AGENT: &str = "fence_cman";
 
 /// After a split, both nodes of a pair try to fence each other. To keep them from both succeeding,
@@ -72,8 +73,8 @@ impl Fencing {
     /// Whether this node may run the fence agents.
     ///
     /// If a device needs an [`OPTIONS_FILE`], a node that only votes is left out, because it is not
-    /// expected to have that file. No failover is delayed by this: while that node is alone, no
-    /// service could run anyway.
+    /// expected to have that file. This delays no failover: if no other node is left to do the
+    /// fencing, none is left to run a service either.
     #[must_use]
     pub fn is_done_by(&self, node: &NodeConfig) -> bool {
         let mut devices = self.nodes.iter().flat_map(|fencing| self.devices(fencing.node));
@@ -93,6 +94,7 @@ impl Fencing {
 
     /// The devices that take storage from a node, and leave it running.
     pub(crate) fn storage_devices(&self) -> impl Iterator<Item = &FenceDevice> {
+        // They are recognised by their agent, or by also being used to unfence the node.
         self.nodes.iter().flat_map(|node_fencing| {
             let by_agent =
                 self.devices(node_fencing.node).filter(|device| device.has_storage_agent());
@@ -115,13 +117,14 @@ impl Fencing {
     }
 
     /// Returns the length of a round in which each node of a pair makes one attempt to fence the
-    /// other one.
+    /// other one. Each of the two gets `PAIR_WAIT` plus the longer of their delays.
     #[must_use]
     pub fn pair_round(&self, node: NodeId, other: NodeId) -> Duration {
         (PAIR_WAIT + self.delay(node).max(self.delay(other))) * 2
     }
 
-    /// Whether this node has devices that restore its access to storage before it joins.
+    /// Whether this node has devices that restore its access to storage before it joins. Devices
+    /// that cannot be used count too.
     #[must_use]
     pub fn is_unfenced_at_start(&self, node: NodeId) -> bool {
         self.of(node).is_some_and(|fencing| fencing.unfence != Ok(Vec::new()))
@@ -230,7 +233,8 @@ impl FenceDevice {
         is_storage_agent(self.agent())
     }
 
-    /// The key by which a storage agent knows the node, if the configuration gives one.
+    /// The SCSI reservation key by which a storage agent knows the node, if the configuration gives
+    /// one.
     pub(crate) fn reservation_key(&self) -> Option<u64> {
         let value = |name| self.options().find(|option| option.name == name);
         // The agents prefer `key`.
@@ -242,7 +246,8 @@ impl FenceDevice {
     pub fn reservation_key_in(&self, option: &FenceOption) -> Option<u64> {
         let is_key = match option.name.as_str() {
             "key" => self.has_storage_agent(),
-            // For `fence_scsi` this is the name of a node, even if it looks like a number.
+            // `fence_mpath` also takes the key in these options. For `fence_scsi` they give the
+            // name of a node, even if it looks like a number.
             "plug" | "port" => self.agent_name() == "fence_mpath",
             _ => false,
         };
@@ -276,7 +281,8 @@ impl FenceDevice {
         self.own.delay.or(self.definition.settings.delay).unwrap_or_default()
     }
 
-    /// The options of the agent, each name once.
+    /// The options of the agent, each name once. [`OPTIONS_FILE`] is left out, because it is for
+    /// cman.
     pub fn options(&self) -> impl Iterator<Item = &FenceOption> {
         let own = &self.own.options;
         let is_replaced = |shared: &&FenceOption| own.iter().any(|own| own.name == shared.name);

@@ -86,7 +86,8 @@ impl<'a, 'input> AltName<'a, 'input> {
 }
 
 /// Returns the parameters of each further link. All nodes must use the same ones, so the first
-/// value in the file counts for each parameter.
+/// value in the file counts for each parameter. `port_of_first` is the port of the first link,
+/// which is the default for the others.
 pub(crate) fn links(
     cman: Option<Node<'_, '_>>,
     port_of_first: u16,
@@ -98,6 +99,7 @@ pub(crate) fn links(
     report_missing(nodes, count, findings);
 
     // `altmulticast` has the parameters of the second link, for those that no `altname` gives.
+    // `take` below ensures that it applies to no later link.
     let altmulticast = cman.and_then(|cman| child(cman, "altmulticast"));
     let mut altmulticast = altmulticast.map(|element| Given::read(element, "addr", findings));
     let mut links = Vec::new();

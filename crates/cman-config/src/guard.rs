@@ -16,9 +16,9 @@ use roxmltree::Node;
 use std::path::PathBuf;
 
 const STOP_TIME_DEFAULT: Duration = Duration::from_secs(2);
-/// The watchdog's timeout must exceed a tolerated pause by this margin. Half of the margin may have
-/// passed since the last renewal when the pause begins. The other half allows for the error of the
-/// watchdog's clock, and for the next renewal.
+/// The watchdog's timeout must exceed a tolerated pause by this margin. When the pause begins, half
+/// of the margin may already have passed since the last renewal. The other half allows for the
+/// error of the watchdog's clock, and for the next renewal.
 const PAUSE_MARGIN: Duration = Duration::from_secs(1);
 
 /// The settings of the guard: see `cman-guard(8)`.
@@ -39,11 +39,11 @@ impl GuardConfig {
     pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
     /// The timeout with which the watchdog outlasts a pause of its machine that is as long as
-    /// `tolerance`. It has whole seconds, and is at most 30 s, so it is too short for a
-    /// tolerance of more than 29 s.
+    /// `tolerance`, the longest interruption that must have no effect. It has whole
+    /// seconds, and is at most 30 s, so it is too short for a tolerance of more than 29 s.
     ///
-    /// A short tolerance keeps the default. Some drivers refuse less, and the guard needs that time
-    /// to stop programs before it lets the machine be reset.
+    /// The result is never below the default. Some drivers refuse less, and the guard needs that
+    /// time to stop programs before it lets the machine be reset.
     #[must_use]
     pub fn timeout_for(tolerance: Duration) -> Duration {
         let needed = tolerance.saturating_add(PAUSE_MARGIN);
@@ -82,6 +82,7 @@ pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Gu
     }
 
     let programs = names(text("programs").unwrap_or("pacemakerd"));
+    // These look like an option, a systemd unit or a pattern, and would match no process.
     let is_invalid = |name: &&String| {
         name.starts_with('-')
             || name.ends_with(".service")
@@ -112,6 +113,8 @@ mod tests {
     /// The watchdog must not reset a machine during a tolerated pause.
     #[test]
     fn the_timeout_for_a_tolerance_is_a_second_longer_within_its_limits() {
+        // Up to 4 s the default of 5 s is enough. Above that, a second is added and the sum is
+        // rounded up, until the limit of 30 s is reached.
         let cases =
             [(0, 5), (1000, 5), (4000, 5), (4001, 6), (5000, 6), (29_000, 30), (300_000, 30)];
         for (tolerance_ms, seconds) in cases {

@@ -160,7 +160,8 @@ fn parse_with(levels: Levels, file_name: &str, bytes: &[u8]) -> Result<Parsed, D
         .unwrap_or_else(|problem| Err(Diagnostics::of_one(file_name, *problem)))
 }
 
-/// The outer error is a problem that prevents all further checks.
+/// The outer error is a problem that prevents all further checks. The inner error has the problems
+/// that the checks have found.
 fn parse_or_first_problem(
     levels: Levels,
     file_name: &str,
@@ -181,6 +182,7 @@ fn parse_or_first_problem(
     let Some(level) = levels.read(root, &mut findings) else {
         return Ok(Err(findings.into_diagnostics(file_name)));
     };
+    // Settings that need a higher feature level are blanked out, and the rest is parsed again.
     let read = match levels.without_later_settings(root, level, &mut findings) {
         None => read::config(root, level, &mut findings),
         Some(markup) => {
@@ -193,6 +195,8 @@ fn parse_or_first_problem(
     let diagnostics = findings.into_diagnostics(file_name);
     Ok(match read {
         Some((config, fencing, disk_votes)) if !diagnostics.has_errors() => {
+            // The hash covers the whole file, so that it does not depend on which settings a
+            // release knows.
             let content_hash = content_hash(root);
             Ok(Parsed { config, fencing, disk_votes, warnings: diagnostics, content_hash })
         }

@@ -41,7 +41,7 @@ pub(crate) fn explain(
     let text = source.text();
     let after = text.get(offset..)?;
     // In a comment with wrong dashes, the parser stops at the `<!` before them.
-    let begin = offset + after.strip_prefix("<!").map_or(0, |_| 2);
+    let begin = offset + after.strip_prefix("<!").map_or(0, |_| "<!".len());
     let here = text.get(begin..)?.char_indices().next().map(|(at, c)| (begin + at, c));
     let here = here.filter(|&(_, c)| lookalike(c).is_some());
     let (at, c) = here.or_else(|| earlier_wrong_quote(text, offset))?;
@@ -69,8 +69,8 @@ fn earlier_wrong_quote(text: &str, offset: usize) -> Option<(usize, char)> {
     let mut characters = inside.char_indices().peekable();
     while let Some((at, c)) = characters.next() {
         let next = characters.peek().map_or(' ', |&(_, next)| next);
-        let ends = next.is_ascii_whitespace() || matches!(next, '/' | '>' | '?');
-        if (ends || before == '=') && lookalike(c).is_some_and(|found| found.meant == '"') {
+        let ends_value = next.is_ascii_whitespace() || matches!(next, '/' | '>' | '?');
+        if (ends_value || before == '=') && lookalike(c).is_some_and(|found| found.meant == '"') {
             return Some((tag + at, c));
         }
         before = c;
@@ -92,6 +92,7 @@ pub(crate) fn describe(c: char) -> String {
 mod tests {
     use super::*;
 
+    /// The lookalike and its message, if the parser has stopped at the text `stopped_at`.
     fn found(text: &str, stopped_at: &str) -> Option<String> {
         let source = Source::new(text);
         let (span, message, _) = explain(&source, text.find(stopped_at).unwrap())?;
@@ -114,6 +115,7 @@ mod tests {
     fn a_wrong_mark_before_the_place_is_found() {
         let quotes = "” typographic quotation marks, expected `\"`";
         assert_eq!(found("<a b=\"c” d=\"e\"/>", "e\"").as_deref(), Some(quotes));
+        // An apostrophe is not blamed, and neither is a tag without a lookalike.
         assert_eq!(found("<a b=\"don’t\" d=e/>", "e/"), None);
         assert_eq!(found("<a b=c/>", "c/"), None);
     }

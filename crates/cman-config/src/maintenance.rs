@@ -22,8 +22,8 @@ use roxmltree::Node;
 /// A maintenance. Its timeouts apply for as long as the element exists, even after `until`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Maintenance {
-    /// The token timeout during the maintenance. It is used in place of `tolerance` in clusters
-    /// below feature level 5.
+    /// The token timeout, for which a node may be silent, during the maintenance. Clusters below
+    /// feature level 5 do not support `tolerance`, and announce an outage by this timeout instead.
     pub token: Option<Duration>,
     /// The longest outage that has no effect during the maintenance.
     pub tolerance: Option<Duration>,
@@ -59,7 +59,8 @@ impl Maintenance {
         }
     }
 
-    /// The outage that it announces, if it announces one.
+    /// The outage that it announces, if it announces one. If both forms are given, the longer
+    /// outage counts.
     #[must_use]
     pub fn outage(&self) -> Option<Duration> {
         self.token.map(tolerance_of_token).max(self.tolerance)
@@ -90,6 +91,7 @@ pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Ma
 
     let services = match attribute(element, "services").map_or("*", |given| given.value().trim()) {
         "*" => Covered::All,
+        // The list of services has the same syntax as a list of nodes.
         names => Covered::Named(node_names(names).map(str::to_owned).collect()),
     };
 

@@ -25,7 +25,8 @@ impl Config {
     ///
     /// The attribute `address` has two uses. It may just save the daemons from resolving the name,
     /// and then a name with a new address means that the machine has moved. Or it may put the
-    /// cluster on a network of its own, and then the names say nothing about that network.
+    /// cluster on a network of its own, and then the names say nothing about that network. The
+    /// first use is assumed if the name of any node still resolves to its written address.
     #[must_use]
     pub fn follows_names(&self, resolved: &BTreeMap<String, Vec<IpAddr>>) -> bool {
         self.nodes.iter().any(|node| {

@@ -15,13 +15,13 @@ use core::net::IpAddr;
 pub struct Overrides {
     /// The name of the cluster, 1 to 16 bytes without control characters.
     pub cluster_name: Option<String>,
-    /// The control port, at least 2.
+    /// The control port. It must be at least 2, because data uses the port below it.
     pub port: Option<u16>,
-    /// The multicast address.
+    /// The address to which datagrams for all nodes are sent.
     pub multicast: Option<IpAddr>,
-    /// Whether one of two nodes may continue alone, if the file does not allow it.
+    /// Lets one of two nodes continue alone. `false` leaves the setting of the file as it is.
     pub two_node: bool,
-    /// The id of this node.
+    /// Replaces the id that the file gives to this node.
     pub node_id: Option<NodeId>,
     /// The name of this node. Its address is resolved from this name.
     pub node_name: Option<String>,
@@ -128,6 +128,7 @@ impl Config {
         if self.auto_tie_breaker.is_some() {
             return Err(OverrideError::TieBreaker);
         }
+        // These are the settings that `two_node` implies in a file.
         self.two_node = true;
         self.wait_for_all = true;
         self.expected_votes = 1;
@@ -173,6 +174,7 @@ mod tests {
         NodeId::new(id).unwrap()
     }
 
+    /// Applies the overrides to n1 in the cluster "alpha", which has this many nodes.
     fn overridden(
         nodes: u32,
         overrides: &Overrides,
@@ -203,7 +205,8 @@ mod tests {
             },
         )
         .unwrap();
-        assert_eq!((config.cluster_name.as_str(), config.cluster_id), ("a", 97));
+        // The id is derived from the new name. For a single letter, it is the letter's code.
+        assert_eq!((config.cluster_name.as_str(), config.cluster_id), ("a", u16::from(b'a')));
         assert_eq!((config.port, config.data_port()), (6809, 6808));
         assert_eq!(config.multicast, Some("239.1.2.3".parse().unwrap()));
     }
@@ -239,6 +242,7 @@ mod tests {
         let taken = refused(Overrides { node_name: Some("N3".into()), ..none() });
         assert_eq!(taken, OverrideError::NodeName { name: "N3".into(), id: id(3) });
         assert_eq!(refused(Overrides { port: Some(1), ..none() }), OverrideError::Port(1));
+        // The names are empty, have a control character, and are one byte too long.
         for name in ["", "a\nb", "0123456789abcdefg"] {
             let name = Some(name.to_owned());
             let refused = refused(Overrides { cluster_name: name, ..none() });

@@ -31,10 +31,11 @@ impl Config {
     /// Finds the node for a host name. Case is ignored, and an IP address matches only the same
     /// address, in any notation. The first of these rules that matches decides:
     ///
-    /// 1. the node has exactly this name;
-    /// 2. its name is `host` without some or all of its domain (the longest such);
-    /// 3. its name is `host` with a domain;
-    /// 4. its name differs from `host` only in the domain.
+    /// 1. The node has exactly this name.
+    /// 2. Its name is a shorter form of `host`, such as `n1` or `n1.lab` for `n1.lab.example`. The
+    ///    longest such name wins.
+    /// 3. Its name is a longer form of `host`, such as `n1.lab` for `n1`.
+    /// 4. Its name differs from `host` only in the domain, such as `n1.east` for `n1.west`.
     #[must_use]
     pub fn node_of_host(&self, host: &str) -> OwnNode<'_> {
         let wanted = comparable(host);
@@ -188,6 +189,7 @@ mod tests {
         assert_eq!(of_host(&config, "N1.LAB.EXAMPLE"), [1]);
         assert_eq!(of_host(&config, "n"), NO_NODE);
         assert_eq!(of_host(&config, "n2"), [2]);
+        // Both `n2` and `N2.lab` are shorter forms, and the longer of them wins.
         assert_eq!(of_host(&config, "n2.lab.example"), [3]);
         assert_eq!(of_host(&config, "n2.elsewhere"), [2]);
         assert_eq!(of_host(&config, "n3.y"), [5]);
@@ -230,6 +232,7 @@ mod tests {
         assert_eq!(chosen(&[&[v4, v6], &[v6, v4]]), Some(Family::V6));
         assert_eq!(chosen(&[&[v4, v6], &[v4]]), Some(Family::V4));
         assert_eq!(chosen(&[&[v4], &[v6]]), None);
+        // Link-local and loopback addresses do not count.
         assert_eq!(chosen(&[&[v4, "fe80::1"], &[v4, v6]]), Some(Family::V4));
         assert_eq!(chosen(&[&["127.0.1.1", v6], &[v4, v6]]), Some(Family::V6));
     }
@@ -246,6 +249,7 @@ mod tests {
         assert_eq!(found(&["127.0.0.1", "10.1.0.12"]), [2]);
         assert_eq!(found(&["127.0.0.1", "2001:db8::3"]), [3]);
         assert_eq!(found(&["127.0.0.1", "::ffff:10.2.0.4"]), [4]);
+        // The name of node 4 resolves to 127.0.1.1, but every machine has that address.
         assert_eq!(found(&["127.0.1.1", "10.9.9.9"]), NO_NODE);
         assert_eq!(found(&["10.1.0.11", "10.2.0.3"]), [1, 3]);
     }

@@ -1,5 +1,9 @@
-//! A quorum device on another machine: `quorumd` with `model="net"`. Its program,
-//! `corosync-qdevice`, reads the settings from the key map of the daemon.
+//! A *quorum device* on another machine, which gives a deciding vote to one part of a split
+//! cluster. It is configured as `quorumd` with `model="net"`. Without that model, `quorumd`
+//! describes a quorum disk.
+//!
+//! cman only checks the settings. The daemon passes them on to the program of the device,
+//! `corosync-qdevice`.
 
 use crate::{
     config::DEVICE_POLL_DEFAULT,
@@ -31,7 +35,8 @@ pub(crate) fn is_on_network(quorumd: Node<'_, '_>) -> bool {
     value::attribute(quorumd, "model").is_some_and(|model| model.value().trim() == "net")
 }
 
-/// Returns the shortest allowed `quorum_dev_poll`, and its default.
+/// Returns the lower limit and the default of `quorum_dev_poll`, the period in which the device
+/// must be polled.
 ///
 /// With a device on another machine, a failover waits for almost four of these periods, so the
 /// default is short. `corosync-qdevice` checks its server every 0.8 periods, but at most once a
@@ -113,11 +118,13 @@ mod tests {
 
     #[test]
     fn settings_of_the_device_are_read() {
-        let split = read("model=\"net\" host=\"q\"");
-        assert_eq!(split, Ok((1, "host=q".to_owned(), vec![])));
-        let last = "model=\"net\" host=\"q\" algorithm=\"lms\" tls=\"off\" tie_breaker=\"2\"";
+        let with_defaults = read("model=\"net\" host=\"q\"");
+        assert_eq!(with_defaults, Ok((1, "host=q".to_owned(), vec![])));
+
+        // With the algorithm `lms`, the device has one vote less than the three nodes.
+        let with_lms = "model=\"net\" host=\"q\" algorithm=\"lms\" tls=\"off\" tie_breaker=\"2\"";
         let net = "host=q tls=off algorithm=lms tie_breaker=2".to_owned();
-        assert_eq!(read(last), Ok((2, net, vec![])));
+        assert_eq!(read(with_lms), Ok((2, net, vec![])));
     }
 
     #[test]
@@ -131,6 +138,7 @@ mod tests {
         };
         assert_eq!(period(""), 3000);
         assert_eq!(period("<cman quorum_dev_poll=\"8000\"/>"), 8000);
+        // A period that is too short is raised to the limit.
         assert_eq!(period("<cman quorum_dev_poll=\"200\"/>"), 1250);
     }
 

@@ -1,5 +1,7 @@
 //! The options `auto_tie_breaker` and `last_man_standing`, which change when a part of the cluster
-//! has quorum. They have the same meaning as in corosync's votequorum.
+//! has quorum. They have the same meaning as in corosync's votequorum. With the first, the half
+//! that has a preferred node wins an even split. With the second, the votes of absent nodes are no
+//! longer expected once the membership has been stable for a time, the *window*.
 
 use crate::{
     cluster_settings::LAST_MAN_STANDING_WINDOW,

@@ -70,10 +70,13 @@ pub(crate) fn config(
     let witness = witness::read(root, &fencing, findings);
     let witness_poll = witness.as_ref().map(|witness| witness.poll);
 
+    // An unusable name ends the reading only here, so that the problems above are reported too.
     let name = name?;
     let mut nodes: Vec<NodeConfig> = nodes.iter().filter_map(NodeRead::complete).collect();
     nodes.sort_by_key(|node| node.id);
 
+    // In a `two_node` cluster whose nodes can fence each other, the survivor of a split has to
+    // fence its partner before it continues. Without such fencing, both nodes would continue.
     let is_fenced = fencing.automatic.is_some() && fencing.covers(&nodes);
     let is_unfenced_pair = quorum.two_node && !is_fenced;
     let cluster = read_services::Cluster {
@@ -113,6 +116,8 @@ pub(crate) fn config(
         services,
         has_quorumd: quorumd.is_some(),
         witness,
+        // A witness, a tie-breaker on shared storage, acts as the quorum device, and has its own
+        // period.
         device_poll: witness_poll.or(cman.device_poll).unwrap_or(default_poll),
         guard: guard::read(root, findings),
         maintenance: maintenance::read(root, findings),

@@ -1,5 +1,8 @@
 //! Reads the elements about fencing into a [`Fencing`].
 //!
+//! A `fencedevice` defines a device, and names its *agent*, the program that controls it. Each node
+//! has a list of `method` elements, whose `device` elements refer to those definitions.
+//!
 //! All problems here are warnings, because the cluster itself works without fencing, and files of
 //! the original cman must stay usable. A method or device that cannot be used is kept together with
 //! the reason, which the fencing program then reports.
@@ -20,7 +23,10 @@ use core::time::Duration;
 use roxmltree::Node;
 use std::{collections::BTreeMap, sync::Arc};
 
+/// By default, absent nodes have this long to join before they are fenced.
 const POST_JOIN_DELAY_DEFAULT_SECONDS: u64 = 6;
+/// The default of all other delays.
+const NO_DELAY_SECONDS: u64 = 0;
 
 /// Reads the fence devices, the methods of all nodes, and the settings of automatic fencing.
 pub(crate) fn fencing(
@@ -78,7 +84,7 @@ fn automatic(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Autom
         None => Duration::from_secs(default),
     };
     Some(AutomaticFencing {
-        after_loss: seconds("post_fail_delay", 0, findings),
+        after_loss: seconds("post_fail_delay", NO_DELAY_SECONDS, findings),
         after_join: seconds("post_join_delay", POST_JOIN_DELAY_DEFAULT_SECONDS, findings),
         fences_unknown: !switch(element, "clean_start", findings),
     })
@@ -95,6 +101,8 @@ pub(crate) fn report_unfit(
         findings.report(Code::FencingUnfit, tag_span(element), message, help);
     };
 
+    // The *guard* is a program that lets the watchdog reset a node without quorum. The agent
+    // `fence_cman` only waits for that reset.
     let guard = child(root, "guard");
     if two_node && let Some(guard) = guard {
         report(
@@ -115,6 +123,7 @@ pub(crate) fn report_unfit(
         );
     }
 
+    // A node that has to be unfenced is one that is fenced by cutting it off from the storage.
     let fences_at_storage = fencing.nodes.iter().any(|node| node.unfence != Ok(Vec::new()));
     if two_node
         && fencing.automatic.is_some()
@@ -129,7 +138,8 @@ pub(crate) fn report_unfit(
     }
 }
 
-/// Reports a reservation key that an earlier node has too. `owners` has the node of each key.
+/// Fencing by SCSI reservations identifies each node by a key. Reports a key that an earlier node
+/// has too. `owners` has the node of each key.
 fn report_shared_keys(
     node: &NodeRead<'_, '_>,
     methods: &[FenceMethod],
@@ -170,10 +180,12 @@ fn methods(
     devices: &Devices<'_>,
     findings: &mut Findings<'_>,
 ) -> Vec<FenceMethod> {
-    let mut owners = BTreeMap::new();
+    let mut line_by_name = BTreeMap::new();
     let methods = children(fence, "method").zip(1_u32..).map(|(element, number)| {
         let name = given(element, "name").map_or_else(|| number.to_string(), str::to_owned);
-        if let Some(line) = owners.insert(name.clone(), findings.line_of(element.range().start)) {
+        if let Some(line) =
+            line_by_name.insert(name.clone(), findings.line_of(element.range().start))
+        {
             let message = format!(
                 "the name \"{}\" is already used by the method on line {line}; both methods are \
                  used, in the order of the file",
@@ -343,18 +355,19 @@ fn required<'a>(
     found
 }
 
-/// Reads all attributes of an element apart from `others`.
+/// Reads all attributes of an element apart from `read_by_caller`.
 ///
 /// cman itself uses the action and the delay. The rest are options for the agent, which receives
 /// them one per line, so a value must not contain a line break.
 fn settings(
     element: Node<'_, '_>,
-    others: &[&str],
+    read_by_caller: &[&str],
     findings: &mut Findings<'_>,
 ) -> Result<Settings, String> {
     // `option` is the former name of `action`.
     let action = given(element, "action").or_else(|| given(element, "option"));
-    let delay = given(element, "delay").map(|text| delay(text, "delay", 0, element, findings));
+    let delay = given(element, "delay")
+        .map(|text| delay(text, "delay", NO_DELAY_SECONDS, element, findings));
     let mut settings = Settings {
         action: action.map(|action| action.trim().to_ascii_lowercase()),
         delay,
@@ -364,7 +377,7 @@ fn settings(
     let mut problem = None;
     for found in element.attributes().filter(|found| found.namespace().is_none()) {
         let name = found.name();
-        if others.contains(&name) || ["action", "option", "delay"].contains(&name) {
+        if read_by_caller.contains(&name) || ["action", "option", "delay"].contains(&name) {
             continue;
         }
         if found.value().contains(['\n', '\r', '\0']) {
@@ -433,7 +446,7 @@ mod tests {
         let found = read("automatic=\"1\" post_fail_delay=\"4\" clean_start=\"1\"", FENCE, "");
         let expected = AutomaticFencing {
             after_loss: Duration::from_secs(4),
-            after_join: Duration::from_secs(6),
+            after_join: Duration::from_secs(POST_JOIN_DELAY_DEFAULT_SECONDS),
             fences_unknown: false,
         };
         assert_eq!(found.fencing.automatic, Some(expected));
@@ -441,7 +454,9 @@ mod tests {
 
     #[test]
     fn a_delay_of_minus_one_never_ends_and_an_invalid_one_is_the_default() {
-        for (given, expected) in [("-1", Duration::MAX), ("soon", Duration::from_secs(6))] {
+        for (given, expected) in
+            [("-1", Duration::MAX), ("soon", Duration::from_secs(POST_JOIN_DELAY_DEFAULT_SECONDS))]
+        {
             let found = read(&format!("automatic=\"1\" post_join_delay=\"{given}\""), FENCE, "");
             assert_eq!(found.fencing.automatic.unwrap().after_join, expected);
         }
@@ -453,6 +468,7 @@ mod tests {
 
         let fenced = read("automatic=\"1\"", FENCE, two_node).config;
         assert!(fenced.survivor_acts);
+        // The rule is the expected votes, and whether one node has quorum by itself.
         assert_eq!(fenced.quorum_rule(), (2, false));
 
         let unfenced = read("automatic=\"1\"", "", two_node).config;

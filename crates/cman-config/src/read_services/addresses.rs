@@ -24,10 +24,10 @@ pub(super) fn read(
     findings: &mut Findings<'_>,
 ) -> Vec<Placed<ServiceAddress>> {
     // The interface of the service applies to each address that names none itself.
-    let common = interface(service, findings);
+    let default_interface = interface(service, findings);
     let mut found = Vec::new();
     if let Some(given) = optional(service, "address", findings) {
-        let address = short_form(given.value().trim(), common.clone());
+        let address = short_form(given.value().trim(), default_interface.clone());
         found.extend(placed(&given, address, findings));
     }
 
@@ -35,7 +35,7 @@ pub(super) fn read(
     {
         let example = "ip=\"...\", with the length of a prefix if it needs one";
         let Some(given) = required(element, "ip", example, findings) else { continue };
-        let interface = interface(element, findings).or_else(|| common.clone());
+        let interface = interface(element, findings).or_else(|| default_interface.clone());
         found.extend(placed(&given, long_form(given.value().trim(), interface), findings));
     }
     found

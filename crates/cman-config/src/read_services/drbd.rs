@@ -31,7 +31,8 @@ pub(super) fn resource(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Op
     None
 }
 
-/// Reports a second resource, and a DRBD device that no earlier step makes primary.
+/// The *steps* of a service, such as its DRBD resource and its mounts, start in order. Reports a
+/// second resource, and the mount of a DRBD device that no earlier step makes primary.
 pub(super) fn check_order(steps: &[Placed<Step>], findings: &mut Findings<'_>) {
     let mut has_resource = false;
     for (step, span) in steps {
@@ -53,7 +54,8 @@ pub(super) fn check_order(steps: &[Placed<Step>], findings: &mut Findings<'_>) {
     }
 }
 
-/// Reports nodes with which a failover could lose writes, or could never happen.
+/// Reports a service with DRBD whose failover could lose writes, or could never happen, because of
+/// its list of nodes, the cluster's votes, or the fencing.
 pub(super) fn check_nodes(
     element: Node<'_, '_>,
     service: &ServiceConfig,

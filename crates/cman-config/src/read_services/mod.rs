@@ -38,9 +38,9 @@ type Placed<T> = (T, Range<usize>);
 pub(crate) struct Cluster<'a> {
     pub(crate) nodes: &'a [NodeConfig],
     pub(crate) fencing: &'a Fencing,
-    /// Whether both sides of a split can act, because no fencing decides between them.
+    /// Whether the cluster uses `two_node` without fencing, so that both sides of a split can act.
     pub(crate) is_unfenced_pair: bool,
-    /// Whether each node has quorum without the other.
+    /// Whether the cluster uses `two_node`, with which one of two nodes may continue alone.
     pub(crate) is_two_node: bool,
 }
 
@@ -87,7 +87,10 @@ fn service(
     report_unmet_needs(element, findings);
 
     let (nodes, admits_others) = nodes(element, by_name, findings);
+    // Here and below, `has("unit")` means that the service has any step. A service that consists
+    // only of addresses needs no fencing.
     let fencing = values::is_on(element, &settings::FENCING, findings) && has("unit");
+    // `stop_time` is how long the next node waits for a lost one to stop the service by itself.
     if fencing && has("stop_time") {
         let message = "`stop_time` has no effect in a service whose failover waits for fencing";
         let help = "remove it; or, if the unit writes no shared data, write fencing=\"off\"";
@@ -100,8 +103,10 @@ fn service(
     let steps = steps::read(element, findings);
     drbd::check_order(&steps, findings);
     if let Some(name) = &name {
-        // A conflict over the name can only be described by the line. Other conflicts name the
-        // service, because somebody who uses the commands never sees the file.
+        // No two services may have the same name, address or step, so each of these is claimed in
+        // `owners`. `claimant` is how an error about a later service refers to this one. If the
+        // names are equal, only the line can identify it. Otherwise its name is used, because
+        // somebody who uses the commands never sees the file.
         let line = findings.line_of(element.range().start);
         owners.claimant = format!("the service on line {line}");
         owners.claim("name", name, &span_of(element, "name"), findings);
@@ -230,6 +235,7 @@ fn nodes(
 ) -> (Vec<NodeId>, bool) {
     let Some(given) = optional(element, "nodes", findings) else { return (Vec::new(), true) };
     let mut names: Vec<&str> = node_names(given.value()).collect();
+    // A final `*` (`OTHER_NODES`) admits all nodes that are not named.
     let admits_others = names.pop_if(|last| *last == OTHER_NODES).is_some() || names.is_empty();
 
     let mut nodes = Vec::new();
@@ -253,8 +259,9 @@ fn nodes(
     (nodes, admits_others)
 }
 
-/// Reads `spread_order`. Unusable names are skipped, because an operator who removes a node by hand
-/// should not have to correct a list that cman has generated.
+/// Reads `spread_order`, an order of nodes that cman generates to spread the services. Unusable
+/// names are skipped, because an operator who removes a node by hand should not have to correct a
+/// list that cman has generated.
 fn spread_order(element: Node<'_, '_>, by_name: &BTreeMap<String, &NodeConfig>) -> Vec<NodeId> {
     let Some(list) = attribute(element, settings::SPREAD_ORDER.name) else { return Vec::new() };
     let mut seen = BTreeSet::new();
@@ -299,7 +306,8 @@ fn check_fencing(
         );
     }
 
-    // A unit can be killed, but a mount, an agent or DRBD may go on writing until it is fenced.
+    // A systemd unit can be killed, but a mount, an OCF agent or DRBD may go on writing until its
+    // node is fenced.
     let unkillable_step = service.steps.iter().find(|step| !matches!(step, Step::Unit(_)));
     if !service.fencing {
         if let Some(step) = unkillable_step {
