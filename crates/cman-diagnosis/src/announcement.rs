@@ -33,7 +33,7 @@ const OUTAGES: u8 = 7;
 const WITHDRAWAL: u8 = 8;
 const OVERLAPS: u8 = 9;
 
-/// A link that carries no datagrams between a node and the one that announces it.
+/// A network link over which the announcing node cannot reach another node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct FailedPath {
     /// The node that cannot be reached.
@@ -88,11 +88,12 @@ pub struct Announcement {
     /// During a maintenance: the version of the configuration that has announced a network outage,
     /// once this node is ready to tolerate that outage (MT-02).
     pub prepared_for: Option<u64>,
-    /// What the node is still waiting for after a maintenance.
+    /// The waits that long timeouts still cause on the node, such as those of a maintenance.
     pub waits: Waits,
     /// What it knows about the outages of services.
     pub outages: Option<SharedOutages>,
-    /// Why cman has decided to take the node out of the cluster (LK-16).
+    /// Why the node is leaving the cluster by its own decision, for example because it cannot stop
+    /// a service (LK-16).
     pub withdrawal: Option<String>,
     /// What it knows about services that have run on two nodes at once.
     pub overlaps: Option<SharedOverlaps>,

@@ -73,16 +73,18 @@ pub struct DepartureFacts<'a> {
     pub fencing: &'a Fencing,
     /// The status of this node.
     pub status: &'a Status,
-    /// The requests of all members for services.
+    /// The requests of all members for the locks of services. A service runs on the holder of its
+    /// lock, and each request carries a report on the state of the service on its node.
     pub locks: &'a [ListedLock],
-    /// What the members are waiting for.
+    /// What long timeouts are delaying: the votes that do not count yet, and the removal of silent
+    /// members.
     pub waits: LongWaits,
     /// The members that have the vote of the witness or the quorum device, even if that vote is too
     /// new to count.
     pub with_device_vote: NodeSet,
 }
 
-/// The service with fencing that the keeper of the node `own` has failed to stop, if there is one.
+/// The service with fencing that the node `own` has failed to stop, if there is one.
 #[must_use]
 pub fn stuck_service<'a>(config: &Config, locks: &'a [ListedLock], own: NodeId) -> Option<&'a str> {
     let is_stuck = |report: &Report<'_>| {
@@ -90,9 +92,11 @@ pub fn stuck_service<'a>(config: &Config, locks: &'a [ListedLock], own: NodeId) 
         let Some(holder) = report.as_holder().filter(|holder| holder.node == own) else {
             return false;
         };
-        // After a restart of the daemon, every lock that it has inherited is listed as needing
-        // fencing (LK-07), so the configuration has to decide. If the service has no fencing, a
-        // departure would let another node start it while the stuck unit is still running here.
+        // `awaits_fencing_of` tells from the kind of the lock whether the service has fencing. But
+        // a restarted daemon *inherits* the locks of the services that are still running, and lists
+        // them all as needing fencing (LK-07). So for an inherited lock, the configuration decides.
+        // If the service has no fencing, a departure would let another node start it while it is
+        // still running here.
         let has_fencing =
             || config.services.iter().any(|service| service.name == name && service.fencing);
         holder.state != HolderState::Running
@@ -115,8 +119,8 @@ impl DepartureFacts<'_> {
     /// What this node has to do now, if anything.
     #[must_use]
     pub fn next_step(&self) -> Option<DepartureStep> {
-        let place = self.status.departures.queue.iter().position(|node| *node == self.own());
-        match (self.reason(), place) {
+        let queue_index = self.status.departures.queue.iter().position(|node| *node == self.own());
+        match (self.reason(), queue_index) {
             (Some(reason), Some(0)) => Some(DepartureStep::Leave(reason)),
             (Some(_), None) => Some(DepartureStep::AskForTurn),
             (None, Some(_)) => Some(DepartureStep::GiveUpTurn),
@@ -159,7 +163,9 @@ impl DepartureFacts<'_> {
 
     /// Why this node should leave now; `None` if it has no reason, or leaving would not help.
     fn reason(&self) -> Option<Reason> {
-        // Without quorum, the others are either fencing this node already, or need its vote.
+        // Without quorum, the others are either fencing this node already, or need its vote. And
+        // until the members have exchanged their state after a change of the membership
+        // (`is_synced`), the facts are incomplete.
         if !self.status.quorate || !self.status.fencing.is_synced {
             return None;
         }
@@ -198,8 +204,9 @@ impl DepartureFacts<'_> {
 
     /// What the cluster could rely on if only these nodes were left.
     fn redundancy_for(&self, nodes: &NodeSet) -> Redundancy {
-        // Only these nodes need the vote of the witness or quorum device. The fault that makes this
-        // node leave may well have cut off its own access to the witness.
+        // The *arbiter* is the tie-breaker: a witness on shared storage, or a quorum device. Its
+        // vote counts if each of `nodes` has it. The leaving node need not have it, because the
+        // fault that makes it leave may well have cut off its access to the witness.
         let has_device = nodes
             .iter()
             .all(|node| self.with_device_vote.contains(node) && !self.waits.delays_arbiter(node));
@@ -220,8 +227,8 @@ impl DepartureFacts<'_> {
         let is_alone = facts.members == [self.own()];
 
         if is_alone {
-            // No other node depends on this one. If it has a guard, the watchdog resets it, and it
-            // comes back without the stuck unit.
+            // No other node depends on this one. If it has a *guard*, the program that controls its
+            // watchdog, it is reset and comes back without the stuck service.
             let own = self.status.nodes.iter().find(|node| node.id == self.own())?;
             if guard_ms(own, self.config).is_none() {
                 return Some(Objection::CannotBeFenced);
@@ -232,9 +239,9 @@ impl DepartureFacts<'_> {
             return Some(Objection::CannotBeFenced);
         }
 
-        // A service that is working must not lose its last node. A service that is pinned to this
-        // node is exempt, because it is not expected to survive a failover. The exemption does not
-        // apply to a node that is alone, because no failover would follow.
+        // A service that is working must not lose its last node. The exception is a *pinned*
+        // service, which is configured to run only here. It is given up so that the stuck service
+        // can move. If this node is alone, nothing can move, so a pinned service is protected too.
         let is_stranded = |service: &&ServicePlaces| {
             service.holder.is_some()
                 && service.candidates.contains(&self.own())
@@ -245,8 +252,9 @@ impl DepartureFacts<'_> {
             return Some(Objection::Strands(working.name.clone()));
         }
 
-        // Fencing at the storage does not restart this machine, so the stuck service would not come
-        // back here. It helps only if another node can take the service.
+        // A node that is unfenced at its start is fenced by cutting it off from the storage. That
+        // does not restart the machine, so the stuck service would not come back here. Leaving then
+        // helps only if another node can take the service.
         let has_successor = Reports::of(stuck, self.locks)
             .waiting()
             .map(Report::node)
@@ -279,7 +287,7 @@ mod tests {
     use super::*;
     use cman_types::lock::{LockKind, LockName, LockTerms};
 
-    /// KP-06, LK-16
+    /// Only a stuck service with fencing needs its node to be fenced (KP-06, LK-16).
     #[test]
     fn a_service_without_fencing_never_makes_its_node_drop_out() {
         let text = r#"<cluster name="a" config_version="1" feature_level="2">
@@ -295,8 +303,12 @@ mod tests {
             stuck_service(&config, &locks, node).is_some()
         };
 
-        assert!(is_stuck(LockKind::FencedUnit, 7), "it had fencing when it was started");
-        assert!(!is_stuck(LockKind::Unit, 7));
+        let granted_token = 7;
+        assert!(
+            is_stuck(LockKind::FencedUnit, granted_token),
+            "it had fencing when it was started"
+        );
+        assert!(!is_stuck(LockKind::Unit, granted_token));
         let inherited_token = 0;
         assert!(
             !is_stuck(LockKind::FencedUnit, inherited_token),
@@ -304,7 +316,7 @@ mod tests {
         );
     }
 
-    /// LK-11, LK-16
+    /// n1 cannot stop `web`, and n2 is already running it under a newer token (LK-11, LK-16).
     #[test]
     fn a_service_is_still_stuck_after_another_node_has_taken_it_over() {
         let text = r#"<cluster name="a" config_version="1" feature_level="2"><clusternodes>
@@ -321,8 +333,11 @@ mod tests {
             let node = NodeId::new(id).unwrap();
             ListedLock { node, terms, token: Some(token), hindrance: None }
         };
-        let locks =
-            [holder(1, 7, HolderState::Stuck("busy".into())), holder(2, 8, HolderState::Running)];
+        let old_token = 7;
+        let locks = [
+            holder(1, old_token, HolderState::Stuck("busy".into())),
+            holder(2, old_token + 1, HolderState::Running),
+        ];
 
         assert_eq!(stuck_service(&config, &locks, locks[0].node), Some("web"));
         assert_eq!(stuck_service(&config, &locks, locks[1].node), None);

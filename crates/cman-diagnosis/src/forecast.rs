@@ -14,6 +14,7 @@ use std::time::Duration;
 /// second, and then has to tell the others.
 const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(2);
 
+/// Gives an outlook to each of the `alarms` that ends by itself. `services` is passed through.
 pub(super) fn forecast(
     seen: &Observations<'_>,
     alarms: &[Problem],
@@ -36,8 +37,10 @@ pub(super) fn forecast(
             ProblemCode::SlowTimes => within(waits.normal_in()),
             ProblemCode::Maintenance => {
                 let until = Duration::from_secs(config.maintenance.as_ref()?.until);
+                // Once `until` has passed, the cluster ends the maintenance at an unknown time.
                 until.checked_sub(wall).map_or(Outlook::Ends, within)
             }
+            // The quorum device has already voted for this node, and the vote counts after a wait.
             ProblemCode::DeviceFailing if has_new_vote && node == Some(status.me.node) => {
                 Outlook::Ends
             }

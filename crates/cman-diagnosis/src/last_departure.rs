@@ -13,7 +13,7 @@ use cman_types::{NodeSet, holder_state::HolderState};
 use core::time::Duration;
 
 /// The node stops waiting after this long without progress, such as a change of the members. The
-/// wait needs a limit, because a node that is not shutting down itself never unmounts GFS2.
+/// wait needs a limit, because another node unmounts GFS2 only if it is shutting down too.
 pub const WAIT_MAX: Duration = Duration::from_secs(100);
 /// The limit of the whole wait, even while a service is stopping. A large database needs minutes.
 pub const WAIT_FOR_STOP_MAX: Duration = Duration::from_secs(600);
@@ -46,14 +46,17 @@ pub fn next_step(facts: &DepartureFacts<'_>, waited: Duration) -> LastStep {
         |report: Report<'_>| report.as_holder().is_some_and(|holder| holder.state.is_ending());
 
     let has_notice = status.departures.begun.contains(own);
-    // A dead coordinator cannot deliver the notice, and during a maintenance it stays a member for
-    // minutes. That delay does not count as a lack of progress.
+    // The notice is not delivered while the coordinator, the node that leads the members, is dead.
+    // With the long timeouts of a maintenance, a dead node stays a member for minutes. That delay
+    // does not count as a lack of progress.
     let is_notice_delayed = !has_notice && !facts.waits.silent_members().is_empty();
+    // `stable_for` is the time since the members last changed.
     let without_progress = waited.min(status.patience.stable_for);
     let has_stalled =
         without_progress >= WAIT_MAX && !units_of_others().any(is_stopping) && !is_notice_delayed;
     let has_timed_out = has_stalled || waited >= WAIT_FOR_STOP_MAX;
 
+    // The other nodes that have work to stop: services, or other programs such as GFS2.
     let mut busy: NodeSet = units_of_others().map(Report::node).collect();
     busy.extend(status.departures.with_protected_work.iter().filter(|node| *node != own));
     if busy.is_empty() || !status.quorate || has_timed_out {
@@ -69,8 +72,8 @@ pub fn next_step(facts: &DepartureFacts<'_>, waited: Duration) -> LastStep {
     }
 }
 
-/// Whether the reporting node runs a systemd unit that it can still stop, or is a candidate that
-/// could start one at any moment.
+/// Whether the reporting node runs a systemd unit of a service, or could be given one at any
+/// moment. A unit whose stop has already failed (`Stuck`) is not worth waiting for.
 fn has_unit(report: Report<'_>) -> bool {
     report.kind().is_unit()
         && match report.as_holder() {
@@ -79,7 +82,8 @@ fn has_unit(report: Report<'_>) -> bool {
         }
 }
 
-/// Whether a member that stays is silent, or has a vote that does not count yet.
+/// Whether a member that stays is silent, or waits for a vote to count: its own, or that of the
+/// tie-breaker (the *arbiter*).
 fn may_gain_votes(facts: &DepartureFacts<'_>) -> bool {
     let has_new_vote = |node| {
         facts.waits.delays_own_vote(node)

@@ -13,7 +13,7 @@ use cman_types::{NodeId, NodeSet, Span};
 use cman_wire::record;
 use std::{collections::BTreeMap, time::Duration};
 
-/// An outage concerns all members. Only the first ones are named.
+/// A network outage may concern all members. At most this many get an alarm of each kind.
 const NAMED_MAX: usize = 8;
 
 /// The waits of one member. A wait that is not running has the length zero.
@@ -21,7 +21,8 @@ const NAMED_MAX: usize = 8;
 pub struct Waits {
     /// The time until earlier, longer timeouts no longer delay a failover.
     pub normal_in: Duration,
-    /// The time until the vote of this member counts after its start.
+    /// The time until this member, after its start, may grant leases again. Until then, its vote
+    /// does not count.
     pub grants_in: Duration,
     /// The time until a new vote of the witness counts for this member.
     pub witness_in: Duration,
@@ -46,7 +47,8 @@ pub struct LongWaits {
     /// Whether a maintenance has lengthened the timeouts that are now in force.
     is_extended: bool,
     members: BTreeMap<NodeId, Waits>,
-    /// The members that have announced that the witness or the quorum device is no help to them.
+    /// The members that have announced a problem with the *arbiter*, which is the tie-breaker of
+    /// the cluster: a witness on shared storage, or a quorum device.
     without_arbiter: NodeSet,
 }
 
@@ -85,7 +87,9 @@ impl LongWaits {
         let has_long_timeouts =
             all.is_extended || !all.normal_in().is_zero() || !own_waits.normal_in.is_zero();
         // A cluster that is configured to tolerate interruptions has a longer timeout all the time.
-        // There, a member gets an alarm once the base timeout would have removed it.
+        // There, a member gets an alarm once the base timeout would have removed it. Suppose that
+        // the tolerance raises the timeout from 2 s to 10 s. After 2 s of silence, the time until
+        // the removal falls below the 8 s that were added.
         let added_by_tolerance = status.timing.token.saturating_sub(status.timing.base_token);
         let stays_by_tolerance = patience.removal_in < added_by_tolerance;
         if (has_long_timeouts || stays_by_tolerance) && !patience.late.is_empty() {
@@ -130,7 +134,8 @@ impl LongWaits {
     }
 
     /// The members that have been silent for so long that only a long timeout keeps them in the
-    /// view. Only the coordinator observes all members, so the reports of all are combined.
+    /// cluster. Only the coordinator, the node that leads the members, observes all of them. So the
+    /// reports of all members are combined.
     pub(super) fn silent_members(&self) -> NodeSet {
         let reported = self.members.values().flat_map(|waits| waits.late.iter());
         reported.filter(|node| *node != self.own).collect()
@@ -148,7 +153,7 @@ impl LongWaits {
     /// An alarm for each member that is silent, and cannot be removed yet.
     #[must_use]
     pub fn late_members(&self, config: &Config) -> Vec<Problem> {
-        // Only the coordinator observes all members, so the reports of all are combined.
+        // As in `silent_members`, the reports of all members are combined.
         let mut late = BTreeMap::new();
         for waits in self.members.values() {
             for node in waits.late.iter().filter(|&node| node != self.own) {
@@ -170,6 +175,8 @@ impl LongWaits {
         late.into_iter().take(NAMED_MAX).map(alarm).collect()
     }
 
+    /// The alarm while the timeouts have been lowered, but the earlier ones still delay a failover.
+    /// The new timeouts may themselves be those of a maintenance, and are then only "shorter".
     fn slow_times(&self) -> Option<Problem> {
         let left = self.normal_in();
         if left.is_zero() {

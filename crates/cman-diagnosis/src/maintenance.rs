@@ -2,7 +2,8 @@
 //!
 //! An operator announces a *maintenance* in the configuration, with the time at which it ends. It
 //! pauses the monitoring of services, and can make the cluster tolerate a long network outage. A
-//! node is *prepared* for that outage once it has obtained a lease that is long enough.
+//! node is *prepared* for that outage once it has obtained a lease, its time-limited permission to
+//! act, that outlasts the outage.
 
 use crate::{NANOS_PER_SECOND, Observations, milliseconds};
 use cman_config::{Config, Covered, Maintenance};
@@ -58,6 +59,7 @@ pub fn prepared_for(status: &Status, config: &Config) -> Option<u64> {
     (has_switched && status.patience.has_long_lease).then_some(config.config_version)
 }
 
+/// The last network outage that this node has observed.
 pub(super) fn last_outage(seen: &Observations<'_>) -> Option<Outage> {
     let outage = seen.status.patience.last_outage.as_ref()?;
     Some(Outage { ended_at: seen.wall_ns(outage.ended_at), length_ms: milliseconds(outage.length) })
@@ -94,7 +96,8 @@ fn maintenance_alarm(wall: Duration, maintenance: &Maintenance, config: &Config)
 }
 
 /// With the long timeouts of a maintenance, a change of the members can wait minutes for a silent
-/// node. Returns an alarm once it has taken twice the normal token timeout.
+/// node. Returns an alarm once it has taken twice the normal token timeout, which is how long a
+/// member may be silent.
 fn waiting_view_change(status: &Status, config: &Config) -> Option<Problem> {
     let age = Span(status.patience.ballot_age.filter(|age| *age > config.token * 2)?);
     let text = format!("a membership change has been delaying all messages for {age}");
@@ -114,7 +117,7 @@ mod tests {
         Node::new(Instant::ZERO, setup, cipher).status(Instant::ZERO)
     }
 
-    /// A maintenance until second 600.
+    /// A maintenance until second 600. Its token timeout of 75 s tolerates an outage of 30 s.
     fn config() -> Config {
         let text = "<cluster name='a' config_version='7' feature_level='3'><clusternodes>\
                     <clusternode name='n1' nodeid='1'/></clusternodes><maintenance token='75000' \
@@ -126,7 +129,7 @@ mod tests {
         alarms(Duration::from_secs(second), status, &config()).remove(0)
     }
 
-    /// MT-04
+    /// At second 510, the maintenance has 90 s left (MT-04).
     #[test]
     fn the_alarm_tells_when_the_maintenance_ends_and_what_it_covers() {
         let text = "maintenance (new switch) until 1970-01-01T00:10:00Z, 90 s from now: network \
@@ -135,14 +138,15 @@ mod tests {
         assert_eq!(first_alarm_at(510, &new_status()).text, text);
     }
 
-    /// MT-04
+    /// The maintenance ends at second 600 (MT-04).
     #[test]
     fn a_maintenance_is_overdue_a_minute_after_its_end() {
         assert_eq!(first_alarm_at(659, &new_status()).code, ProblemCode::Maintenance);
         assert_eq!(first_alarm_at(660, &new_status()).code, ProblemCode::MaintenanceOverdue);
     }
 
-    /// MT-04
+    /// The limit is 3.6 s, twice the default token timeout. Below it, the first alarm is only the
+    /// reminder of the maintenance (MT-04).
     #[test]
     fn only_a_view_change_that_takes_long_raises_an_alarm() {
         let mut status = new_status();
@@ -153,7 +157,7 @@ mod tests {
         assert_eq!(first_alarm_at(0, &status).code, ProblemCode::ViewChangeWaits);
     }
 
-    /// MT-02
+    /// A prepared node returns the version of the configuration, which is 7 (MT-02).
     #[test]
     fn a_node_is_prepared_only_with_both_the_new_timeouts_and_a_long_lease() {
         let mut status = new_status();

@@ -39,10 +39,10 @@ pub struct Observations<'a> {
     pub fencing: &'a Fencing,
     /// The status of the node.
     pub status: &'a Status,
-    /// The requests of all members for services.
+    /// The requests of all members for the locks of services.
     pub locks: &'a [ListedLock],
-    /// The services and nodes for which a request is missing, but so recently that it may still
-    /// come.
+    /// The pairs of a service and a node whose lock request is missing, but has been missing so
+    /// briefly that it may still come.
     pub expected_requests: BTreeSet<Place>,
     /// The nodes that this daemon has seen as members.
     pub seen_nodes: NodeSet,
@@ -54,7 +54,7 @@ pub struct Observations<'a> {
     pub announced: BTreeMap<NodeId, Announced>,
     /// The report of each member on which `cman-witness` runs.
     pub witness_reports: BTreeMap<NodeId, Report>,
-    /// What the fence service of this node is waiting for.
+    /// What this node's fence service, the program that fences lost nodes, is waiting for.
     pub fence_forecasts: Vec<FenceForecast>,
     /// What the daemon has found out about its own machine.
     pub machine: Machine,
@@ -68,9 +68,9 @@ pub struct Announced {
     /// During a maintenance: the version of the configuration that has announced a network outage,
     /// once the node is ready to tolerate that outage (MT-02).
     pub prepared_for: Option<u64>,
-    /// What it is waiting for.
+    /// The waits that long timeouts cause on the member.
     pub waits: Waits,
-    /// The digest of its outages; `None` for a release that records none.
+    /// The checksum of its records of service outages; `None` for a release that records none.
     pub outage_digest: Option<u32>,
 }
 
@@ -115,8 +115,9 @@ impl Observations<'_> {
         crate::assess_services(config, self.fencing, status, locks, expected_requests, &fencings)
     }
 
-    /// The services as the history of events shows them. A request that is missing only for a
-    /// moment is not listed as an obstacle, because it would be mistaken for the reason of a move.
+    /// The services as the history of events shows them. An *obstacle* says why a node cannot run a
+    /// service. A request that is missing only for a moment is not listed as one, because it would
+    /// be mistaken for the reason of a move.
     #[must_use]
     pub fn services_for_events(&self) -> Vec<ServiceStatus> {
         let (mut services, _) = self.services();
@@ -153,6 +154,7 @@ pub fn diagnosis(seen: &Observations<'_>) -> Diagnosis {
     let announced: Vec<_> = seen.problems_of_others().collect();
 
     let waits = seen.long_waits();
+    // The cluster can rely on the arbiter only if its vote counts for every member.
     let arbiter_works = !waits.delays_witness()
         && !problems.iter().chain(&announced).any(|problem| problem.code.concerns_arbiter());
 
@@ -175,9 +177,14 @@ pub fn diagnosis(seen: &Observations<'_>) -> Diagnosis {
 fn arbiter(status: &Status, config: &Config, works: bool) -> Option<Arbiter> {
     let witness = config.witness.as_ref().map(|witness| witness.location.to_string());
     let exists = witness.is_some() || config.quorum_device.is_some() || status.device.is_some();
-    let device = status.view_votes.device;
-    let votes =
-        status.view_votes.majorities.first().map_or(0, |majority| majority.device_votes(device));
+    let offered_votes = status.view_votes.device;
+    // While a change of votes is incomplete, there are several majorities. The first is the current
+    // one. It limits the votes of the arbiter, so that two partitions cannot both have quorum.
+    let votes = status
+        .view_votes
+        .majorities
+        .first()
+        .map_or(0, |majority| majority.device_votes(offered_votes));
     let is_ready =
         works && status.device.as_ref().is_some_and(|device| device.alive && !device.waiting);
     exists.then_some(Arbiter { witness, votes, is_ready })

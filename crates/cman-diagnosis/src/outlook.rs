@@ -70,8 +70,8 @@ pub fn pending_fencings(
 }
 
 /// Whether a lost node will be fenced, although the fence service of this node has not said when.
-/// That happens if another program or member does the fencing, or if the loss is so recent that the
-/// fence service has yet to notice it.
+/// That happens if another program does the fencing, or another member (`others_fence`), or if the
+/// loss is so recent that the fence service has yet to notice it.
 fn is_expected_without_forecast(
     node: &NodeStatus,
     config: &Config,
@@ -83,12 +83,15 @@ fn is_expected_without_forecast(
         return true;
     }
     // A lost node that is still a member is being removed at this moment.
+    // `stable_for` is the time since the members last changed.
     let is_recent = node.member.is_some() || status.patience.stable_for < FIRST_FORECAST_TIME;
-    // Right after the start, the members have yet to find out which nodes need fencing at all.
+    // Right after the cluster has started, the members have yet to find out which nodes need
+    // fencing at all. This wait ends by itself too.
     if is_recent && status.quorate && !status.fencing.is_settled && fencing.automatic.is_some() {
         return true;
     }
-    // Fencing needs quorum, except in a pair, whose survivor gets quorum by fencing its partner.
+    // Fencing needs quorum, except in a pair, whose survivor gets quorum by fencing its partner
+    // (`survivor_acts`). With `wait_for_all`, it must have seen that partner once.
     let may_fence = status.quorate || (config.survivor_acts && !status.waiting_for_all);
     let has_method = is_fenceable(config, fencing, node.id, guard_ms(node, config).is_some());
     (is_recent || others_fence) && may_fence && has_method
@@ -96,6 +99,7 @@ fn is_expected_without_forecast(
 
 /// Whether this node fences nobody, for example because it only votes, but another member will.
 fn is_left_to_others(config: &Config, fencing: &Fencing, status: &Status) -> bool {
+    // `presence.service` is set while the fence service is running on the member.
     let fences = |node: &&NodeStatus| {
         node.member.is_some()
             && node.presence.service.is_some()
@@ -114,10 +118,12 @@ pub fn quorum_outlook(config: &Config, status: &Status, fencings: &PendingFencin
     // The survivor of a pair gets quorum once its partner has been fenced.
     let wins_by_fencing = config.survivor_acts
         && (!fencings.is_empty() || status.fencing.with(Standing::Fenced).next().is_some());
-    // The witness has given its vote, which is enough but counts only after a wait.
+    // The witness, a tie-breaker on shared storage, has given its vote, which is enough but counts
+    // only after a wait.
     let has_new_vote = status.device.as_ref().is_some_and(|device| device.alive && device.waiting)
         && status.witness_question.as_ref().is_some_and(|question| question.suffices);
-    // The members have enough votes and all of them respond, so they only have to confirm.
+    // The members have enough votes and all of them respond, so quorum only awaits their
+    // confirmation. `working` means that no change of the members is in progress.
     let awaits_confirmation = status.working
         && status.view_votes.eligible
         && status.awaited.is_empty()

@@ -23,8 +23,8 @@ use cman_verdict::planned;
 /// Both the status and a node that is about to leave judge from these facts whether the cluster
 /// would keep its quorum without a node, so they cannot disagree about whose vote counts.
 ///
-/// `locks` are the requests for services. `arbiter_votes` are the votes of the witness or the
-/// quorum device on which the remaining nodes could rely.
+/// `locks` are the requests of the members for the locks of services. `arbiter_votes` are the votes
+/// of the tie-breaker (a witness or a quorum device) on which the remaining nodes could rely.
 #[must_use]
 pub fn redundancy(
     config: &Config,
@@ -72,6 +72,7 @@ pub fn redundancy(
         };
         let needs_fencing = places.needs_fencing;
         let may_start = |node| !needs_fencing || (!is_held_back && !lacks_storage(node));
+        // These calls remove the nodes that could not start the service now from its candidates.
         narrow_places(places, service, locks, may_start);
         drbd::narrow_places(places, service, locks);
     }
@@ -85,7 +86,8 @@ fn can_be_fenced(member: &NodeStatus, config: &Config, fencing: &Fencing) -> boo
         && !has_useless_device(member, fencing)
 }
 
-/// Whether the fence service of a member has reported that it could fence the others (FR-12).
+/// Whether a member's fence service, the program that runs the fence agents, has reported that it
+/// could fence the others (FR-12).
 fn can_fence(member: &NodeStatus, config: &Config, fencing: &Fencing) -> bool {
     let Some(report) = &member.presence.service else { return false };
     // A node that only votes may report no problem merely because it checks no device.
@@ -97,7 +99,8 @@ fn can_fence(member: &NodeStatus, config: &Config, fencing: &Fencing) -> bool {
 #[must_use]
 pub fn has_useless_device(node: &NodeStatus, fencing: &Fencing) -> bool {
     let Some(record) = &node.fenced else { return false };
-    // Fencing at the storage is meant to leave the machine running, and so is a guard.
+    // `Survived` marks a member that has kept running after it was fenced. That is expected of
+    // fencing at the storage, which is recognised by the unfencing, and of fencing by a guard.
     node.presence.mark == Some(Mark::Survived)
         && !fencing.is_unfenced_at_start(node.id)
         && is_by_device(record, node.id, fencing)
@@ -121,6 +124,8 @@ pub(crate) fn has_taken_part(device: &FenceDevice, record: &FenceRecord) -> bool
 /// (FR-16), or a member cannot write its state directory (FR-18).
 fn holds_fenced_work_back(config: &Config, status: &Status) -> bool {
     let may_be_writing = |state: &NodeFencing| {
+        // A node whose state is unknown counts only until the members have settled which nodes need
+        // fencing. A node that only votes runs no services, and so does not count.
         let is_unaccounted_for = state.standing == Standing::Lost
             || (state.standing == Standing::Unknown && !status.fencing.is_settled);
         is_unaccounted_for && config.node(state.node).is_some_and(|node| !node.votes_only)

@@ -20,7 +20,8 @@ pub const MULTICAST_BLOCKED: &str = "unicast works but multicast does not; is a 
      between, or IGMP snooping on without a querier?";
 
 /// The status, without what only the daemon knows about its process, its clients and its links.
-/// `now` is the time of the reply, by which the lease may have expired.
+/// `now` is the time of the reply, by which the node's lease, and with it its quorum, may have
+/// expired.
 #[must_use]
 pub fn status(seen: &Observations<'_>, now: Instant) -> StatusReply {
     let Observations { at, config, status, .. } = *seen;

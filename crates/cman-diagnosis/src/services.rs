@@ -15,8 +15,9 @@ use cman_service::{
 use std::collections::BTreeSet;
 
 /// What `cman status` shows about each service, in the order of the configuration. Services that
-/// have been removed come last, for as long as a node holds them. `locks` are the requests for
-/// services, and `expected` are those that are missing but may still come.
+/// have been removed come last, for as long as a node holds them. `locks` are the requests for the
+/// locks of services, and `expected` are the requests that are missing but may still come.
+/// `fencings` are the fencings that are expected to succeed without an operator.
 #[must_use]
 pub fn assess_services(
     config: &Config,
@@ -26,8 +27,9 @@ pub fn assess_services(
     expected: &BTreeSet<Place>,
     fencings: &PendingFencings,
 ) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
-    // These nodes are absent and need no fence device. The members only wait until each node's
-    // guard, the program that controls its watchdog, has stopped the work there.
+    // These nodes are absent, and a program has claimed their fencing without running a fence
+    // device. The members only wait until each node's guard, the program that controls its
+    // watchdog, has stopped the work there.
     let guarded = status
         .nodes
         .iter()

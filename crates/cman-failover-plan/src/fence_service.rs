@@ -30,9 +30,9 @@ pub fn fence_settings(Parsed { config, fencing, .. }: &Parsed, own: NodeId) -> O
         round: fencing.pair_round(own, partner),
     };
 
-    // A drained node would run no services if it survived, so it lets its partner fence first. It
-    // waits for a whole round, which keeps the turns apart even if the partner does not know of the
-    // drain.
+    // A node that the operator has drained would run no services if it survived, so it lets its
+    // partner fence first. It waits for a whole round, which keeps the turns apart even if the
+    // partner does not know of the drain.
     let is_drained = |id| config.node(id).is_some_and(|node| node.drained);
     let extra_wait = match partner {
         Some(partner) if is_drained(own) && !is_drained(partner) => turn_against(partner).round,

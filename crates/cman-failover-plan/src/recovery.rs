@@ -43,7 +43,7 @@ pub struct AbsentNode {
 pub enum TieBreaker {
     /// The witness votes for one half.
     Witness,
-    /// With `two_node`, a node acts when the other one is fenced.
+    /// In a cluster with `two_node`, one node gets quorum once the other one is fenced.
     Fencing,
 }
 
@@ -179,10 +179,14 @@ mod tests {
     #[test]
     fn votes_are_lowered_last() {
         for (lost, total, tie_breaker, for_quorum) in [
+            // One of three nodes is left, and there is no tie-breaker.
             (2, 3, None, vec![LowerVotes]),
+            // Exactly half of the votes are left.
             (1, 2, Some(TieBreaker::Witness), vec![TakeWitness, LowerVotes]),
+            // In these two cases less than half is left, so the witness cannot help.
             (3, 4, Some(TieBreaker::Witness), vec![LowerVotes]),
             (2, 3, Some(TieBreaker::Witness), vec![LowerVotes]),
+            // The survivor of a pair gets quorum when its partner counts as fenced.
             (1, 2, Some(TieBreaker::Fencing), vec![RecordFencing, LowerVotes]),
         ] {
             let plan = situation(lost, total, tie_breaker).plan(&names(lost), Purpose::Continue);
@@ -190,6 +194,7 @@ mod tests {
         }
     }
 
+    /// n1 and n2 are absent from a cluster of four, and the operator names only n1.
     #[test]
     fn no_node_is_declared_off_that_was_not_named() {
         let mut half = situation(2, 4, Some(TieBreaker::Witness));
@@ -202,9 +207,12 @@ mod tests {
         assert_eq!(half.plan(&names(1), Purpose::Continue), Ok(only_fencing));
         assert_eq!(half.unfenced(&names(1)), [(half.absent[0].id, PERIOD)]);
 
+        // n3 is a member, so it cannot be off.
         assert_eq!(half.plan(&names(3), Purpose::Continue), Err(Obstacle::Member("n3".into())));
     }
 
+    /// Three of four nodes are members, but one of them has no vote yet. So they depend on the
+    /// witness, and must lower the votes to retire the fourth.
     #[test]
     fn a_member_without_a_vote_does_not_replace_the_witness() {
         let three_of_four = situation(1, 4, Some(TieBreaker::Witness));
@@ -217,6 +225,7 @@ mod tests {
     fn a_survivor_lowers_the_votes_only_to_retire_its_partner() {
         let mut survivor =
             Situation { quorate: true, ..situation(1, 2, Some(TieBreaker::Witness)) };
+        // The partner is fenced already.
         survivor.absent[0].unfenced_period = None;
         let steps = |purpose| survivor.plan(&names(1), purpose).unwrap().with_quorum;
         assert_eq!(steps(Purpose::Continue), []);

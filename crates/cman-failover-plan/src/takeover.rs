@@ -44,7 +44,7 @@ pub struct TakeoverTimes {
 
 impl TakeoverTimes {
     /// `needs_witness` says whether the remaining nodes have quorum only with the vote of the
-    /// witness, which takes longer to get.
+    /// witness, a tie-breaker on shared storage. Waiting for that vote lengthens the detection.
     #[must_use]
     pub fn of(parsed: &Parsed, needs_witness: bool) -> Self {
         let Parsed { config, fencing, .. } = parsed;
@@ -96,6 +96,8 @@ impl TakeoverTimes {
     /// (LK-04), but only a service with fencing also waits for the fencing (LK-05).
     #[must_use]
     pub fn of_service(&self, config: &Config, service: &ServiceConfig) -> Duration {
+        // A service that consists only of addresses has no unit, and needs only the wait for an
+        // address.
         let stop_wait = match service.unit() {
             Some(_) => StopTime(service.stop_time).wait(),
             None => wait_after_loss(LockKind::Address),
@@ -130,7 +132,8 @@ fn first_method_time(
         return None;
     }
 
-    // A method that relies on the guard is usable only if the guard is configured.
+    // A method that relies on the guard is usable only if the guard is configured. `devices` is a
+    // `Result`, so `flat_map` skips the methods that are invalid.
     let mut device_lists = fencing.methods(node.id).iter().flat_map(|method| &method.devices);
     let devices =
         device_lists.find(|devices| guard_time.is_some() || !devices.iter().any(is_guard))?;

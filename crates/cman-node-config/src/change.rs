@@ -58,10 +58,13 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
     // out of the cluster.
     let Arrival::Proposed { holders, node_addresses } = arrival else { return Ok(()) };
 
+    // The witness is a tie-breaker on shared storage, and not every change of it is safe in one
+    // step.
     old.check_next_witness(new).map_err(Refusal::OtherDecidingVote)?;
-    // A quorum device keeps no record of the timeouts, so it cannot help while the members switch
-    // to or from the longer ones of a maintenance. A lone survivor could never end that maintenance
-    // (CF-16).
+    // A maintenance can lengthen the timeouts. A quorum device, an external tie-breaker, keeps no
+    // record of the timeouts, so its vote cannot help while the members switch between the normal
+    // and the longer ones. If a node died during such a maintenance, a lone survivor could never
+    // end the maintenance (CF-16).
     if new.has_quorumd && crate::timing(new).is_extended() {
         return Err(Refusal::LongTokenWithDevice);
     }
@@ -77,15 +80,16 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
     check_source_agents(old, new)?;
 
     // The address of a service that is still stopping looks like an address of its node. This check
-    // comes last, so that such a case gets the more helpful refusal from above.
+    // comes last, so that `new_work::check` refuses such a case first, with better advice.
     check_addresses(new, node_addresses)
 }
 
 /// Refuses to trust a discarded DRBD copy again before it has been resynchronized (DR-08).
 ///
-/// After the operator has given a copy up, its own disk may still claim that it is the latest. Only
-/// the attribute `discarded_copy` keeps the service from starting on that outdated data. The
-/// attribute may still be moved to the other copy.
+/// DRBD keeps a copy of a service's data on each of two nodes. After the operator has given a copy
+/// up, the metadata of that copy may still claim that it is the latest. Only the attribute
+/// `discarded_copy` keeps the service from starting on that outdated data. The attribute may still
+/// be moved to the other copy.
 fn check_discarded_copies(
     old: &Config,
     new: &Config,

@@ -47,6 +47,7 @@ pub fn node_config(
     NodeConfig {
         names: nodes().map(|node| (node.id, node.name.clone())).collect(),
         votes_only: nodes().filter(|node| node.votes_only).map(|node| node.id).collect(),
+        // `survivor_acts` marks a pair in which one node continues after it has fenced the other.
         needs_quick_views: config.survivor_acts,
         fenceable: node_ids().filter(|id| !fencing.methods(*id).is_empty()).collect(),
         stop_times: long_stop_times.collect(),
@@ -59,8 +60,9 @@ pub fn node_config(
     }
 }
 
-/// The lock of a service, and a hash of its *work*, which is the addresses and steps that run under
-/// that lock. The hash reveals when a change gives the service different work.
+/// The lock of a service, and a hash of its *work*, which is what runs under that lock: its
+/// addresses, and its steps, such as mounts and systemd units. The hash reveals when a change gives
+/// the service different work.
 fn work(service: &ServiceConfig) -> Option<(LockName, WorkId)> {
     let text = format!("{:?} {:?}", service.ips().collect::<Vec<_>>(), service.steps);
     Some((LockName::of_service(&service.name).ok()?, WorkId(fnv_1a(text.as_bytes()))))
@@ -140,12 +142,16 @@ mod tests {
         const NEVER: [bool; 2] = [false, false];
 
         for (old_text, new_text, may_coexist) in [
+            // Other credentials of the witness, and a renamed and drained node.
             ("\"old\"", "\"new\"", ALWAYS),
             ("\"n2\"", "\"m2\" drained=\"1\"", ALWAYS),
+            // Changes of a takeover: the timeout, the work, its stop time, and who may run it.
             ("1800", "900", ONLY_WITHOUT_DEVICE),
             ("a.service", "b.service", ONLY_WITHOUT_DEVICE),
             ("\"off\"", "\"off\" stop_time=\"9\"", ONLY_WITHOUT_DEVICE),
             ("\"n2\"", "\"n2\" votes_only=\"1\"", ONLY_WITHOUT_DEVICE),
+            // Changes of the votes: a node's votes, its id, and a witness that is only being
+            // tested.
             ("\"n2\"", "\"n2\" votes=\"2\"", NEVER),
             ("nodeid=\"2\"", "nodeid=\"3\"", NEVER),
             ("\"w\"", "\"w\" trial=\"1\"", NEVER),

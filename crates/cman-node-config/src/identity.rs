@@ -13,6 +13,7 @@ use cman_types::{ConfigId, hash::fnv_1a};
 #[must_use]
 pub fn identity(parsed: &Parsed, key_check: Option<&str>) -> ConfigId {
     let version = parsed.config.config_version;
+    // The id is what is being computed, and the digest of the rules does not depend on it.
     let placeholder_id = ConfigId { version, hash: 0 };
     let rules = cluster_config(parsed, placeholder_id, None).rules_digest();
 

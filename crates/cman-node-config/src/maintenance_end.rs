@@ -63,6 +63,8 @@ mod tests {
     use cman_node::{ClusterConfig, Node, NodeConfig, Setup};
     use cman_types::{Epoch, MemberId, NodeId, View, ViewId};
 
+    const NO_PROPOSALS: [u64; 0] = [];
+
     /// The status of a coordinator whose cluster is stable.
     fn coordinator() -> Status {
         let config = NodeConfig::plain(ClusterConfig::plain(2, Duration::from_secs(2)));
@@ -90,16 +92,16 @@ mod tests {
         (0..150).filter(|&second| end.is_due(at(second), wall(second), &config, status)).collect()
     }
 
-    /// MT-03
+    /// After two seconds, the wall clock jumps ahead by an hour (MT-03).
     #[test]
     fn a_jump_of_the_wall_clock_does_not_end_it_early() {
         let jumping = |second| if second < 2 { second } else { second + 3600 };
-        // The monotonic clock still has to reach the end. It allows one second for the rounding of
-        // the wall clock.
+        // The monotonic clock still has to reach the end at second 10. One second is deducted from
+        // that, because the wall clock is read in whole seconds.
         assert_eq!(proposals_with_clock(&coordinator(), jumping)[0], 9);
     }
 
-    /// MT-03
+    /// No proposal has any effect here, so the coordinator keeps repeating it (MT-03).
     #[test]
     fn only_the_coordinator_of_a_stable_cluster_proposes_the_end_once_a_minute() {
         assert_eq!(proposals(&coordinator()), [10, 70, 130]);
@@ -108,12 +110,13 @@ mod tests {
         let mut with_late_member = coordinator();
         with_late_member.patience.late.insert(node);
         for status in [
+            // A member that is not the coordinator.
             Status { me: MemberId { node, ..coordinator().me }, ..coordinator() },
             with_late_member,
             Status { quorate: false, ..coordinator() },
             Status { working: false, ..coordinator() },
         ] {
-            assert_eq!(proposals(&status), [0; 0]);
+            assert_eq!(proposals(&status), NO_PROPOSALS);
         }
     }
 }

@@ -58,12 +58,15 @@ pub fn crash(message: &EventMessage) -> Option<String> {
     Some(format!("crashed or lost power between {from} and {to}"))
 }
 
-/// Describes an event with the names of the nodes. Earlier releases have recorded texts such as
-/// "node 3", so such ids are replaced by names.
+/// Describes an event with the names of the nodes. `describe` names the nodes in the fields of the
+/// event. But earlier releases have also recorded texts such as "node 3", and [`with_names`]
+/// replaces the ids in those.
 #[must_use]
 pub fn named(event: &Event, nodes: &[NodeStatus]) -> String {
     match event {
-        // The texts of these events contain no ids. They may quote a user, whose words must stay.
+        // The texts of these events contain no ids. They may quote a user, whose words must stay. A
+        // configuration event without `other` reports a newly active version. With `other`, it
+        // reports that another node has a different version, and may give the id of that node.
         Event::Service(_)
         | Event::Interruption(_)
         | Event::Config(ConfigEvent { other: None, .. }) => describe(event, nodes),
@@ -71,7 +74,8 @@ pub fn named(event: &Event, nodes: &[NodeStatus]) -> String {
     }
 }
 
-/// The configured name of a node, or its number.
+/// The configured name of a node, or else its bare number, such as `3`. For an unknown node,
+/// [`name`] gives `node 3` instead.
 #[must_use]
 pub fn name_or_id(id: NodeId, nodes: &[NodeStatus]) -> String {
     let node = nodes.iter().find(|node| node.id == id);
@@ -82,6 +86,7 @@ pub fn name_or_id(id: NodeId, nodes: &[NodeStatus]) -> String {
 #[must_use]
 pub fn concerns(event: &Event, node: NodeId) -> bool {
     match event {
+        // `other` is the node that was found to have a different configuration.
         Event::Config(event) => event.other.is_some_and(|other| other.node == node),
         Event::Fencing(event) => event.node == node,
         Event::Interruption(event) => event.node == node,

@@ -23,7 +23,8 @@ use std::collections::BTreeMap;
 const GAPS_NAMED_MAX: usize = 8;
 
 /// All members install a view within this time, so a smaller difference says nothing about their
-/// clocks. Members that record the same change of their own state within this time share one line.
+/// clocks. It is also the time within which several members must record the same change of their
+/// own state, such as a loss of quorum, for the changes to be shown as one event.
 const INSTALL_TIME_NS: u64 = 250_000_000;
 /// Members record the same event of another node within this time.
 const SAME_EVENT_NS: u64 = 10_000_000_000;
@@ -33,7 +34,8 @@ const SAME_EVENT_NS: u64 = 10_000_000_000;
 pub struct Recorded {
     /// The members that recorded the event. `message` is the version of the first one.
     pub by: Vec<NodeId>,
-    /// The event. Its time is on the clock of the first member of [`align`].
+    /// The event. Its time has been corrected to the clock of the first member that was passed to
+    /// [`merge`].
     pub message: EventMessage,
 }
 
@@ -79,7 +81,7 @@ fn gaps<'a>(members: &[MemberRecords], nodes: &'a [NodeStatus]) -> Vec<(&'a str,
 }
 
 /// One sentence about the nodes whose records are missing, if there are any. With `is_classic`, it
-/// has the wording of `cman_tool`, on which scripts rely.
+/// has the wording of the older command `cman_tool`, on which scripts rely.
 #[must_use]
 pub fn missing(
     members: &[MemberRecords],
@@ -183,7 +185,8 @@ const fn view_id(event: &Event) -> Option<(Epoch, NodeId)> {
     }
 }
 
-/// Whether an event describes the member that recorded it, and not another node.
+/// Whether an event describes the member that recorded it, and not another node. Events of the
+/// configuration and of links do so unless they name another node.
 const fn is_about_recorder(event: &Event) -> bool {
     matches!(
         event,
@@ -231,6 +234,7 @@ mod tests {
             |number| cman_client::fake_daemon::member_node(id(number), &format!("n{number}"));
         let is_classic = false;
         let sentence = missing(&[], &(1..=500).map(node).collect::<Vec<_>>(), is_classic).unwrap();
+        // Of the 500 nodes, the first `GAPS_NAMED_MAX` are named.
         assert!(sentence.contains("492 more") && sentence.len() < 300, "{sentence}");
     }
 
@@ -247,6 +251,7 @@ mod tests {
         })
     }
 
+    /// A shutdown event. The tests use it as an arbitrary event, with `text` as its label.
     fn end(text: &str) -> Event {
         Event::Shutdown(ShutdownEvent { text: text.to_owned() })
     }
@@ -277,7 +282,8 @@ mod tests {
     #[test]
     fn common_views_show_the_difference_of_clocks() {
         let one = member(1, [(1000, view(1)), (1020, end("a")), (1100, view(2)), (1200, end("d"))]);
-        // The clock of node 2 is a minute ahead at first, and is corrected before the second view.
+        // The clock of node 2 is a minute (600 tenths) ahead at first, and is set right before the
+        // second view. The remaining tenth is too small to be corrected.
         let two = member(
             2,
             [
@@ -295,6 +301,7 @@ mod tests {
         assert_eq!(merged[5..], ["1150 2: c", "1200 1: d"]);
     }
 
+    /// Only the events at 10 and 12 are equal, of different nodes, and within `INSTALL_TIME_NS`.
     #[test]
     fn equal_events_are_merged_only_if_they_are_close_in_time() {
         let one = member(1, [(10, end("a")), (20, end("a")), (40, end("b"))]);

@@ -16,6 +16,7 @@ use serde::{Serialize, Serializer, ser::SerializeStruct};
 /// What `cman status --json` prints.
 #[derive(Debug, Serialize)]
 pub struct Json<'a> {
+    /// The version of this format.
     schema: u32,
     cluster: &'a str,
     health: &'static str,
@@ -31,13 +32,16 @@ pub struct Json<'a> {
     maintenance: Option<MaintenanceJson<'a>>,
     /// The time until the normal timeouts apply again after a maintenance.
     normal_in_ms: u64,
-    /// The process groups, which scripts expect under the key `services`.
+    /// The groups of programs that communicate through the cluster. Older scripts expect them under
+    /// the key `services`.
     #[serde(rename = "services")]
     groups: Option<Vec<String>>,
     /// The services that cman runs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     managed_services: Vec<ServiceRow>,
+    /// The texts of the problems that `summary` does not cover.
     troubles: Vec<String>,
+    /// All problems, with their details.
     problems: Vec<ProblemJson>,
     events: Vec<String>,
 }
@@ -212,6 +216,8 @@ impl ArbiterRow {
     /// Converts the daemon's reply.
     #[must_use]
     pub fn new(&Arbiter { ref witness, votes, is_ready }: &Arbiter) -> Self {
+        // `votes` is 0 if the nodes leave no room for a further vote, as three nodes do, or if the
+        // arbiter offers none.
         let state_text = match (is_ready, votes) {
             (true, 0) => "idle",
             (true, _) => "votes",

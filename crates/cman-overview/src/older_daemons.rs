@@ -32,8 +32,9 @@ pub(crate) fn level_note(status: &StatusReply) -> Option<&String> {
     status.daemon.notes.iter().find(|note| *note == LEVEL_NOTE)
 }
 
-/// Derives the diagnosis that an older daemon cannot send, and replaces ids by names in its status.
-/// The result says nothing about fencing, because the status does not.
+/// Derives the *diagnosis*, which an older daemon cannot send: the problems with their codes, and
+/// the facts that show which failures the cluster would survive. It also replaces ids by names in
+/// its status. The result says nothing about fencing, because the status has no facts about it.
 pub(crate) fn adapt(
     status: &mut StatusReply,
     nodes: &[NodeStatus],
@@ -45,8 +46,9 @@ pub(crate) fn adapt(
 
     let members = nodes.iter().filter(|node| node.state == NodeState::Member);
     let (members, votes): (Vec<_>, Vec<_>) = members.map(|node| (node.id, node.votes)).unzip();
-    // The votes that the members must have among themselves. The votes of a witness or quorum
-    // device reduce that number, unless it has a problem.
+    // The votes that the members must have among themselves. With `two_node`, one is enough.
+    // Otherwise the votes of a witness or quorum device reduce that number, unless it has a
+    // problem.
     let needed = if status.flags.contains(&Flag::TwoNode) {
         1
     } else if problems.iter().any(|problem| problem.code.concerns_arbiter()) {
@@ -63,7 +65,8 @@ pub(crate) fn adapt(
         candidates: service.node.iter().chain(&service.standby).copied().collect(),
         needs_fencing: false,
         // Any other member that may run the service would be listed, either as a standby or with an
-        // obstacle. If there is none, the service is restricted to one node.
+        // obstacle that keeps it from running the service. If there is none, the service is
+        // restricted to one node.
         is_pinned: service.standby.is_empty() && service.obstacles.is_empty(),
     };
     let services = services
@@ -98,6 +101,7 @@ mod tests {
         let nodes = [node(1, "db-a"), node(11, "db-b")];
         for (text, expected) in [
             ("node 1 left: detected by node 11", "db-a left: detected by db-b"),
+            // An unknown id, and texts that only resemble an id, stay as they are.
             ("node 12, node id 1, this node", "node 12, node id 1, this node"),
             ("node ", "node "),
             ("node 1.2.3.4, node 1-a, node 1::2", "node 1.2.3.4, node 1-a, node 1::2"),

@@ -31,10 +31,17 @@ const STATE_WIDTH: usize = 10;
 const SINCE_WIDTH: usize = 19;
 const GAP: usize = 2;
 
-/// The heading of a column.
+/// How far the continuation of a wrapped line is indented: in general, in an event, and in a line
+/// of a log.
+const INDENT: usize = 2;
+const EVENT_INDENT: usize = 4;
+const LOG_INDENT: usize = 6;
+
+/// The heading of the column that shows the release of each node.
 const RELEASE: &str = "RELEASE";
 
-/// Follows the line `Services:`, which would otherwise mislead a person who reads a saved status.
+/// For older scripts, a line `Services:` lists the process groups. This text follows that line,
+/// which would otherwise mislead a person who reads a saved status.
 const NOT_SERVICES: &str =
     "(These are the process groups again, for older scripts. They are not services of cman.)";
 
@@ -76,12 +83,12 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
         Health::Critical => RED,
     };
     let columns = line_width(terminal);
-    let headline = wrap(&verdict.summary(), columns, 2);
+    let headline = wrap(&verdict.summary(), columns, INDENT);
     let mut lines: Vec<_> =
         headline.iter().map(|line| paint(line, &format!("{BOLD}{headline_colour}"))).collect();
 
     // Without quorum, the reason is the main problem. With quorum it is only background.
-    let mut background = wrap(&verdict.reason(), columns, 2);
+    let mut background = wrap(&verdict.reason(), columns, INDENT);
     if !overview.status.quorum.quorate {
         lines.append(&mut background);
     }
@@ -108,7 +115,9 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
     events.drain(..events.len().saturating_sub(event_room));
     if !events.is_empty() {
         lines.extend([String::new(), paint("  LAST EVENTS", BOLD)]);
-        lines.extend(events.iter().flat_map(|event| fit(&format!("  {event}"), terminal, 4)));
+        lines.extend(
+            events.iter().flat_map(|event| fit(&format!("  {event}"), terminal, EVENT_INDENT)),
+        );
     }
     lines.join("\n") + "\n"
 }
@@ -132,25 +141,26 @@ fn add_paragraph(lines: &mut Vec<String>, paragraph: Vec<String>) {
     }
 }
 
-/// The programs that use the cluster, the advice about its feature level, and the state of its key.
+/// The programs that use the cluster, the advice about its feature level, and the state of its
+/// encryption key.
 fn notes(overview: &Overview, terminal: Option<Terminal>) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(groups) = overview.groups().filter(|groups| !groups.is_empty()) {
-        lines.extend(fit(&format!("Groups: {}", groups.join(", ")), terminal, 2));
+        lines.extend(fit(&format!("Groups: {}", groups.join(", ")), terminal, INDENT));
     }
     if terminal.is_none() {
         lines.extend(services_line(overview));
     }
     if let Some(note) = older_daemons::level_note(&overview.status) {
-        lines.extend(fit(&format!("Note: {note}"), terminal, 2));
+        lines.extend(fit(&format!("Note: {note}"), terminal, INDENT));
     }
     if overview.status.daemon.notes.iter().any(|note| note == EARLIER_KEY_NOTE) {
-        lines.extend(fit(&format!("Note: {EARLIER_KEY_NOTE}"), terminal, 2));
+        lines.extend(fit(&format!("Note: {EARLIER_KEY_NOTE}"), terminal, INDENT));
     }
     lines
 }
 
-/// The text of a problem, followed by the log of its failed unit.
+/// The text of a problem, followed by the log of the systemd unit that has failed.
 fn problem(
     finding: &Finding,
     overview: &Overview,
@@ -158,9 +168,9 @@ fn problem(
     paint: impl Fn(&str, &str) -> String,
 ) -> Vec<String> {
     let colour = if finding.severity == Severity::Critical { RED } else { YELLOW };
-    let text = wrap(&format!("! {}.", finding.text), columns, 2);
+    let text = wrap(&format!("! {}.", finding.text), columns, INDENT);
     let log = finding.log.iter().flat_map(|(node, line)| {
-        wrap(&format!("    log on {}: {line}", name(*node, &overview.nodes)), columns, 6)
+        wrap(&format!("    log on {}: {line}", name(*node, &overview.nodes)), columns, LOG_INDENT)
     });
     text.iter().map(|line| paint(line, colour)).chain(log).collect()
 }
@@ -170,6 +180,7 @@ fn problem(
 fn services_line(overview: &Overview) -> Option<String> {
     let list = match overview.groups() {
         Some(groups) if !groups.is_empty() => format!("{}\n  {NOT_SERVICES}", groups.join(", ")),
+        // "Services: none" would contradict the table of services.
         _ if !overview.managed_services.is_empty() => return None,
         Some(_) => "none".to_owned(),
         None => "unknown".to_owned(),
@@ -231,7 +242,8 @@ fn node_table(
         let own = if node.id == status.node { '*' } else { ' ' };
         let (since, why) = overview.since(node);
         let since = since.map(time::local).unwrap_or_default();
-        // Scripts wait for the state `member` after a restart, even if the node is drained.
+        // Scripts wait for the state `member` after a restart. So if an operator has drained the
+        // node of its services, that is shown as the reason, and not as the state.
         let (state, why) = if overview.is_drained_member(node) {
             ("member", "drained".to_owned())
         } else {
@@ -298,8 +310,8 @@ fn service_table(
         return Vec::new();
     }
 
-    // The table omits when a service will start, and may cut off why it does not run. The list of
-    // problems below the table has both.
+    // Resetting the outlook keeps the table from saying when a service will start. The table may
+    // also cut off why a service does not run. The list of problems below it has both in full.
     for row in &mut rows {
         row.outlook = Outlook::default();
     }
@@ -312,12 +324,13 @@ fn service_table(
 
     let mut table = services::table(&rows).into_iter().map(|line| format!("  {line}"));
     let heading = table.next().unwrap_or_default();
-    let last_column = heading.rfind(' ').map_or(0, |space| space + 1);
+    let last_column_start = heading.rfind(' ').map_or(0, |space| space + 1);
     let mut lines = vec![paint(&heading, BOLD)];
     for (line, row) in table.zip(&rows) {
+        // A reason is cut off even in a file, because the problems repeat it.
         match row.reason {
             Some(_) => lines.push(shorten(&line, line_width(terminal))),
-            None => lines.extend(fit(&line, terminal, last_column)),
+            None => lines.extend(fit(&line, terminal, last_column_start)),
         }
     }
 
@@ -375,6 +388,7 @@ mod tests {
 
     #[test]
     fn the_overview_fits_its_terminal() {
+        // The cases grow the cluster, its absent nodes and its alarms, and narrow the terminal.
         for (nodes, absent, columns, alarms) in [
             (3, 1, 80, 1),
             (8, 1, 80, 1),
@@ -385,7 +399,8 @@ mod tests {
             (64, 40, 50, 30),
         ] {
             let terminal = Terminal { lines: 24, columns };
-            let mut overview = overview(nodes, absent, 20);
+            let events = 20;
+            let mut overview = overview(nodes, absent, events);
             overview.diagnosis.problems =
                 vec![Problem::new(ProblemCode::Other, "too long for one line ".repeat(4)); alarms];
 
@@ -395,6 +410,7 @@ mod tests {
             let height = |line: &str| line.chars().count().div_ceil(columns).max(1);
             assert!(text.lines().map(height).sum::<usize>() < 24, "{text}");
             assert!(text.contains("absent") && text.contains("too long"), "{text}");
+            // Many alarms leave no room for events.
             assert_eq!(text.contains("LAST EVENTS"), alarms == 1, "{text}");
         }
     }
@@ -412,6 +428,7 @@ mod tests {
         };
         overview.groups =
             Some(vec![group(b"crmd", &[1, 1, 2, 3]), group(b"dlm:ls:data\0", &[1, 3])]);
+        // Port 0 belongs to the daemon itself, and is not listed.
         overview.status.ports_bound = vec![0, 11];
         let groups = "\nGroups: crmd, lockspace data (n1 n3), port 11 (n1)\n";
         assert!(text(&overview, None).contains(groups), "{}", text(&overview, None));
@@ -436,6 +453,7 @@ mod tests {
     fn nothing_is_left_out_without_a_terminal() {
         let text = text(&overview(64, 1, 1), None);
         assert_eq!(text.matches("  member").count(), 63);
+        // The text appears in the row of the absent node, and in the event.
         assert_eq!(text.matches("detected by a node with a long name").count(), 2, "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= COLUMNS_MAX), "{text}");
     }

@@ -33,7 +33,8 @@ const SHOWN_EVENTS_MAX: usize = 8;
 /// An event that reports no quorum is not shown if quorum follows within this time.
 const QUORUM_DELAY_MAX_NS: u64 = 2_000_000_000;
 
-/// The lock manager of the kernel joins a group with this prefix for each lockspace.
+/// For each of its lockspaces, the kernel's lock manager (DLM) joins a process group whose name has
+/// this prefix.
 const LOCKSPACE: &str = "dlm:ls:";
 
 /// What the daemon of this node knows.
@@ -55,11 +56,13 @@ pub struct Overview {
     pub managed_services: Vec<ServiceStatus>,
     /// The alarms of the cluster, and the facts that show which failures it would survive.
     pub diagnosis: Diagnosis,
-    /// Whether the daemon has sent `diagnosis`. For an older daemon, it is derived from the status.
+    /// Whether the daemon itself has sent `diagnosis`, with a code for each problem. For an older
+    /// daemon, the diagnosis is derived from the status.
     pub has_codes: bool,
     /// Which problems will end by themselves. It is empty for a daemon up to release 0.4.0.
     pub forecast: Forecast,
-    /// By service, and then oldest first. A daemon up to release 0.5.0 has none.
+    /// The times in which services did not work, by service, and then oldest first. A daemon up to
+    /// release 0.5.0 has none.
     pub outages: Vec<ServiceOutage>,
 }
 
@@ -78,7 +81,8 @@ impl Overview {
         let mut status = daemon.status()?;
         let nodes = daemon.nodes()?.nodes;
 
-        // A daemon that has no combined assessment is asked for its parts.
+        // The *assessment* is the diagnosis, the services and the forecast in one reply. An older
+        // daemon has no such request, and is asked for the parts that it knows.
         let (diagnosis, services, forecast) = match daemon.assessment()? {
             Some(Assessment { diagnosis, services, forecast }) => {
                 (Some(diagnosis), Ok(services), forecast)
@@ -93,6 +97,7 @@ impl Overview {
         };
         let diagnosis = diagnosis
             .unwrap_or_else(|| older_daemons::adapt(&mut status, &nodes, &managed_services));
+        // A node may be waiting to take a service over although it could not start it.
         for service in &mut managed_services {
             service.standby.retain(|node| is_dependable(*node, &service.name, &diagnosis));
         }
@@ -136,6 +141,7 @@ impl Overview {
 
     /// Whether the event at `index` adds anything to the events around it.
     fn is_worth_showing(&self, index: usize) -> bool {
+        // Whether the node has quorum after an event; `None` if the event does not tell.
         let quorate = |message: &EventMessage| match &message.event {
             Event::Quorum(event) => Some(event.quorate),
             Event::Shutdown(_) => Some(false),
@@ -233,6 +239,7 @@ impl Overview {
     pub(crate) fn state_text(&self, node: &NodeStatus) -> &'static str {
         match node.state {
             NodeState::NeverSeen if node.id == self.status.node => "joining",
+            // This daemon has not seen the node, but an earlier one has, and so a reason is known.
             NodeState::NeverSeen if self.since(node).1.is_some() => "absent",
             NodeState::Member if self.facts().reports(ProblemCode::NodeSilent, node.id) => "silent",
             NodeState::Member if self.forecast.unresponsive.contains(&node.id) => "silent",

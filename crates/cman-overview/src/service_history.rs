@@ -49,7 +49,7 @@ pub struct Period {
     pub condition: Condition,
     /// The node on which it was running, or on which it was interrupted.
     pub node: Option<NodeId>,
-    /// The name that a record of an outage has for that node.
+    /// The name of that node according to the records of outages, if they mention it.
     recorded_name: Option<String>,
     /// Why it was interrupted, as a clause.
     pub cause: Option<String>,
@@ -182,6 +182,8 @@ impl ServiceHistory {
             }
         }
 
+        // The unknown period is added only after a run that began before it. Otherwise the records
+        // are newer than the loss of quorum, or end with an outage.
         let last_run = self.periods.last().filter(|last| last.condition == Condition::Running);
         if let Some(since) = unknown_since
             && last_run.is_some_and(|run| run.since <= since)
@@ -189,6 +191,7 @@ impl ServiceHistory {
             self.begin(since, Condition::Unknown, None, None);
         }
 
+        // The records also supply the names of nodes that are no longer configured.
         for period in self.periods.iter_mut().filter(|period| period.node.is_some()) {
             let record = records.iter().rfind(|outage| outage.node == period.node);
             period.recorded_name = record.map(|outage| outage.node_name.clone());
@@ -261,7 +264,8 @@ impl ServiceHistory {
         match event.state {
             ServiceState::Running => self.begin(at, Condition::Running, event.node, None),
             ServiceState::Stopped => self.begin(at, Condition::Stopped, None, None),
-            // An outage keeps its first cause, whatever delays its end.
+            // In every other state, the service is not working. An outage that has already begun
+            // keeps its first cause, whatever delays its end.
             _ if self.condition() == Condition::Down => {}
             _ => self.begin(at, Condition::Down, event.previous, Some(&event.text)),
         }
@@ -272,8 +276,8 @@ impl ServiceHistory {
         self.close_gap();
         let was_running =
             |last: &Period| last.condition == Condition::Running && last.node == Some(event.node);
-        // If the service is not running there, another member has recorded this interruption
-        // already.
+        // If the history no longer has the service running on that node, another member has
+        // recorded this interruption already.
         if self.periods.last().is_none_or(was_running) {
             let since = at.saturating_sub(event.unnoticed_ms.saturating_mul(NS_PER_MS));
             let condition = if event.is_planned { Condition::Planned } else { Condition::Down };

@@ -31,8 +31,9 @@ pub fn read(daemon: &mut Connection) -> Result<(Vec<ServiceStatus>, Forecast), E
 }
 
 /// Whether a standby could really take a running service over. A node may be waiting for the lock
-/// although it could not start the service, and the diagnosis does not list such a node as a
-/// candidate.
+/// although it could not start the service, and the daemon's diagnosis leaves such a node out of
+/// the service's candidates. Every standby counts if the service has no holder, or if the diagnosis
+/// does not list the service.
 pub(crate) fn is_dependable(standby: NodeId, service: &str, diagnosis: &Diagnosis) -> bool {
     let places = diagnosis.redundancy.services.iter().find(|places| places.name == service);
     places.is_none_or(|places| places.holder.is_none() || places.candidates.contains(&standby))
@@ -49,13 +50,12 @@ pub fn failed_starts(service: &str, diagnosis: &Diagnosis) -> impl Iterator<Item
 /// One service with the names of its nodes, for tables and as JSON.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct ServiceRow {
-    /// Its name.
     pub name: String,
     /// The name of its [`ServiceState`].
     pub state: &'static str,
     /// The node that holds its lock.
     pub node: Option<String>,
-    /// Its address and its unit.
+    /// What it consists of, such as its address and its systemd unit.
     pub resources: Vec<String>,
     /// Why it does not run.
     pub reason: Option<String>,
@@ -63,7 +63,7 @@ pub struct ServiceRow {
     pub standby: Vec<String>,
     /// Why other members cannot run it, each as `NODE: REASON`.
     pub obstacles: Vec<String>,
-    /// The two copies of its data, if it uses DRBD.
+    /// The two copies of its data, if DRBD replicates that data.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<CopyRow>,
     /// Whether its wait, start or stop ends by itself.

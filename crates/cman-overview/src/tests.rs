@@ -82,6 +82,8 @@ fn the_sentences_of_an_older_daemon_give_a_verdict() {
     assert_eq!(with_alarm(1, 3, Some("n2 does not ask the witness")), degraded);
 }
 
+/// n3 has left once and returned. Then the daemon of n1 has crashed, and has not seen n3 since. The
+/// reason of the earlier leave must not be shown.
 #[test]
 fn a_node_that_stays_absent_after_a_power_cut_has_no_earlier_reason() {
     let change = |change, text: &str| {
@@ -105,7 +107,7 @@ fn a_node_that_stays_absent_after_a_power_cut_has_no_earlier_reason() {
     let reason = "not seen since n1 crashed or lost power".to_owned();
     assert_eq!(since(&overview), (Some(3 * SECOND), Some(reason)));
 
-    // A crash is dated to within a minute.
+    // `UNRECORDED` stands for a crash, which lies within the minute after the event at second 3.
     let [from, to] = [3, 63].map(|at| crate::time::of_day(at * SECOND));
     let crash = format!(" n1 crashed or lost power between {from} and {to}");
     assert!(overview.last_events()[2].ends_with(&crash), "{:?}", overview.last_events());
@@ -115,6 +117,8 @@ fn a_node_that_stays_absent_after_a_power_cut_has_no_earlier_reason() {
     assert_eq!(since(&overview), (Some(SECOND), Some("at its own request".to_owned())));
 }
 
+/// The event "passing" is hidden: the node had no quorum before it, and gains quorum a second
+/// later.
 #[test]
 fn a_short_wait_for_quorum_is_hidden_but_a_short_loss_is_shown() {
     let quorum = |quorate, text: &str| {

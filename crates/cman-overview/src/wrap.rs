@@ -24,12 +24,14 @@ fn line_end(text: &str, columns: usize, indent: usize) -> Option<usize> {
         match character {
             // A backtick begins a command only if another one follows to end it.
             '`' => is_in_command = !is_in_command && text[at + 1..].contains('`'),
+            // The spaces of the indentation are no place for a break.
             ' ' if !is_in_command && at > indent => spaces.push(at),
             _ => {}
         }
     }
 
     // Break after the strongest punctuation, unless that would fill less than a third of the line.
+    // Failing that, break at the last space that fits, or else at the first one beyond the limit.
     let (fitting, beyond) = spaces.split_at(spaces.partition_point(|at| *at <= limit));
     let last_after = |punctuation: &[char]| {
         fitting.iter().rfind(|at| **at > limit / 3 && text[..**at].ends_with(punctuation))
@@ -44,8 +46,13 @@ mod tests {
 
     #[test]
     fn lines_end_with_a_sentence_and_commands_stay_whole() {
-        let lines = wrap("! db is down. To see why run `cman why db` on nöde 2", 24, 2);
+        let columns = 24;
+        let indent = 2;
+        // The `ö` has two bytes, and must count as one character.
+        let lines = wrap("! db is down. To see why run `cman why db` on nöde 2", columns, indent);
         assert_eq!(lines, ["! db is down.", "  To see why run", "  `cman why db` on nöde", "  2"]);
-        assert_eq!(wrap("unbreakable word", 0, 2), ["unbreakable", "  word"]);
+
+        let no_columns = 0;
+        assert_eq!(wrap("unbreakable word", no_columns, indent), ["unbreakable", "  word"]);
     }
 }

@@ -36,7 +36,8 @@ impl Facts<'_> {
         alarms.iter().any(|alarm| alarm.code == code && alarm.node == Some(node))
     }
 
-    /// Whether this node is alone, and receives packets of its cluster that it cannot decrypt.
+    /// Whether this node seems to have another encryption key than the others: it is alone, and
+    /// receives packets of its cluster that it cannot decrypt.
     pub(crate) fn has_other_key(&self) -> bool {
         let is_alone = self.nodes.len() > 1 && self.absent().count() + 1 == self.nodes.len();
         is_alone && self.reports(ProblemCode::WrongKey, self.status.node)
@@ -87,7 +88,8 @@ impl Facts<'_> {
         has_left && !self.reports(ProblemCode::NodeWithdrew, node.id)
     }
 
-    /// The word for an absent node, as long as the others have quorum.
+    /// The word for an absent node. Only a node with quorum may call another one "down", because
+    /// without quorum it may itself be the one that is cut off.
     pub(crate) fn absence_word(&self, node: &NodeStatus) -> &'static str {
         if self.was_stopped(node) { "stopped" } else { "down" }
     }

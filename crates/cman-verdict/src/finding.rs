@@ -20,7 +20,7 @@ pub struct Finding {
     pub problem: Problem,
     /// Whether that ends by itself.
     pub outlook: Outlook,
-    /// The last lines that a failed unit has logged, each with the node on which it failed.
+    /// The last lines that a failed systemd unit has logged, each with the node on which it failed.
     pub log: Vec<(NodeId, String)>,
 }
 
@@ -42,6 +42,7 @@ impl Finding {
         Self::new(problem, Outlook::NeedsAttention)
     }
 
+    /// Appends `promise` to the text of the problem, or asks for attention if there is none.
     pub(crate) fn with_promise(
         mut problem: Problem,
         outlook: Outlook,

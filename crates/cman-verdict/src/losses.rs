@@ -31,19 +31,22 @@ impl Loss {
         let unfenced: Vec<_> =
             to_fence.filter(|node| !has_fencer || !redundancy.fenceable.contains(node)).collect();
 
-        // There may be several ways to count the votes, and quorum needs a majority in each.
+        // While a change of the votes is incomplete, both the old and the new votes are counted,
+        // and quorum needs a majority in each count.
         let has_majority = |count: &VoteCount| {
             let voters =
                 redundancy.members.iter().zip(&count.votes).filter(|(node, _)| remains(node));
             let remaining_votes: u64 = voters.map(|(_, votes)| u64::from(*votes)).sum();
             remaining_votes >= u64::from(count.needed)
         };
+        // `quorum_needs_fencing` is set for a pair whose survivor gets quorum by fencing its
+        // partner.
         let ends_quorum = !redundancy.members.iter().any(remains)
             || !redundancy.counts.iter().all(has_majority)
             || (redundancy.quorum_needs_fencing && !unfenced.is_empty());
 
-        // A service keeps running on a holder that remains. A start elsewhere may have to wait for
-        // fencing.
+        // A service keeps running if its holder, the node that runs it now, remains. A start
+        // elsewhere may have to wait for fencing.
         let runs = |service: &ServicePlaces| {
             let may_start = !service.needs_fencing || unfenced.is_empty();
             let mut candidates = service.candidates.iter().filter(|node| remains(node));
@@ -137,6 +140,7 @@ mod tests {
 
     /// A cluster with one service, and with random votes and fencing.
     fn random_cluster(prng: &mut Prng) -> Redundancy {
+        // Each node has 0 to 3 votes, and quorum needs 0 to 4.
         let mut below = |limit| u32::try_from(prng.below(limit)).unwrap();
         let count = VoteCount { votes: (0..NODES).map(|_| below(4)).collect(), needed: below(5) };
         let quorum_needs_fencing = below(2) == 0;

@@ -10,7 +10,8 @@ use cman_types::{Majority, NodeId, NodeSet};
 use core::time::Duration;
 
 /// The redundancy of a cluster with these `members`. For quorum they need each of the `majorities`,
-/// towards which a witness or a quorum device gives them `device_votes`.
+/// of which there are several while a change of the votes is incomplete. `device_votes` are the
+/// votes that they get from a tie-breaker: a witness or a quorum device.
 #[must_use]
 pub fn redundancy(
     config: &Config,
@@ -32,6 +33,7 @@ pub fn redundancy(
         // With `two_node`, both sides of a split may have quorum, so every service waits for
         // fencing (LK-05).
         needs_fencing: service.fencing || config.two_node,
+        // The service is restricted to one node on purpose.
         is_pinned: service.nodes.len() == 1 && !service.admits_others,
     };
     let enabled = config.services.iter().filter(|service| service.enabled);

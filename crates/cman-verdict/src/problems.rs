@@ -20,8 +20,8 @@ use cman_ipc::{
 use cman_types::NodeId;
 use core::{cmp::Reverse, time::Duration};
 
-/// A path that loses more of its probes is a problem. With several links, the daemon also avoids
-/// such a path.
+/// A network path is a problem if it loses more than this share of its probes. With several links,
+/// the daemon also avoids such a path.
 const LOSS_PERCENT_MAX: u8 = 12;
 
 /// All problems, the most urgent ones first.
@@ -55,7 +55,7 @@ pub(crate) fn all(facts: &Facts<'_>) -> Vec<Finding> {
 
     // The order matters, because `cman check` shows only the first problem. Within a severity,
     // planned states come last. An unhealthy service comes first, because it is the only warning
-    // that clients notice.
+    // that the users of the service notice.
     problems.sort_by_key(|problem| {
         let is_unhealthy_service = problem.code == ProblemCode::ServiceUnhealthy;
         (Reverse(problem.severity), problem.code.is_planned(), !is_unhealthy_service)
@@ -64,8 +64,9 @@ pub(crate) fn all(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 fn of_alarm(facts: &Facts<'_>, alarm: &Problem) -> Finding {
-    // The forecast has one outlook for each code and node. But a node can have the DRBD copy of one
-    // service catching up, while the copy of another service is not.
+    // The outlook normally comes from the daemon's forecast, which has one for each code and node.
+    // That is too coarse for the DRBD copies of data: on one node, the copy of one service may be
+    // catching up while that of another is not. So the state of the copy decides.
     let copy = alarm.service.as_ref().zip(alarm.node);
     let copy = copy.and_then(|(service, node)| service_problems::copy_state(facts, service, node));
     let is_catching_up =
@@ -107,8 +108,8 @@ fn no_quorum(facts: &Facts<'_>) -> Option<Finding> {
         return Some(without_advice(format!("{}; {}", why(facts), delay.text)));
     }
 
-    // If the keys differ, the absent nodes may well be running, and `confirm-off` would cause a
-    // split brain.
+    // If the encryption keys differ, the absent nodes may well be running, and `confirm-off` would
+    // cause a split brain.
     if facts.has_other_key() {
         let text = "the packets of another node are encrypted with a different key. If the key was \
                     replaced while a node was off, or restored from a backup, copy the key file of \
@@ -118,7 +119,9 @@ fn no_quorum(facts: &Facts<'_>) -> Option<Finding> {
 
     let text = format!("{}{}", why(facts), describe_absent_nodes(facts));
     let absent = facts.absent_names();
-    // A node without a view has just started, and has not had the time to find the others.
+    // The advice is also left out if no node is absent, or if quorum will return by itself. And a
+    // node without a view, an agreed list of members, has just started, and has not had the time to
+    // find the others.
     if absent.is_empty() || outlook.ends_by_itself() || facts.status.view.is_none() {
         return Some(without_advice(text));
     }
@@ -170,6 +173,7 @@ fn unresponsive(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
 
 fn absent(facts: &Facts<'_>, node: &NodeStatus) -> Problem {
     let NodeStatus { id, name, .. } = node;
+    // A node without quorum may itself be cut off, so it does not claim that another one is "down".
     let state = if facts.status.quorum.quorate || facts.was_stopped(node) {
         facts.absence_word(node)
     } else {

@@ -1,8 +1,8 @@
 //! The problems that follow from the state of a service, worded for the operator.
 //!
 //! A service has a problem if it is not running well, if a node that should be able to take it over
-//! has an *obstacle*, or if it has no standby at all. Each problem comes with an *outlook*, which
-//! says whether it will end by itself.
+//! has an *obstacle* that keeps it from doing so, or if it has no standby at all. Each problem
+//! comes with an *outlook*, which says whether it will end by itself.
 
 use crate::{
     Facts, Finding,
@@ -41,12 +41,13 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
         if has_failed { ProblemCode::ServiceDown } else { ProblemCode::ServiceChanging };
 
     let problem = match service.state {
+        // In these two states, `reason` is empty unless there is something to report.
         ServiceState::Running | ServiceState::Stopped if service.reason.is_empty() => return None,
         ServiceState::Running | ServiceState::Stopped if facts.is_in_maintenance(service) => {
             let outlook = facts.forecast.of_alarm(ProblemCode::Maintenance, None);
             let problem = in_state(ProblemCode::Maintenance, "in maintenance");
-            // The operator's work may be the cause. If it is not, the operator must know that
-            // nothing repairs the service meanwhile.
+            // The service has a problem, which the operator's work may have caused. If the cause is
+            // another, the operator must know that nothing repairs the service meanwhile.
             let ending = "cman will not restart or move it before the maintenance ends";
             return Some(Finding::with_promise(problem, outlook, Some(ending.to_owned())));
         }
@@ -112,8 +113,9 @@ pub(crate) fn of_obstacles(facts: &Facts<'_>, service: &ServiceStatus) -> Vec<Fi
         Finding::with_promise(problem.on(obstacle.node), outlook, promise)
     };
 
-    // An alarm about a node's DRBD copy already explains its obstacle. But if the state of the copy
-    // is unknown, only the obstacle says why, for example that DRBD cannot be brought up.
+    // With DRBD, each node has its own copy of the data. An alarm about a node's copy already
+    // explains its obstacle. But if the state of the copy is unknown, only the obstacle says why,
+    // for example that DRBD cannot be brought up.
     let adds_information = |obstacle: &&ServiceObstacle| {
         !has_copy_alarm(facts, service, Some(obstacle.node))
             || copy_state(facts, &service.name, obstacle.node) == Some(CopyState::Unknown)
@@ -157,7 +159,7 @@ fn standby_outlook(facts: &Facts<'_>, service: &ServiceStatus, node: NodeId) -> 
     }
 }
 
-/// The log lines of the failed units that a problem is about.
+/// The log lines of the failed systemd units that a problem is about.
 pub(crate) fn log(facts: &Facts<'_>, problem: &Problem) -> Vec<(NodeId, String)> {
     let (ProblemCode::ServiceDown | ProblemCode::ServiceObstacle, Some(service)) =
         (problem.code, &problem.service)
@@ -170,7 +172,8 @@ pub(crate) fn log(facts: &Facts<'_>, problem: &Problem) -> Vec<(NodeId, String)>
         .collect()
 }
 
-/// The name of a member that is meant to run a service, and is drained.
+/// The name of a member that is meant to run a service, but which an operator has drained of its
+/// services.
 fn drained(facts: &Facts<'_>, service: &ServiceStatus) -> Option<String> {
     let mut hindered = service.obstacles.iter().map(|obstacle| obstacle.node);
     hindered.find(|node| facts.diagnosis.drained.contains(node)).map(|node| facts.name(node))
@@ -182,6 +185,8 @@ pub(crate) fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<F
     let ServiceStatus { name, state, .. } = service;
     let places = facts.diagnosis.redundancy.services.iter().find(|places| places.name == *name)?;
     let is_running = *state == ServiceState::Running || facts.is_unhealthy(service);
+    // A pinned service is restricted to one node on purpose. The candidates include the node that
+    // runs the service, so a second one is a standby.
     if !is_running || places.is_pinned || places.candidates.len() > 1 {
         return None;
     }
@@ -194,13 +199,14 @@ pub(crate) fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<F
             format!("{node} is drained; when it is ready, run"),
             format!("cman node resume {node}"),
         ),
+        // Other nodes are waiting to take the service over, but do not count as candidates.
         None if !service.standby.is_empty() => {
             ("the other nodes are waiting for fencing; see".to_owned(), "cman log".to_owned())
         }
         None => ("no other member can run it; see".to_owned(), format!("cman service show {name}")),
     };
 
-    // The problem ends as soon as any node is a standby again.
+    // The problem ends as soon as any node is a standby again. `min` picks the best outlook.
     let obstacles = service.obstacles.iter();
     let outlook = obstacles.map(|obstacle| standby_outlook(facts, service, obstacle.node)).min();
     let problem = Problem::new(ProblemCode::NoStandby, format!("service {name} has no standby: "));

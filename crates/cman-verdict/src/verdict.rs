@@ -37,7 +37,7 @@ impl Health {
         }
     }
 
-    /// The word in JSON and in the line of `check`.
+    /// The word in JSON and in the output of `cman check`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -64,7 +64,6 @@ pub struct Verdict<'a> {
 }
 
 impl<'a> Verdict<'a> {
-    /// Judges the cluster.
     #[must_use]
     pub fn of(facts: Facts<'a>) -> Self {
         let problems = problems::all(&facts);
@@ -75,7 +74,8 @@ impl<'a> Verdict<'a> {
         };
 
         let weak_point = Loss::smallest(&facts.diagnosis.redundancy);
-        // A member that does not respond may be dead already, so the reserve cannot be promised.
+        // A member that does not respond may be dead already, so no further failure is promised to
+        // be harmless.
         let has_late_member = problems.iter().any(|problem| problem.code == ProblemCode::NodeLate);
         let may_fail =
             if health == Health::Critical || has_late_member { 0 } else { weak_point.reserve() };
@@ -123,11 +123,13 @@ impl<'a> Verdict<'a> {
         if let Some(services) = self.describe_down_services() {
             return format!("{services}. {nodes}.");
         }
+        // In these cases `may_fail` was set to 0 as a precaution, so nothing is said about it.
         if self.health == Health::Critical || !self.late_names().is_empty() {
             return format!("{nodes}.");
         }
 
         let has_absent_node = self.facts.absent().next().is_some();
+        // "But there is a problem" only makes sense after "All nodes are up".
         let problems = match self.unplanned_count() {
             count if count == 0 || has_absent_node => String::new(),
             1 => ", but there is a problem".to_owned(),
@@ -191,6 +193,8 @@ impl<'a> Verdict<'a> {
         match (self.may_fail, loss.nodes.iter().next()) {
             (0, _) if loss.ends_quorum => format!("One{more} failure stops the cluster"),
             (0, Some(node)) => format!("A failure of {} {}", name(node), effect(loss, name)),
+            // The weak point is an empty set of nodes: some service cannot run even without a
+            // failure.
             (0, None) => format!("No node is ready for {}", listed(&loss.stopped)),
             (1, _) => format!("One{more} node may fail"),
             (count, _) => format!("{count}{more} nodes may fail"),

@@ -23,10 +23,13 @@ pub(crate) fn all(seen: &Observations<'_>) -> Vec<Problem> {
     let failed_starts = reports::all(locks).filter_map(|report| failed_start(report, config));
     let mut problems: Vec<_> = failed_starts.take(ALARMS_PER_KIND_MAX).collect();
 
+    // While the members wait for a silent node, the table may be out of date. It then counts as
+    // empty.
     let locks = current_locks(status, locks);
     problems.extend(unhealthy_alarms(config, locks));
     problems.extend(warnings::alarms(config, locks).into_iter().take(ALARMS_PER_KIND_MAX));
-    // Without quorum, the other copy may be running the service in another part of the cluster.
+    // DRBD keeps a copy of the data on each of two nodes. A node without quorum cannot judge these
+    // copies, because the other node may be running the service in another partition.
     if status.quorate {
         problems.extend(drbd::alarms(config, locks).into_iter().take(ALARMS_PER_KIND_MAX));
     }

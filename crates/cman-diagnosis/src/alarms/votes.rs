@@ -6,7 +6,8 @@ use cman_ipc::problems::{Problem, ProblemCode, confirm_off};
 use cman_node::Status;
 use cman_types::{Instant, Span};
 
-/// Returns the alarms about the votes of nodes. The quorum device has [`failing_device`].
+/// Returns the alarms about the votes of nodes. The alarm about the quorum device, a voter that is
+/// not a node, comes from [`failing_device`].
 pub(super) fn alarms(
     now: Instant,
     status: &Status,
@@ -72,9 +73,11 @@ fn declaration(status: &Status, config: &Config) -> Option<Problem> {
     })
 }
 
-/// A change of votes is normally complete after one round of heartbeats. Returns an alarm if it has
-/// taken longer than the token timeout. A node without quorum needs no such alarm, because its
-/// explanation of the missing quorum says the same.
+/// A change of votes is complete when enough nodes have stored it, which normally takes one round
+/// of heartbeats. Returns an alarm if it is still incomplete although the membership has been
+/// unchanged for longer than the token timeout, the time after which a silent member counts as
+/// dead. A node without quorum needs no such alarm, because its explanation of the missing quorum
+/// says the same.
 fn incomplete_change(now: Instant, status: &Status) -> Option<Problem> {
     let has_lasted = status.installed_at.is_some_and(|at| now.since(at) > status.timing.token);
     let text = "too few nodes have stored the last change of votes, so the earlier votes count as \

@@ -32,8 +32,8 @@ pub(super) fn alarms(seen: &Observations<'_>) -> Vec<Problem> {
         .filter(|node| node.member.is_some() && node.id != own)
         .filter_map(|node| member_alarm(seen, node.id))
         .collect();
-    // Clients conclude from some of these alarms that the tie-breaker is unusable. Those alarms
-    // come first, so that the limit does not drop all of them.
+    // `concerns_arbiter` marks the alarms from which clients conclude that the witness is unusable.
+    // They come first, so that `MEMBER_ALARMS_MAX` does not drop all of them.
     others.sort_by_key(|problem| !problem.code.concerns_arbiter());
     member_alarm(seen, own).into_iter().chain(others).take(MEMBER_ALARMS_MAX).collect()
 }
@@ -68,9 +68,9 @@ fn member_alarm(seen: &Observations<'_>, node: NodeId) -> Option<Problem> {
 
 /// Whether the vote of the witness does not count for this member.
 ///
-/// `cman start` waits for this alarm to end on its own node. So a node keeps its own alarm until
-/// its new announcement has been delivered. Otherwise the command could return while the partner
-/// still has the old announcement, and the partner would then refuse to stop.
+/// For the local node, this stays true until its vote counts and it has also announced that.
+/// Suppose that an operator runs `cman start` on n1, which waits for the alarm to end there, and
+/// then stops n2. If n2 still had the old announcement of n1, it would refuse to stop.
 fn lacks_vote(seen: &Observations<'_>, node: NodeId) -> bool {
     let is_announced = seen.announced.get(&node).is_some_and(|announced| {
         announced.problems.iter().any(|problem| problem.code == ProblemCode::WitnessVoteNew)

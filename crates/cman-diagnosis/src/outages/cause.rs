@@ -78,7 +78,8 @@ pub(super) fn of_interruption(
         Sight::Direct => Duration::ZERO,
         _ => Duration::from_nanos(moment.now().saturating_sub(moment.observed_at)),
     };
-    // Before it lost quorum, this node may not have heard from `node` for a whole lease.
+    // This node keeps its quorum until its lease expires, even if it hears nothing. So another node
+    // may have failed a whole lease before the gap began.
     let is_own_service = node == status.me.node;
     let unheard_for = if blind_for.is_zero() || is_own_service {
         blind_for
@@ -90,11 +91,13 @@ pub(super) fn of_interruption(
     let standing = status.fencing.of(node).map(|fencing| fencing.standing);
     let has_left = member.map_or(standing == Some(Standing::Left), |member| member.leaving);
 
+    // Several explanations may apply, and the first one wins.
     let cause = if service.state == ServiceState::Stopped {
         Cause::stopped(service)
     } else if moment.sight == Sight::AfterRestart {
         // This daemon assumes that all nodes were down. If some kept running, their record of the
-        // outage will replace this guess.
+        // outage will replace this guess. If `node` was fenced, it has failed, even though this
+        // daemon was shut down cleanly.
         if moment.was_shut_down && standing != Some(Standing::Fenced) {
             Cause::planned("the whole cluster was shut down", blind_for)
         } else {
@@ -128,10 +131,12 @@ fn on_healthy_member(
     let name = seen.config.node_name(node);
     let interruption = Interruption::of(&service.name, node, seen.locks);
     let configured = seen.config.services.iter().find(|other| other.name == service.name);
+    // The *steps* of a service are its systemd units, mounts and the like, but not its addresses.
     let has_program = configured.is_none_or(|configured| !configured.steps.is_empty());
 
     let cause = match reported_by(service, node) {
         Some(cause) => cause,
+        // The node has released the service, and may report why in a moment.
         None if service.node != Some(node) => return None,
         // In the remaining cases, the service is already starting or running there again.
         None if interruption == Some(Interruption::Requested) => {
@@ -179,6 +184,7 @@ pub(super) fn of_failed_start(
 /// Why a service is down and cannot start. `None` if it is not down, or only because operators have
 /// stopped or drained all nodes that could run it.
 pub(super) fn of_hindrance(service: &ServiceStatus) -> Option<Cause> {
+    // Some node holds the service, is waiting to take it, or is kept from it by a fault.
     let is_unintended = service.node.is_some()
         || !service.standby.is_empty()
         || service.obstacles.iter().any(|obstacle| !obstacle.is_intended);
@@ -196,12 +202,14 @@ fn reported_by(service: &ServiceStatus, node: NodeId) -> Option<Cause> {
     (!obstacle.is_intended).then(|| Cause::of_reason(&obstacle.text))
 }
 
-/// How long a node has been silent when the others install a view without it. Only the coordinator
+/// How long a node has been silent when the others remove it. Only the node that leads the members
 /// measures that, so it is derived from the timeouts, which all members know.
 fn detection_time(&Observations { config, status, .. }: &Observations<'_>) -> Duration {
     let members = status.nodes.iter().filter(|node| node.member.is_some());
     let votes: u32 = members.map(|node| node.votes).sum();
     let timing = cman_node_config::timing(config);
+    // If the remaining members need the vote of the witness, a tie-breaker on shared storage, they
+    // also have to wait for that vote. Otherwise they wait only for the timeout of a silent member.
     if config.voting_witness().is_some() && votes < status.needed {
         timing.view_by_witness(config.device_poll)
     } else {

@@ -31,7 +31,8 @@ const FAILED_PLAN_MAX: Duration = Duration::from_secs(120);
 /// A planned outage becomes a failure when the service has been unable to start for this long.
 /// Shorter periods are normal, for example while its nodes boot.
 const HINDERED_MIN: Duration = Duration::from_secs(10);
-/// A record has to fit into an announcement.
+/// The text of a cause is cut to this length, because the nodes send each other their records in
+/// messages of limited size.
 const CAUSE_BYTES_MAX: usize = 240;
 
 /// The circumstances of one update of all services.
@@ -57,7 +58,8 @@ impl Moment<'_> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Run {
     node: u32,
-    /// The fencing token of the grant. If it has changed, the service was stopped meanwhile.
+    /// The fencing token, a number that is new each time the lock is granted. If it has changed,
+    /// the service was stopped meanwhile.
     token: u64,
     /// The number of the outage that will end it.
     next_outage: u64,
@@ -104,12 +106,14 @@ impl Follower {
         records: &mut Records,
     ) -> Option<InterruptionEvent> {
         let holder = Reports::of(&service.name, moment.seen.locks).holder();
-        // A silent holder may yet return, and then nothing has happened.
+        // If the lock has a holder but the status names no node, the holder has fallen silent. It
+        // may yet return, and then nothing has happened.
         if service.node.is_none() && holder.is_some() {
             self.silent_since.get_or_insert(moment.seen.at);
             return None;
         }
 
+        // A planned interruption has gone wrong if a failed node has cost the others their quorum.
         if moment.was_quorum_lost_by_failure
             && open_record(records).is_some_and(|open| open.kind == OutageKind::Planned)
         {
@@ -158,8 +162,9 @@ impl Follower {
         let seen = moment.seen;
         let node = NodeId::new(run.node)?;
         let noticed_at = self.unexplained_since.take().unwrap_or(seen.at);
-        // The other states have events of their own, which must not precede the interruption in the
-        // history. So in those states there is no time to wait for the reason.
+        // The follower can wait for the reason only while the service is waiting or starting. Any
+        // other state is logged as an event, which must not precede the interruption in the
+        // history.
         let can_wait = matches!(service.state, ServiceState::Waiting | ServiceState::Starting);
         let cause = match cause::of_interruption(moment, service, node) {
             Some(cause) => cause,
@@ -173,14 +178,16 @@ impl Follower {
 
         let is_back = service.state == ServiceState::Running;
         let is_direct = moment.sight == Sight::Direct;
-        // This node has missed the whole outage, and could only guess its length. A member that
-        // keeps no records may have moved the service in a second, and could not correct the guess.
+        // If this node has missed the whole outage, it can only guess the length. Normally the
+        // records of the others correct that guess. But a member with an old release keeps no
+        // records, and may have moved the service within a second. So no record is written then.
         if is_back && !is_direct && has_member_without_records(seen) {
             return None;
         }
 
-        // A silent holder may have stayed a member for longer than the token timeout, because its
-        // removal had to wait for the vote of a quorum device.
+        // The outage began with the holder's silence. That is noticed after the token timeout, the
+        // time for which a member may be silent. The holder may then have stayed a member for
+        // longer, because its removal had to wait for the vote of a quorum device.
         let silence =
             self.silent_since.map(|since| seen.at.since(since) + seen.status.timing.token);
         let unnoticed =
@@ -193,6 +200,8 @@ impl Follower {
             is_planned: cause.kind != OutageKind::Failure,
             cause: cause.text.clone(),
         };
+        // A stop by the operator is no interruption. An inferred outage gets an event only if it
+        // was inferred after a loss of quorum, and is still going on.
         let needs_event = cause.kind != OutageKind::Stopped
             && moment.sight != Sight::AfterRestart
             && (is_direct || !is_back);
@@ -223,6 +232,8 @@ impl Follower {
         if moment.sight != Sight::Direct {
             self.starter = None;
         }
+        // `failed_start` and `hindrance` are the two ways in which a planned interruption becomes a
+        // failure here. A failed start counts at once, and a hindrance only when it has lasted.
         let failed_start =
             self.starter.and_then(|node| cause::of_failed_start(moment.seen, service, node));
         let failed_on = if failed_start.is_some() { self.starter.take() } else { None };
@@ -252,7 +263,8 @@ impl Follower {
     }
 
     /// If `cause` is of another kind than the open record, either corrects that record, or closes
-    /// it and opens the next one.
+    /// it and opens the next one. Only a planned interruption that has just begun is corrected.
+    /// `failed_on` is the node on which a start has failed, if that is the cause.
     fn change_kind(
         &mut self,
         moment: &Moment<'_>,
@@ -276,14 +288,18 @@ impl Follower {
         }
     }
 
+    /// Ends the open record, if there is one. `next_node` is the node on which the service works
+    /// again.
     fn close(&mut self, moment: &Moment<'_>, records: &mut Records, next_node: Option<NodeId>) {
         let Some(open) = open_record(records) else { return };
+        // The beginning is computed anew from the monotonic clock, in case the wall clock was set.
         if let Some((_, began_at)) = self.began.take().filter(|(number, _)| *number == open.number)
         {
             open.since = moment.seen.wall_ns(began_at);
         }
         open.until = Some(moment.now().max(open.since));
         open.next_node = next_node;
+        // The record is only as reliable as the less reliable of its two ends.
         open.sight = open.sight.min(moment.sight);
         // If no alert is configured, the outage counts as reported. Otherwise an alert that is
         // configured later would report all past outages.

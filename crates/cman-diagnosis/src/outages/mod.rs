@@ -3,8 +3,8 @@
 //!
 //! No node can be the only author, because the outage may be that node's death. So every node with
 //! quorum writes the records that it sees, and the nodes show each other what they have written.
-//! The outages of a service are numbered, which tells two versions of one outage from two outages.
-//! Of two versions, every node keeps the same one, so all logs become equal.
+//! The outages of a service are numbered, so two records with the same number are two *versions* of
+//! one outage. Of two versions, every node keeps the same one, so all logs become equal.
 //!
 //! | module | content |
 //! |---|---|
@@ -33,7 +33,8 @@ const PER_SERVICE_MAX: usize = 100;
 const PER_SERVICE_MIN: usize = 2;
 /// A service may be added again under its name, so the records of the latest removed ones stay.
 const REMOVED_SERVICES_MAX: usize = 5;
-/// An announcement has room for so many bytes of records.
+/// A node sends its records to the others in its *announcement*, one page of about this size at a
+/// time.
 const PAGE_BYTES: usize = 2000;
 
 /// The records of one service, by their numbers.
@@ -172,8 +173,11 @@ impl OutageLog {
         is_syncing: bool,
     ) -> Vec<InterruptionEvent> {
         if !seen.status.quorate {
+            // `min` keeps the worse evidence: a daemon that has had no quorum since its start stays
+            // at `AfterRestart`.
             self.sight = self.sight.min(Sight::AfterQuorumLoss);
-            // Right after a boot, a lost node proves no failure, because a node that has stopped
+
+            // Right after a restart, a lost node proves no failure, because a node that has stopped
             // cleanly may be stored as lost.
             self.was_quorum_lost_by_failure |= self.sight == Sight::AfterQuorumLoss
                 && seen.status.fencing.with(Standing::Lost).next().is_some();
@@ -194,7 +198,7 @@ impl OutageLog {
             was_quorum_lost_by_failure: core::mem::take(&mut self.was_quorum_lost_by_failure),
         };
         let service_count = (configured.len() + removed.len()).max(1);
-        let kept = (TOTAL_MAX / service_count).clamp(PER_SERVICE_MIN, PER_SERVICE_MAX);
+        let records_max = (TOTAL_MAX / service_count).clamp(PER_SERVICE_MIN, PER_SERVICE_MAX);
 
         let mut events = Vec::new();
         for service in
@@ -208,7 +212,7 @@ impl OutageLog {
             if records.values().next_back() != latest.as_ref() {
                 self.next_page = 0;
             }
-            while records.len() > kept {
+            while records.len() > records_max {
                 records.pop_first();
             }
         }
@@ -271,6 +275,7 @@ impl OutageLog {
             return SharedOutages { digest, page: Vec::new() };
         }
 
+        // Open records come first, and then those that have ended last.
         records.sort_by_key(|record| Reverse(record.until.unwrap_or(u64::MAX)));
         let mut pages = BTreeMap::<usize, Vec<_>>::new();
         let mut bytes = 0;
@@ -292,8 +297,10 @@ fn insert(records: &mut Records, mut record: ServiceOutage) {
         record.is_reported = is_reported;
 
         // A closed version is better than an open one, and an observed one is better than an
-        // inferred one. Each version spans from the last sign of health that its author knows to
-        // the next one. So it contains the real outage, and the shortest is the most accurate.
+        // inferred one. By kind, a failure beats a stop, which beats a planned interruption. Each
+        // version spans from the last sign of health that its author knows to the next one. So it
+        // contains the real outage, and the shortest is the most accurate. The last two criteria
+        // only break ties, so that all nodes choose alike.
         let quality = |version: &ServiceOutage| {
             let ServiceOutage { until, sight, kind, since, .. } = *version;
             (until.is_some(), sight, kind, Reverse(version.length()), since, version.clone())

@@ -7,6 +7,7 @@ use super::*;
 use cman_ipc::outages::OutageKind;
 use cman_types::NodeId;
 
+/// A version of outage 7 of `db`. `until` is `None` while the record is open.
 fn version(since: u64, until: Option<u64>, sight: Sight) -> ServiceOutage {
     ServiceOutage {
         service: "db".to_owned(),
@@ -29,10 +30,14 @@ fn version(since: u64, until: Option<u64>, sight: Sight) -> ServiceOutage {
 fn the_best_version_wins_in_any_order_and_stays_reported() {
     let best = version(10, Some(20), Sight::Direct);
     let mut versions = [
+        // Still open.
         version(11, None, Sight::Direct),
         best.clone(),
+        // Longer.
         version(9, Some(21), Sight::Direct),
+        // Inferred, and the only one that was reported.
         ServiceOutage { is_reported: true, ..version(1, Some(900), Sight::AfterRestart) },
+        // Shorter, but inferred.
         version(12, Some(19), Sight::AfterQuorumLoss),
     ];
 
@@ -50,6 +55,7 @@ fn the_best_version_wins_in_any_order_and_stays_reported() {
 /// A new release has to read the file that an earlier one has written (OU-05).
 #[test]
 fn the_stored_form_does_not_change() {
+    // The record that is expected below, and then the node on which `db` was last seen running.
     let stored =
         b"\x01\x02db\x07\x02\x0a\x01\x14\x01\x01\x02n1\x00\x05crash\x02\x00\x01\x02db\x02\x09\x08";
     let log = OutageLog::restore(stored, 0).unwrap();

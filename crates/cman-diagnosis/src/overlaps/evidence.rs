@@ -24,7 +24,6 @@ use cman_witness_log::FencedNodes;
 /// What a node knows about itself at that moment.
 #[derive(Debug)]
 pub struct Evidence<'a> {
-    /// The node.
     pub own: NodeId,
     /// The configuration in force.
     pub config: &'a Config,
@@ -43,14 +42,15 @@ pub struct Findings {
     pub notice: Option<FencedNotice>,
     /// The daemon adds these to its log of overlaps.
     pub overlaps: Vec<Overlap>,
-    /// The guard also protects programs that are not services. If one of them is still running, the
-    /// daemon adds this overlap with the name of the program. `None` if this machine cannot have
-    /// reached the storage.
+    /// The *guard*, which stops the work of a node without quorum, also protects programs that are
+    /// not services. If one of them is still running, the daemon adds this overlap with the name of
+    /// the program. `None` if this machine cannot have reached the storage.
     pub program_overlap: Option<Overlap>,
 }
 
 impl Evidence<'_> {
-    /// Judges a merge with members that have had quorum without this node.
+    /// Judges a merge with members that have had quorum without this node. `news` has this node's
+    /// last contact with them, its last fencing, and the locks that they have granted.
     #[must_use]
     pub fn judge_return(&self, news: &Return) -> Findings {
         let notice = news.contact.notice(news.epoch);
@@ -61,7 +61,9 @@ impl Evidence<'_> {
         // could seem to have ended after the takeover.
         for run in self.runs.iter().filter(|run| run.has_outlasted(news.contact.at)) {
             let grant = news.grants.iter().find(|grant| overlaps(run, grant));
-            // The successor may be absent now, and then no member reports its grant.
+            // The successor may be absent now, and then no member reports its grant. So a run also
+            // counts as taken over if it is still going on although this node was counted as
+            // fenced.
             if grant.is_some() || (news.has_outlived_fencing && run.is_replaced(notice)) {
                 taken_over.push((run, grant.map(|grant| grant.node)));
             }
@@ -74,6 +76,8 @@ impl Evidence<'_> {
 
         let record = news.last_fencing.as_ref();
         let fenced_at = record.map_or(self.wall_seconds, |record| record.at);
+        // A node that was cut off from its storage cannot have damaged any data. It needs no record
+        // of an overlap, but still has to end its work.
         let findings = if record.is_some_and(|record| self.was_fenced_at_storage(record)) {
             Findings::default()
         } else {
@@ -97,15 +101,17 @@ impl Evidence<'_> {
         }
         let notice = contact.notice(fenced.epoch);
 
-        // The record does not say who has started a service. In a pair there is only one choice.
+        // The record does not say who has started a service. If only one member has the vote, that
+        // member must be the successor.
         let successor = if members.len() == 1 { members.iter().next() } else { None };
         let replaced = self.runs.iter().filter(|run| run.is_replaced(notice));
         let taken_over: Vec<_> = replaced.map(|run| (run, successor)).collect();
         let findings = self.findings(&taken_over, notice, fenced.at);
 
-        // This node has not been in the view of the record. If its clock is behind, it may later
-        // issue tokens below those of that view. The notice must not end such future runs, so it
-        // covers only the runs so far.
+        // The notice would end all work whose token is from before the view of the record. But this
+        // node has not been in that view. If its clock is behind, its own next views may have lower
+        // epochs, and so lower tokens. The notice must not end those future runs, so it covers only
+        // the runs so far.
         let next_token = self.runs.iter().map(|run| run.token + 1).max().unwrap_or_default();
         let first_valid_token = notice.first_valid_token.min(next_token);
         Findings { notice: Some(FencedNotice { first_valid_token, ..notice }), ..findings }
@@ -119,6 +125,8 @@ impl Evidence<'_> {
         notice: FencedNotice,
         fenced_at: u64,
     ) -> Findings {
+        // The daemon fills in the name of a program. The overlaps of services are derived from this
+        // one.
         let program_overlap = Overlap {
             name: String::new(),
             token: notice.first_valid_token,

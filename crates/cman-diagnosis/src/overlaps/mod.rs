@@ -2,9 +2,9 @@
 //! (OU-07).
 //!
 //! Such an *overlap* can destroy the data on a shared disk, and nothing else shows that: the
-//! successor works from its memory, and may seem healthy for days. Only the old node can find the
-//! overlap, and its watchdog resets it a few seconds later. So every node stores all overlaps, and
-//! the nodes show each other what they have.
+//! successor works from its memory, and may seem healthy for days. Only the *old node*, which the
+//! others had counted as fenced, can find the overlap, and its watchdog resets it a few seconds
+//! later. So every node stores all overlaps, and the nodes show each other what they have.
 //!
 //! A cleared overlap is kept too. Otherwise a node that was off at the time would bring it back.
 
@@ -23,7 +23,7 @@ use std::{cmp::min_by_key, collections::BTreeMap};
 
 /// The log keeps the overlaps of this many services and programs.
 const RECORDS_MAX: usize = 512;
-/// An announcement has room for this many.
+/// A node sends its records to the others in its *announcement*, one page of this many at a time.
 const PAGE_RECORDS: usize = 8;
 
 /// One service or protected program has kept running on a node that counted as fenced.
@@ -31,8 +31,9 @@ const PAGE_RECORDS: usize = 8;
 pub struct Overlap {
     /// The name of the service or of the program.
     pub name: String,
-    /// Orders the overlaps of one service. It is the first fencing token of the view from which the
-    /// old node has learnt of its fencing, so a later overlap has a greater one.
+    /// Orders the overlaps of one service. Fencing tokens grow with each change of the members.
+    /// This is the first token of the membership from which the old node has learnt of its fencing,
+    /// so a later overlap has a greater one.
     pub token: u64,
     /// Whether an operator has cleared the alarm.
     pub is_cleared: bool,
@@ -141,6 +142,7 @@ impl OverlapLog {
         }
 
         let mut records: Vec<_> = self.records.values().cloned().collect();
+        // The overlaps that still raise an alarm are sent first.
         records.sort_by_key(|record| record.is_cleared);
         let page_number = self.next_page % records.len().div_ceil(PAGE_RECORDS);
         self.next_page += 1;
@@ -167,6 +169,7 @@ impl Overlap {
         }
         // The alarm keeps its first time, because the operator needs a backup from before that.
         let token = self.token.max(other.token);
+        // The fields after `at` only break ties, in favour of a record that names the successor.
         let first = min_by_key(self, other, |record| {
             (record.at, record.old_node, record.successor.is_none(), record.successor)
         });

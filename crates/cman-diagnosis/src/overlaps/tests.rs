@@ -23,6 +23,11 @@ const OLD_TOKEN: u64 = 5 << 20;
 const NEW_TOKEN: u64 = 6 << 20;
 const MERGE_TOKEN: u64 = 7 << 20;
 
+/// A second on the clock of n1 that precedes the end of every run in these tests.
+const EARLY_TAKEOVER: u64 = 60;
+/// The end of a run that has not ended.
+const STILL_RUNNING: Option<u64> = None;
+
 fn node(id: u32) -> NodeId {
     NodeId::new(id).unwrap()
 }
@@ -31,7 +36,8 @@ fn at(seconds: u64) -> Instant {
     Instant::ZERO + Duration::from_secs(seconds)
 }
 
-/// Two nodes that are fenced at the storage, by their hypervisor, or by their watchdogs.
+/// Two nodes that are fenced at the storage (`fence_scsi`), by their hypervisor (`fence_virsh`), or
+/// by their watchdogs (`fence_cman`).
 fn cluster() -> Parsed {
     let fencing = r#"<fence><method name="a"><device name="disk"/></method>
         <method name="host"><device name="host"/></method>
@@ -88,7 +94,8 @@ fn overlap() -> Overlap {
     }
 }
 
-/// OU-07
+/// The last contact is at second 100. A paused clock stands still, so by the clock of n1, a
+/// takeover during the pause can seem to precede that contact (OU-07).
 #[test]
 fn only_a_run_that_has_outlasted_both_the_last_contact_and_the_takeover_is_an_overlap() {
     let overlaps = |ended_at, taken_over_at| {
@@ -96,25 +103,29 @@ fn only_a_run_that_has_outlasted_both_the_last_contact_and_the_takeover_is_an_ov
         judge(ended_at, |evidence| evidence.judge_return(&news)).overlaps
     };
 
-    assert_eq!(overlaps(None, 60), [overlap()], "it is still running");
-    assert_eq!(overlaps(Some(106), 60), [overlap()], "it was stopped after the pause");
+    // The arguments are the seconds at which the run has ended, and at which n2 has taken over.
+    assert_eq!(overlaps(STILL_RUNNING, EARLY_TAKEOVER), [overlap()], "it is still running");
+    assert_eq!(overlaps(Some(106), EARLY_TAKEOVER), [overlap()], "it was stopped after the pause");
     assert_eq!(overlaps(Some(106), 114), [], "an ordinary failover");
-    assert_eq!(overlaps(Some(90), 60), [], "the node was paused as a standby");
+    assert_eq!(overlaps(Some(90), EARLY_TAKEOVER), [], "the node was paused as a standby");
 }
 
-/// FR-22
+/// Fencing at the storage has kept n1 from damaging the data (FR-22).
 #[test]
 fn a_node_that_was_cut_off_from_its_storage_ends_its_work_without_an_alarm() {
-    let findings = judge(None, |evidence| evidence.judge_return(&merge_after("fence_scsi", 60)));
+    let findings = judge(STILL_RUNNING, |evidence| {
+        evidence.judge_return(&merge_after("fence_scsi", EARLY_TAKEOVER))
+    });
     assert!(findings.notice.is_some_and(|notice| notice.covers(OLD_TOKEN)));
     assert_eq!((findings.overlaps, findings.program_overlap), (Vec::new(), None));
 }
 
-/// FR-22
+/// The daemon has restarted since the fencing. It needs a notice only if `db` is still running
+/// (FR-22).
 #[test]
 fn a_restarted_daemon_ends_a_service_that_has_been_taken_over() {
-    let news = Return { has_outlived_fencing: false, ..merge_after("fence_cman", 60) };
-    assert!(judge(None, |evidence| evidence.judge_return(&news)).notice.is_some());
+    let news = Return { has_outlived_fencing: false, ..merge_after("fence_cman", EARLY_TAKEOVER) };
+    assert!(judge(STILL_RUNNING, |evidence| evidence.judge_return(&news)).notice.is_some());
     assert_eq!(judge(Some(90), |evidence| evidence.judge_return(&news)).notice, None);
 }
 
@@ -125,7 +136,7 @@ fn a_record_of_the_witness_counts_only_if_it_is_newer_than_the_last_contact() {
     let findings = |epoch| {
         let fenced = FencedNodes { nodes: NodeSet::from_iter([node(1)]), epoch, at: NOON };
         let members = NodeSet::from_iter([node(2)]);
-        judge(None, |evidence| evidence.judge_witness(contact(), &fenced, &members))
+        judge(STILL_RUNNING, |evidence| evidence.judge_witness(contact(), &fenced, &members))
     };
     assert_eq!(findings(Epoch(6)).overlaps, [Overlap { token: NEW_TOKEN, ..overlap() }]);
     assert_eq!(findings(Epoch(4)), Findings::default());
@@ -136,7 +147,7 @@ fn a_record_of_the_witness_counts_only_if_it_is_newer_than_the_last_contact() {
     assert!(!notice.covers(NEW_TOKEN), "a node whose clock is behind kills its next run");
 }
 
-/// OU-07
+/// The alarm also tells the operator how to save the data (OU-07).
 #[test]
 fn the_alarm_names_the_service_both_nodes_and_the_time() {
     assert_eq!(
@@ -149,7 +160,7 @@ fn the_alarm_names_the_service_both_nodes_and_the_time() {
     );
 }
 
-/// OU-07
+/// A node that was off may bring the cleared overlap back, even after a restart (OU-07).
 #[test]
 fn a_cleared_alarm_returns_only_with_a_later_overlap() {
     let config = cluster().config;
@@ -165,7 +176,7 @@ fn a_cleared_alarm_returns_only_with_a_later_overlap() {
     assert_eq!(log.alarms(&config).len(), 1);
 }
 
-/// OU-07
+/// The operator needs a backup from before the first overlap (OU-07).
 #[test]
 fn an_open_alarm_keeps_the_time_of_the_first_overlap() {
     let second = Overlap { token: MERGE_TOKEN + 1, at: NOON + 60, old_node: 2, ..overlap() };
@@ -179,22 +190,24 @@ fn an_open_alarm_keeps_the_time_of_the_first_overlap() {
     }
 }
 
-/// OU-07
+/// No member reports a grant of the lock, so the successor is unknown (OU-07).
 #[test]
 fn a_service_that_has_outlived_a_fencing_is_reported_even_if_its_successor_is_absent() {
-    let news = Return { grants: Vec::new(), ..merge_after("fence_cman", 60) };
-    let findings = judge(None, |evidence| evidence.judge_return(&news));
+    let news = Return { grants: Vec::new(), ..merge_after("fence_cman", EARLY_TAKEOVER) };
+    let findings = judge(STILL_RUNNING, |evidence| evidence.judge_return(&news));
     assert_eq!(findings.overlaps, [Overlap { successor: None, ..overlap() }]);
 }
 
-/// OU-07
+/// n1 has a method that fences at the storage, but another method was used (OU-07).
 #[test]
 fn a_node_on_a_san_is_reported_if_its_hypervisor_has_failed_to_switch_it_off() {
-    let findings = judge(None, |evidence| evidence.judge_return(&merge_after("fence_virsh", 60)));
+    let findings = judge(STILL_RUNNING, |evidence| {
+        evidence.judge_return(&merge_after("fence_virsh", EARLY_TAKEOVER))
+    });
     assert_eq!(findings.overlaps, [overlap()]);
 }
 
-/// OU-07
+/// 20 records fill three pages of eight (OU-07).
 #[test]
 fn pages_carry_a_long_log_to_another_node_and_then_stop() {
     let mut sender = OverlapLog::default();
@@ -202,6 +215,7 @@ fn pages_carry_a_long_log_to_another_node_and_then_stop() {
 
     let mut receiver = OverlapLog::default();
     for _ in 0..3 {
+        // `None`: the receiver has announced no digest yet.
         receiver.merge(sender.share(&[None]).unwrap().page);
     }
     assert_eq!(receiver.stored(), sender.stored());

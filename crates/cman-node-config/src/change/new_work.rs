@@ -55,8 +55,9 @@ fn check_members(
         if report.service() == service.name {
             continue;
         }
-        // The holder's work is unknown if its service has since been removed or redefined, or if
-        // the work was started before the holder's daemon restarted.
+        // The holder's work is unknown if its service has since been removed (no `definition`) or
+        // changed (`redefined`), or if the work was started before the holder's daemon restarted
+        // (`is_inherited`).
         let definition = old.services.iter().find(|other| other.name == report.service());
         let may_run_the_work = definition.is_none_or(|other| may_pass_work(other, service, new))
             || holders.redefined.contains(&holder.token)
@@ -77,7 +78,7 @@ fn may_pass_work(from: &ServiceConfig, to: &ServiceConfig, new: &Config) -> bool
 
     // Different steps can be the same work under another name. For example, a unit, a mount and an
     // agent can all mount the same disk. So a step that `from` gives up may be any step of `to`,
-    // unless both steps are units.
+    // unless both steps are systemd units. Those were already compared by name above.
     let from_later = new.services.iter().find(|service| service.name == from.name);
     let mut given_up =
         from.steps.iter().filter(|step| from_later.is_none_or(|later| !later.steps.contains(step)));
@@ -98,10 +99,12 @@ fn check_absent(
     let (_, is_two_node) = old.quorum_rule();
     let has_steps = !service.steps.is_empty();
     let suspects = if has_steps && service.fencing {
+        // Any absent node that is not fenced may be running the steps.
         &holders.unfenced
     } else if has_steps || is_two_node {
-        // A service without fencing would not wait for a node that ran the same steps with fencing.
-        // With `two_node`, an absent node may have quorum, and so may even keep its addresses.
+        // These absent nodes may be running a service with fencing, which could have the same
+        // steps. A service without fencing would start without waiting for them. With `two_node`,
+        // an absent node may have quorum, and so may even keep its addresses.
         &holders.possible_writers
     } else {
         return Ok(());

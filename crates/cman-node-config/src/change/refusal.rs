@@ -11,7 +11,7 @@ pub enum Refusal {
          change"
     )]
     OtherCluster { found: String, expected: String },
-    /// The witness, which breaks ties, cannot be changed like this in one step.
+    /// The change of the witness, which breaks ties, is not safe in one step. The text says why.
     #[error("{0}")]
     OtherDecidingVote(&'static str),
     /// A maintenance would lengthen the timeouts of a cluster that has a quorum device.

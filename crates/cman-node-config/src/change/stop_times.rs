@@ -49,7 +49,8 @@ fn find_running_unit(
     }
 
     // An absent node may be running the unit until it has been gone for the full wait. The node
-    // that left last decides.
+    // that left last decides. `unlisted` has the absent nodes, each with the time for which it has
+    // certainly had no permission to act.
     let absent = holders.unlisted.iter().filter(|(node, _)| is_wait_shortened(*node));
     let &(node, absent_for) = absent.min_by_key(|(_, absent_for)| *absent_for)?;
     let remaining = StopTime(service.stop_time).wait().checked_sub(absent_for)?;

@@ -9,6 +9,9 @@ use cman_types::NodeId;
 use cman_types::lock::{LockKind, LockName, LockTerms};
 use core::time::Duration;
 
+/// The fencing token of the lock that n2 holds. It identifies that grant of the lock.
+const HELD_TOKEN: u64 = 1;
+
 fn n2() -> NodeId {
     NodeId::new(2).unwrap()
 }
@@ -51,11 +54,11 @@ fn app_held() -> ServiceHolders {
 fn app_held_with_note(note: &str) -> ServiceHolders {
     let name = LockName::of_service("app").unwrap();
     let terms = LockTerms { note: note.to_owned(), ..LockTerms::new(name) };
-    let listed = vec![ListedLock { node: n2(), terms, token: Some(1), hindrance: None }];
+    let listed = vec![ListedLock { node: n2(), terms, token: Some(HELD_TOKEN), hindrance: None }];
     ServiceHolders { listed, ..ServiceHolders::default() }
 }
 
-/// n2 has been absent for this long, and does not have to be fenced.
+/// n2 has been absent for this long, and is fenced or needs no fencing.
 fn absent_for(seconds: u64) -> ServiceHolders {
     let unlisted = vec![(n2(), Duration::from_secs(seconds))];
     ServiceHolders { unlisted, ..ServiceHolders::default() }
@@ -82,14 +85,19 @@ fn a_node_adopts_a_configuration_that_it_would_refuse_as_a_proposal() {
 /// started with a long stop time relies on that wait (LK-13).
 #[test]
 fn a_wait_is_shortened_only_when_no_unit_needs_it() {
-    let app =
-        |n2, more| config_with_n2(n2, &[&format!("name='app' unit='app' fencing='off' {more}")]);
+    let app = |n2_attributes, app_attributes| {
+        config_with_n2(
+            n2_attributes,
+            &[&format!("name='app' unit='app' fencing='off' {app_attributes}")],
+        )
+    };
     let slow = app("", "stop_time='60'");
     let slow_disabled = app("", "stop_time='60' enabled='0'");
     let slow_without_n2 = app("votes_only='1'", "stop_time='60'");
     let fast = app("", "");
     let removed = config(&[]);
 
+    // An enabled service could start at any moment, even if no node holds it now.
     assert!(refusal(&slow, &fast, &ServiceHolders::default()).contains("cman service stop app"));
 
     // These changes shorten the wait for n2. With its margins, that wait is between 61 and 62 s.
@@ -142,8 +150,8 @@ fn a_former_unit_is_not_reused_while_the_holder_may_still_run_it() {
     let old = config(&[changed]);
     let new = config(&[changed, RENAMED]);
 
-    // n2 got its lock, whose token is 1, before `app` was changed.
-    let redefined = ServiceHolders { redefined: vec![1], ..app_held() };
+    // n2 got its lock before `app` was changed.
+    let redefined = ServiceHolders { redefined: vec![HELD_TOKEN], ..app_held() };
     // Token 0 means that a restarted daemon holds the lock for a unit that it did not start.
     let mut inherited = app_held_with_note("stopping: its daemon has ended");
     inherited.listed[0].token = Some(0);
@@ -151,10 +159,11 @@ fn a_former_unit_is_not_reused_while_the_holder_may_still_run_it() {
         assert!(refusal(&old, &new, &holders).contains("app still stops on n2"));
     }
 
+    // n2 got its lock after the change, so it is running the unit `other`.
     assert_eq!(refusal(&old, &new, &app_held()), "");
 }
 
-/// LK-15
+/// The two services have different units, so they cannot get in each other's way (LK-15).
 #[test]
 fn a_service_can_be_added_while_an_unrelated_one_is_stopping() {
     for app in [APP, "name='app' unit='app' enabled='0'"] {
@@ -204,7 +213,8 @@ fn a_node_is_not_dropped_while_it_may_run_a_unit_with_fencing() {
     let old = config(&[APP]);
     let n2_only_votes = config_with_n2("votes_only='1'", &[APP]);
     let mut n2_removed = old.clone();
-    n2_removed.nodes.remove(1);
+    let n2_index = 1;
+    n2_removed.nodes.remove(n2_index);
     let mut held = app_held();
     held.listed[0].terms.kind = LockKind::FencedUnit;
 
@@ -215,7 +225,7 @@ fn a_node_is_not_dropped_while_it_may_run_a_unit_with_fencing() {
     }
 }
 
-/// CF-12
+/// A configuration that already has such a unit may keep it (CF-12).
 #[test]
 fn no_change_adds_a_unit_of_cman() {
     let own = config(&["name='a' unit='cman-witness'"]);
@@ -278,7 +288,8 @@ fn a_discarded_copy_is_trusted_again_only_when_it_is_in_sync() {
         check_change(&db("nodes='n1,n2' discarded_copy='n2'"), new, arrival)
     };
 
-    // While n2 reports nothing, the attribute can only move to n1, or go together with n2.
+    // While n2 reports nothing, the attribute can only move to n1, or be dropped when n2 is removed
+    // from the service's nodes.
     let trusted = db("nodes='n1,n2'");
     let no_reports = ServiceHolders::default();
     assert!(matches!(check(&trusted, &no_reports), Err(Refusal::DiscardedCopy { .. })));

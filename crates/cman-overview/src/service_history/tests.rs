@@ -69,10 +69,12 @@ fn lines<const N: usize>(events: [(u64, u32, Event); N]) -> Vec<String> {
 
 #[test]
 fn an_outage_counts_from_the_failure_even_if_the_survivor_lost_quorum() {
+    // Each row has the second, the node that has recorded the event, and the event.
     let lines = lines([
         (0, 2, runs_on(1)),
         (9, 2, quorum(false)),
         (10, 2, quorum(true)),
+        // The failure was 1.9 s before this event, at second 8.1.
         (10, 2, failed_on(1, 1900)),
         (11, 2, change(ServiceState::Down, None)),
         (18, 2, runs_on(2)),
@@ -97,12 +99,15 @@ fn neither_a_move_nor_a_restart_in_place_is_a_failover() {
 
 #[test]
 fn there_is_a_gap_only_while_no_recorder_has_quorum() {
+    // n1 is the only recorder, and loses quorum.
     let cut_off = lines([(0, 1, runs_on(2)), (5, 1, quorum(false)), (9, 1, runs_on(2))]);
     assert_eq!(cut_off, ["ran on n2 for 5 s", "not recorded for 4 s", "running on n2"]);
 
+    // n2 still has quorum, and would have recorded a change.
     let watched = lines([(0, 1, runs_on(2)), (0, 2, runs_on(2)), (5, 1, quorum(false))]);
     assert_eq!(watched, ["running on n2"]);
 
+    // Quorum returns, and no change of the service follows.
     let unchanged = lines([(0, 1, runs_on(2)), (5, 1, quorum(false)), (6, 1, quorum(true))]);
     assert_eq!(unchanged, ["running on n2"]);
 }
@@ -128,6 +133,7 @@ fn failover_from_n1() -> ServiceOutage {
 fn a_node_without_quorum_does_not_claim_that_the_last_run_goes_on() {
     let mut history = ServiceHistory { service: "db".to_owned(), periods: Vec::new() };
     history.begin(0, Condition::Running, Some(id(1)), None);
+    // The node loses quorum at second 9, which is 6 s after the service has come up on n2.
     history.begin(9 * SECOND, Condition::Unknown, None, None);
     let history = history.with_outages(&[failover_from_n1()]);
 

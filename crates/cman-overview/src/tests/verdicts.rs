@@ -23,6 +23,9 @@ use serde_json::{Value, json};
 /// A fence method, for the configuration of a node.
 const METHOD: &str = "<fence><method><device name='d'/></method></fence>";
 
+/// The number of absent nodes with which n1 is alone, and has no quorum.
+const BOTH_OTHERS_ABSENT: u32 = 2;
+
 /// How n2 is configured.
 #[derive(Clone, Copy)]
 enum N2 {
@@ -50,11 +53,15 @@ fn with_web(nodes: &str, n2: N2) -> Overview {
     let config = &parsed.config;
 
     let members: NodeSet = (1..=3).map(id).collect();
-    let majority = Majority::new(2, members.iter().map(|node| (node, 1)));
-    let mut facts = planned::redundancy(config, &parsed.fencing, &members, &[majority], 0);
+    let votes_needed = 2;
+    let majority = Majority::new(votes_needed, members.iter().map(|node| (node, 1)));
+    let device_votes = 0;
+    let mut facts =
+        planned::redundancy(config, &parsed.fencing, &members, &[majority], device_votes);
     facts.services[0].holder = Some(id(1));
 
-    let mut overview = overview(0, NodeState::Dead);
+    let absent_nodes = 0;
+    let mut overview = overview(absent_nodes, NodeState::Dead);
     let n2 = &config.nodes[1];
     let obstacle = config.services[0].obstacle(n2, &parsed.fencing).map(String::from);
     let obstacle =
@@ -136,6 +143,8 @@ fn a_service_that_should_run_and_does_not_is_critical() {
         (ServiceState::Stopped, Health::Warning),
     ] {
         let mut overview = healthy();
+        // An unrelated warning, which must not hide the service. It is the only problem if the
+        // operator has stopped the service.
         overview.diagnosis.problems.push(Problem::new(ProblemCode::NoRealtime, "slow"));
         overview.managed_services[0].state = state;
         overview.managed_services[0].node = None;
@@ -171,6 +180,8 @@ fn a_start_after_a_failure_is_critical_and_names_the_failure() {
     let mut overview = drained();
     overview.managed_services[0].state = ServiceState::Starting;
     assert_eq!(overview.verdict().health, Health::Warning);
+
+    // An obstacle that the operator has not caused shows that the service has failed on n2.
     overview.managed_services[0].obstacles =
         vec![ServiceObstacle { node: id(2), text: "the check failed".into(), is_intended: false }];
     let line = overview.verdict().line();
@@ -188,7 +199,7 @@ fn a_service_whose_last_node_is_drained_advises_to_resume_that_node() {
 
 #[test]
 fn the_headline_without_quorum_names_the_cause_and_the_command() {
-    let mut alone = overview(2, NodeState::NeverSeen);
+    let mut alone = overview(BOTH_OTHERS_ABSENT, NodeState::NeverSeen);
     assert!(alone.verdict().summary().starts_with("NO QUORUM: alpha: n1 has found no other node"));
 
     alone.diagnosis.problems.push(Problem::new(ProblemCode::WitnessDenied, "403").on(id(1)));
@@ -318,6 +329,7 @@ fn a_failover_has_its_time_in_the_text_and_in_the_json() {
         );
     }
     let text = text(&overview, None);
+    // The table of services directly follows the headline and an empty line.
     assert!(text.lines().nth(2).unwrap().starts_with("  SERVICE"), "{text}");
 }
 
@@ -375,16 +387,18 @@ fn a_unit_that_starts_nowhere_needs_attention_and_shows_its_log() {
     assert!(text.contains("This needs your attention.\n    log on n2: disk full\n"), "{text}");
 }
 
+/// `confirm-off` declares the absent nodes off, and is advised only if nothing else brings quorum.
 #[test]
 fn a_node_that_will_get_quorum_is_not_advised_to_confirm_anything() {
-    let mut alone = overview(2, NodeState::Dead);
+    let mut alone = overview(BOTH_OTHERS_ABSENT, NodeState::Dead);
     alone.forecast.quorum = Outlook::Ends;
     assert!(!json_of(&alone).to_string().contains("confirm-off"));
 }
 
+/// With another encryption key, the others may well be running, so declaring them off is unsafe.
 #[test]
 fn a_node_with_an_old_key_is_told_about_the_key_first_and_not_to_confirm_anything() {
-    let mut alone = overview(2, NodeState::Dead);
+    let mut alone = overview(BOTH_OTHERS_ABSENT, NodeState::Dead);
     for code in [ProblemCode::WitnessBehind, ProblemCode::WrongKey] {
         alone.diagnosis.problems.push(Problem::new(code, "details").on(Some(id(1))));
     }
@@ -397,7 +411,7 @@ fn a_node_with_an_old_key_is_told_about_the_key_first_and_not_to_confirm_anythin
 
 #[test]
 fn a_node_that_is_both_late_and_absent_is_named_once() {
-    let mut pair = overview(2, NodeState::Dead);
+    let mut pair = overview(BOTH_OTHERS_ABSENT, NodeState::Dead);
     pair.status.quorum.quorate = true;
     pair.diagnosis.problems.push(Problem::new(ProblemCode::NodeLate, "late").on(Some(id(2))));
 

@@ -38,7 +38,7 @@ impl Newcomers {
 pub struct PlannedWork {
     /// The nodes that are leaving, have left cleanly, or are still to be set up.
     pub stopped_nodes: NodeSet,
-    /// Whether a node is drained.
+    /// Whether an operator has drained a node, so that it runs no services.
     pub has_drained_node: bool,
     /// The services that have not failed. If one of them is not running, it is being added, moved,
     /// started or stopped on purpose.
@@ -71,8 +71,8 @@ impl PlannedWork {
         }
     }
 
-    /// Whether a maintenance covers the problem. It is not reported however long it lasts, because
-    /// a maintenance that does not end has an alarm of its own.
+    /// Whether a maintenance covers the problem. Such a problem is not reported however long it
+    /// lasts, because a maintenance that does not end has an alarm of its own.
     pub(crate) fn silences(&self, problem: &Problem) -> bool {
         use ProblemCode::*;
         let maintenance = self.maintenance.as_ref();
@@ -86,6 +86,7 @@ impl PlannedWork {
             ServiceChanging | ServiceUnhealthy => {
                 maintenance.is_some_and(|work| concerns(problem, &work.services))
             }
+            // The alarms about the maintenance itself and its longer timeouts.
             code => code.is_planned(),
         }
     }
@@ -98,6 +99,7 @@ impl PlannedWork {
             ServiceChanging | ServiceDown => concerns(problem, &self.changing_services),
             NoStandby => self.has_drained_node || !self.stopped_nodes.is_empty(),
             NotFenceable => !self.stopped_nodes.is_empty(),
+            // The node has left by itself, because of a fault.
             NodeWithdrew => false,
             // These are expected after the end of a maintenance, or the addition of a witness.
             VoteDelayed | WitnessTrial | WitnessVoteNew => true,
@@ -134,7 +136,7 @@ mod tests {
         }
     }
 
-    /// AL-05
+    /// Each call lists the states of n1, n2 and, once it is configured, n3 (AL-05).
     #[test]
     fn an_added_node_is_a_newcomer_until_it_has_joined() {
         let mut newcomers = Newcomers::default();
@@ -150,7 +152,7 @@ mod tests {
         assert_eq!(among(&[Member, NeverSeen, NeverSeen]), [3]);
         assert_eq!(among(&[Member, NeverSeen, Member]), NO_NODES);
 
-        // A restarted daemon has not seen n3, but that does not make n3 new again.
+        // The daemon restarts, and reports n3 as never seen, but that does not make n3 new again.
         assert_eq!(among(&[Member, NeverSeen, NeverSeen]), NO_NODES);
     }
 }

@@ -4,10 +4,9 @@
 //! so. The nodes therefore publish *notices*: an offer to be the sender, a failure of the command,
 //! or a message about a test of the command.
 //!
-//! A notice travels as a lock request that can never win, like the questions that commands ask
-//! about services (KP-16). All members list such requests in the same order, and a request vanishes
-//! with its process or its node. Unlike a lock that is held, it needs no fencing, and delays
-//! neither a drain nor a shutdown.
+//! A notice travels as a request for a cluster-wide lock that is never granted (KP-16). All members
+//! list such requests in the same order, and a request vanishes with its process or its node.
+//! Unlike a lock that is held, it needs no fencing, and delays neither a drain nor a shutdown.
 
 use cman_config::Config;
 use cman_ipc::{

@@ -4,8 +4,8 @@
 //! services, and then asks with [`Schedule::poll`] whether a message should be sent.
 //!
 //! A problem becomes *due*, which means that it justifies a message, when it has lasted for the
-//! configured `delay`, or keeps coming back. It takes longer if the operator's planned work
-//! explains it. The end of a reported problem becomes due too.
+//! configured `delay`, or keeps coming back. The delay is longer if the operator's planned work
+//! explains the problem. The end of a reported problem becomes due too.
 //!
 //! Messages are rate-limited, depending on what is due:
 //!
@@ -63,6 +63,7 @@ impl Key {
 struct Tracked {
     /// The problem as it was last seen.
     problem: Problem,
+    /// When its latest occurrence began.
     since: Instant,
     /// Since when no planned work has explained the problem; `None` while some does.
     unexplained_since: Option<Instant>,
@@ -139,6 +140,8 @@ impl Tracked {
         if self.problem.code == ProblemCode::ServiceOverlap {
             return true;
         }
+        // Planned work lengthens the delay of a warning, but not that of a critical problem. The
+        // normal delay applies from the moment at which the work stops explaining the problem.
         let planned_delay = if self.is_critical() { delay } else { delay.max(PLANNED_DELAY) };
         now.since(self.since) >= planned_delay
             || self.unexplained_since.is_some_and(|since| now.since(since) >= delay)
@@ -167,6 +170,7 @@ impl Tracked {
             None if self.problem.code == ProblemCode::ServiceChanging => {
                 self.is_due.then_some(Change::New)
             }
+            // A problem that planned work explains is left out until it is due.
             None => (self.is_due || self.unexplained_since.is_some()).then_some(Change::New),
         }
     }
@@ -217,7 +221,9 @@ pub struct Schedule {
     outages: Vec<ServiceOutage>,
     /// The latest message about an outage of each service, within [`PAUSE_MAX`].
     outage_sent_at: BTreeMap<String, Instant>,
+    /// Since when something has been due. [`COLLECT_TIME`] counts from here.
     due_since: Option<Instant>,
+    /// When the last message was delivered.
     sent_at: Option<Instant>,
     /// The time between messages that only contain repetitions.
     pause: Duration,
@@ -280,7 +286,8 @@ impl Schedule {
                     .iter()
                     .any(|problem| problem.code == code && problem.service == key.service)
             };
-            // A service that has only begun to start is no longer "down", but is not back yet.
+            // Two situations can hide a problem: the lack of quorum, and a start of its service. A
+            // starting service is no longer "down", but is not back yet.
             let may_continue = (lacks_quorum && tracked.is_reported)
                 || (tracked.is_reported_or_due() && service_has(ProblemCode::ServiceChanging));
 
@@ -303,13 +310,14 @@ impl Schedule {
     }
 
     /// Called while another node sends the alerts, so that this one owes no message. It still
-    /// remembers what would be a repetition. Otherwise a node that keeps losing quorum, and so
-    /// keeps becoming a sender, would send a message each time.
+    /// remembers what would be a repetition. A node without quorum sends its own alerts, so a node
+    /// that keeps losing quorum would otherwise send a message each time.
     pub fn stand_by(&mut self, now: Instant) {
         for tracked in self.problems.values_mut() {
             tracked.is_reported = false;
         }
         self.clear_due();
+        // With an empty list, all problems count as ended, and are forgotten after an hour.
         self.on_verdict(now, &[], &PlannedWork::default());
     }
 
@@ -337,6 +345,7 @@ impl Schedule {
     /// Records that the message of the last [`Self::poll`] was delivered. The caller has to mark
     /// the outages in it as reported.
     pub fn on_sent(&mut self, now: Instant) {
+        // News resets the pause, a repetition doubles it, and a mere reminder leaves it as it is.
         if self.has_news() {
             self.pause = PAUSE_MIN;
         } else if self.has_changes(now) {

@@ -24,6 +24,9 @@ use core::time::Duration;
 const HOUR: u64 = 3600;
 /// How often each node judges the cluster.
 const POLL_INTERVAL: u64 = 2;
+/// Just long enough for a problem to be reported: 30 s until it is due, 10 s in which further
+/// problems are collected, and one poll.
+const UNTIL_REPORTED: u64 = 42;
 const NO_MESSAGES: [&str; 0] = [];
 
 fn node_id(node: u32) -> NodeId {
@@ -38,7 +41,7 @@ fn db_problem_on(node: u32, code: ProblemCode) -> Problem {
     problem_on(node, code).of_service("db")
 }
 
-/// The lock request by which a node publishes a notice.
+/// The lock request by which a node publishes a *notice*: its offer, or a failure of its command.
 fn request(node: u32, notice: &Notice) -> ListedLock {
     let terms = LockMessage::Alert(notice.clone()).encode().unwrap();
     ListedLock { node: node_id(node), terms, token: None, hindrance: None }
@@ -58,7 +61,7 @@ struct Cluster {
     locks: Vec<ListedLock>,
     work: PlannedWork,
     without_quorum: Vec<u32>,
-    /// The nodes on which the command fails.
+    /// The nodes on which the alert command fails.
     failing_senders: Vec<u32>,
     inbox: Vec<Message>,
 }
@@ -138,7 +141,8 @@ impl Cluster {
         }
     }
 
-    /// Empties the inbox. Returns the sender and the content of each message.
+    /// Empties the inbox. Returns the sender and the content of each message. "2 moved" stands for
+    /// two outages that have ended.
     fn take_messages(&mut self) -> Vec<String> {
         let summary = |Message { sender, report, .. }| {
             let entries = report.problems.iter();
@@ -171,6 +175,7 @@ fn a_power_cut_with_ten_services_is_one_message_even_if_it_hits_the_sender() {
             cluster.fail_over(service);
         }
         cluster.run_for(HOUR, &[problem_on(victim, NodeAbsent)]);
+        // The ended outages are due at once, so the message does not wait for the delay of 30 s.
         assert!(cluster.inbox[0].second <= 30);
         assert_eq!(cluster.take_messages(), [format!("n{sender}: New NodeAbsent, 10 moved")]);
 
@@ -180,7 +185,7 @@ fn a_power_cut_with_ten_services_is_one_message_even_if_it_hits_the_sender() {
     }
 }
 
-/// AL-01, AL-03
+/// A problem is identified by its code, node and service, and not by its text (AL-01, AL-03).
 #[test]
 fn a_lasting_problem_is_reported_once_although_its_text_changes() {
     for code in [GuardMissing, WitnessUnreachable, FencerFailing, ServiceObstacle] {
@@ -197,7 +202,7 @@ fn a_lasting_problem_is_reported_once_although_its_text_changes() {
     }
 }
 
-/// AL-03
+/// `ServiceChanging` means that the service is starting (AL-03).
 #[test]
 fn an_outage_is_resolved_only_when_the_service_has_started() {
     let mut cluster = Cluster::new();
@@ -211,7 +216,7 @@ fn an_outage_is_resolved_only_when_the_service_has_started() {
     assert_eq!(cluster.take_messages(), ["n1: Resolved ServiceDown, Resolved ServiceChanging"]);
 }
 
-/// AL-03
+/// Each attempt to start a service hides some of its problems (AL-03).
 #[test]
 fn no_problem_of_a_service_is_resolved_while_the_service_is_down() {
     let mut cluster = Cluster::new();
@@ -228,7 +233,7 @@ fn no_problem_of_a_service_is_resolved_while_the_service_is_down() {
     assert_eq!(cluster.take_messages(), ["n1: Resolved ServiceDown, Resolved ServiceObstacle"]);
 }
 
-/// AL-05
+/// The operator needs no alert about the consequences of their own work (AL-05).
 #[test]
 fn a_rolling_restart_and_its_moves_are_not_reported() {
     let mut cluster = Cluster::new();
@@ -247,6 +252,7 @@ fn a_rolling_restart_and_its_moves_are_not_reported() {
 
         cluster.work.stopped_nodes = NodeSet::new();
         cluster.offer(node);
+        // The node is back, and has problems for a few seconds while its programs start.
         cluster.run_for(4, &[problem_on(node, GuardMissing), db_problem_on(2, NoStandby)]);
     }
 
@@ -269,7 +275,7 @@ fn planned_work_hides_neither_a_forgotten_node_nor_an_outage() {
     assert_eq!(cluster.take_messages(), ["n1: New NodeAbsent, Open ServiceDown"]);
 }
 
-/// AL-05
+/// The problems that a maintenance covers cause no message even after an hour (AL-05).
 #[test]
 fn a_maintenance_is_reported_only_when_it_is_overdue() {
     let mut cluster = Cluster::new();
@@ -285,7 +291,7 @@ fn a_maintenance_is_reported_only_when_it_is_overdue() {
     assert_eq!(cluster.take_messages(), ["n1: New MaintenanceOverdue"]);
 }
 
-/// AL-03
+/// The message comes from the record of the outage (AL-03).
 #[test]
 fn a_failover_is_reported_although_no_problem_remains() {
     let mut cluster = Cluster::new();
@@ -295,7 +301,7 @@ fn a_failover_is_reported_although_no_problem_remains() {
     assert_eq!(cluster.take_messages(), ["n1: 1 moved"]);
 }
 
-/// AL-01
+/// The problem names another node every 20 s, which is less than the delay (AL-01).
 #[test]
 fn a_service_that_fails_on_each_node_in_turn_has_one_outage() {
     let mut cluster = Cluster::new();
@@ -306,7 +312,7 @@ fn a_service_that_fails_on_each_node_in_turn_has_one_outage() {
     assert_eq!(cluster.take_messages(), ["n1: New ServiceDown"]);
 }
 
-/// AL-03, AL-04
+/// A link goes down and up, for each combination of these times in seconds (AL-03, AL-04).
 #[test]
 fn an_hour_of_flapping_causes_at_most_ten_messages_at_any_pace() {
     let times = [2, 10, 32, 44, 90, 240];
@@ -334,14 +340,14 @@ fn repetitions_do_not_delay_news() {
     }
     assert!(cluster.take_messages().len() <= 10);
 
-    cluster.run_for(42, &[problem_on(2, GuardMissing)]);
+    cluster.run_for(UNTIL_REPORTED, &[problem_on(2, GuardMissing)]);
     assert_eq!(cluster.take_messages().len(), 1);
 
-    cluster.run_for(42, &[problem_on(2, GuardMissing), db_problem_on(2, ServiceDown)]);
+    cluster.run_for(UNTIL_REPORTED, &[problem_on(2, GuardMissing), db_problem_on(2, ServiceDown)]);
     assert_eq!(cluster.take_messages(), ["n1: New ServiceDown, Open GuardMissing"]);
 }
 
-/// AL-06
+/// 50 hours contain the first message, and two daily reminders (AL-06).
 #[test]
 fn an_open_problem_is_repeated_every_day() {
     let mut cluster = Cluster::new();
@@ -352,14 +358,14 @@ fn an_open_problem_is_repeated_every_day() {
     );
 }
 
-/// AL-07, AL-08
+/// The alert command fails on n1, so n2 becomes the sender (AL-07, AL-08).
 #[test]
 fn another_node_delivers_what_the_sender_could_not() {
     let text = cman_config::template("alpha", &[(1, "n1"), (2, "n2"), (3, "n3")], None);
     let config = cman_config::parse("", text.as_bytes()).unwrap().config;
     let mut cluster = Cluster::new();
     cluster.failing_senders.push(1);
-    cluster.run_for(42, &[problem_on(3, GuardMissing)]);
+    cluster.run_for(UNTIL_REPORTED, &[problem_on(3, GuardMissing)]);
 
     // n1 withdraws its offer, and publishes its error, which becomes an alarm.
     cluster.withdraw_offer(1);
@@ -371,7 +377,7 @@ fn another_node_delivers_what_the_sender_could_not() {
     assert_eq!(cluster.take_messages(), ["n2: New AlertFailing, New GuardMissing"]);
 }
 
-/// AL-07
+/// The problem ends while the alert command is failing, and is reported afterwards (AL-07).
 #[test]
 fn what_could_not_be_sent_stays_due() {
     let mut cluster = Cluster::new();
@@ -408,7 +414,7 @@ fn each_node_reports_that_all_have_lost_quorum() {
     assert_eq!(cluster.take_messages(), expected);
 }
 
-/// AL-04
+/// Twenty short outages make the pause between repetitions long (AL-04).
 #[test]
 fn earlier_outages_do_not_delay_the_news_of_one_that_lasts() {
     let mut cluster = Cluster::new();
@@ -420,6 +426,6 @@ fn earlier_outages_do_not_delay_the_news_of_one_that_lasts() {
     cluster.run_for(HOUR / 2, &[]);
     cluster.take_messages();
 
-    cluster.run_for(44, &down);
+    cluster.run_for(UNTIL_REPORTED + POLL_INTERVAL, &down);
     assert_eq!(cluster.take_messages(), ["n1: New ServiceDown"]);
 }
