@@ -52,9 +52,11 @@ const COMMANDS_MAX: usize = 64;
 /// removed again. Existing files are unchanged, except for the sockets and the process id of a
 /// killed daemon.
 pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outcome, StartError> {
-    // Everyone may read the lease page and the process id. Other files set a stricter mode.
+    // Everyone may read the file with the process id, and the *lease page*: the shared memory that
+    // shows until when this node has quorum. Other files set a stricter mode.
     rustix::process::umask(Mode::WGRP | Mode::WOTH);
     let parent = ParentProcess::bind_lifetime(args.detached)?;
+    // The node may be configured through a `corosync.conf`.
     if let Some(file) = args.corosync_file() {
         file.take_over_at_start(&args.config)?;
     }
@@ -88,6 +90,8 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
     let Started { engine_thread, outbox, context, record_thread } =
         start(args, log, prepared, &mut state_dir, memory_locked)?;
 
+    // The stderr of the `cman_tool` that has started this daemon, if that stays open after
+    // detaching.
     let mut tool_stderr = None;
     let outcome = runtime.block_on(async {
         report_start(&context);
@@ -97,6 +101,7 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
         if args.detached {
             tool_stderr = daemonize::detach(log, args.tied)?;
         }
+        // The start has succeeded, so its files are no longer removed.
         run_dir.commit();
         pipe.succeeded(std::process::id());
         let client_thread = ClientThread::new(context.clone(), systemd, listeners, removal_mark);
@@ -151,6 +156,7 @@ fn start(
     let history = History::new(state_dir.locked_path());
     let (recorder, record_thread, node) = create_node(args, &prepared, &history)?;
     let lease = Arc::new(prepared.lease);
+    // The companion is a second process, which tells the other nodes if this one crashes.
     let companion = Companion::start(&args.run_dir)
         .inspect_err(|error| tracing::warn!("a crash will be noticed late: {error}"))
         .ok();
@@ -183,7 +189,8 @@ fn start(
                 record_file::remove_recording(path);
             }
         })?;
-    // Other nodes may know this run of the daemon now, so its state file must remain.
+    // Other nodes may know this run of the daemon now, so its state file must remain even if a
+    // later step fails.
     state_dir.commit();
     if let Some(path) = state_dir.locked_path() {
         record_file::remove_old_crash_recordings(path);

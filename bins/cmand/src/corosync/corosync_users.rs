@@ -1,6 +1,7 @@
 //! Reads the directory `uidgid.d` beside `corosync.conf`. Packages and pcs put files there that
-//! name the users and groups which may use the daemon. Each of them becomes a key in the key map,
-//! such as `uidgid.config.uid.108`.
+//! name the users and groups which may use the daemon. Each of them becomes a key such as
+//! `uidgid.config.uid.108` in the *key map*, which is the store of settings that cman offers in
+//! place of corosync's `cmap`.
 
 use cman_config::{EditableFile, FILE_SIZE_MAX, shown};
 use cman_io::{accounts, regular_file};
@@ -14,7 +15,8 @@ pub(crate) fn read(directory: &Path) -> BTreeSet<String> {
         None
     });
 
-    let paths = entries.into_iter().flatten().flatten().map(|entry| entry.path());
+    let readable_entries = entries.into_iter().flatten().flatten();
+    let paths = readable_entries.map(|entry| entry.path());
     let mut keys = BTreeSet::new();
     for path in paths.filter(|path| path.is_file()) {
         let settings = settings(&path).unwrap_or_else(|error| {
@@ -67,6 +69,7 @@ mod tests {
         assert_eq!(read(&dir.path().join("missing")), BTreeSet::new());
         for (name, text) in [
             ("a", "# A comment.\nuidgid {\n  uid: 108\n  gid: root\n}\nuidgid {\n  uid: 109\n}\n"),
+            // Only the last setting is usable. The number before it is `u32::MAX`.
             ("b", "uidgid {\n uid: no such user\n pid: 5\n uid: 4294967295\n gid: 107\n}\n"),
             ("damaged", "uidgid {\n  uid: 110\n"),
             ("other", "totem {\n  uid: 111\n}\n"),

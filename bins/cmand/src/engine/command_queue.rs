@@ -1,4 +1,5 @@
-//! The bounded queue through which other threads send commands to the engine thread.
+//! The bounded queue through which other threads send commands to the engine thread, which runs the
+//! cluster protocol at real-time priority.
 //!
 //! A channel of the standard library must not be used here. Its receiver spins while a sender is in
 //! the middle of a write. If the engine thread has preempted that sender on a machine with one
@@ -104,6 +105,7 @@ mod tests {
             processors.set(sched_getcpu());
             sched_setaffinity(None, &processors).unwrap();
             thread::spawn(move || while sender.try_send([0_u8; 200]) != Err(SendError::Closed) {});
+            // Without privileges this fails, and the test runs at normal priority.
             let _needs_privilege = cman_io::sched::make_thread_realtime();
             for _ in 0..2000 {
                 thread::sleep(Duration::from_micros(20));

@@ -33,9 +33,9 @@ const ARGUMENT: &str = "--companion";
 const NAME: &str = "cmand: companion";
 /// The name in the kernel, by which `killall` finds a process.
 const SHORT_NAME: &CStr = c"cman-companion";
-/// This program, also after its file was replaced.
+/// The path of this program. It works even after an upgrade has replaced the file.
 const SELF: &str = "/proc/self/exe";
-/// More than a will with all its receivers.
+/// More than the size of a will together with the addresses of all its receivers.
 const MESSAGE_BYTES_MAX: usize = 4096;
 /// A message to the companion has the addresses of the receivers, separated by spaces, then this
 /// separator, and then the datagram.
@@ -44,7 +44,7 @@ const SEPARATOR: &[u8] = b"\n";
 const PAUSES: [Duration; 3] =
     [Duration::ZERO, Duration::from_millis(10), Duration::from_millis(30)];
 
-/// The daemon's side. The companion acts when this is closed.
+/// The daemon's end of the socket. The companion acts when this is closed.
 #[derive(Debug)]
 pub(crate) struct Companion(OwnedFd);
 
@@ -80,6 +80,7 @@ impl Companion {
     /// Withdraws the will, because the other nodes already know that this node is out of the
     /// cluster.
     pub(crate) fn forget_will(&self) {
+        // This is a will without receivers.
         self.send(SEPARATOR);
     }
 
@@ -119,6 +120,7 @@ fn last_message() -> io::Result<Vec<u8>> {
     let mut buffer = vec![0; MESSAGE_BYTES_MAX];
     loop {
         match retry_on_intr(|| recv(rustix::stdio::stdin(), &mut *buffer, RecvFlags::empty()))? {
+            // The daemon's end of the socket has been closed.
             (0, _) => return Ok(last),
             (size, _) => last = buffer.get(..size).unwrap_or_default().to_vec(),
         }
@@ -132,7 +134,8 @@ fn send_will(message: &[u8]) -> io::Result<()> {
     let to: Vec<SocketAddr> = to.split(' ').filter_map(|address| address.parse().ok()).collect();
     let Some(first) = to.first() else { return Ok(()) };
 
-    // The daemon may be started again at once, so its port must stay free.
+    // The daemon may be started again at once, so its port must stay free. Port 0 lets the kernel
+    // choose another one.
     let any: IpAddr =
         if first.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0))?;

@@ -1,5 +1,6 @@
 //! Writes the persistent state of the cluster protocol on a thread of its own, so that a slow disk
-//! cannot delay the protocol. The engine thread is told when a write is complete.
+//! cannot delay the protocol. The *engine thread*, which runs the protocol, is told when a write is
+//! complete.
 //!
 //! There are two files. The *state* has the votes and the counters that must survive a restart. The
 //! *memory* has what this node knows about fencing, such as which machines may still be writing to
@@ -56,7 +57,8 @@ impl Disk {
     /// outdated memory is worse than none (FR-18).
     ///
     /// Returns `Ok(Some(error))` if the write failed but the deletion worked. The protocol can go
-    /// on then. Returns `Err` if both failed.
+    /// on then, so the engine thread gets its confirmation and the caller still writes the state.
+    /// Returns `Err` if both failed.
     fn write_memory(&mut self, wanted: &Stored) -> Result<Option<StateDirError>, StateDirError> {
         let Some((number, memory)) = &wanted.memory else { return Ok(None) };
         if wanted.memory == self.written.memory {
@@ -83,6 +85,7 @@ pub(crate) fn start(
     let status = state_dir.status();
     let report = move |result: Result<Stored, StateDirError>| {
         let problem = result.err().map(|error| error.to_string());
+        // Log only when a problem begins or ends, and not at every attempt.
         let has_begun_or_ended = status.set(problem.clone());
         if has_begun_or_ended {
             match problem {

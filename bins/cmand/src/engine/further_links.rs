@@ -44,7 +44,8 @@ impl LinkSetup {
         Some(SocketAddr::new(peer.on_first_link, port))
     }
 
-    /// Translates a destination on the first link to this link.
+    /// Translates a destination on the first link, whose control port is `first_port`, to this
+    /// link. The multicast group needs no translation.
     pub(super) fn destination_here(&self, to: Destination, first_port: u16) -> Option<Destination> {
         let Destination::Node(address) = to else { return Some(to) };
         let peer = self.peers.iter().find(|peer| peer.on_first_link == address.ip())?;
@@ -135,15 +136,18 @@ mod tests {
             vec![LinkSetup { config, ..link() }]
         };
         let mut links = Vec::new();
+        // The setting that changes is the priority of the datagrams (DSCP). The port stays the
+        // same.
         for dscp in [0, 46] {
             let problems = open_exactly(&mut links, lo(dscp));
             assert!(problems.is_empty(), "{problems:?}");
             assert_eq!(links.len(), 1);
         }
 
-        let [here, elsewhere] = ["10.0.0.2", "10.0.0.3"].map(|text| text.parse().unwrap());
-        assert!(links[0].reaches(1, here));
-        assert!(!links[0].reaches(1, elsewhere) && !links[0].reaches(2, here));
+        // The link has the number 1, and only the first of these nodes has an address on it.
+        let [peer, stranger] = ["10.0.0.2", "10.0.0.3"].map(|text| text.parse().unwrap());
+        assert!(links[0].reaches(1, peer));
+        assert!(!links[0].reaches(1, stranger) && !links[0].reaches(2, peer));
     }
 
     /// Both the control port and the data port are translated.
@@ -160,6 +164,7 @@ mod tests {
         }
         assert_eq!(link.destination_here(Destination::Group, 5405), Some(Destination::Group));
 
+        // An unknown address, and a known address with an unknown port.
         for unknown in ["10.1.0.3:5415", "10.1.0.2:5405"] {
             assert_eq!(link.source_on_first_link(unknown.parse().unwrap(), 5405), None);
         }

@@ -108,19 +108,20 @@ pub(crate) struct Snapshot {
     pub(crate) slow_member: Option<NodeId>,
     /// The program on this node that has been holding senders back for a while.
     pub(crate) slow_program: Option<String>,
-    /// Ports that clients have bound at this node.
+    /// The ports that clients have bound at this node, in order to exchange messages with other
+    /// nodes.
     pub(crate) ports: Vec<u8>,
-    /// Lockspaces of the kernel that are in use on this node.
+    /// The lockspaces of the kernel's lock manager (DLM) that are in use on this node.
     pub(crate) lockspaces: Vec<String>,
-    /// The locks under which work may run on this node.
+    /// The cluster-wide locks under which a service or a job may run on this node.
     pub(crate) held_locks: Vec<LockName>,
     /// The requests of all members for the locks of services.
     pub(crate) service_holders: ServiceHolders,
     /// Whether a systemd unit of a service may be running on this node, and a connected client is
     /// responsible for stopping it.
     pub(crate) has_attended_unit: bool,
-    /// When this node's lease was last renewed in a view whose members had finished exchanging
-    /// their state.
+    /// When this node's lease (its time-limited permission to act) was last renewed in a view whose
+    /// members had finished exchanging their state.
     pub(crate) last_contact: cman_replicated::locks::Contact,
 }
 
@@ -141,7 +142,7 @@ pub(crate) enum EngineEvent {
         node: NodeId,
         step: FencingStep,
     },
-    /// The queue was full, so events before this one are missing.
+    /// The queue of events was full, so events before this one are missing.
     Dropped,
 }
 
@@ -235,8 +236,8 @@ impl EngineHandle {
         self.waker.wake();
     }
 
-    /// Sends a command that must not be lost. Blocks while the queue is full, so the client thread
-    /// must not call this.
+    /// Sends a command that must not be lost. Blocks while the queue is full, so the thread that
+    /// serves the clients must not call this.
     pub(crate) fn send_blocking(&self, mut command: EngineCommand) {
         while let Err(SendError::Full(returned)) = self.commands.try_send(command) {
             command = returned;
@@ -245,7 +246,8 @@ impl EngineHandle {
         self.waker.wake();
     }
 
-    /// Returns how often the thread's loop has run, and wakes the thread so that it runs again.
+    /// Returns how often the thread's loop has run, and wakes the thread so that it runs again. So
+    /// if the next call returns the same number, the thread has not been able to run.
     pub(crate) fn progress(&self) -> u64 {
         let progress = self.control.progress.load(Ordering::Relaxed);
         self.waker.wake();

@@ -29,7 +29,7 @@ use std::{
 const FIRST_LINK: u8 = 0;
 
 /// After a switch, the previous sockets stay open for at least this time.
-const OTHERS_MIN: Duration = Duration::from_secs(60);
+const OTHERS_OPEN_MIN: Duration = Duration::from_secs(60);
 
 /// How many sets of sockets are kept for other configurations. A node that has missed more changes
 /// of the network needs the new configuration file to find the cluster.
@@ -43,7 +43,8 @@ pub(crate) struct Network {
     /// that have switched before this node.
     next: Option<(ConfigId, UdpSockets)>,
     /// Sockets for nodes that have another configuration: those of earlier configurations, the
-    /// newest first, and after a start those of a newer file that is not in force.
+    /// newest first, and, if the daemon was started with a newer file that is not in force yet,
+    /// those of that file.
     others: VecDeque<UdpSockets>,
     /// When `current` was opened or last replaced.
     changed_at: Instant,
@@ -81,8 +82,8 @@ impl Network {
         further_links::open_exactly(&mut self.further_links, links)
     }
 
-    /// The status has a *path* to each member over each link. Removes those for which the member
-    /// has no address on the link.
+    /// The status has a *path* to each member over each link. Removes the paths for which the
+    /// member has no address on the link.
     pub(crate) fn retain_paths(&self, status: &mut Status) {
         for node in &mut status.nodes {
             let Some(address) = node.address else { continue };
@@ -130,7 +131,7 @@ impl Network {
             self.changed_at = clock::now();
         }
         if !self.others.is_empty()
-            && clock::now() - self.changed_at >= OTHERS_MIN
+            && clock::now() - self.changed_at >= OTHERS_OPEN_MIN
             && has_all_members()
         {
             self.others.clear();
@@ -152,6 +153,8 @@ impl Network {
         empty: &mut EmptySockets,
         mut each: impl FnMut(u8, Datagram<'_>),
     ) -> io::Result<Pending> {
+        // `Pending` says whether more datagrams may be waiting. All sockets are read in any case,
+        // and the first of them that fails or has more determines the result.
         let mut result = Ok(Pending::Nothing);
         for sockets in self.first_link_mut() {
             let received =
@@ -168,7 +171,8 @@ impl Network {
                     each(setup.number, Datagram { source, ..datagram });
                 }
             });
-            // A link that fails is reported when its interface or its paths are checked.
+            // The error of a further link is ignored here. It is reported when the interface or the
+            // paths of that link are checked.
             if let Ok(Pending::Perhaps) = received {
                 result = received;
             }
@@ -191,12 +195,13 @@ impl Network {
         self.on_first_link(links, to).map_or(Ok(()), |sockets| sockets.send(lane, to, datagrams))
     }
 
-    /// The route that [`Self::send`] would take, unless it uses a further link. A route keeps its
-    /// socket open while it exists. That is not acceptable for a further link, which may be closed
-    /// and opened again on the same port at any time.
+    /// The socket and the address that [`Self::send`] would use, so that the caller can send later.
+    /// Returns `None` if a further link would be used. A route keeps its socket open while it
+    /// exists. That is not acceptable for a further link, which may be closed and opened again on
+    /// the same port at any time.
     pub(crate) fn only_route(&self, links: LinkSet, lane: Lane, to: Destination) -> Option<Route> {
-        let is_alone = self.on_further_links(links, to).next().is_none();
-        self.on_first_link(links, to).filter(|_| is_alone)?.route(lane, to).ok()
+        let uses_only_first_link = self.on_further_links(links, to).next().is_none();
+        self.on_first_link(links, to).filter(|_| uses_only_first_link)?.route(lane, to).ok()
     }
 
     fn on_further_links(
@@ -210,8 +215,9 @@ impl Network {
     }
 
     /// Chooses the sockets of the first link for a datagram, or `None` if `links` excludes that
-    /// link. All nodes with the same configuration use the same port. So the datagram is sent from
-    /// the port to which it goes, because the answer will come back to that port.
+    /// link. A node that still has an earlier configuration listens on the earlier port, and
+    /// expects this node on that port too. So the datagram is sent from the sockets that have the
+    /// port of its destination.
     fn on_first_link(&self, links: LinkSet, to: Destination) -> Option<&UdpSockets> {
         let has_port = |sockets: &&UdpSockets| match to {
             Destination::Node(address) => {

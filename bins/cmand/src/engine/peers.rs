@@ -14,8 +14,8 @@ use std::{
     time::Duration,
 };
 
-/// Timeout for resolving one name.
-const NAME_LIMIT: Duration = Duration::from_secs(20);
+/// The limit for one name.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause before failed names are tried again. It doubles up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
@@ -41,6 +41,7 @@ pub(crate) fn resolve(
         let mut pause = PAUSE_MIN;
         let mut is_first_round = true;
         loop {
+            // Report the names that can be resolved now, and keep the others for the next round.
             unresolved.retain(|(node, name)| match address_of(name, own) {
                 Ok(ip) => {
                     let address = SocketAddr::new(ip, port);
@@ -69,7 +70,7 @@ pub(crate) fn resolve(
 /// The first address of the same family as our own address. Other families cannot be reached from
 /// it.
 fn address_of(name: &str, own: IpAddr) -> Result<IpAddr, String> {
-    let all = addresses_of(name, NAME_LIMIT).map_err(|error| error.to_string())?;
+    let all = addresses_of(name, RESOLVE_TIMEOUT).map_err(|error| error.to_string())?;
     reachable(&all, own).ok_or_else(|| match all.iter().find(|ip| !ip.is_loopback()) {
         Some(other) => format!(
             "the name {name} has no {} address, only {other}, but this node uses {own}; give all \
@@ -80,7 +81,9 @@ fn address_of(name: &str, own: IpAddr) -> Result<IpAddr, String> {
     })
 }
 
-/// The first of the addresses of another node that can be reached from `own`.
+/// The first of the addresses of another node that can be reached from `own`. A loopback address
+/// would lead to this machine, so it is skipped, unless it is in the range that cman reserves for a
+/// cluster on one machine.
 pub(crate) fn reachable(addresses: &[IpAddr], own: IpAddr) -> Option<IpAddr> {
     let mut usable = addresses.iter().copied().filter(|ip| !is_refused_loopback(*ip));
     usable.find(|ip| Family::of(*ip) == Family::of(own))

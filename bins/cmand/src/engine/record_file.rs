@@ -20,7 +20,8 @@ use std::{
     time::SystemTime,
 };
 
-/// Chunks that may wait for the disk (30 MB), so that a disk that hangs for a second causes no gap.
+/// How many chunks (pieces of a recording) may wait for the disk. That is 30 MB, so that a disk
+/// that hangs for a second causes no gap.
 const QUEUE_MAX: usize = 512;
 const STACK_BYTES: usize = 128 << 10;
 /// How many crash recordings are kept when the daemon starts.
@@ -85,6 +86,7 @@ pub(crate) fn write_on_panic(recorder: Arc<Mutex<Recorder>>, dir: PathBuf) {
 pub(crate) fn remove_old_crash_recordings(dir: &Path) {
     let Ok(entries) = fs::read_dir(dir) else { return };
     let mut found: Vec<_> = entries.filter_map(|entry| crash_recording(&entry.ok()?)).collect();
+    // Sort the oldest first, and take the newest ones off the list of files to remove.
     found.sort_unstable();
     found.truncate(found.len().saturating_sub(CRASH_RECORDINGS_MAX));
     for (_, path) in found {
@@ -146,7 +148,8 @@ mod tests {
         recorder.record(Instant::ZERO, &Record::Drained);
         recorder.finish(Instant::ZERO);
         let expected = recorder.chunks(Instant::ZERO).concat();
-        // The recorder still exists, as it does in the panic hook.
+        // `finish` must end the thread although the recorder has not been dropped. In the daemon,
+        // the panic hook keeps the recorder alive.
         thread.join().unwrap();
 
         let written = fs::read(&path).unwrap();
@@ -180,8 +183,8 @@ mod tests {
             file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)).unwrap();
         };
         // Process ids are reused, so only the time counts.
-        let modified_at = [(7, 60), (900, 10), (901, 20), (3, 50), (4, 40), (902, 30)];
-        for (pid, seconds) in modified_at {
+        let pids_and_times = [(7, 60), (900, 10), (901, 20), (3, 50), (4, 40), (902, 30)];
+        for (pid, seconds) in pids_and_times {
             write(&format!("panic-{pid}.rec"), seconds);
         }
         // These files and the directory are not crash recordings.

@@ -72,7 +72,8 @@ impl EngineThread {
                 let _gone = outcome_sender.send(shared.run(&waker));
             })?;
 
-        // The thread sends this first.
+        // This does not block for long, because the thread reports its priority before anything
+        // else.
         let realtime = priority.blocking_recv().is_ok_and(check_priority);
         Ok(Self { realtime, driver, outcome, thread })
     }
@@ -80,6 +81,7 @@ impl EngineThread {
 
 impl SharedDriver {
     fn run(&self, waker: &Waker) -> Outcome {
+        // The descriptors that the last poll found empty. The driver need not read them.
         let mut empty = EmptySockets::default();
         let mut descriptors = Vec::new();
         loop {
@@ -87,10 +89,11 @@ impl SharedDriver {
             let Some(driver) = held.as_mut() else { return Outcome::Stopped };
 
             // A datagram may have arrived since the poll that found its socket empty. If a deadline
-            // is due, it must be read first, or its sender might be judged silent. Polling
-            // again without a timeout costs less than reading each socket.
+            // is due, that datagram must be read first, or its sender might be judged silent
+            // . Polling again, without waiting, costs less than reading each socket.
             if driver.is_due(clock::now()) {
-                empty = wait(&descriptors, waker, Some(&Timespec::default()));
+                let zero_timeout = Timespec::default();
+                empty = wait(&descriptors, waker, Some(&zero_timeout));
             }
 
             // Our references keep the sockets open. Drop them, because the run may have to close a
@@ -121,6 +124,8 @@ impl SharedDriver {
         };
         let deferred = driver.run_requests(now);
         drop(held);
+        // This datagram was kept back until now, so that the engine thread need not wait for the
+        // lock when the answer arrives.
         if let Some(deferred) = deferred {
             deferred.send();
         }

@@ -20,8 +20,8 @@ pub(crate) struct Transmitter {
 /// A single datagram that is sent after the lock on the protocol's state has been released.
 ///
 /// The thread that serves the clients sometimes runs the protocol itself. The answer to its
-/// datagram may arrive before that thread is scheduled again. If it still held the lock, the
-/// real-time thread that handles the answer would have to wait for it.
+/// datagram may arrive before that thread is scheduled again. If that thread still held the lock,
+/// the real-time thread that handles the answer would have to wait for it.
 #[derive(Debug)]
 #[must_use]
 pub(crate) struct Deferred {
@@ -31,7 +31,8 @@ pub(crate) struct Deferred {
 
 impl Deferred {
     pub(crate) fn send(self) {
-        // A failure counts as a lost datagram. If it lasts, the retransmission will log it.
+        // A failure counts as a lost datagram. If the problem lasts, it is logged when the datagram
+        // is retransmitted.
         let _lost = self.route.send(&self.transmit.bytes);
     }
 }
@@ -94,6 +95,7 @@ fn socket_and_destination(lane: Lane, to: Destination) -> (udp::Lane, udp::Desti
     let (socket, destination) = match to {
         Destination::Multicast => (lane, udp::Destination::Group),
         Destination::Unicast(control) => (lane, udp::Destination::Node(lane.address_of(control))),
+        // This one goes from the own control port to the peer's data port.
         Destination::DataPort(control) => {
             (Lane::Control, udp::Destination::Node(Lane::Data.address_of(control)))
         }

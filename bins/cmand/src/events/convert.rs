@@ -29,6 +29,8 @@ fn change_reason(change: &node::MemberChange) -> ChangeReason {
     }
 }
 
+/// A *near miss* is an interruption that has used up more than half of the time that the cluster
+/// tolerates.
 pub(crate) fn near_miss_event(near_miss: &node::NearMiss, node: NodeId) -> Event {
     let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     Event::NearMiss(NearMissEvent {
@@ -72,7 +74,8 @@ pub(crate) const fn rejection_name(reason: RejectReason) -> &'static str {
     }
 }
 
-/// The other node of a rejection: the one that was refused, or the one that refused `own_node`.
+/// In a *rejection*, one node refuses to admit another, and `own_node` is one of the two. Returns
+/// the other one.
 pub(crate) fn peer_of(rejection: &Rejection, own_node: NodeId) -> NodeId {
     if rejection.by == own_node { rejection.node } else { rejection.by }
 }
@@ -89,10 +92,11 @@ pub(crate) fn config_event(rejection: &Rejection, own_node: NodeId, text: &str) 
 
     // `ours` is the version of the node that rejects, which need not be this node.
     let Rejection { ours, theirs, .. } = *rejection;
-    let (own, other) = if rejection.by == own_node { (ours, theirs) } else { (theirs, ours) };
-    let other = OtherConfig { node: peer_of(rejection, own_node), config_version: other };
+    let (own_version, peer_version) =
+        if rejection.by == own_node { (ours, theirs) } else { (theirs, ours) };
+    let other = OtherConfig { node: peer_of(rejection, own_node), config_version: peer_version };
     let text = text.to_owned();
-    Some(Event::Config(ConfigEvent { config_version: own, other: Some(other), text }))
+    Some(Event::Config(ConfigEvent { config_version: own_version, other: Some(other), text }))
 }
 
 #[cfg(test)]
@@ -102,9 +106,11 @@ mod tests {
     #[test]
     fn each_side_reports_its_own_version_first() {
         let id = |id| NodeId::new(id).unwrap();
+        // Node 1 has version 5, and rejects node 3, which has version 4.
         let reason = RejectReason::ConfigOlder;
         let rejection =
             Rejection { by: id(1), node: id(3), reason, ours: 5, theirs: 4, other: None };
+        // Returns the own version, the other node, and that node's version.
         let converted = |own_node| match config_event(&rejection, id(own_node), "why") {
             Some(Event::Config(ConfigEvent { config_version, other: Some(other), .. })) => {
                 (config_version, other.node.get(), other.config_version)

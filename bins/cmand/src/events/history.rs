@@ -77,8 +77,8 @@ impl History {
         self.latest.lock().frames()
     }
 
-    /// For each node, the last view in the history that has it as a member. Fencing uses this to
-    /// know which nodes have been members before a restart (FR-13).
+    /// For each node, the last view (agreed list of members) in the history that contains it.
+    /// Fencing uses this to know which nodes have been members before a restart (FR-13).
     pub(crate) fn last_seen(&self) -> Vec<LastSeen> {
         let mut last = BTreeMap::new();
         for message in self.latest().iter().filter_map(|event| event_of(event)) {
@@ -89,8 +89,8 @@ impl History {
         last.into_iter().map(|(node, epoch)| LastSeen { node, epoch }).collect()
     }
 
-    /// Whether this node's daemon has ended at least once since `wall_ns`, and has left the cluster
-    /// cleanly each time.
+    /// Whether this node's daemon has ended at least once since `wall_ns` (nanoseconds since 1970),
+    /// and has left the cluster cleanly each time.
     pub(crate) fn shows_orderly_end_since(&self, wall_ns: u64) -> bool {
         let mut has_left = false;
         for message in self.latest().iter().filter_map(|event| event_of(event)) {
@@ -145,6 +145,7 @@ impl History {
     }
 }
 
+/// Events about services are marked, because they may fill only half of a full history.
 fn push(latest: &mut RecentEvents, encoded: Bytes) {
     let event = event_of(&encoded).map(|message| message.event);
     let is_of_service = matches!(event, Some(Event::Service(_) | Event::Interruption(_)));
@@ -225,6 +226,7 @@ mod tests {
         // Flip a bit in the second event, cut off the end of the third, and append garbage.
         let path = dir.path().join(FILE);
         let mut content = fs::read(&path).unwrap();
+        // The second event follows two lines: the name of the format, and the first event.
         let second_event_start: usize =
             content.split_inclusive(|byte| *byte == b'\n').take(2).map(<[u8]>::len).sum();
         content[second_event_start + 20] ^= 1;
@@ -274,6 +276,7 @@ mod tests {
             let path = dir.path().join(FILE);
             fs::write(&path, stored).unwrap();
             History::new(Some(dir.path())).store().await.unwrap();
+            // Writing adds the name of the format if the sample lacks it, and changes nothing else.
             let events = stored.trim_start_matches("cman-history-2\n");
             assert_eq!(fs::read_to_string(&path).unwrap(), format!("cman-history-2\n{events}"));
         }

@@ -31,12 +31,13 @@ use tokio::{
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 /// The shortest time between two requests, so that no client can keep the other members busy.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(250);
-/// The limit for all answers together. Every member's flight recorder (its buffer of recent inputs)
-/// records them, and they must not displace more than half of its content.
+/// The limit for all answers together. Each member keeps its recent inputs in a buffer for
+/// diagnosis, the flight recorder. The answers end up there too, and must not displace more than
+/// half of it.
 const TOTAL_BYTES_MAX: usize = 2 << 20;
 /// The size of a part. Parts are small so that messages of clients can be sent between them.
 const PART_BYTES_MAX: usize = 32 << 10;
-/// How many requests this node answers at the same time. Each member sends one at a time.
+/// How many requests this node answers at the same time. Each member has at most one open request.
 const ANSWERS_MAX: usize = 64;
 
 /// A message between daemons. `number` identifies the request, and is repeated in each part of the
@@ -147,6 +148,7 @@ impl MemberEvents {
         }
         *last_request = Some(Instant::now());
 
+        // The time serves as a number that differs from those of earlier requests.
         let number = clock::now().as_nanos();
         let bytes_max = TOTAL_BYTES_MAX / members.len();
         let answers = members.into_iter().map(|node| (node, Answer::default())).collect();
@@ -246,6 +248,7 @@ fn frames(events: &[u8]) -> Vec<Bytes> {
     let mut decoder = Decoder::new();
     decoder.feed(events);
     let messages = std::iter::from_fn(|| match decoder.next_message() {
+        // This is the end of the data, or a length is damaged, so the next event cannot be found.
         Ok(None) | Err(DecodeError::TooLong { .. }) => None,
         // The decoder continues after a body that it cannot read.
         message => Some(message.ok().flatten()),
@@ -306,11 +309,13 @@ mod tests {
             (answer.events.len(), answer.is_complete)
         };
 
-        assert_eq!(add(2, 6, true, b"late"), (0, false));
-        assert_eq!(add(3, 7, true, b"who?"), (0, false));
-        assert_eq!(add(2, 7, false, b"12345"), (5, false));
-        assert_eq!(add(2, 7, true, b"too long"), (5, false));
-        assert_eq!(add(2, 7, true, b"67890"), (10, true));
+        let last = true;
+        let not_last = false;
+        assert_eq!(add(2, 6, last, b"late"), (0, false), "it answers an earlier request");
+        assert_eq!(add(3, 7, last, b"who?"), (0, false), "node 3 was not asked");
+        assert_eq!(add(2, 7, not_last, b"12345"), (5, false));
+        assert_eq!(add(2, 7, last, b"too long"), (5, false), "it exceeds `bytes_max`");
+        assert_eq!(add(2, 7, last, b"67890"), (10, true));
     }
 
     #[test]
@@ -330,7 +335,8 @@ mod tests {
             frame[at] ^= 0x08;
             frame
         };
-        // Another kind, another version of the protocol, and a longer body.
+        // A later release may change the kind or the version of the protocol, which are in the
+        // bytes 5 and 6, or make the body longer, whose length begins at byte 0.
         let mut longer = [&*shutdown_event(5), &[0]].concat();
         longer[0] += 1;
         for later in [changed(5), changed(6), longer] {
@@ -358,6 +364,7 @@ mod tests {
             message.write(&mut bytes);
             assert_eq!(data_encoding::HEXLOWER.encode(&bytes), line);
             assert_eq!(read_all(&bytes).as_ref(), Ok(&message));
+            // Append a value of 5 bytes with the unknown tag 9.
             bytes.extend(b"\x09\0\0\0\x05later");
             assert_eq!(read_all(&bytes), Ok(message), "an unknown value is skipped");
         }

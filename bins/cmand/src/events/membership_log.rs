@@ -1,6 +1,7 @@
 //! Turns the events of the protocol's state machine into events for clients, and remembers what has
 //! been published: the last view (the agreed list of members), the last change of quorum, the links
-//! that are down, and when each node joined or left.
+//! (networks) that are down, and when each node joined or left. It also remembers *rejections*, in
+//! which one node refuses to admit another.
 
 use crate::events::convert;
 use cman_ipc::{
@@ -27,8 +28,7 @@ pub(crate) struct MembershipLog {
     /// The events of the links that are down, by link number. A key with a node means that only the
     /// path to that node is down.
     links_down: BTreeMap<(u8, Option<NodeId>), EventMessage>,
-    /// The last reported rejection of each node that is not admitted, or that does not admit this
-    /// one.
+    /// The last reported rejection of each other node, whichever of the two has rejected the other.
     rejections: BTreeMap<NodeId, RejectionKey>,
 }
 
@@ -96,7 +96,8 @@ impl MembershipLog {
         }
     }
 
-    /// Records an event of the node. Returns the events for clients, in order.
+    /// Records an event of the state machine, with its time on the wall clock and on the clock that
+    /// runs since boot. Returns the events for clients, in order.
     pub(crate) fn record(
         &mut self,
         wall_ns: u64,
@@ -178,8 +179,9 @@ impl MembershipLog {
         self.last_view.iter().cloned().chain(quorum).chain(links_down).collect()
     }
 
-    /// Whether the view and quorum of this status were published. Otherwise clients would receive
-    /// an effect before its cause.
+    /// Whether the view and quorum of this status were published. The status may be newer than the
+    /// events that have been handled. If events were derived from it before that, clients would
+    /// receive an effect before its cause.
     pub(crate) fn has_published(&self, status: &node::Status) -> bool {
         let quorate = match self.last_quorum.as_ref().map(|message| &message.event) {
             Some(Event::Quorum(event)) => event.quorate,
@@ -206,9 +208,11 @@ impl MembershipLog {
     /// returned or left.
     fn record_changes(&mut self, at: Instant, event: &node::ViewEvent) -> Vec<Event> {
         let members: BTreeSet<NodeId> = event.view.nodes().collect();
+        // The path to a node that is no longer a member does not matter.
         self.links_down.retain(|(_, node), _| node.is_none_or(|node| members.contains(&node)));
 
         let mut events = Vec::new();
+        // `reasons` has an entry for each node that has joined or left.
         for member in &event.reasons {
             let membership = self.nodes.get_mut(&member.node);
             let (state, change, last_departure) = if !members.contains(&member.node) {
@@ -221,6 +225,7 @@ impl MembershipLog {
             } else {
                 (NodeState::Member, NodeChange::Joined, None)
             };
+            // If the node is rejected after this change, that is reported as new.
             self.rejections.remove(&member.node);
 
             let text = match (change, member.reason) {
@@ -266,6 +271,7 @@ impl MembershipLog {
         for rejection in rejections {
             let node = convert::peer_of(rejection, self.own_node);
             let Rejection { reason, ours, theirs, .. } = *rejection;
+            // This bounds the memory. At worst, some rejections are reported once more.
             if self.rejections.len() >= REJECTIONS_MAX {
                 self.rejections.clear();
             }

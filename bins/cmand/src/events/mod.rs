@@ -69,11 +69,12 @@ impl Events {
     pub(crate) fn publish_now(&self, event: Event) {
         let at = u64::try_from(clock::wall().as_nanos()).unwrap_or(u64::MAX);
         let message = EventMessage { at, monotonic_ns: clock::now().as_nanos(), event };
+        // If this event is about a network link, the log remembers whether that is down.
         self.membership_log().record_link(&message);
         self.publish(message);
     }
 
-    /// Removes a client from all topics and votes.
+    /// Ends the subscriptions of a client, and discards its answer in a vote on a shutdown.
     pub(crate) fn on_disconnect(&self, client: ClientId) {
         self.subscribers.remove(client);
         self.shutdown.on_disconnect(client);

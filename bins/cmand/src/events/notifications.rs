@@ -1,9 +1,10 @@
 //! Sends the notifications of the *classic* interface, which is that of `libcman`.
 //!
-//! The thread that serves clients sends them in the order of the node's events, so they stay in
-//! order with other messages on the same connection. If a client sends a request after a
-//! notification, the reply already shows the change. That is because the node updates its state and
-//! its lease (the time until which it has quorum) before it reports an event.
+//! The thread that serves clients sends them in the order of the events of the *node* (the state
+//! machine of the cluster protocol), so they stay in order with other messages on the same
+//! connection. If a client sends a request after a notification, the reply already shows the
+//! change. That is because the node updates its state and its lease (the time until which it has
+//! quorum) before it reports an event.
 
 use super::subscribers::{Subscribers, Topic};
 use cman_ipc::{Message, Notice, notice::ViewNotice};
@@ -11,23 +12,23 @@ use cman_node::{Event, ViewEvent};
 
 /// Sends the notifications for an event of the node.
 pub(crate) fn on_event(subscribers: &Subscribers, event: &Event, lease_is_valid: bool) {
-    // A view that only changes votes or the configuration has the same members as the previous one,
-    // so it is left out.
+    // A view is an agreed list of members. One that only changes votes or switches the
+    // configuration has the same members as the previous one, so it is left out.
     if let Event::View(view) = event
         && view.vote_change.is_none()
         && !view.is_switch()
     {
         subscribers.publish(Topic::Views, &Message::Notice(view_notice(view)));
     }
-    // These events cover all changes of votes, because any other change comes with a new view.
+    // Votes change only with a view, with quorum, or with the state of the quorum device.
     if matches!(event, Event::View(_) | Event::Quorum { .. } | Event::Device { .. }) {
         notify_state(subscribers, lease_is_valid);
     }
 }
 
 /// Notifies clients that quorum may have changed. The notice carries the state of the lease, which
-/// is what a request would return now. The node's last quorum event could be out of date, because
-/// that event follows the event of the view.
+/// is what a request would return now. The node's last quorum event would not do: when a view
+/// changes quorum, the view is reported first, so that quorum event is still the old one.
 pub(crate) fn notify_state(subscribers: &Subscribers, lease_is_valid: bool) {
     subscribers.publish(Topic::State, &Message::Notice(Notice::State { quorate: lease_is_valid }));
 }

@@ -58,8 +58,8 @@ struct FileState {
 }
 
 impl Outages {
-    /// Loads the records of earlier daemons. If the history shows that they left the cluster
-    /// cleanly, an outage since then counts as planned.
+    /// Loads the records of earlier daemons. If the history of events shows that these daemons left
+    /// the cluster cleanly, an outage since then counts as planned.
     pub(crate) fn new(state_dir: Option<&Path>, history: &History) -> Self {
         let path = state_dir.map(|directory| directory.join(FILE));
         let mut log = path.as_deref().and_then(load).unwrap_or_default();
@@ -88,8 +88,9 @@ impl Outages {
         self.received.lock().extend_from_slice(records);
     }
 
-    /// Merges the received records. Call this before taking the snapshot of the services with which
-    /// the log is updated next, so that the snapshot is not older than any record.
+    /// Merges the received records. The caller regularly updates the log from a snapshot of the
+    /// services. It must call this before it takes that snapshot, so that the snapshot is not older
+    /// than any record.
     pub(crate) fn merge_received(&self) {
         let received = std::mem::take(&mut *self.received.lock());
         self.log().merge(received);
@@ -106,7 +107,8 @@ impl Outages {
         }
     }
 
-    /// Writes the last change of this daemon. If the disk fails, the other nodes still have it.
+    /// Writes the last change of this daemon. If the disk fails, the other nodes still have that
+    /// change.
     pub(crate) async fn finish(&self) {
         let _stored = timeout(LAST_WRITE_MAX, self.store(Duration::ZERO)).await;
     }
@@ -118,7 +120,7 @@ impl Outages {
             let log = self.log();
             (log.stored(), log.observed_at())
         };
-        // Without services, nothing is ever observed.
+        // The time is 0 if nothing has ever been observed, as in a cluster without services.
         if observed_at == 0 {
             return Ok(());
         }
@@ -158,6 +160,7 @@ pub(crate) mod tests {
     /// The records in the samples of release 0.6.0. Each kind occurs once, and so does each
     /// `Sight`, which says how the node learned of the outage.
     pub(crate) fn sample_outages() -> Vec<ServiceOutage> {
+        // The first two outages have ended on node 2, and the third still lasts.
         let record = |number, kind, sight| ServiceOutage {
             service: "db".into(),
             number,
@@ -199,6 +202,7 @@ pub(crate) mod tests {
             stored_seconds.push(stored_second());
         }
         stored_seconds.dedup();
+        // The time is updated when it lags by more than 60 s, so every 61 s.
         assert_eq!(stored_seconds, [1000, 1061, 1122]);
 
         outages.store(Duration::ZERO).await.unwrap();

@@ -38,11 +38,13 @@ pub(crate) struct Overlaps {
     path: Option<PathBuf>,
     log: Lock<OverlapLog>,
     changed: Notify,
-    /// Set when this node learns that it was counted as fenced. It is the template for the overlap
-    /// of each protected program that is then found still running (FR-22).
+    /// Set when this node learns that it was counted as fenced. Programs that must not run without
+    /// quorum should have ended by then. For each that is found still running, an overlap is made
+    /// from this template (FR-22).
     pub(crate) program_overlap: Lock<Option<Overlap>>,
     /// The witness (a log on shared storage) keeps reporting that this node was fenced. This is the
-    /// epoch of the last such fencing that was handled, so that none is handled twice (W-22).
+    /// epoch (the number of the membership) of the last such fencing that was handled, so that none
+    /// is handled twice (W-22).
     pub(crate) judged_epoch: Lock<Option<Epoch>>,
 }
 

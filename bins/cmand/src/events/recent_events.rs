@@ -1,11 +1,12 @@
-//! The latest events, for `cman_tool history` and others.
+//! Keeps the latest events of the cluster in memory, within limits on their number and their size.
+//! Commands such as `cman_tool history` show them.
 
 use bytes::Bytes;
 use std::collections::VecDeque;
 
 const EVENTS_MAX: usize = 1000;
-/// The limit for all events together. The daemon's memory is locked in RAM, and a view event of a
-/// thousand nodes is long.
+/// The limit for all events together. The daemon's memory is locked in RAM, and an event that lists
+/// a thousand members is long.
 const BYTES_MAX: usize = 1 << 20;
 
 /// Encoded events, oldest first.
@@ -18,7 +19,8 @@ pub(crate) struct RecentEvents {
 
 impl RecentEvents {
     /// Adds an event. The oldest ones are removed if there are too many. A service that keeps
-    /// crashing must not displace the fencings, so services get at most half of a full history.
+    /// crashing must not displace the events about fencing, so events about services get at most
+    /// half of a full history.
     pub(crate) fn push(&mut self, frame: Bytes, is_of_service: bool) {
         self.bytes += frame.len();
         self.frames.push_back((frame, is_of_service));
@@ -80,6 +82,7 @@ mod tests {
     #[test]
     fn long_events_stay_within_the_memory_limit() {
         let mut events = RecentEvents::default();
+        // Three events of 300 KiB fit into the limit of 1 MiB.
         let long = Bytes::from(vec![7; 300 << 10]);
         for _ in 0..5 {
             events.push(long.clone(), OF_CLUSTER);

@@ -2,14 +2,17 @@
 //!
 //! A *ring* is corosync's term for a membership, and cman's own term is *view*. Successive views
 //! with the same members are one ring, for example when only votes change. A ring takes its id from
-//! its first view, so it has the same id on all members, and ids only grow.
+//! its first view, so it has the same id on all members, and ids only grow. An id consists of the
+//! *epoch*, which is the number of the view, and the *coordinator*, which is the node that proposed
+//! it.
 //!
-//! A view is reported as a ring when the node has installed it and its state transfer has ended,
-//! because by then all process groups have reported their changes (G-22). These two events may
-//! arrive in either order. A view that is replaced before its transfer ends is never reported.
+//! A view is reported as a ring when the node has installed it and its *state transfer* has ended,
+//! in which the members exchange their state. By then all process groups have reported their
+//! changes (G-22). These two events may arrive in either order. A view that is replaced before its
+//! transfer ends is never reported.
 //!
-//! Before its first view the node is alone in ring 0, for as long as others delay or refuse it.
-//! With corosync, too, a node is always in its own ring, and Pacemaker exits if it is not.
+//! Before its first view the node is alone in ring 0, for as long as the others delay or refuse its
+//! join. With corosync, too, a node is always in its own ring, and Pacemaker exits if it is not.
 
 use cman_ipc::{CorosyncEvent, corosync::Ring};
 use cman_node::ViewEvent;
@@ -32,8 +35,8 @@ pub(crate) struct RingChanges {
     reported_quorate: bool,
     /// `None` before the node has counted votes.
     expected_votes: Option<u32>,
-    /// The ring for which the quorum device may vote, and the id of its first view. It is the last
-    /// ring that was installed or proposed.
+    /// The ring for which the quorum device (a voter that is not a node) may vote, and the id of
+    /// its first view. This is the last ring that was installed or proposed.
     device_ring: Option<(ViewId, Ring)>,
 }
 
@@ -54,11 +57,13 @@ impl RingChanges {
         (self.ring.coordinator, self.ring.epoch) == (Some(view.coordinator.node), view.epoch)
     }
 
-    /// The node has installed a view. If it has lost quorum by now (`has_quorum`), the ring is
-    /// reported without quorum, although the node's quorum event only comes later.
+    /// The node has installed a view. If it has lost quorum by now (`has_quorum` is false), the
+    /// ring is reported without quorum, although the node's quorum event only comes later.
     pub(crate) fn on_view(&mut self, event: &ViewEvent, has_quorum: bool) -> Vec<CorosyncEvent> {
         self.quorate &= has_quorum;
         let ViewEvent { view, ring, transitional, .. } = event;
+        // The *transitional* members are those that come from the previous view together with this
+        // node.
         self.stayed.retain(|id| transitional.contains(&id.node) && view.contains(id));
         self.pending = Some((view.clone(), *ring));
         self.device_ring = Some((*ring, ring_of(*ring, view.nodes().collect())));
@@ -89,8 +94,8 @@ impl RingChanges {
         events
     }
 
-    /// A new view has been proposed in a ballot, and the quorum device is asked to vote for it.
-    /// Returns the ring that this view would begin.
+    /// A new view has been proposed under the id `ballot`, and the quorum device is asked to vote
+    /// for it. Returns the ring that this view would begin.
     pub(crate) fn on_device_asked(&mut self, ballot: ViewId, members: &[NodeId]) -> Ring {
         let ring = ring_of(ballot, members.to_vec());
         self.device_ring = Some((ballot, ring.clone()));
@@ -128,6 +133,7 @@ impl RingChanges {
             let changed = ids.iter().filter(|id| !self.stayed.contains(id));
             changed.map(|id| id.node).collect()
         };
+        // A member that has restarted, or was in another view meanwhile, has both left and joined.
         let mut joined = without_stayed(&members);
         let left = without_stayed(&self.members);
         if self.ring.epoch == Epoch(0) {
@@ -160,6 +166,9 @@ mod tests {
     use crate::events::test_support::{id, view};
     use cman_node::Event;
 
+    const QUORUM: bool = true;
+    const NO_QUORUM: bool = false;
+
     /// Installs a view of these members, given as node and incarnation. `stayed` lists the nodes
     /// that come from the previous view together with node 1. Returns the notifications.
     fn install(
@@ -171,7 +180,7 @@ mod tests {
         let members: Vec<_> =
             members.iter().map(|(node, incarnation)| id(*node, *incarnation)).collect();
         let Event::View(event) = view(epoch, &members, stayed) else { panic!("no view") };
-        texts(changes.on_view(&event, true))
+        texts(changes.on_view(&event, QUORUM))
     }
 
     /// Ends the state transfer of the view with this epoch. Returns the notifications.
@@ -205,7 +214,7 @@ mod tests {
         let mut changes = RingChanges::new(id(1, 1).node);
         install(&mut changes, 5, &[(1, 1), (2, 1), (3, 1)], &[1]);
         sync(&mut changes, 5);
-        assert_eq!(texts(changes.on_quorum(true, 3)), ["quorum 5: true"]);
+        assert_eq!(texts(changes.on_quorum(QUORUM, 3)), ["quorum 5: true"]);
         changes
     }
 
@@ -219,7 +228,8 @@ mod tests {
         assert_eq!(sync(&mut changes, 5), expected);
     }
 
-    /// After the loss of a node there is no state transfer: its end is reported before the view.
+    /// After the loss of a node there is no state to transfer, so the end of the transfer is
+    /// reported even before the view.
     #[test]
     fn view_and_end_of_the_transfer_may_come_in_either_order() {
         let mut changes = ring_of_three();
@@ -244,11 +254,12 @@ mod tests {
         let mut changes = ring_of_three();
         let members = [id(1, 1), id(2, 1), id(3, 1)];
         let Event::View(mut event) = view(6, &members, &[1, 2, 3]) else { panic!("no view") };
+        // View 6 continues ring 5, and raises the expected votes to 9.
         event.ring.epoch = Epoch(5);
-        assert_eq!(texts(changes.on_view(&event, true)), [""; 0]);
+        assert_eq!(texts(changes.on_view(&event, QUORUM)), [""; 0]);
 
-        assert_eq!(texts(changes.on_quorum(false, 9)), ["votes 9", "quorum 5: false"]);
-        assert_eq!(texts(changes.on_quorum(true, 9)), [""; 0]);
+        assert_eq!(texts(changes.on_quorum(NO_QUORUM, 9)), ["votes 9", "quorum 5: false"]);
+        assert_eq!(texts(changes.on_quorum(QUORUM, 9)), [""; 0]);
         assert_eq!(sync(&mut changes, 6), ["quorum 5: true"]);
 
         install(&mut changes, 7, &[(1, 1), (2, 1)], &[1, 2]);
@@ -268,14 +279,14 @@ mod tests {
     fn loss_of_quorum_is_reported_at_once_and_a_gain_with_the_ring() {
         let mut changes = ring_of_three();
         install(&mut changes, 6, &[(1, 1), (2, 1), (3, 2)], &[1, 2]);
-        assert_eq!(texts(changes.on_quorum(false, 3)), ["quorum 5: false"]);
-        assert_eq!(texts(changes.on_quorum(false, 3)), [""; 0]);
-        assert_eq!(texts(changes.on_quorum(true, 3)), [""; 0]);
+        assert_eq!(texts(changes.on_quorum(NO_QUORUM, 3)), ["quorum 5: false"]);
+        assert_eq!(texts(changes.on_quorum(NO_QUORUM, 3)), [""; 0]);
+        assert_eq!(texts(changes.on_quorum(QUORUM, 3)), [""; 0]);
         let expected = ["ring 6: 1 2 3", "nodes 6: +3 -3", "quorum 6: true"];
         assert_eq!(sync(&mut changes, 6), expected);
 
-        assert_eq!(texts(changes.on_quorum(false, 3)), ["quorum 6: false"]);
-        assert_eq!(texts(changes.on_quorum(true, 3)), ["quorum 6: true"]);
+        assert_eq!(texts(changes.on_quorum(NO_QUORUM, 3)), ["quorum 6: false"]);
+        assert_eq!(texts(changes.on_quorum(QUORUM, 3)), ["quorum 6: true"]);
     }
 
     /// A quorum device votes for only one ring at a time.
@@ -297,14 +308,14 @@ mod tests {
     #[test]
     fn changed_votes_are_reported() {
         let mut changes = ring_of_three();
-        assert_eq!(texts(changes.on_quorum(true, 5)), ["votes 5"]);
-        assert_eq!(texts(changes.on_quorum(false, 7)), ["votes 7", "quorum 5: false"]);
+        assert_eq!(texts(changes.on_quorum(QUORUM, 5)), ["votes 5"]);
+        assert_eq!(texts(changes.on_quorum(NO_QUORUM, 7)), ["votes 7", "quorum 5: false"]);
     }
 
     #[test]
     fn lost_events_leave_the_ring_until_the_next_one() {
         let mut changes = ring_of_three();
-        changes.on_events_lost(true);
+        changes.on_events_lost(QUORUM);
         assert_eq!(changes.current().0.epoch.0, 5);
         install(&mut changes, 6, &[(1, 1), (2, 1)], &[1, 2]);
         let expected = ["ring 6: 1 2", "nodes 6: +1 2 -", "quorum 6: true"];

@@ -3,11 +3,14 @@
 //!
 //! There are two kinds of clients:
 //!
-//! - Those that *track votes*, such as the program of a quorum device, subscribe to the topics
-//!   `Voters` and `Votes`. They see all members. They also learn of a ring while it is only
-//!   proposed, so that the device can vote for it in time.
-//! - The others, such as Pacemaker, subscribe to `Nodes` and `Quorum`. They do not see nodes that
-//!   only vote and run no services, because Pacemaker would wait for its programs to start there.
+//! - Those that *track votes*, such as the program of a quorum device (a voter that is not a node),
+//!   subscribe to the topics `Voters` and `Votes`. They see all members. They also learn of a ring
+//!   while it is only proposed, so that the device can vote for it in time.
+//! - The others, such as Pacemaker, subscribe to `Nodes` and `Quorum`. They do not see the nodes
+//!   that only vote and run no services, because Pacemaker would wait for its programs to start
+//!   there.
+//!
+//! cman's own term for a membership is *view*. Successive views with the same members are one ring.
 //!
 //! One thread sends these notifications and the events of process groups, so each client receives
 //! them in the order in which they happened.
@@ -127,7 +130,7 @@ impl RingWatchers {
         }
     }
 
-    /// The state transfer of a view has ended.
+    /// The members of a view have finished exchanging their state, so its ring can be reported.
     pub(crate) fn on_synced(&self, view: ViewId) {
         let mut inner = self.0.lock();
         for event in inner.changes.on_synced(view) {
@@ -170,6 +173,7 @@ impl Inner {
     /// Sends an event to both kinds of clients, to each in the form that it may see.
     fn notify(&self, event: CorosyncEvent) {
         match &event {
+            // The subscribers of `Rings` get the ring unfiltered.
             CorosyncEvent::Ring(_) => self.publish(Topic::Rings, event),
             CorosyncEvent::Nodes { ring, joined, left } => {
                 let joined = self.visible_nodes(joined);
@@ -190,6 +194,7 @@ impl Inner {
                 );
                 self.publish(Topic::Votes, event);
             }
+            // The expected votes have changed.
             _ => self.publish(Topic::Votes, event),
         }
     }
@@ -217,6 +222,8 @@ const fn members_of(ring: Ring) -> CorosyncEvent {
 mod tests {
     use super::*;
     use crate::events::test_support::{client, id, received, view};
+
+    const HAS_QUORUM: bool = true;
 
     /// A cluster of three nodes. If `votes_only` is 1, n3 only votes.
     fn config(votes_only: u8) -> Config {
@@ -248,17 +255,18 @@ mod tests {
 
         let nodes = [id(1, 1)];
         let first = ViewId { epoch: cman_types::Epoch(5), coordinator: nodes[0] };
-        rings.on_event(&view(5, &nodes, &[1]), true);
+        rings.on_event(&view(5, &nodes, &[1]), HAS_QUORUM);
         rings.on_synced(first);
 
         // A view with a second node is proposed, but the next view continues the first ring.
         let ballot = ViewId { epoch: cman_types::Epoch(6), ..first };
         let joined = vec![id(1, 1).node, id(2, 1).node];
-        rings.on_event(&Event::DeviceAsked { ballot, members: joined }, true);
+        rings.on_event(&Event::DeviceAsked { ballot, members: joined }, HAS_QUORUM);
         let Event::View(mut same) = view(7, &nodes, &[1]) else { panic!("no view") };
         same.ring = first;
-        rings.on_event(&Event::View(same), true);
+        rings.on_event(&Event::View(same), HAS_QUORUM);
 
+        // The device is told of the first ring, of the proposal, and of the first ring again.
         assert_eq!(members(&device), [1, 2, 1]);
         assert_eq!(rings.device_ballot(&rings.current_ring()), Some(first));
     }
@@ -276,13 +284,16 @@ mod tests {
         }
 
         let nodes = [1, 2, 3].map(|node| id(node, 1));
-        rings.on_event(&view(5, &nodes, &[1]), true);
+        rings.on_event(&view(5, &nodes, &[1]), HAS_QUORUM);
         rings.on_synced(ViewId { epoch: cman_types::Epoch(5), coordinator: nodes[0] });
+        // Each client gets two events: the members and the quorum.
         assert_eq!((members(&pacemaker), members(&device)), (vec![2, 2], vec![3, 3]));
 
+        // n3 becomes an ordinary node, which is news only to Pacemaker.
         rings.on_configuration(&config(0));
         assert_eq!((members(&pacemaker), members(&device)), (vec![3, 3], vec![]));
 
+        // The same configuration again changes nothing.
         rings.on_configuration(&config(0));
         assert!(members(&pacemaker).is_empty());
     }

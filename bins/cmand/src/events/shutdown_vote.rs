@@ -2,7 +2,8 @@
 //!
 //! All registered clients vote, and each may object. The vote ends when all have answered, or at
 //! its deadline. Until then a client may change its answer. The answer of a client that disconnects
-//! is discarded.
+//! is discarded. This module also keeps the state of the shutdown after the vote, until the daemon
+//! ends.
 
 use super::subscribers::{Subscribers, Topic};
 use crate::clients::queue::{ClientId, ClientQueue};
@@ -111,9 +112,11 @@ impl ShutdownVote {
         let _guard = self.open(OpenVote { request, answers: BTreeMap::new(), deadline })?;
 
         let is_waiting = || self.state.lock().open.as_ref().is_some_and(OpenVote::lacks_answers);
+        // Wait until all have answered, or until the deadline.
         while is_waiting() && timeout_at(deadline, self.changed.notified()).await.is_ok() {}
 
         let vote = self.state.lock().open.take();
+        // The vote is gone if `decide_to_leave` has overruled it.
         let Some(OpenVote { answers, .. }) = vote else { return pending().await };
         let programs_with = |answer| {
             let voters = answers.values().filter(|(_, given)| *given == answer);
@@ -171,7 +174,8 @@ impl ShutdownVote {
         !std::mem::replace(&mut state.is_leaving, true)
     }
 
-    /// Marks the departure as forced if the node is already leaving and the request says `anyway`.
+    /// Notes a request to leave. If the node is leaving already and the request says `anyway`, the
+    /// operator wants it to stop waiting, so the departure becomes forced.
     pub(crate) fn note_request(&self, request: LeaveRequest) {
         let mut state = self.state.lock();
         state.is_forced |= state.is_leaving && request.anyway;

@@ -19,7 +19,7 @@ pub(crate) enum Topic {
     ShutdownVote,
     /// Classic interface: quorum or the configuration may have changed.
     State,
-    /// Classic interface: each view.
+    /// Classic interface: each view (agreed list of members).
     Views,
     /// Corosync interface: each ring.
     Rings,
@@ -27,7 +27,8 @@ pub(crate) enum Topic {
     Nodes,
     /// Corosync interface: changes of quorum, without the nodes that only vote.
     Quorum,
-    /// Corosync interface: all members of each ring, and of ballots that wait for a quorum device.
+    /// Corosync interface: all members of each ring, and of each proposed ring that waits for the
+    /// vote of a quorum device.
     Voters,
     /// Corosync interface: quorum with all members, and the expected votes.
     Votes,
@@ -65,8 +66,8 @@ impl Subscribers {
         }
     }
 
-    /// Some events of the node were lost. Clients that must receive each one are disconnected, so
-    /// that they connect again and request the current state.
+    /// Some events of the cluster protocol were lost. Clients that must receive each one are
+    /// disconnected, so that they connect again and request the current state.
     pub(crate) fn on_events_lost(&self) {
         use Topic::{Cluster, Nodes, Quorum, Rings, Views, Voters, Votes};
         for topic in [Cluster, Views, Rings, Nodes, Quorum, Voters, Votes] {
@@ -116,7 +117,7 @@ mod tests {
             assert!(received(&quick) == [event.clone()], "once, also after two subscriptions");
         }
 
-        assert!(published > 16);
+        assert!(published > 16, "a client may fall behind by 16 * 64 KiB = 1 MiB");
         assert!(matches!(received(&slow)[..], [Message::Reply(_)]), "only the reason");
     }
 

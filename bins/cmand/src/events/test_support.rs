@@ -1,4 +1,7 @@
-//! Events and states of a node for unit tests.
+//! Builds events and states of a node, and queues of clients, for unit tests.
+//!
+//! A *view* is an agreed list of members. It is identified by its number, the *epoch*, and by its
+//! *coordinator*, which is the node that proposed it.
 
 use crate::clients::queue::ClientQueue;
 use cman_crypto::Plain;

@@ -38,8 +38,8 @@ impl BlockadeMark {
         }
     }
 
-    /// Refuses the start if the flag is set and the start has failed to write the state, with
-    /// `write_error`. Otherwise removes the flag.
+    /// Refuses the start if the flag is set and the state still cannot be written. Otherwise
+    /// removes the flag. `write_error` is the error of this start's attempt to write the state.
     pub(crate) fn check(&self, write_error: Option<String>) -> Result<(), StartError> {
         if let Some(problem) = write_error
             && self.is_set()

@@ -1,6 +1,7 @@
-//! The keys of the key map that describe the configuration and the members. They have the same
-//! names and types as in corosync, because programs such as Pacemaker and the kernel's lock manager
-//! (DLM) depend on those. Settings that cman does not have get no key.
+//! The *key map* is cman's version of corosync's `cmap`, a store of named values that local
+//! programs read. This module builds the keys that describe the configuration and the members. They
+//! have the same names and types as in corosync, because programs such as Pacemaker and the
+//! kernel's lock manager (DLM) depend on those. Settings that cman does not have get no key.
 
 use super::statistics::Change;
 use cman_config::{Config, Transport};
@@ -11,7 +12,7 @@ use std::{net::IpAddr, time::Duration};
 /// The version of corosync's configuration that has these keys.
 const TOTEM_VERSION: u32 = 2;
 
-/// Whether the node still waits for all others.
+/// The key that shows whether the node still waits for all others (`wait_for_all`).
 pub(super) const WAITS_FOR_ALL: &str = "runtime.votequorum.wait_for_all_status";
 
 /// The keys that programs watch to see when a new configuration is complete.
@@ -42,14 +43,14 @@ pub(super) fn configuration(config: &Config, own_node: NodeId) -> Vec<(String, V
         Transport::Multicast => "udp",
         Transport::Unicast => "udpu",
     };
-    // Programs read this to learn how long a silent node stays a member.
+    // Programs read this *token timeout* to learn how long a silent node stays a member.
     let effective_token = cman_node_config::timing(config).usual_token;
 
-    // With the algorithm `lms` (last man standing), `quorum.wait_for_all` is shown as off.
-    // Otherwise `corosync-qdevice` would keep its vote when it loses its server, while the server
-    // gives the vote to another partition.
-    let mut device = config.quorum_device.iter().flat_map(|device| &device.net);
-    let is_lms = device.any(|(name, value)| (*name, &**value) == ("algorithm", "lms"));
+    // If the quorum device uses the algorithm `lms` (last man standing), `quorum.wait_for_all` is
+    // shown as off. Otherwise `corosync-qdevice` would keep its vote when it loses its server,
+    // while the server gives the vote to another partition.
+    let mut device_settings = config.quorum_device.iter().flat_map(|device| &device.net);
+    let is_lms = device_settings.any(|(name, value)| (*name, &**value) == ("algorithm", "lms"));
     let waits_for_all = config.wait_for_all && !is_lms;
 
     let mut keys = vec![
@@ -68,9 +69,9 @@ pub(super) fn configuration(config: &Config, own_node: NodeId) -> Vec<(String, V
     ];
 
     if config.further_links.is_empty() {
-        // With several links, this key is left out. Any value other than `none` would make DLM use
-        // SCTP from its next start on, and machines with different protocols cannot reach each
-        // other.
+        // With several links (networks), this key is left out. Any value other than `none` would
+        // make DLM use SCTP from its next start on, and machines with different protocols cannot
+        // reach each other.
         keys.push(("totem.rrp_mode", "none".into()));
     }
     if let Some(tie_breaker) = &config.auto_tie_breaker {
@@ -90,14 +91,16 @@ pub(super) fn configuration(config: &Config, own_node: NodeId) -> Vec<(String, V
         keys.push(("quorum.device.timeout", milliseconds(config.device_poll).into()));
     }
 
+    // Nodes that only vote run no programs, and are not listed.
     let positions = (0_u32..).zip(config.working_nodes());
     let own_position = positions.clone().find(|(_, node)| node.id == own_node);
     keys.extend(own_position.map(|(position, _)| ("nodelist.local_node_pos", position.into())));
 
     let mut keys: Vec<_> = keys.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
-    let device = config.quorum_device.iter().flat_map(|device| &device.net);
+    let device_settings = config.quorum_device.iter().flat_map(|device| &device.net);
     keys.extend(
-        device.map(|(name, value)| (format!("quorum.device.net.{name}"), (**value).into())),
+        device_settings
+            .map(|(name, value)| (format!("quorum.device.net.{name}"), (**value).into())),
     );
 
     for (position, node) in positions {
@@ -131,8 +134,9 @@ fn expected_votes(config: &Config) -> u32 {
     if config.two_node { votes.sum() } else { config.expected_votes }
 }
 
-/// The keys that change with a new view: the state of its members, and of nodes that have left.
-/// `further_links` maps a node's address on the first link to its addresses on the other links.
+/// The keys that change with a new view (list of members): the state of its members, and of nodes
+/// that have left. `further_links` maps a node's address on the first link to its addresses on the
+/// other links.
 pub(super) fn members(
     map: &KeyMap,
     view: &View,
@@ -222,6 +226,8 @@ mod tests {
         assert_eq!(map.get("quorum.auto_tie_breaker"), Some(&1_u8.into()));
         assert_eq!(text(&map, "quorum.auto_tie_breaker_node"), "lowest");
 
+        // `wait_for_all` is on in both cases, but `lms` hides it. The argument of `keys` closes the
+        // element `<cman>`, and opens another one.
         for (algorithm, shown) in [("ffsplit", 1_u8), ("lms", 0)] {
             let device = format!("<quorumd model=\"net\" host=\"q\" algorithm=\"{algorithm}\"");
             let map = keys(&format!("wait_for_all=\"1\"/>{device}"));

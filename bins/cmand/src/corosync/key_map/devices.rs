@@ -1,4 +1,5 @@
-//! The keys that describe the quorum device of each node.
+//! The keys that describe the quorum device of each node in the *key map*, which is the store of
+//! named values that cman offers in place of corosync's `cmap`.
 //!
 //! A quorum device is a voter that is not a node. A program on each node, such as
 //! `corosync-qdevice`, *polls* the daemon to report whether the device votes for that node. The
@@ -14,7 +15,8 @@ use cman_types::{Instant, NodeId};
 use std::time::Duration;
 
 /// As much as `libvotequorum` accepts. A client can write a longer value to the key directly. That
-/// would make this node's announcement too long, and the other nodes would no longer get any of it.
+/// would make this node's announcement (the message in which it describes its state to the other
+/// nodes) too long, and the other nodes would no longer get any of it.
 const EXTRA_INFO_BYTES_MAX: usize = 4096;
 
 /// How long a poll counts if the key map has no `quorum.device.timeout`.
@@ -23,8 +25,8 @@ const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 impl SharedKeyMap {
     /// Whether the device was polled in time through corosync's interface, with or without a vote.
     pub(crate) fn is_device_polled(&self) -> bool {
-        let Some(polled) = self.number(device_key::POLLED) else { return false };
-        let since = clock::now().since(Instant::from_nanos(polled));
+        let Some(polled_at) = self.number(device_key::POLLED) else { return false };
+        let since = clock::now().since(Instant::from_nanos(polled_at));
         let timeout_ms = self.number("quorum.device.timeout").unwrap_or(DEFAULT_TIMEOUT_MS);
         since <= Duration::from_millis(timeout_ms)
     }
@@ -48,7 +50,7 @@ impl SharedKeyMap {
         bytes
     }
 
-    /// Whether programs see a device of this node.
+    /// Whether the map shows a device for `node`.
     pub(crate) fn has_device(&self, node: NodeId) -> bool {
         self.get(&device_key::flags(node)).is_ok()
     }

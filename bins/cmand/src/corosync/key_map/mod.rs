@@ -41,11 +41,11 @@ pub(crate) struct SharedKeyMap(Arc<Lock<Inner>>);
 struct Inner {
     map: KeyMap,
     statistics: Statistics,
-    /// The view installed last.
+    /// The view (agreed list of members) that was installed last.
     view: Option<View>,
     /// The names of the keys of the configuration.
     configured: BTreeSet<String>,
-    /// The names of the keys that admit the users and groups of `uidgid.d`.
+    /// The names of the keys that admit the users and groups which the directory `uidgid.d` names.
     users: BTreeSet<String>,
     /// The clients that have trackers.
     clients: BTreeMap<u64, Arc<ClientQueue>>,
@@ -73,7 +73,7 @@ impl SharedKeyMap {
         inner.apply(content::reload_ends());
     }
 
-    /// Shows where the key of the cluster is; `None` without encryption.
+    /// Shows the path of the file with the cluster's encryption key; `None` without encryption.
     pub(crate) fn set_key_file(&self, path: Option<&Path>) {
         let value = path.map(|path| Value::from(&*path.to_string_lossy()));
         self.0.lock().apply(vec![(KEY_FILE.to_owned(), value)]);
@@ -84,8 +84,8 @@ impl SharedKeyMap {
         self.0.lock().apply(vec![(content::RELOAD_ERROR.to_owned(), error.map(Value::from))]);
     }
 
-    /// Stores the members of a new view. `further` returns the addresses of a node on further links
-    /// for its address on the first one.
+    /// Stores the members of a new view. `further` returns the addresses of a node on the further
+    /// links (networks), given its address on the first one.
     pub(crate) fn on_view(&self, view: &View, further: impl Fn(IpAddr) -> Vec<IpAddr>) {
         let mut inner = self.0.lock();
         inner.view = Some(view.clone());
@@ -108,14 +108,14 @@ impl SharedKeyMap {
         Some(connection)
     }
 
-    /// A client has disconnected. `statistics` is what [`Self::connect`] returned for it.
-    pub(crate) fn disconnect(&self, ClientId(client): ClientId, statistics: Option<&str>) {
+    /// A client has disconnected. `key_prefix` is what [`Self::connect`] returned for it.
+    pub(crate) fn disconnect(&self, ClientId(client): ClientId, key_prefix: Option<&str>) {
         let mut inner = self.0.lock();
         inner.user_entries.remove_client(client);
         if inner.clients.remove(&client).is_some() {
             inner.map.remove_client(client);
         }
-        let changes = statistics.map(|statistics| inner.statistics.disconnect(statistics));
+        let changes = key_prefix.map(|prefix| inner.statistics.disconnect(prefix));
         inner.apply(changes.unwrap_or_default());
     }
 
@@ -301,6 +301,8 @@ mod tests {
 
     /// The `kind` of a value that is a `u8`.
     const U8_KIND: u8 = 2;
+    /// The id that a client gives its tracker.
+    const TRACK: u64 = 7;
 
     fn map() -> SharedKeyMap {
         let text = "<cluster name=\"alpha\" config_version=\"1\"><clusternodes>\
@@ -322,6 +324,7 @@ mod tests {
     #[test]
     fn users_are_permitted_by_keys_that_may_change_at_any_time() {
         let map = map();
+        // The user has the id 108, and its group has the id 107.
         assert!(!map.permits(108, 107));
         let set = |key, value| map.set(key, KeyValue { kind: U8_KIND, bytes: vec![value] });
         set("uidgid.gid.107", 0).unwrap();
@@ -345,8 +348,10 @@ mod tests {
         let map = map();
         let queue = ClientQueue::new(&Arc::default());
         let all = change::ADD | change::MODIFY | change::DELETE | change::PREFIX;
+        // The second tracker replaces the first one, because it has the same id. It sees nothing:
+        // the version is already 2 by then. So all changes below come from the first reload.
         for prefix in ["config.", "totem.config_version"] {
-            map.track(&queue, 1, prefix, all).unwrap();
+            map.track(&queue, TRACK, prefix, all).unwrap();
             let text = "<cluster name=\"alpha\" config_version=\"2\"><clusternodes>\
                         <clusternode name=\"n1\" nodeid=\"1\"/></clusternodes></cluster>";
             let config = cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config;
@@ -389,8 +394,8 @@ mod tests {
     fn a_client_may_receive_the_keys_that_exist_already() {
         let map = map();
         let queue = ClientQueue::new(&Arc::default());
-        let present = |key, more| {
-            map.track(&queue, 1, key, change::CURRENT | more).unwrap();
+        let present = |key, more_bits| {
+            map.track(&queue, TRACK, key, change::CURRENT | more_bits).unwrap();
             received(&queue)
                 .into_iter()
                 .map(|change| (change.change, change.key))
@@ -410,7 +415,7 @@ mod tests {
         let leaving = ClientQueue::new(&Arc::default());
         let all = change::ADD | change::MODIFY | change::DELETE | change::PREFIX;
         for queue in [&staying, &leaving] {
-            map.track(queue, 7, "test.", all).unwrap();
+            map.track(queue, TRACK, "test.", all).unwrap();
         }
 
         let value = KeyValue { kind: U8_KIND, bytes: vec![5] };
@@ -421,12 +426,12 @@ mod tests {
 
         let changes = received(&staying);
         let kinds: Vec<_> = changes.iter().map(|change| (change.track, change.change)).collect();
-        assert_eq!(kinds, [(7, change::ADD), (7, change::MODIFY), (7, change::DELETE)]);
+        assert_eq!(kinds, [(TRACK, change::ADD), (TRACK, change::MODIFY), (TRACK, change::DELETE)]);
         assert_eq!((&changes[0].new, &changes[0].old), (&value, &KeyValue::default()));
         assert_eq!(received(&leaving).len(), 1);
 
-        assert_eq!(map.untrack(staying.id(), 7), Ok(()));
-        assert_eq!(map.untrack(staying.id(), 7), Err(KeyError::NotFound));
-        assert_eq!(map.untrack(leaving.id(), 7), Err(KeyError::NotFound));
+        assert_eq!(map.untrack(staying.id(), TRACK), Ok(()));
+        assert_eq!(map.untrack(staying.id(), TRACK), Err(KeyError::NotFound));
+        assert_eq!(map.untrack(leaving.id(), TRACK), Err(KeyError::NotFound));
     }
 }

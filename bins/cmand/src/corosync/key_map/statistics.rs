@@ -1,5 +1,7 @@
-//! The `stats.*` keys of the key map, which describe client connections and the links to other
-//! nodes. They have the same names as in corosync.
+//! The `stats.*` keys of the *key map*, which is cman's version of corosync's `cmap`. They describe
+//! client connections and the links to other nodes. Their names are those of corosync, in which
+//! `ipcs` stands for its clients, `knet` for its network layer, and `srp` and `totem` for its
+//! membership protocol.
 //!
 //! The methods return the changes that the caller has to make in the map. The keys of a connection
 //! share a prefix, and exist as long as the connection does. Its message counters change too often
@@ -42,7 +44,7 @@ pub(super) struct Statistics {
     /// How many connections have been closed.
     closed: u64,
     links: BTreeMap<NodeId, Link>,
-    /// How many views this node has installed. corosync calls them rings.
+    /// How many views (lists of members) this node has installed. corosync calls them rings.
     rings: u64,
 }
 
@@ -148,6 +150,7 @@ impl Statistics {
 
     /// Sets counters to 0. Returns `None` if there are no statistics with this name.
     pub(super) fn clear(&mut self, what: &str) -> Option<Vec<Change>> {
+        // corosync also knows `schedmiss`. It is accepted, although cman has no such counters.
         if !["all", "ipc", "knet", "schedmiss", "totem"].contains(&what) {
             return None;
         }
@@ -192,6 +195,7 @@ mod tests {
         let mut statistics = Statistics::default();
         let mut map = KeyMap::default();
         let traffic = Arc::<Traffic>::default();
+        // Both clients have the process id 7. The first one uses no library of corosync.
         assert!(statistics.connect("cman_tool", 7, &traffic).is_none());
 
         let (cpg, changes) = statistics.connect("a by b by libcpg", 7, &traffic).unwrap();
@@ -218,6 +222,7 @@ mod tests {
         let nodes = [1, 2].map(|node| NodeId::new(node).unwrap());
         let mut statistics = Statistics::new(nodes.into_iter());
         let mut map = KeyMap::default();
+        // Installs a view of these nodes. Returns the three keys of the link to node 2.
         let mut install = |members: &[u32]| {
             let members: Vec<_> = members.iter().map(|node| id(*node, 1)).collect();
             let cman_node::Event::View(event) = view(5, &members, &[1]) else { panic!("no view") };

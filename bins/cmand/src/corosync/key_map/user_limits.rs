@@ -1,5 +1,6 @@
 //! Limits how many keys and trackers (subscriptions to changes of keys) users other than root may
-//! have in the key map. They could otherwise fill the daemon's memory.
+//! have in the *key map*, which is cman's version of corosync's `cmap`. These users could otherwise
+//! fill the daemon's memory.
 
 use super::{Inner, SharedKeyMap};
 use crate::clients::queue::ClientId;
@@ -42,6 +43,7 @@ impl SharedKeyMap {
             CorosyncRequest::KeySet { key, .. } if key.len() <= names::SIZE_MAX => {
                 self.0.lock().reserve_key(key)
             }
+            // The map does not check the name in a tracker, so its length is limited here.
             CorosyncRequest::KeyTrack { key, .. } if key.len() > names::SIZE_MAX => {
                 Err(format!("the name of a key has at most {} bytes", names::SIZE_MAX))
             }

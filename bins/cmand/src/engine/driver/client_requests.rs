@@ -9,10 +9,12 @@ use cman_replicated::{ClientRequest, PortRequest};
 use cman_types::Instant;
 
 impl NodeDriver {
-    /// Passes requests of clients to the node, and records them.
+    /// Passes requests of clients to the node, which knows each client as a *session*. Requests
+    /// that change the node are also recorded, so that they can be replayed.
     pub(super) fn dispatch_requests(&mut self, now: Instant) {
         let Self { node, recorder, record_outputs, dispatcher, .. } = self;
         let record = |record: &Record<'_>| super::lock(recorder).record(now, record);
+        // A *port* is a number that a client binds in order to exchange messages with other nodes.
         let mut ports_changed = false;
 
         let has_more = dispatcher.dispatch(now, |session, kind| match kind {
@@ -28,10 +30,12 @@ impl NodeDriver {
             }
             NodeRequestKind::Close => {
                 record(&Record::Close(session));
+                // The client may have had a port, which is released now.
                 ports_changed = true;
                 node.close_session(now, session);
                 Ok(Reply::Done)
             }
+            // The reply only confirms that all earlier requests are done.
             NodeRequestKind::Flush => Ok(Reply::Done),
             NodeRequestKind::ListGroups => Ok(group_list::list_reply(node.groups())),
             NodeRequestKind::ListLocks(prefix) => Ok(locks::list_reply(node.locks(now, prefix))),

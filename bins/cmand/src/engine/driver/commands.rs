@@ -10,7 +10,7 @@ use cman_types::{Instant, VoteChange};
 use std::net::IpAddr;
 use tokio::sync::oneshot;
 
-/// Commands that are executed before datagrams are read again.
+/// The most commands that are executed before datagrams are read again.
 const COMMANDS_BUDGET: usize = 32;
 
 impl NodeDriver {
@@ -40,6 +40,8 @@ impl NodeDriver {
             EngineCommand::ChangeVotes { change, answer } => self.change_votes(now, change, answer),
             EngineCommand::Command { command, answer } => {
                 let result = self.run_command(now, command);
+                // The command may have changed the lease (the time until which this node may act),
+                // and the client must see that when it gets the answer.
                 self.publish_lease();
                 let _gave_up = answer.send(result);
             }
@@ -84,6 +86,8 @@ impl NodeDriver {
 
     fn snapshot(&self, now: Instant) -> Snapshot {
         let mut status = self.node.status(now);
+        // The node lists a path to each member on every link (network), even where that member has
+        // no address.
         self.network.retain_paths(&mut status);
         let own = status.me.node;
         Snapshot {
@@ -109,6 +113,8 @@ impl NodeDriver {
         change: VoteChange,
         answer: oneshot::Sender<Result<(), VoteChangeError>>,
     ) {
+        // The ticket identifies the change in that event. It only has to differ from the tickets
+        // that are still waiting.
         let ticket =
             self.progress.vote_changes.last_key_value().map_or(1, |(last, _)| last.wrapping_add(1));
         self.progress.vote_changes.insert(ticket, answer);

@@ -43,10 +43,10 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// More datagrams than the buffer of a socket holds. So one read takes everything that was queued
-/// when the thread woke up, but ends during a flood.
+/// More datagrams than the buffer of a socket holds. So one read of the control lane takes
+/// everything that was queued when the thread woke up, but even a flood cannot make it endless.
 const CONTROL_BUDGET: usize = 16_384;
-/// Data datagrams that are read before control datagrams are read again.
+/// The most data datagrams that are read before control datagrams are read again.
 const DATA_BUDGET: usize = 64;
 /// How long the end of the thread waits for the disk to write the last state.
 const DISK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -84,7 +84,8 @@ pub(crate) struct NodeDriver {
 /// What the driver keeps from one run to the next.
 #[derive(Debug, Default)]
 pub(crate) struct DriverState {
-    /// The ports of clients that were last reported as bound.
+    /// The ports that were last reported as bound. These are not UDP ports, but numbers that
+    /// clients bind in order to exchange messages with other nodes.
     ports: BTreeSet<u8>,
     /// The nodes that were last reported as having to be fenced.
     fencings: BTreeMap<NodeId, FenceProgress>,
@@ -117,6 +118,7 @@ impl NodeDriver {
         self.handle_commands();
         self.report_slow_readers();
         self.run_timers(clock::now());
+        // If a new configuration has come into force, switch to its sockets.
         self.network.follow(self.node.config_id(), || self.node.has_all_members());
 
         self.publish_lease();
@@ -129,8 +131,8 @@ impl NodeDriver {
     }
 
     /// Whether another thread may call [`Self::run_requests`]. That thread reads no sockets. So it
-    /// must not run the node while a deadline is due, or the node would take members for silent
-    /// whose datagrams are waiting to be read.
+    /// must not run the node while a deadline is due: the node would count a member as silent
+    /// although its datagrams are waiting to be read.
     pub(super) fn may_run_requests(&self, now: Instant) -> bool {
         !self.is_due(now) && self.progress.outcome.is_none()
     }
@@ -146,7 +148,8 @@ impl NodeDriver {
         self.publish_lease();
         self.queue_datagrams();
         let deferred = self.transmitter.defer(&self.network);
-        self.end_run(0);
+        let data_datagrams = 0;
+        self.end_run(data_datagrams);
         self.set_timer(now);
         if self.progress.outcome.is_some() {
             self.waker.wake();
@@ -176,7 +179,8 @@ impl NodeDriver {
         self.lease.publish(None);
         self.queue_datagrams();
         self.transmitter.flush(&self.network);
-        // After a forced stop, the other nodes do not know of the end, so the companion tells them.
+        // After a forced stop, the other nodes do not know of the end, so the companion must send
+        // them its *will*, which reports that. After any other end, the will is withdrawn.
         if let Some(companion) = self.companion
             && *outcome != Outcome::Stopped
         {
@@ -204,14 +208,13 @@ impl NodeDriver {
         }
     }
 
-    /// Passes on the outputs of a run. `datagrams` is the number of data datagrams that it has
-    /// read.
-    fn end_run(&mut self, datagrams: usize) {
+    /// Passes on the outputs of a run. `data_datagrams` is how many it has read.
+    fn end_run(&mut self, data_datagrams: usize) {
         self.transmitter.flush(&self.network);
         self.progress.outcome = self.drain_events();
         self.report_fencings();
         self.report_services();
-        self.dispatcher.after_read(datagrams);
+        self.dispatcher.after_read(data_datagrams);
         self.dispatcher.flush();
         // Record the end of the run, unless the node's final event has ended the recording.
         if self.progress.outcome.is_none() {
@@ -223,9 +226,10 @@ impl NodeDriver {
     }
 
     /// Updates the shared memory. Besides the lease, it has the *tenure*, which identifies this
-    /// stretch of quorum, and the time at which all leases that this node has helped to renew will
-    /// have expired. A restarted daemon is still bound by those leases.
+    /// stretch of quorum, and the *promise*. That is the time at which all leases that this node
+    /// has helped to renew will have expired. A restarted daemon is still bound by the promise.
     fn publish_lease(&self) {
+        // The node returns `Instant::ZERO` if it has no lease.
         let deadline = Some(self.node.lease_deadline()).filter(|end| *end != Instant::ZERO);
         self.lease.publish_tenure(self.node.tenure());
         if self.lease.deadline() != deadline {
@@ -264,6 +268,7 @@ impl NodeDriver {
         // Handle the requests of clients now, so that they share datagrams with the node's replies.
         let now = clock::now();
         self.dispatch_requests(now);
+        // Tell the node that the reading is over.
         self.record(now, &Record::Drained);
         self.node.handle_drained(now);
         read

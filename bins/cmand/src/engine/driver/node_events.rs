@@ -2,8 +2,9 @@
 //!
 //! State that must survive a restart goes to the disk thread. The *last will*, a datagram to be
 //! sent if the daemon crashes, goes to the *companion* process that sends it. The rest goes to
-//! clients. For ports, services and fencing the node has no events, so this module compares its
-//! state with what was reported last.
+//! clients. For services, fencing and *ports* (numbers that clients bind in order to exchange
+//! messages) the node has no events, so this module compares the node's state with what was
+//! reported last.
 
 use super::NodeDriver;
 use crate::engine::{EngineEvent, FencingStep, Outcome};
@@ -17,6 +18,8 @@ impl NodeDriver {
     /// Handles all events of the node. Returns the outcome if the node has ended.
     pub(super) fn drain_events(&mut self) -> Option<Outcome> {
         loop {
+            // A view (list of members) is *synced* when its members have exchanged their state.
+            // Asking before each event keeps that report in its place among the events.
             if let Some(view) = self.node.poll_synced() {
                 self.dispatcher.publish(EngineEvent::Synced(view));
             }
@@ -28,10 +31,12 @@ impl NodeDriver {
                     return Some(Outcome::Fatal(text));
                 }
                 Event::Left => {
+                    // If the node was asked to give up its votes and could not, this is the reason.
                     let votes_kept = self.node.votes_kept().map(str::to_owned);
                     return Some(votes_kept.map_or(Outcome::Left, Outcome::LeftWithVotes));
                 }
                 Event::Store(store) => self.store(store),
+                // The *memory* is what the node must know about fencing after a restart.
                 Event::Remember { number, memory } => {
                     self.stored.memory = Some((number, memory));
                     self.disk.submit(self.stored.clone());
@@ -52,6 +57,7 @@ impl NodeDriver {
                         let _gave_up = answer.send(result);
                     }
                 }
+                // The node has room for messages again, so waiting requests get another run.
                 Event::QueueReady => {
                     self.dispatcher.capacity_available();
                     self.waker.wake();
@@ -88,6 +94,7 @@ impl NodeDriver {
         }
     }
 
+    /// Wakes the task that watches the services if the node's counter of their changes has moved.
     pub(super) fn report_services(&mut self) {
         let changes = self.node.service_changes();
         if std::mem::replace(&mut self.progress.service_changes, changes) != changes {

@@ -37,13 +37,14 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// Requests that are handled in one run, so that datagrams do not wait long.
+/// The most requests that are handled in one run, so that datagrams do not wait long.
 const REQUESTS_PER_RUN: usize = 4096;
 /// Requests of one session that are handled in a row while other sessions wait.
 const REQUESTS_PER_SESSION: usize = 64;
 /// Bytes of requests of one session that are handled in a row.
 const BYTES_PER_SESSION: usize = 256 << 10;
-/// A node at capacity is tried again after this time, even if it did not report free capacity.
+/// A node whose send queue was full is tried again after this time, even if it did not report free
+/// capacity.
 const FULL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Up to this many events, each counted for all its recipients, are written to the clients
 /// directly: that costs less than waking the client thread.
@@ -62,7 +63,8 @@ const BACKLOG_MESSAGES_MAX: usize = 2048;
 const BACKLOG_PAUSE: Duration = Duration::from_millis(1);
 /// Data datagrams read in one run.
 const DATAGRAMS_MAX: usize = 1024;
-/// Sending one event to this many clients costs about as much as sending it to one.
+/// Sending one event to this many clients costs about as much as sending it to one. The bytes of an
+/// event are counted for each recipient, so they are divided by this to estimate the work.
 const RECIPIENTS_AT_COST_OF_ONE: usize = 8;
 /// How often the queues of the clients are checked while events flow, or while a client is slow.
 const READER_CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -153,6 +155,7 @@ impl RequestDispatcher {
             self.capacity_available();
         }
 
+        // The sessions that cannot go on because the node is full.
         let mut node_full = VecDeque::new();
         let mut left = REQUESTS_PER_RUN;
         while left > 0 {
@@ -215,6 +218,8 @@ impl RequestDispatcher {
         let mut closed = false;
         while requests < REQUESTS_PER_SESSION.min(*left) && bytes < BYTES_PER_SESSION {
             let Some(request) = queue.requests.pop_front() else { break };
+            // A request that exceeds the share of the users other than root is answered here, and
+            // never reaches the node.
             if is_user
                 && let Some(answer) =
                     self.user_share.intercept(now, session, &request.kind, &mut execute)
@@ -243,6 +248,8 @@ impl RequestDispatcher {
             requests += 1;
             bytes += request.bytes();
             closed |= matches!(request.kind, NodeRequestKind::Close);
+            // The node answers requests about barriers and fencing later, by an event. All others
+            // are answered now.
             if result.is_ok() && request.has_deferred_reply() {
                 queue.deferred_reply = request.reply_to;
             } else if let Some(refused) = reply(request, result.unwrap_or_else(refusal)) {
@@ -252,6 +259,7 @@ impl RequestDispatcher {
         }
 
         *left -= requests;
+        // The handled requests no longer count against the client's limit for pending requests.
         queue.client_queue.quota().release_requests(bytes);
         let end = if queue.requests.is_empty() {
             BatchEnd::Empty
@@ -297,7 +305,7 @@ impl RequestDispatcher {
 
     /// Sends an event for the whole daemon. If the queue is full, the event is dropped and the loss
     /// is reported later. An event about a configuration is never dropped, because the cluster
-    /// waits for an answer.
+    /// waits for this daemon's answer to it.
     pub(crate) fn publish(&mut self, event: EngineEvent) {
         if !self.is_event_queue_full() {
             self.report_dropped_events();
@@ -368,14 +376,15 @@ impl RequestDispatcher {
         ReadBudget::Datagrams(self.datagram_limit)
     }
 
-    /// Updates the limit after a run that has read this many data datagrams. The events that they
-    /// have caused must be collected, but not flushed yet.
+    /// Updates `datagram_limit` after a run that has read this many data datagrams. The new limit
+    /// is the number of such datagrams whose events would just fill the outbox. Call this after the
+    /// events have been collected, and before [`Self::flush`].
     pub(crate) fn after_read(&mut self, datagrams: usize) {
         let event_bytes = self.outgoing.bytes / RECIPIENTS_AT_COST_OF_ONE;
         if let Some(bytes_per_datagram) = event_bytes.checked_div(datagrams) {
             let messages_per_datagram = self.outgoing.messages.len() / datagrams;
-            // The datagrams may have caused few events only because their messages cannot be
-            // delivered yet. So the limit at most doubles.
+            // The estimate may be too high: messages that cannot be delivered yet cause their
+            // events only later. So the limit at most doubles.
             let datagram_limit = (BACKLOG_BYTES_MAX / bytes_per_datagram.max(1))
                 .min(BACKLOG_MESSAGES_MAX / messages_per_datagram.max(1))
                 .min(self.datagram_limit.saturating_mul(2));
@@ -383,8 +392,8 @@ impl RequestDispatcher {
         }
     }
 
-    /// Checks how far the clients are behind with reading. Returns the slow ones if they have
-    /// changed.
+    /// Checks how far the clients are behind with reading. Returns the list of slow clients if it
+    /// has changed.
     pub(crate) fn check_readers(&mut self, now: Instant) -> Option<Vec<Session>> {
         if now < self.readers_checked_at + READER_CHECK_INTERVAL {
             return None;

@@ -1,5 +1,7 @@
-//! Builds the list of all process groups for a client, split into chunks so that it does not delay
-//! other messages. Also derives from the groups which DLM lockspaces are in use on a node.
+//! Builds the list of all process groups (named sets of processes that exchange messages) for a
+//! client, split into chunks so that it does not delay other messages. Also derives from the groups
+//! which *lockspaces* are in use on a node. A lockspace is a set of locks in the kernel's lock
+//! manager (DLM), for example those of one file system.
 
 use crate::clients::queue::chunks;
 use cman_ipc::{
@@ -16,7 +18,7 @@ const LOCKSPACE_PREFIX: &[u8] = b"dlm:ls:";
 /// Approximate encoded size of a process, and of a group without its name.
 const PROCESS_BYTES: usize = 8;
 
-/// The reply that contains all groups.
+/// The reply that contains all groups in one chunk. [`split_reply`] splits it later.
 pub(crate) fn list_reply<'a>(
     groups: impl Iterator<Item = (&'a GroupName, &'a [Process])>,
 ) -> Reply {
@@ -49,6 +51,7 @@ pub(crate) fn split_reply(reply: Reply) -> Vec<Reply> {
 }
 
 fn encoded_bytes(listed: &ListedGroup) -> usize {
+    // The 1 is for the group itself.
     listed.group.as_bytes().len() + PROCESS_BYTES * (1 + listed.members.len())
 }
 
@@ -80,6 +83,8 @@ mod tests {
         let parts = chunks(groups.clone());
 
         let bytes = |chunk: &GroupListChunk| chunk.groups.iter().map(encoded_bytes).sum::<usize>();
+        // No chunk is too large, and all but the last are well filled. Only the last is marked as
+        // such.
         assert!(parts.iter().all(|chunk| bytes(chunk) <= CHUNK_MAX));
         assert!(parts.iter().rev().skip(1).all(|chunk| bytes(chunk) > CHUNK_MAX / 2));
         assert_eq!(parts.iter().map(|chunk| chunk.last).filter(|last| *last).count(), 1);

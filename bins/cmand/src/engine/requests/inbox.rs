@@ -1,8 +1,8 @@
-//! The queue that carries the requests of clients from the client thread to the *engine thread*,
-//! which runs the cluster protocol (the *node*).
+//! The queue that carries the requests of clients from the *client thread*, which serves them, to
+//! the *engine thread*, which runs the cluster protocol (the *node*).
 //!
-//! Waking that thread costs more than a small request itself. So while it is idle, the client
-//! thread takes a shortcut, and passes small batches to the node directly.
+//! Waking the engine thread costs more than a small request itself. So while that thread is idle,
+//! the client thread takes a shortcut, and passes small batches to the node directly.
 
 use super::request::NodeRequest;
 use crate::{clients::queue::ClientQueue, engine::thread::SharedDriver};
@@ -10,7 +10,7 @@ use cman_io::{lock::Lock, waker::Waker};
 use cman_replicated::Session;
 use std::sync::Arc;
 
-/// Requests of one session, in order.
+/// Requests of one client, in order. The node knows each client as a *session*.
 #[derive(Debug)]
 pub(crate) struct Batch {
     pub(crate) session: Session,
@@ -50,7 +50,8 @@ impl Inbox {
         Self { shortcut: Some(shortcut), ..self }
     }
 
-    /// Adds a batch. Its bytes count in the client's quota until the requests are done.
+    /// Adds a batch. Its bytes count against the client's quota (its limit for pending requests)
+    /// until the requests are done.
     pub(crate) fn push(&self, batch: Batch) {
         let bytes = batch.requests.iter().map(NodeRequest::bytes).sum();
         batch.client_queue.quota().reserve_requests(bytes);

@@ -9,7 +9,7 @@ use cman_ipc::{
 };
 use cman_replicated::{LockError, LockEvent, LockOutcome, LockRequest};
 
-/// Approximate encoded size of a request without its texts.
+/// Approximate encoded size of a lock request in a list, without its name and its note.
 const REQUEST_BYTES: usize = 32;
 
 /// Returns the request as the error if this release does not know it.
@@ -44,6 +44,7 @@ pub(super) fn event(LockEvent { id, outcome }: LockEvent) -> Message {
 
 pub(super) const fn code_and_advice(error: LockError) -> (ErrorCode, &'static str) {
     match error {
+        // The cluster's feature level is too low for locks.
         LockError::Level => (ErrorCode::Unsupported, "raise it with `cman config level 2`"),
         LockError::NoFencing => (ErrorCode::Refused, "set up fencing: see `cman fence --help`"),
         LockError::TooMany => (ErrorCode::Refused, "release locks that are not needed any more"),
@@ -54,13 +55,14 @@ pub(super) const fn code_and_advice(error: LockError) -> (ErrorCode, &'static st
     }
 }
 
-/// The reply that contains all requests.
+/// The reply that lists all lock requests in one chunk. [`split_list`] splits it later.
 pub(crate) const fn list_reply(requests: Vec<ListedLock>) -> Reply {
     Reply::LockList(LockListChunk { requests, last: true })
 }
 
-/// Removes the lock requests that carry questions to the keepers of services. They may contain the
-/// parameters of resource agents, which not every client may see (KP-36).
+/// Commands also use lock requests to send questions to the programs that run the services, with
+/// the text in the request's *note*. This removes such requests from a list, because they may
+/// contain the parameters of resource agents, which not every client may see (KP-36).
 pub(crate) fn without_questions(mut list: LockListChunk) -> LockListChunk {
     list.requests
         .retain(|request| !request.terms.name.as_str().starts_with(cman_service::inquiry::PREFIX));

@@ -65,7 +65,8 @@ impl Outgoing {
     }
 }
 
-/// Approximate memory that a message takes until its client has read it.
+/// Approximate memory that a message takes until its client has read it: a header and a body. For
+/// messages without a payload, the size of a header also serves as the estimate for the body.
 fn memory_bytes(message: &Message) -> usize {
     HEAD_MAX
         + match message {

@@ -6,7 +6,7 @@ use cman_ipc::{ErrorCode, Reply};
 use cman_node::{PortUnknown, Refused};
 use cman_replicated::{BarrierError, ClientError, FenceError, GroupError, PortError};
 
-/// Converts a refusal into an error for the client.
+/// Converts a refusal into an error for the client. An empty string means that no advice is added.
 pub(super) fn refusal(refused: Refused) -> Reply {
     let (code, advice) = match &refused {
         Refused::Full => (ErrorCode::Busy, "try again"),
@@ -38,6 +38,7 @@ pub(super) fn refusal(refused: Refused) -> Reply {
     error_reply(code, refused, advice)
 }
 
+/// A *barrier* lets programs wait until a number of nodes have arrived at it.
 const fn barrier_error(error: &BarrierError) -> (ErrorCode, &'static str) {
     match error {
         BarrierError::AlreadyArrived { .. } => {
@@ -55,6 +56,7 @@ const fn barrier_error(error: &BarrierError) -> (ErrorCode, &'static str) {
     }
 }
 
+/// The reply to a client that asks whether a port is bound on a node, if that cannot be answered.
 pub(crate) fn port_unknown(unknown: PortUnknown) -> Reply {
     let (code, advice) = match unknown {
         PortUnknown::NoNode(_) => (ErrorCode::NotFound, "see `cman node list`"),

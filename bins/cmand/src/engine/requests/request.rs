@@ -27,17 +27,17 @@ pub(crate) struct NodeRequest {
 
 #[derive(Debug)]
 pub(crate) enum NodeRequestKind {
-    /// The client has disconnected. This is the last request of a session.
+    /// The client has disconnected. This is its last request.
     Close,
     /// Has no effect. The reply confirms that all earlier requests are done.
     Flush,
     ListGroups,
     GroupMembers(GroupName),
-    /// The requests for the locks whose names begin with this.
+    /// Lists the requests for the locks whose names begin with this.
     ListLocks(String),
     /// Whether a port is bound on this node (`None`) or another one.
     IsPortBound(Option<NodeId>, u8),
-    /// A request that the node may refuse.
+    /// A request about process groups, locks, barriers, fencing or ports. The node may refuse it.
     Service(ClientRequest),
 }
 
@@ -79,6 +79,7 @@ impl NodeRequestKind {
         };
 
         Ok(Self::Service(match request {
+            // The node has no barriers with several steps, so such a request is returned.
             ClassicRequest::BarrierRegister { name, flags, nodes }
                 if flags & barrier::MULTISTEP == 0 =>
             {
@@ -91,6 +92,7 @@ impl NodeRequestKind {
             ClassicRequest::BarrierChange { name, change } => {
                 BarrierRequest::Change { name, change: barrier_change(change) }.into()
             }
+            // An empty change only tests whether the barrier exists.
             ClassicRequest::BarrierCheck { name } => {
                 BarrierRequest::Change { name, change: BarrierChange::Nothing }.into()
             }
@@ -139,9 +141,9 @@ const fn barrier_change(change: Change) -> BarrierChange {
 }
 
 impl NodeRequest {
-    /// Whether the request waits while the node is full, even if the other requests of its client
-    /// fail then. The interfaces for barriers, fencing, ports and locks have no error for that case
-    /// (PT-13).
+    /// Whether the request waits while the node's send queue is full, even if the other requests of
+    /// its client fail then. That holds for barriers, fencing, ports and locks, whose interfaces
+    /// have no error that means "full" (PT-13).
     pub(crate) const fn waits_for_capacity(&self) -> bool {
         self.has_deferred_reply()
             || matches!(
@@ -160,7 +162,7 @@ impl NodeRequest {
         )
     }
 
-    /// The size of the request in the client's quota.
+    /// How much the request counts against its client's limit for pending requests.
     pub(crate) fn bytes(&self) -> usize {
         match &self.kind {
             NodeRequestKind::Service(request) => {

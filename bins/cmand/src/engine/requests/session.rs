@@ -15,26 +15,28 @@ use cman_replicated::Session;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// Requests that are collected before they are sent to the engine thread.
+/// The most requests that are collected before they are sent to the engine thread.
 const BATCH_REQUESTS_MAX: usize = 1024;
 
-/// When it is dropped, the node treats the client as a process that died.
+/// When a session is dropped, the node treats the client as a process that died.
 #[derive(Debug)]
 pub(crate) struct NodeSession {
     /// The requests that are not sent to the engine thread yet.
     batch: Batch,
     sessions: Arc<SessionTable>,
+    /// Whether `Close` has been sent, so that dropping need not send it.
     is_closed: bool,
 }
 
 impl NodeSession {
     /// `queue` receives the events of the session. With `waits_for_capacity`, requests wait while
-    /// the node is at capacity.
+    /// the node's send queue is full, instead of failing.
     pub(crate) fn open(
         sessions: &Arc<SessionTable>,
         queue: &Arc<ClientQueue>,
         waits_for_capacity: bool,
     ) -> Self {
+        // A client with a session may have more unread events than other clients.
         queue.use_session_limits();
         let batch = Batch::new(sessions.open(queue), queue.clone(), waits_for_capacity);
         Self { batch, sessions: sessions.clone(), is_closed: false }

@@ -41,6 +41,7 @@ struct Inner {
     /// A client may receive its events on a second connection, which identifies itself with a
     /// ticket. These queues are waiting for that connection.
     tickets: BTreeMap<Ticket, Weak<ClientQueue>>,
+    /// Logs the clients that are disconnected because they read too slowly.
     slow_log: RateLimitedLog,
 }
 
@@ -119,21 +120,22 @@ impl SessionTable {
                 self.push_to(recipients, |queue| queue.push_group_message(&message));
             }
             Message::Group(GroupEvent::Message(mut message)) => {
-                let mut payload = self.share(message.payload.clone());
+                let mut payload_for = self.share(message.payload.clone());
                 self.push_to(recipients, |queue| {
-                    message.payload = payload(queue);
+                    message.payload = payload_for(queue);
                     queue.push_group_message(&message)
                 });
             }
             message => {
-                let mut frame = self.share(encode_frame(&message).unwrap_or_default());
-                self.push_to(recipients, |queue| queue.push_shared(&frame(queue)));
+                let mut frame_for = self.share(encode_frame(&message).unwrap_or_default());
+                self.push_to(recipients, |queue| queue.push_shared(&frame_for(queue)));
             }
         }
     }
 
-    /// Returns a function that provides these bytes for a queue. They count once for each party
-    /// that receives them, so a user who does not read cannot tie up root's memory.
+    /// Returns a function that provides these bytes for a queue. The bytes are not copied. They
+    /// count once against the memory of each party that receives them, until all clients of that
+    /// party have read them. So a user who does not read cannot tie up root's memory.
     fn share(&self, bytes: Bytes) -> impl FnMut(&ClientQueue) -> Bytes {
         let mut for_root = None;
         let mut for_users = None;
@@ -147,7 +149,8 @@ impl SessionTable {
         }
     }
 
-    /// `push` returns false if it has disconnected the client.
+    /// Calls `push` for the queue of each recipient. It returns false if the queue has overflowed,
+    /// which disconnects the client.
     fn push_to(&self, recipients: &[Session], mut push: impl FnMut(&ClientQueue) -> bool) {
         let Inner { queues, slow_log, .. } = &mut *self.inner.lock();
         for queue in recipients.iter().filter_map(|id| queues.get(id)) {

@@ -1,9 +1,10 @@
 //! Keeps the users other than root within their half of the node's limits for group memberships,
-//! lock requests and barriers.
+//! lock requests and barriers, so that they cannot lock out root's programs. A *barrier* is a named
+//! point at which programs wait for other nodes.
 //!
 //! The *node*, which is the state machine of the cluster protocol, knows each client only as a
-//! *session*, and not its user. So this module counts the requests of their sessions on the way to
-//! the node, and refuses those that exceed their share.
+//! *session*, and not its user. So this module counts the requests of these users on the way to the
+//! node, and refuses the requests that exceed the users' share.
 
 use super::{locks, request::NodeRequestKind};
 use crate::clients::queue::error_replies::error_reply;
@@ -32,7 +33,8 @@ const LOCK_REQUESTS_MAX: usize = REQUESTS_MAX / 2;
 const BARRIERS_MAX: usize = 512;
 
 /// The node keeps a membership or a lock for a while after its client has gone, and does not report
-/// when it lets go. So they are counted for this much longer. A lock lasts for [`STOP_TIME`].
+/// when it lets go. So they are counted for this much longer. A lock is kept for [`STOP_TIME`], so
+/// this leaves a margin.
 const ENDING_TIME: Duration = STOP_TIME.saturating_mul(2);
 
 /// How many barriers are checked for their existence with each registration. This keeps the number
@@ -86,8 +88,8 @@ impl Usage {
 }
 
 impl UserShare {
-    /// Returns the answer to a user's request if the node must not get it. `execute` passes another
-    /// request to the node.
+    /// Returns the answer to a user's request if the node must not get it. `execute` lets this
+    /// module send requests of its own to the node.
     pub(super) fn intercept(
         &mut self,
         now: Instant,
@@ -156,6 +158,7 @@ impl UserShare {
     ) {
         for _ in 0..BARRIER_CHECKS.min(self.barriers.len()) {
             let Some(name) = self.barriers.pop_front() else { return };
+            // An empty change only tests whether the barrier exists.
             let check =
                 BarrierRequest::Change { name: name.clone(), change: BarrierChange::Nothing };
             let has_ended = matches!(
@@ -316,6 +319,8 @@ mod tests {
         assert!(!passes(&mut share, Instant::ZERO, register(BARRIERS_MAX)));
         assert!(passes(&mut share, Instant::ZERO, register(0)), "this one exists");
 
+        // Now the node reports each barrier that is checked as gone, so there is room for a new
+        // one.
         let not_found = Refused::Client(BarrierError::NotFound { name: name(0) }.into());
         let kind = NodeRequestKind::Service(register(BARRIERS_MAX).into());
         let answer = share.intercept(Instant::ZERO, SESSION, &kind, |_, _| Err(not_found.clone()));

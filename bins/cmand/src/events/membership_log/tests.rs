@@ -2,7 +2,9 @@
 //!
 //! The log belongs to node 1. `id(node, incarnation)` is a member, and its incarnation changes when
 //! it restarts. `view(epoch, members, stayed)` is a new view, in which `stayed` lists the nodes
-//! that have come from the previous view together with node 1.
+//! that have come from the previous view together with node 1. `status(epoch, votes)` is the status
+//! of node 1 in a view. A node has quorum only while its *lease* is valid, which the other members
+//! renew.
 
 use super::*;
 use crate::events::test_support::{id, status, view};
@@ -88,8 +90,9 @@ fn with_reasons(event: node::Event, reasons: &[(u32, MembershipReason)]) -> node
     node::Event::View(view)
 }
 
-/// Each event as a line of text. For a configuration event, that is this node's version, the other
-/// node, and the other node's version.
+/// Each event as a line of text. For an event about a node, that is its id, its state, the change,
+/// the reason and the text. For a configuration event, it is this node's version, the other node,
+/// and the other node's version.
 fn described(messages: &[EventMessage]) -> Vec<String> {
     let describe = |message: &EventMessage| match &message.event {
         Event::View(view) => format!("view {}", view.epoch),
@@ -207,13 +210,14 @@ fn subscriber_receives_links_that_are_down() {
         EventMessage { at: 1, monotonic_ns: 1, event }
     };
 
+    // The whole link (`None`) and the path to node 2 go down. Then only the link comes back.
     for (node, up) in [(None, false), (node, false), (None, true)] {
         log.record_link(&link(node, up));
     }
     assert_eq!(log.current_state(LEASE_VALID, None), [link(node, false)]);
     // The path to a node that is no longer a member does not matter.
     record(&mut log, 1, &view(5, &[id(1, 1)], &[1]));
-    assert_eq!(log.current_state(LEASE_VALID, None).len(), 1);
+    assert_eq!(log.current_state(LEASE_VALID, None).len(), 1, "only the view is left");
 }
 
 #[test]
@@ -221,10 +225,10 @@ fn status_is_published_after_its_view_and_quorum() {
     let mut log = log();
     assert!(!log.has_published(&status(5, 2)));
     record(&mut log, 1, &view(5, &[id(1, 1)], &[1]));
-    let now = node::Status { quorate: true, ..status(5, 2) };
-    assert!(log.has_published(&status(5, 2)) && !log.has_published(&now));
+    let with_quorum = node::Status { quorate: true, ..status(5, 2) };
+    assert!(log.has_published(&status(5, 2)) && !log.has_published(&with_quorum));
     record(&mut log, 2, &quorum_gained());
-    assert!(!log.has_published(&status(5, 2)) && log.has_published(&now));
+    assert!(!log.has_published(&status(5, 2)) && log.has_published(&with_quorum));
     assert!(!log.has_published(&node::Status { quorate: true, ..status(6, 2) }));
 }
 

@@ -108,7 +108,7 @@ impl Harness {
         });
     }
 
-    /// Sends one-way messages of one byte each.
+    /// Sends each byte as a message that expects no reply.
     fn send(&self, session: u64, bytes: &'static [u8]) {
         let request = |byte| NodeRequest { kind: send(Bytes::from_static(byte)), reply_to: None };
         self.push(session, WAITS, bytes.chunks(1).map(request).collect());
@@ -223,6 +223,7 @@ fn request_that_does_not_wait_is_refused_at_capacity() {
 #[test]
 fn refusals_are_returned_with_and_without_a_reply() {
     let mut harness = Harness::new();
+    // The fake node refuses every request to leave a group.
     let leave = || NodeRequestKind::Service(GroupRequest::Leave { group: group() }.into());
     let mut left = harness.request(1, WAITS, leave());
     harness.push(1, WAITS, vec![NodeRequest { kind: leave(), reply_to: None }]);
@@ -280,6 +281,7 @@ fn requests_before_a_disconnect_are_handled() {
 #[test]
 fn dropped_engine_events_are_reported() {
     let mut harness = Harness::new();
+    // Any event would do to fill the queue. The last 7 do not fit.
     for _ in 0..ENGINE_EVENTS_MAX + 7 {
         harness.dispatcher.publish(EngineEvent::Dropped);
     }
@@ -305,16 +307,19 @@ fn events_about_configurations_are_not_dropped() {
         harness.dispatcher.publish(EngineEvent::Node(switched(version).into()));
     }
 
-    let mut events = |from| {
-        let events = harness.flushed().events.into_iter().skip(from);
+    let mut events_after = |skipped| {
+        let events = harness.flushed().events.into_iter().skip(skipped);
         events.map(|queued| queued.event).collect::<Vec<_>>()
     };
-    let kept = events(ENGINE_EVENTS_MAX);
+    let kept = events_after(ENGINE_EVENTS_MAX);
     let [EngineEvent::Node(first), EngineEvent::Node(second)] = &kept[..] else {
         panic!("{kept:?}")
     };
     assert_eq!([&**first, &**second], [&switched(6), &switched(7)]);
-    assert!(matches!(events(0)[..], [EngineEvent::Dropped]), "the loss is reported by itself");
+    assert!(
+        matches!(events_after(0)[..], [EngineEvent::Dropped]),
+        "the loss is reported by itself"
+    );
 }
 
 #[test]
@@ -327,6 +332,8 @@ fn events_keep_their_place_among_the_messages_of_several_runs() {
         harness.dispatcher.flush();
     }
 
+    // Each run has a message, an event and another message. So one message precedes the first
+    // event, and three precede the second.
     let places = harness.flushed().events.into_iter().map(|event| event.messages_before);
     assert_eq!(places.collect::<Vec<_>>(), [1, 3]);
 }
@@ -357,7 +364,7 @@ fn data_pauses_for_the_client_thread_but_not_for_a_slow_client() {
     assert_eq!(harness.dispatcher.check_readers(now), Some(vec![Session(1)]));
     assert_eq!(harness.dispatcher.read_budget(now), ReadBudget::Datagrams(DATAGRAMS_MAX));
 
-    // The client catches up.
+    // The client catches up: 1 MiB of unread messages is not enough to count as slow.
     harness.client_queue.quota().on_written(15 << 20);
     let due = harness.dispatcher.readers_due().unwrap();
     assert_eq!(harness.dispatcher.check_readers(due), Some(vec![]));
@@ -402,7 +409,8 @@ fn event_for_many_recipients_is_queued_once_and_limits_reading() {
     let [(recipients, _)] = &flushed.messages[..] else { panic!("{flushed:?}") };
     assert!(recipients.len() == 100 && bytes > 10_000_000);
 
-    // That lowers the number of datagrams that the next run may read.
+    // That lowers the number of datagrams that the next run may read. Each one counts as 10 MB / 80
+    // / `RECIPIENTS_AT_COST_OF_ONE`, and about 134 of those make `BACKLOG_BYTES_MAX`.
     let limit = |harness: &mut Harness| match harness.dispatcher.read_budget(Instant::ZERO) {
         ReadBudget::Datagrams(limit) => limit,
         later => panic!("no client is slow: {later:?}"),
