@@ -8,7 +8,7 @@
 //! - the *client* thread serves clients, signals and systemd ([`client_thread`]);
 //! - the *disk* thread writes the state file (`cman_io::disk_thread`, [`state_dir`]).
 //!
-//! Temporary threads resolve names and write the log and recordings. A panic in any thread ends the
+//! Further threads resolve names and write the log and recordings. A panic in any thread ends the
 //! process ([`log::panics`]).
 //!
 //! Each module uses only those below it. `cargo xtask tidy` checks this table:
@@ -76,7 +76,10 @@ fn main() -> ExitCode {
         }
     };
 
+    // The program that has started this one may have passed a pipe, on which it waits for the
+    // result.
     let mut pipe = StartupPipe::inherited();
+    // To run in the background, this process starts a copy of itself with `--detached`.
     if !args.foreground && !args.detached {
         return daemonize::run_in_background(args.tied, &mut pipe);
     }
@@ -111,15 +114,17 @@ fn run(args: Args, log: &Log, pipe: &mut StartupPipe) -> ExitCode {
     // `systemctl status` shows this text until the next start.
     let set_status = |text: &str| Systemd::new(args.foreground).status(&text.replace('\n', " "));
     match daemon::run(&args, log, pipe) {
-        // This node shall return when its state directory is repaired, and systemd restarts the
-        // daemon only after a failure (FR-20).
+        // The mark means that this node has left because it cannot write its state directory. It
+        // should return after the repair. systemd restarts the daemon only after a failure, so this
+        // reports one (FR-20).
         Ok(Outcome::Left | Outcome::LeftWithVotes(_) | Outcome::Stopped)
             if BlockadeMark::in_run_dir(&args.run_dir).is_set() =>
         {
             tracing::error!("this node has left the cluster: it cannot write its state directory");
             ExitCode::FAILURE
         }
-        // `LeftWithVotes` needs no message of its own, because the node has logged a warning.
+        // `LeftWithVotes` means that the node could not give up its votes as requested. That needs
+        // no message of its own, because the node has logged a warning.
         Ok(Outcome::Left | Outcome::LeftWithVotes(_)) => {
             tracing::info!("this node has left the cluster");
             ExitCode::SUCCESS

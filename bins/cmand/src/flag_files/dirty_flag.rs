@@ -14,6 +14,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The file consists of this name of its format, a space, and the id of the boot.
 const HEAD: &str = "cman-dirty-1";
 /// Longer than any valid file.
 const FILE_BYTES_MAX: u64 = 256;
@@ -83,8 +84,9 @@ impl DirtyFlag {
         &self.path
     }
 
-    /// Writes the file, which is the first step of becoming dirty. The caller then asks the
-    /// protocol, and calls [`Self::confirm`] or [`Self::undo_write`] according to the answer.
+    /// Writes the file, which is the first step of becoming dirty. The caller then asks the cluster
+    /// protocol to mark the node as dirty, and calls [`Self::confirm`] or [`Self::undo_write`]
+    /// according to the answer.
     pub(crate) fn write(&self) -> io::Result<()> {
         regular_file::write(&self.path, format!("{HEAD} {}\n", self.boot).as_bytes())
     }
@@ -96,7 +98,7 @@ impl DirtyFlag {
     }
 
     /// Removes the file after the protocol has refused the request, because the file would keep the
-    /// next daemon from starting. It stays if the node was dirty before.
+    /// next daemon from starting. The file stays if an earlier request has made the node dirty.
     pub(crate) fn undo_write(&self) {
         if !self.state.lock().set {
             let _gone = fs::remove_file(&self.path);

@@ -32,11 +32,12 @@ impl RemovalMark {
     }
 }
 
-/// Whether a final rejection proves that this node was removed. Such a rejection is authenticated,
+/// Whether a rejection that has ended this daemon proves that this node was removed. In a
+/// *rejection*, another node refuses to admit this one. Such a final rejection is authenticated,
 /// and comes from a node with quorum. But if that node has an older configuration than
 /// `own_version`, the cluster may simply not have added this node yet.
 pub(crate) fn proves_removal(rejection: &Rejection, own_version: u64) -> bool {
-    // A rejection is written from the view of its sender.
+    // The sender has filled in the fields, so `ours` is the sender's version.
     let senders_version = rejection.ours;
     rejection.reason == RejectReason::NotConfigured && senders_version >= own_version
 }

@@ -26,11 +26,13 @@ pub(crate) async fn handle(
     request: ClassicRequest,
 ) -> Result<Reply, EngineError> {
     match request {
-        // A registration only comes here if it asks for several steps, which is refused (BR-06).
+        // The state machine handles ordinary barriers. So a registration only comes here if it asks
+        // for a barrier with several steps, which is refused (BR-06).
         ClassicRequest::BarrierRegister { .. } => {
             let text = "barriers with several steps are not supported";
             Ok(error_reply(ErrorCode::Invalid, text, "register a barrier for each step"))
         }
+        // The device is the quorum device: a voter that is not a node.
         ClassicRequest::DeviceRegister { name, votes } => {
             quorum_device::register(context, &name, votes).await
         }
@@ -56,12 +58,14 @@ pub(crate) async fn handle(
         ClassicRequest::FenceState => {
             Ok(Reply::FenceState(fencing::state(context, context.engine.status().await?.status)))
         }
-        // The guard, which operates the watchdog, reports the protected programs that are running.
+        // The guard, which operates the watchdog, reports which *protected programs* are running.
+        // Those must not outlive the node's quorum.
         ClassicRequest::GuardSees { state } => {
             super::replacement::on_guard_report(context, &state);
             context.health.guard.set(state, client);
             Ok(Reply::Done)
         }
+        // A client that wants notifications is also asked before this node shuts down.
         ClassicRequest::Notify { on } => {
             context.events.subscribers.set(Topic::State, client, on);
             context.events.shutdown.set_voter(client, on);
@@ -83,6 +87,7 @@ pub(crate) async fn handle(
             voting::change_votes(context, VoteChange::Expected { votes }).await
         }
         ClassicRequest::SetVotes { node, votes } => {
+            // Without a node, the request is about this one.
             let node = node.unwrap_or(context.startup.own_node.id);
             voting::change_votes(context, VoteChange::Votes { node, votes }).await
         }

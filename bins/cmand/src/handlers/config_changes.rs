@@ -55,12 +55,15 @@ use written_files::{lower_longest_token, write_files};
 /// How long a configuration that could not be written to disk waits for the next attempt.
 const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often the node checks whether an earlier key, a longer token timeout or a maintenance has
-/// expired.
+/// How often the node checks whether something from an earlier configuration has expired: an
+/// encryption key that is still accepted, or a longer *token timeout* (the time after which a
+/// silent member counts as dead). The end of a maintenance is checked just as often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the tasks of [`Configuration`](crate::configuration::Configuration) until it is aborted.
 pub(crate) async fn run(context: Arc<Context>) {
+    // Since when all configured nodes have been members. Earlier keys are retired a while after
+    // that.
     let mut all_present_since = None;
     let mut written_at = Instant::now();
     let mut longest_token = LongestToken::new(context.startup.longest_token);
@@ -84,6 +87,7 @@ pub(crate) async fn run(context: Arc<Context>) {
             }
         };
 
+        // The task may bring a new key, so the wait before earlier keys are retired begins anew.
         all_present_since = None;
         match task {
             ConfigTask::Store { file, adopts, is_voter } => {
@@ -97,6 +101,7 @@ pub(crate) async fn run(context: Arc<Context>) {
                     // The node has quorum with this configuration for the first time. Its files may
                     // still have an older version.
                     write_files(&context, None).await;
+                    // The daemon may have been started with a newer file, which it can propose now.
                     tokio::spawn(proposal::propose_started_file(context.clone()));
                 }
             }
@@ -113,6 +118,7 @@ async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
     // The changes are logged on every node, because they may have been made on another one.
     let changes = difference_text(earlier_content, context.configuration.state().content());
     let changes = if changes.is_empty() { changes } else { format!("; changes: {changes}") };
+    // A change that needs a restart of the daemon to take full effect deserves a warning.
     if restart_free {
         tracing::info!("{text}{changes}");
     } else {
@@ -120,6 +126,8 @@ async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
     }
 
     let has_new_key = key_rotation::switch_to_key(context, id).await;
+    // After a merge, the configuration of another partition may have replaced changes that were
+    // made here. The replaced text is saved.
     if active.overrules {
         overruled::keep(context, earlier_content.clone()).await;
     }
@@ -128,13 +136,14 @@ async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
     let config = context.configuration.config();
     context.key_map.on_configuration(&config, context.startup.own_node.id);
     context.events.rings.on_configuration(&config);
-    let own = context.startup.interface.address;
+    let own_address = context.startup.interface.address;
     if let Err(error) =
-        peers::resolve(&config, context.startup.own_node.id, own, context.engine.clone())
+        peers::resolve(&config, context.startup.own_node.id, own_address, context.engine.clone())
     {
         tracing::warn!("cannot resolve the names of new nodes: {error}");
     }
 
+    // If this node has proposed the configuration, its proposal is waiting for this result.
     context.configuration.own_proposal.on_decision(id, Ok(()));
     context.events.subscribers.publish(Topic::State, &Message::Notice(Notice::Config { version }));
     // The event has the version in a field, so its text only needs to say what has changed.

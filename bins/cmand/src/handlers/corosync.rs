@@ -1,6 +1,7 @@
 //! Handles the requests of programs that use corosync's libraries. They are about rings (corosync's
-//! term for memberships), quorum, the quorum device, and the key map (corosync's `cmap`). The
-//! requests of cman's witness program arrive here too, because it acts as a quorum device.
+//! term for memberships), quorum, the quorum device, and the key map (corosync's `cmap`, a store of
+//! named values). A quorum device is a voter that is not a node. The requests of cman's *witness*,
+//! a tie-breaker on shared storage, arrive here too, because it acts as such a device.
 
 use crate::{
     clients::queue::{
@@ -36,7 +37,8 @@ pub(crate) async fn handle(
 ) -> Result<Reply, EngineError> {
     let keys = &context.key_map;
     let Events { subscribers, rings, shutdown, .. } = &context.events;
-    // Users other than root may only have a limited number of keys and trackers.
+    // Users other than root may only have a limited number of keys, and of trackers (subscriptions
+    // to changes of keys).
     if client.quota().party() == Party::Users
         && let Err(reason) = keys.reserve_for_user(client.id(), &request)
     {
@@ -53,7 +55,8 @@ pub(crate) async fn handle(
         }
         CorosyncRequest::TrackQuorum { nodes, votes, current, changes } => {
             // `current` asks for the present state, and `changes` for later notifications. `nodes`
-            // adds the members to both, and `votes` selects the topics that show all voters.
+            // adds the members to both, and `votes` selects the topics that also show the nodes
+            // which only vote and run no programs.
             if current {
                 rings.send_current(client, nodes, votes);
             }
@@ -67,10 +70,12 @@ pub(crate) async fn handle(
             shutdown.set_voter(client, on);
             if !on {
                 // A client that unregisters during a vote counts as agreeing.
-                shutdown.record_answer(client.id(), true);
+                let agrees = true;
+                shutdown.record_answer(client.id(), agrees);
             }
             Ok(Reply::Done)
         }
+        // The device's program reports whether the device `votes` for this node.
         CorosyncRequest::PollDevice { ring, votes } => {
             let poll = |ring| Command::DevicePoll { available: votes, ring: Some(ring) };
             return quorum_device::poll_for_ring(context, client, &ring, poll).await;
@@ -83,6 +88,8 @@ pub(crate) async fn handle(
         CorosyncRequest::WitnessAsk => return witness::question(context).await,
         CorosyncRequest::WitnessRegister => return witness::register(context).await,
         CorosyncRequest::WitnessVote { ring, confirmed_at_ns } => {
+            // This request has no further terms: the vote counts at once, and only while it is
+            // renewed.
             let clear_at_ns = 0;
             let is_sole = false;
             return witness::vote(context, ring.into(), confirmed_at_ns, clear_at_ns, is_sole)
@@ -119,13 +126,14 @@ async fn set_key(context: &Context, key: &str, value: KeyValue) -> Result<(), Ke
     } else if key == CANCEL_WAIT_FOR_ALL {
         end_wait_for_all(context);
     } else if key.starts_with(device_key::EXTRA_INFO) {
+        // The device's program has stored data that is announced to the other nodes.
         device_state::refresh(context).await;
     }
     Ok(())
 }
 
-/// Requests the expected votes that a client has written. If the cluster refuses them, the key is
-/// reset to the value in force.
+/// Requests the expected votes that a client has written. This goes on in the background. If the
+/// cluster refuses them, the key is reset to the value in force.
 fn change_expected_votes(context: &Context) {
     let engine = context.engine.clone();
     let keys = context.key_map.clone();

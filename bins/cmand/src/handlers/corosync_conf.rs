@@ -26,12 +26,14 @@ pub(crate) async fn set_version(context: &Context, version: u64) -> Reply {
 
     let reply = match context.startup.corosync_file.clone() {
         Some(file) => {
+            // A reload also picks up changes in the list of users who may use the daemon.
             context.read_corosync_users().await;
             replaced_key::propose_after(context, propose_changes(context, file)).await
         }
         None => config_changes::set_version(context, version).await,
     };
     let error = if let Reply::Error(error) = &reply { Some(&*error.text) } else { None };
+    // `corosync-cfgtool` reads the result from a key of the key map (corosync's `cmap`).
     context.key_map.set_reload_error(error);
     reply
 }
@@ -47,6 +49,7 @@ async fn propose_changes(context: &Context, file: CorosyncFile) -> Reply {
     });
     let import = match import.await {
         Ok(Some(import)) => import,
+        // There is nothing to import, but `cluster.conf` itself may have been edited.
         Ok(None) => return config_changes::set_version(context, OWN_FILES).await,
         Err(problem) => {
             restore(file).await;

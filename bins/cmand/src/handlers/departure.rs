@@ -1,5 +1,6 @@
 //! Takes this node out of the cluster when it keeps a service from running elsewhere (LK-16). That
-//! is the case if it cannot stop the service, or cannot write its state directory.
+//! is the case if it cannot stop the service. It is also the case if it cannot write its state
+//! directory, because members have to record the start of a service with fencing on their disks.
 //!
 //! Several nodes may have such a reason at once, and quorum could be lost if all of them left. So
 //! they take turns, which they coordinate through *notices* that all members see.
@@ -50,7 +51,8 @@ impl DepartureWatch {
     }
 }
 
-/// The alarm of a node that stays although it cannot stop a service.
+/// The alarm of a node that stays although it cannot stop a service. There is none once the node is
+/// certain to leave.
 pub(super) fn alarm(context: &Context, snapshot: &Snapshot) -> Option<Problem> {
     let alarm = if_considering_departure(context, snapshot, |facts| facts.alarm());
     if context.events.shutdown.is_forced() { None } else { alarm }
@@ -82,7 +84,8 @@ async fn take_step(context: Arc<Context>, step: DepartureStep) {
                 format!("it cannot write its state directory {}", context.startup.state_dir);
             announce_reason(&context, Some(reason)).await;
             shutdown::give_way(Arc::clone(&context)).await;
-            // If the departure is not under way now, programs on this node have refused it.
+            // `give_way` marks a departure as forced when it begins. So if it is not marked now,
+            // programs on this node have refused it.
             if !context.events.shutdown.is_forced() {
                 announce_reason(&context, None).await;
                 set_notice(&context, DepartureNotice::WantsToLeave, WITHDRAW).await;
@@ -102,11 +105,14 @@ async fn announce_reason(context: &Context, reason: Option<String>) {
         .await;
 }
 
-/// Tells the other nodes whether this one has DLM lockspaces or programs that its watchdog
-/// protects. A node whose shutdown would end the quorum waits until such work has stopped (LK-17).
+/// Tells the other nodes whether this one has *protected work*: lockspaces of the kernel's lock
+/// manager (DLM), or programs for which the watchdog would reset the machine without quorum.
+/// Another node whose shutdown would end the quorum waits until such work has stopped (LK-17).
 fn publish_protected_work(context: &Arc<Context>, snapshot: &Snapshot) {
+    // The guard is the program that operates the watchdog.
     let mut programs = context.health.guard.get().into_iter().flat_map(|guard| guard.programs);
-    // Services are left out, because the other nodes see them in the lock table.
+    // Services are left out, because the other nodes can tell from the locks of the services where
+    // they run.
     let has_work = !snapshot.lockspaces.is_empty()
         || programs.any(|program| !program.starts_with(GUARDED_SERVICE_PREFIX));
     let status = &snapshot.status;
@@ -155,7 +161,9 @@ pub(super) fn with_facts<T>(
     decide(&DepartureFacts { config, fencing, status, locks, waits, with_device_vote })
 }
 
-/// Whether the witness or the quorum device would let a member go on without this node.
+/// Whether the member `node` could go on without this one, thanks to the vote of a quorum device (a
+/// voter that is not a node). If that device is a *witness* on shared storage, its report on `node`
+/// must also show no problem that prevents a takeover.
 fn has_device_vote(context: &Context, config: &Config, node: NodeId) -> bool {
     let flags = context.key_map.number(&device_key::flags(node)).unwrap_or(0);
     let extra_info = context.key_map.device_extra_info(node);

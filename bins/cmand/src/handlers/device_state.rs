@@ -1,6 +1,7 @@
 //! Publishes the state of this node's quorum device, which is a voter that is not a node. The state
 //! consists of its name, its votes, its flags, and the extra info that its program has stored.
-//! Local programs read it from the key map, and the daemon announces it to all other nodes (AN-01).
+//! Local programs read it from the key map (cman's version of corosync's `cmap`), and the daemon
+//! announces it to all other nodes (AN-01).
 
 use crate::context::Context;
 use cman_diagnosis::announcement::DeviceState;
@@ -14,14 +15,17 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Updates what programs see of the device of this node, here at once and on other nodes soon.
 pub(crate) async fn refresh(context: &Context) {
     let Ok(snapshot) = context.engine.status().await else { return };
+    // If the device is a witness on shared storage, its extra info may say that the other nodes
+    // have counted this one as fenced.
     super::replacement::check_witness(context, &snapshot);
 
     let own = context.startup.own_node.id;
     let keys = &context.key_map;
     let state = snapshot.status.device.map(|device| {
         let extra_info = keys.device_extra_info(own);
-        // To the node, `alive` means that the device votes. To corosync's programs, `ALIVE` only
-        // means that it is being polled.
+        // In the status of the protocol, `alive` means that the device votes. To corosync's
+        // programs, `ALIVE` only means that the device's program still reports (*polls*), with or
+        // without a vote.
         let flags = [
             (device_flag::REGISTERED, true),
             (device_flag::ALIVE, device.alive || keys.is_device_polled()),

@@ -21,9 +21,13 @@ pub(crate) fn observe<T>(
     let config = context.configuration.config();
     let health = &context.health;
     let machine = machine(context, snapshot, &config);
+    // Each member requests the locks of the services that it may run. Note which requests are
+    // missing, and since when.
     health.missing_requests.observe(&config, snapshot);
 
     let members = status.view.iter().flat_map(|view| view.nodes());
+    // The witness is a tie-breaker on shared storage. Its program on each node stores a report as
+    // the extra info of the quorum device.
     let witness_report = |node| {
         let id = &config.witness.as_ref()?.id;
         Some((node, Report::decode(&context.key_map.device_extra_info(node), id)?))
@@ -35,6 +39,7 @@ pub(crate) fn observe<T>(
     let in_force = context.configuration.state();
     judge(&Observations {
         at: *at,
+        // The time on the wall clock at the moment of the snapshot.
         wall: clock::wall().saturating_sub(clock::now().since(*at)),
         config: &config,
         fencing: in_force.fencing(),
@@ -64,9 +69,10 @@ fn machine(context: &Context, snapshot: &Snapshot, config: &Config) -> Machine {
         problems.push(Problem::new(ProblemCode::EncryptionOff, ENCRYPTION_IS_OFF));
     }
 
-    let log = context.overlaps.log();
-    let mut overlaps = log.alarms(config);
-    overlaps.extend(health.lock_conflicts.alarm(at, &log));
+    // An *overlap* is a time in which a service or program ran on two nodes.
+    let overlap_log = context.overlaps.log();
+    let mut overlaps = overlap_log.alarms(config);
+    overlaps.extend(health.lock_conflicts.alarm(at, &overlap_log));
     Machine {
         overlaps,
         problems,

@@ -7,11 +7,11 @@ use cman_node::Command;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
-/// How often the node is checked for its first view.
+/// How often the node is checked for its first view (agreed list of members).
 const VIEW_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Handles `SetDirty`. Clients may send it before the node has joined. The reply then waits for the
-/// first view, because only state that belongs to a view counts.
+/// first view, because the mark protects state that was built up in a view.
 pub(crate) async fn set_dirty(context: Arc<Context>) -> Result<Reply, EngineError> {
     while context.engine.status().await?.status.view.is_none() {
         sleep(VIEW_POLL_INTERVAL).await;
@@ -21,8 +21,8 @@ pub(crate) async fn set_dirty(context: Arc<Context>) -> Result<Reply, EngineErro
     done.await.map_err(|_| EngineError::Ended)?
 }
 
-/// Sets the flag in a file and then in the node. The file comes first, so that the next daemon
-/// finds it even after a crash.
+/// Sets the flag in a file and then in the state machine of the cluster protocol. The file comes
+/// first, so that the next daemon finds it even after a crash.
 async fn write_flag(context: &Context) -> Result<Reply, EngineError> {
     let flag = &context.dirty_flag;
     if let Err(error) = flag.write() {
@@ -31,7 +31,8 @@ async fn write_flag(context: &Context) -> Result<Reply, EngineError> {
     }
 
     let answer = context.engine.run_command(Command::SetDirty).await;
-    // A stalled engine thread will still execute the command, so that counts as success.
+    // If the protocol's thread is stalled, it will still execute the command later. So the file
+    // must stay, although the client gets an error.
     if matches!(answer, Ok(Ok(())) | Err(EngineError::Stalled)) {
         if flag.confirm() {
             tracing::info!(

@@ -34,10 +34,10 @@ pub(super) fn last_fencing(config: &Config, node: NodeId, record: Option<FenceRe
     }
 }
 
-/// The node's fencing status, completed with what only the daemon knows: which nodes are
-/// restarting, how long their guards take, and for which nodes programs have to wait.
+/// The fencing status from the cluster protocol, completed with what only the daemon knows: which
+/// nodes are restarting, how long their guards take, and for which nodes programs have to wait.
 pub(super) fn state(context: &Context, status: Status) -> FencingStatus {
-    let Status { fencing: mut state, nodes, .. } = status;
+    let Status { fencing: mut state, nodes: node_details, .. } = status;
     for node in &mut state.nodes {
         let past = context.events.membership_log().membership(node.node);
         node.is_restarting = past.and_then(|past| past.left_reason()) == Some(DAEMON_ENDED);
@@ -46,12 +46,13 @@ pub(super) fn state(context: &Context, status: Status) -> FencingStatus {
     let config = context.configuration.config();
     let in_force = context.configuration.state();
     let fencing = in_force.fencing();
-    // Unknown nodes matter only until the cluster has decided which of them to fence.
+    // Unknown nodes matter only until the cluster has decided which of them to fence, which is
+    // called *settling*.
     let fences_unknown =
         !state.is_settled && fencing.automatic.is_some_and(|automatic| automatic.fences_unknown);
     for node in &mut state.nodes {
         let id = node.node;
-        let Some(details) = nodes.iter().find(|details| details.id == id) else { continue };
+        let Some(details) = node_details.iter().find(|details| details.id == id) else { continue };
         node.guard_ms = guard_ms(details, &config);
         node.is_awaited = match node.standing {
             // A node that only votes runs no work, so nothing waits for it unless it can be fenced.
@@ -59,8 +60,9 @@ pub(super) fn state(context: &Context, status: Status) -> FencingStatus {
                 in_force.can_fence(id) || config.node(id).is_some_and(|lost| !lost.votes_only)
             }
             Standing::Unknown => fences_unknown && in_force.can_fence(id),
-            // This node has to be *unfenced* when it starts, which restores its access to storage.
-            // Programs wait until its fence service reports that this is done.
+            // This is the local node, and it has to be *unfenced* when it starts, which restores
+            // its access to storage. Programs wait until its *fence service*, the program that runs
+            // the fence agents, reports that this is done.
             Standing::Member if id == state.node && fencing.is_unfenced_at_start(id) => {
                 let service = details.presence.service.as_ref();
                 node.is_awaited
@@ -75,6 +77,7 @@ pub(super) fn state(context: &Context, status: Status) -> FencingStatus {
 
 /// The nodes that have to be fenced.
 pub(super) fn open_fencings(status: &Status, config: &Config) -> Vec<OpenFencing> {
+    // Each entry has the present state of the fencing, and the problem of its last failed attempt.
     let open = |node: &NodeStatus| {
         let fencing = open_fencing(node.id, node.fencing.as_ref()?);
         let failure = node.fencing_failure.as_ref().map(|work| open_fencing(node.id, work).problem);
@@ -91,6 +94,8 @@ pub(super) fn open_fencings(status: &Status, config: &Config) -> Vec<OpenFencing
 /// no event if this node may not fence, or if the configuration has no method for the victim.
 pub(crate) fn event(context: &Context, node: NodeId, step: FencingStep) -> Option<FencingEvent> {
     let config = context.configuration.config();
+    // Fencing needs quorum, which a valid lease shows. Only in a `two_node` cluster may a node
+    // fence without it.
     let may_fence = context.lease_is_valid() || config.two_node;
     let (change, text) = match step {
         FencingStep::Open(work) => {
@@ -160,6 +165,8 @@ mod tests {
     fn fencing_before_the_last_failure_is_hidden() {
         let agent = Bytes::from_static(b"fence_apc\xff");
         let record = FenceRecord { at: 1_000_000_000, agent, fenced: true };
+        // The record has the time in seconds, and the shown fencing in nanoseconds. The invalid
+        // byte in the name is replaced.
         let shown = shown_fencing(&record).unwrap();
         assert_eq!((shown.at, &*shown.by), (1_000_000_000_000_000_000, "fence_apc\u{fffd}"));
 

@@ -1,9 +1,10 @@
 //! Delays a departure that would end the quorum, until the other nodes have stopped their work
 //! (LK-17).
 //!
-//! A node that loses quorum has only seconds to stop its services and protected programs before its
-//! watchdog resets it. So the leaving node first gives the others a *notice*, which makes them stop
-//! that work in an orderly way while they still have quorum.
+//! A node that loses quorum has only seconds to stop its services, and the other programs that need
+//! quorum (*protected programs*), before its watchdog resets it. So the leaving node first gives
+//! the others a *notice*: a flag that all members see, and that makes them stop that work in an
+//! orderly way while they still have quorum.
 
 use super::departure::{GIVE, set_notice, with_facts};
 use crate::context::Context;
@@ -27,10 +28,12 @@ pub(super) async fn wait_for_other_nodes(context: &Context) {
     {
         match with_facts(context, &snapshot, |facts| next_step(facts, began.elapsed())) {
             LastStep::Leave => break,
+            // These nodes still run work, and have not been told yet.
             LastStep::AwaitWorkOf(nodes) if !has_given_notice => {
                 has_given_notice = true;
                 announce_wait(context, &nodes).await;
             }
+            // All other steps only mean waiting.
             LastStep::AwaitOwnNotice | LastStep::AwaitVotes | LastStep::AwaitWorkOf(_) => {}
         }
         if has_given_notice || began.elapsed() >= SHORT_WAIT {
@@ -39,8 +42,10 @@ pub(super) async fn wait_for_other_nodes(context: &Context) {
         sleep(POLL_INTERVAL).await;
     }
 
-    // The notice is not withdrawn, but ends with this node's membership. Otherwise the services
-    // would start again just before the quorum ends.
+    // The notice is not withdrawn here, but ends with this node's membership. Otherwise the
+    // services would start again just before the quorum ends.
+
+    // The wait has a limit, so the other nodes may not have finished.
     if has_given_notice && began.elapsed() >= WAIT_MAX {
         tracing::info!("leaving after a wait of {} s", began.elapsed().as_secs());
     }
@@ -65,7 +70,8 @@ fn hold_systemd_back(context: &Context) {
     }
     context.events.shutdown.note_wait_for_others();
 
-    // cman.service reads this, and holds back the signals that would end the wait.
+    // The systemd unit `cman.service` reads this file, and holds back the signals that would end
+    // the wait.
     let file = context.startup.run_dir.join(WAITING_FILE);
     if let Err(error) = std::fs::write(&file, std::process::id().to_string()) {
         tracing::warn!("cannot write {}: {error}", file.display());

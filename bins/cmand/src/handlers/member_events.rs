@@ -11,14 +11,14 @@ use std::sync::Arc;
 pub(crate) async fn collect(context: &Context) -> Vec<(NodeId, Option<Vec<Bytes>>)> {
     let own_node = context.startup.own_node.id;
     let status = context.engine.status().await.ok().map(|snapshot| snapshot.status);
-    // While the node waits for silent members to return, no message is delivered. The other
-    // members are then not asked.
+    // If quorum depends on members that have fallen silent (`awaited`), the node waits for them to
+    // return, and no message is delivered meanwhile. The other members are then not asked.
     let view = status.filter(|status| status.awaited.is_empty()).and_then(|status| status.view);
-    let others = view.iter().flat_map(|view| view.nodes()).filter(|node| *node != own_node);
+    let other_nodes = view.iter().flat_map(|view| view.nodes()).filter(|node| *node != own_node);
 
-    let others = context.clients.member_events.request(others.collect()).await;
-    let own = context.events.history.latest();
-    [(own_node, Some(own))].into_iter().chain(others).collect()
+    let other_events = context.clients.member_events.request(other_nodes.collect()).await;
+    let own_events = context.events.history.latest();
+    [(own_node, Some(own_events))].into_iter().chain(other_events).collect()
 }
 
 /// Handles a message of another daemon.

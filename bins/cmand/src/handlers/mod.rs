@@ -41,8 +41,9 @@ const PROBE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The longest wait for those answers. It is fixed, because a client is waiting for its reply.
 const PROBE_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Returns a snapshot that has the latency of the network path to each member. With several links
-/// the paths are probed all the time. With one link they are probed now.
+/// Returns a snapshot that has the latency of the network path to each member. If the cluster uses
+/// several networks, there are several paths to each member, and they are probed all the time. With
+/// one network they are probed now.
 async fn measured_paths(context: &Context) -> Result<Snapshot, EngineError> {
     let before = context.engine.status().await?;
     if before.status.nodes.iter().any(|node| node.paths.len() > 1) {
@@ -52,21 +53,23 @@ async fn measured_paths(context: &Context) -> Result<Snapshot, EngineError> {
     // The node accepts this command in every state.
     let _cannot_fail = context.engine.run_command(Command::MeasurePaths).await?;
 
-    // Wait for three times the longest round trip that the token timeout tolerates, so that a
-    // member which is too far away is still measured and can be reported.
+    // Wait for three times the longest round trip that the token timeout (after which a silent
+    // member counts as dead) tolerates, so that a member which is too far away is still measured
+    // and can be reported.
     let round_trip_max = Timing::new(context.configuration.config().token).round_trip_max();
     let end = Instant::now() + (round_trip_max * 3).clamp(PROBE_POLL_INTERVAL * 3, PROBE_WAIT_MAX);
     loop {
         tokio::time::sleep(PROBE_POLL_INTERVAL).await;
-        let now = context.engine.status().await?;
-        let mut paths = now.status.nodes.iter().flat_map(|node| &node.paths);
+        let snapshot = context.engine.status().await?;
+        let mut paths = snapshot.status.nodes.iter().flat_map(|node| &node.paths);
         if paths.all(|path| path.latency.is_some()) || Instant::now() >= end {
-            return Ok(now);
+            return Ok(snapshot);
         }
     }
 }
 
-/// Returns all replies to a request, in order. The connection itself handles `Subscribe`.
+/// Returns all replies to a request, in order. `Subscribe` does not come here, because the
+/// connection itself handles it.
 pub(crate) async fn handle_request(context: &Context, request: Request) -> Vec<Reply> {
     replies(context, request).await.unwrap_or_else(|error| vec![error.into()])
 }
@@ -90,8 +93,9 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
             // The flight recorder has this node's recent inputs. Messages to the programs that run
             // services may contain secret parameters, so they are removed (KP-39).
             let marker = cman_service::inquiry::PREFIX.as_bytes();
-            // This runs here and yields, because each thread of the blocking pool would keep
-            // megabytes of locked memory afterwards.
+            // This takes long, so it yields to other tasks now and then. It is not moved to the
+            // pool of threads for blocking work, because each of those would keep megabytes of
+            // locked memory afterwards.
             let chunks =
                 cman_record::censor::without_marked(chunks, marker, tokio::task::yield_now).await;
             return Ok(file_chunks(chunks.iter().map(AsRef::as_ref), Reply::Recorder));
@@ -123,11 +127,13 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
         Request::Outages => Reply::Outages(context.outages.all()),
         Request::OutageReported { service, number } => {
             context.outages.mark_reported(&service, number);
-            // Tell the other nodes at once, so that they do not report the outage again if this
-            // node fails.
+            // Wake the task that watches the services. It tells the other nodes at once, so that
+            // they do not report the outage again if this node fails.
             context.engine.control.services_changed.notify_one();
             Reply::Done
         }
+        // An *overlap* is a time in which a service ran on two nodes. Its alarm lasts until it is
+        // cleared.
         Request::ClearOverlap { name } if context.overlaps.clear(&name) => Reply::Done,
         Request::ClearOverlap { name } => error_reply(
             ErrorCode::NotFound,
@@ -149,10 +155,12 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
 
 async fn kill(context: &Context, node: NodeId, because: String) -> Result<Reply, EngineError> {
     let result = context.engine.run_command(Command::Kill { node, because }).await?;
-    // The text contains the advice.
+    // The text of the refusal contains the advice.
     Ok(result.map_or_else(|why| error_reply(ErrorCode::Refused, why, ""), |()| Reply::Done))
 }
 
+/// With `remove`, the node gives up its votes. With `force`, the daemon ends even if it cannot
+/// leave cleanly.
 async fn leave(context: &Context, remove: bool, force: bool) -> Result<Reply, EngineError> {
     match context.engine.run_command(shutdown::leave_command(context, remove)).await {
         Ok(Ok(())) => tracing::info!("leaving the cluster: a client requested it"),
@@ -208,11 +216,12 @@ mod tests {
         assert_eq!(chunks(Vec::new()), [(0, 0, true)]);
 
         let got = chunks(vec!["x".repeat(1000); 100]);
-        assert_eq!(got.iter().map(|chunk| chunk.0).sum::<usize>(), 100);
-        assert!(got.iter().all(|chunk| chunk.1 <= CHUNK_MAX), "{got:?}");
-        assert_eq!(got.iter().filter(|chunk| chunk.2).count(), 1);
+        assert_eq!(got.iter().map(|(lines, _, _)| lines).sum::<usize>(), 100);
+        assert!(got.iter().all(|(_, bytes, _)| *bytes <= CHUNK_MAX), "{got:?}");
+        assert_eq!(got.iter().filter(|(_, _, is_last)| *is_last).count(), 1);
         assert!(got.last().unwrap().2);
 
+        // A very long line is cut to half a chunk.
         assert_eq!(chunks(vec!["ä".repeat(CHUNK_MAX)]), [(1, CHUNK_MAX / 2, true)]);
     }
 }

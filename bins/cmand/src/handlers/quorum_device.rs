@@ -23,8 +23,9 @@ use cman_types::ViewId;
 
 const REGISTER_FIRST: &str = "register it first";
 
-/// Registers a device, unless the cluster has a witness. With two tie-breakers, each half of a
-/// split cluster could get one of them (W-10).
+/// Registers a device, unless the cluster has a *witness*, which is cman's own tie-breaker on
+/// shared storage. With two tie-breakers, each half of a split cluster could get one of them
+/// (W-10).
 pub(super) async fn register(
     context: &Context,
     name: &[u8],
@@ -84,27 +85,29 @@ pub(super) async fn status(context: &Context) -> Result<Reply, EngineError> {
     Ok(Reply::Device(DeviceStatus { name: device.name, alive: device.alive, votes: device.votes }))
 }
 
-/// The program of the device reports whether it votes for this node in this ring. `poll` makes
-/// the command for the view with which the ring begins.
+/// The program of the device reports whether it votes for this node in this ring. The protocol
+/// knows a ring by the id of the *view* (cman's term for a list of members) with which it begins.
+/// `poll` makes the command for that id.
 pub(super) async fn poll_for_ring(
     context: &Context,
     program: &ClientQueue,
     ring: &Ring,
     poll: impl FnOnce(ViewId) -> Command,
 ) -> Result<Reply, EngineError> {
-    let Some(ballot) = context.events.rings.device_ballot(ring) else {
+    let Some(view_id) = context.events.rings.device_ballot(ring) else {
         let text = "the members have just changed";
         return Ok(error_reply(ErrorCode::Busy, text, "wait for the next ring"));
     };
 
     // With the algorithm `lms` (last man standing), the device's server reconsiders a vote only
     // when the program asks, and never takes one back by itself. A quorum notification makes the
-    // program ask and poll again, so one is sent at regular intervals.
+    // program ask and poll again, so one is sent at regular intervals: up to four within
+    // `device_poll`, the time for which a poll counts.
     if context.key_map.is_device_lms() {
         let pause = context.configuration.config().device_poll / 4;
         context.events.rings.repeat_quorum(program, clock::now(), pause);
     }
-    run(context, poll(ballot)).await
+    run(context, poll(view_id)).await
 }
 
 /// Withdraws the device's votes after its program has ended.

@@ -28,7 +28,8 @@ pub(crate) async fn spread_overlaps(context: Arc<Context>) {
     }
 }
 
-/// Announces the next batch of overlaps, if any other member has a different log of them.
+/// Announces the next batch of overlaps, if any other member has a different log of them. Members
+/// announce a digest of their log, so that they can compare.
 pub(crate) async fn announce_overlaps(context: &Context) {
     let own = context.startup.own_node.id;
     let other_digests = context.announcements.overlap_digests(own);
@@ -37,7 +38,8 @@ pub(crate) async fn announce_overlaps(context: &Context) {
     context.announcements.announce(own, &context.engine, change).await;
 }
 
-/// Handles a merge with members that have had quorum without this node.
+/// Handles a merge with members that have had quorum without this node. `news` includes the locks
+/// that both sides have held meanwhile (`conflicts`).
 pub(crate) fn on_return(context: &Context, news: &Return) {
     for conflict in &news.conflicts {
         let config = context.configuration.config();
@@ -49,6 +51,7 @@ pub(crate) fn on_return(context: &Context, news: &Return) {
 
 /// Checks whether the witness names this node as fenced. Each fencing is handled once.
 pub(crate) fn check_witness(context: &Context, snapshot: &Snapshot) {
+    // The witness's program stores its report as the extra info of the quorum device.
     let extra_info = context.key_map.device_extra_info(context.startup.own_node.id);
     let config = context.configuration.config();
     let report =
@@ -56,25 +59,29 @@ pub(crate) fn check_witness(context: &Context, snapshot: &Snapshot) {
     let Some(Report { fenced: Some(fenced), record: Some((_, members)), .. }) = report else {
         return;
     };
+    // The report repeats the same fencing, which is identified by the epoch of a membership.
     if context.overlaps.judged_epoch.lock().replace(fenced.epoch) == Some(fenced.epoch) {
         return;
     }
 
+    // This says when the node last had its quorum confirmed.
     let contact = snapshot.last_contact;
     let findings =
         with_evidence(context, |evidence| evidence.judge_witness(contact, &fenced, &members));
+    // The time in the notice is zero if this daemon has never had quorum.
     let had_quorum_before =
         findings.notice.is_some_and(|notice| notice.last_contact > Instant::ZERO);
     act_on(context, findings);
-    // A node cannot join a DLM lockspace without quorum. So its lockspaces date from before the
-    // fencing, and are overlaps too.
+    // A node cannot join a lockspace of the kernel's lock manager (DLM) without quorum. So its
+    // lockspaces date from before the fencing, and are overlaps too.
     if had_quorum_before {
         add_program_overlaps(context, snapshot.lockspaces.iter().map(String::as_str));
     }
 }
 
-/// Records an overlap for each protected program that was still running when the notice was
-/// written. The guard, which supervises these programs, marks them with a prefix in its report.
+/// Records an overlap for each *protected program* (one that must not outlive the quorum) that was
+/// still running when the notice was written. The *guard* supervises the protected programs, and
+/// marks those with a prefix in its report.
 pub(crate) fn on_guard_report(context: &Context, report: &GuardState) {
     let entries = report.programs.iter();
     add_program_overlaps(
@@ -110,6 +117,8 @@ fn act_on(context: &Context, findings: Findings) {
     }
 }
 
+/// Records an overlap for each name, from the template that [`act_on`] has stored. Without a
+/// template, this does nothing.
 fn add_program_overlaps<'a>(context: &Context, names: impl Iterator<Item = &'a str>) {
     let Some(template) = context.overlaps.program_overlap.lock().clone() else { return };
     let overlaps = names.map(|name| Overlap { name: name.to_owned(), ..template.clone() });

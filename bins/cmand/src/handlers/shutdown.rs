@@ -2,8 +2,9 @@
 //!
 //! An orderly departure has these steps:
 //!
-//! 1. Check that nothing here still needs the cluster: no DLM lockspace, and no *protected
-//!    program*, for which the watchdog would reset a machine without quorum.
+//! 1. Check that nothing here still needs the cluster: no *lockspace* of the kernel's lock manager
+//!    (DLM), and no *protected program*, for which the watchdog would reset a machine without
+//!    quorum.
 //! 2. Let the local clients vote ([`crate::events::shutdown_vote`]).
 //! 3. Hand the services and locks over to other nodes.
 //! 4. If the departure ends the quorum, wait until the other nodes have stopped their work.
@@ -32,7 +33,8 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// The pause before a busy engine thread receives the command to leave again.
+/// The pause before the command to leave is repeated, if the *engine* (the thread that runs the
+/// cluster protocol) was busy.
 const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// How long leaving may take, in addition to the time that the protocol allows for it.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -63,6 +65,7 @@ pub(crate) async fn request(
         return stays_reply(&in_use, remedy);
     }
 
+    // If the node is leaving already, a request with `anyway` makes that departure forced.
     context.events.shutdown.note_request(request);
     // This future completes only if the node stays. If it leaves, the reply comes from `last_reply`
     // when the daemon ends.
@@ -83,7 +86,8 @@ pub(crate) async fn request(
     }
 }
 
-/// Lets the clients vote. Programs written for corosync may set the time limit in the key map.
+/// Lets the clients vote. Programs written for corosync may set the time limit in the key map,
+/// which is cman's version of corosync's `cmap`.
 async fn hold_vote(context: &Context, request: LeaveRequest) -> Result<Objections, VoteConflict> {
     let limit = context.key_map.number("cfg.shutdown_timeout").map(Duration::from_millis);
     let limit = limit.unwrap_or_else(|| context.configuration.config().shutdown_timeout);
@@ -97,7 +101,8 @@ async fn in_use(context: &Context) -> Option<(String, &'static str)> {
         return Some((lockspaces, "unmount the file systems that use them"));
     }
     let mut programs = context.health.guard.programs().await;
-    // The node hands its services over before it leaves.
+    // The list includes the services. They are no obstacle, because the node hands them over before
+    // it leaves.
     programs.retain(|program| !program.starts_with(GUARDED_SERVICE_PREFIX));
     match programs.as_slice() {
         [] => None,
@@ -175,8 +180,9 @@ pub(super) async fn give_way(context: Arc<Context>) {
         return;
     }
 
-    // In such a pair, a leaving node has to store that it gives up its vote, which this node cannot
-    // do. Its partner would never get quorum after a clean departure, but it does after a fencing.
+    // In a `survivor_acts` pair, a leaving node has to store that it gives up its vote, which this
+    // node cannot do. So its partner would never get quorum after a clean departure. It does after
+    // a fencing, so this node stops without leaving.
     context.events.shutdown.decide_to_leave();
     context.events.shutdown.note_request(request);
     hand_over_locks(&context).await;
@@ -207,6 +213,8 @@ fn leave_if_permitted(
 ) -> bool {
     if objections.is_empty() {
         tracing::info!("leaving the cluster: {requester} requested it");
+        // No client objects, so the file that says that clients hold cluster state may be deleted
+        // after the departure.
         context.dirty_flag.allow_removal();
     } else if request.anyway {
         tracing::info!("leaving the cluster: {requester} forced it, although {objections}");
@@ -223,8 +231,8 @@ fn leave_if_permitted(
     tokio::spawn(async move {
         // A node that gives up its vote does not end the quorum.
         let gives_up_vote = request.remove || context.configuration.config().survivor_acts;
-        // The handover may take any amount of time. So it comes first, while the services of the
-        // other nodes keep running.
+        // The handover may take any amount of time. So it comes before the other nodes are asked to
+        // stop their work, and their services keep running meanwhile.
         hand_over_locks(&context).await;
         if !gives_up_vote {
             wait_for_other_nodes(&context).await;
@@ -304,10 +312,12 @@ async fn hand_over_locks(context: &Context) {
     let mut has_logged = false;
     let mut keeper_seen_at = began;
     while let Ok(snapshot) = context.engine.status().await {
-        // A program that holds a lock through the library may ignore the request, so the wait has a
-        // limit. The next holder of that lock still waits for the program.
+        // Any program may hold a lock through the client library, and may ignore the request to
+        // release it. So the wait has a limit. That is safe, because the next holder of the lock
+        // still waits for the program.
         let has_service = snapshot.held_locks.iter().any(LockName::is_service);
         let limit = if has_service { SERVICE_STOP_TIMEOUT } else { HOLDER_STOP_TIMEOUT };
+        // The keeper is still connected, and responsible for stopping a service here.
         if snapshot.has_attended_unit {
             keeper_seen_at = Instant::now();
         }
@@ -324,6 +334,7 @@ async fn hand_over_locks(context: &Context) {
             is_forced
                 && reports.is_some_and(|reports| reports.awaits_fencing_of(snapshot.status.me.node))
         };
+        // The first condition also holds when no locks are left.
         if snapshot.held_locks.iter().all(is_stuck) || since.elapsed() > limit {
             return;
         }

@@ -43,7 +43,7 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
         node_name: context.startup.own_node.name.clone(),
         node_votes: own_votes(context, status),
         flags: flags(context, status),
-        links: links(link(context, &first_link), further_links, status),
+        links: links(first_link_status(context, &first_link), further_links, status),
         daemon: daemon(context, status),
         active_subsystems: context.clients.sessions.client_count(),
         ports_bound: ports.clone(),
@@ -52,13 +52,14 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
 }
 
 /// The state of all links. With several links, probes show on which of them multicasts arrive. A
-/// link that was not probed gets the overall result, which `first` carries.
+/// link that was not probed gets the result for all links together, which is in
+/// `first.multicast_heard`.
 fn links(first: LinkStatus, further: Vec<LinkStatus>, status: &node::Status) -> Vec<LinkStatus> {
     let heard_on_any_link = first.multicast_heard;
     let probed = multicast_by_link(status.nodes.iter().flat_map(|node| &node.paths));
     let heard = |link: &LinkStatus| {
-        let heard = probed.get(&link.id).copied().unwrap_or(heard_on_any_link);
-        heard && link.up && link.multicast.is_some()
+        let is_heard = probed.get(&link.id).copied().unwrap_or(heard_on_any_link);
+        is_heard && link.up && link.multicast.is_some()
     };
     let links = [first].into_iter().chain(further);
     links.map(|link| LinkStatus { multicast_heard: heard(&link), ..link }).collect()
@@ -73,6 +74,7 @@ fn own_votes(context: &Context, status: &node::Status) -> u32 {
 pub(crate) fn nodes(context: &Context, snapshot: &Snapshot) -> NodesReply {
     let mut nodes = observe(context, snapshot, replies::nodes);
     for node in &mut nodes {
+        // Add what this daemon remembers about the current or last membership of the node.
         if let Some(past) = context.events.membership_log().membership(node.id) {
             node.incarnation.get_or_insert(past.id.incarnation);
             node.joined_epoch = past.joined_epoch.0;
@@ -99,6 +101,7 @@ pub(crate) fn network_paths(snapshot: &Snapshot) -> NetworkPathsReply {
             latency_us: path.latency.map(microseconds),
             jitter_us: microseconds(path.jitter),
             loss: path.loss_percent,
+            // `size_max` is the largest datagram without its headers, or 0 while that is unknown.
             mtu: (path.size_max > 0).then(|| path.size_max + headers),
             carries_messages: path.carries_messages,
         });
@@ -109,12 +112,14 @@ pub(crate) fn network_paths(snapshot: &Snapshot) -> NetworkPathsReply {
     NetworkPathsReply { paths }
 }
 
-/// The message counters of the present view, which are 0 without a view, and the age of the key.
+/// The message counters of the present view (list of members), which are 0 without a view, and the
+/// time at which the cluster's key file was written.
 pub(crate) async fn daemon_metrics(context: &Context, snapshot: &Snapshot) -> DaemonMetrics {
-    let key = context.keys.path();
-    let stored_at = in_thread(|| fs::metadata(key?).ok()?.modified().ok()).await;
+    let key_file = context.keys.path();
+    let stored_at = in_thread(|| fs::metadata(key_file?).ok()?.modified().ok()).await;
     let stored_at = stored_at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
 
+    // The protocol calls the content of one datagram a *unit*.
     let stats = snapshot.stream.unwrap_or_default();
     let bytes = |size| u64::try_from(size).unwrap_or(u64::MAX);
     DaemonMetrics {
@@ -170,7 +175,7 @@ fn flags(context: &Context, status: &node::Status) -> Vec<Flag> {
     .collect()
 }
 
-fn link(context: &Context, link: &FirstLink) -> LinkStatus {
+fn first_link_status(context: &Context, link: &FirstLink) -> LinkStatus {
     LinkStatus {
         id: 0,
         address: context.startup.interface.address,
@@ -213,6 +218,7 @@ fn wall_ns(at: Instant, then: Instant) -> u64 {
 
 /// Resident memory of this process in bytes. 0 if the system does not report it.
 fn resident_bytes() -> u64 {
+    // The second field is the number of resident pages.
     let pages = fs::read_to_string("/proc/self/statm")
         .ok()
         .and_then(|statm| statm.split(' ').nth(1)?.parse::<u64>().ok());
@@ -229,7 +235,9 @@ mod tests {
 
     #[test]
     fn a_node_is_a_member_of_its_last_view_until_the_next_one() {
-        let mut status = status(5, 3);
+        let epoch = 5;
+        let votes = 3;
+        let mut status = status(epoch, votes);
         assert_eq!(state(&status), State::Member);
 
         // After a pause the node searches for the others again.

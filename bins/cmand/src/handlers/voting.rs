@@ -33,13 +33,16 @@ pub(super) async fn change_votes(
 }
 
 /// A node that would lose quorum without some silent members waits for them, instead of forming a
-/// view without them (R-260). This ends that wait, and replies once the next view is installed.
+/// view (agreed list of members) without them (R-260). This ends that wait, and replies once the
+/// next view is installed.
 pub(super) async fn remove_silent(context: &Context) -> Result<Reply, EngineError> {
     let began = context.engine.status().await?.at;
     loop {
         let Snapshot { at, status, .. } = context.engine.status().await?;
         // Lack of quorum alone does not show that the new view is installed, because quorum ends a
-        // little before the node gives up its old view. So the view must also have too few votes.
+        // little before the node gives up its old view. So the view must also be in normal
+        // operation (`working`), and have too few votes for quorum (not `eligible`). If the node
+        // has quorum, there is no wait to end.
         let is_settled = status.quorate || (status.working && !status.view_votes.eligible);
         let is_late = at.since(began) > status.timing.vote_change_timeout();
         if is_settled || is_late || status.view.is_none() {
@@ -52,8 +55,10 @@ pub(super) async fn remove_silent(context: &Context) -> Result<Reply, EngineErro
 }
 
 /// Requests the changes of votes from the command line, until each is done or refused for good.
-/// Each round starts again at the first change that is still pending, and repeats all later ones.
-/// That is necessary because a change of a node's votes also changes the expected votes.
+/// Each round starts again at the first change that is still pending, and repeats all later ones,
+/// even those that are done. Suppose that the expected votes have been set while a change of this
+/// node's votes is pending. That change will alter the expected votes, so they have to be set again
+/// afterwards.
 pub(crate) async fn request_startup_votes(context: Arc<Context>) {
     let mut remaining_changes = context.startup.requested_votes.as_slice();
     loop {
@@ -72,7 +77,7 @@ pub(crate) async fn request_startup_votes(context: Arc<Context>) {
 }
 
 /// Requests one change. Returns whether it is finished. While earlier changes are pending, every
-/// refusal is temporary.
+/// refusal counts as temporary, because those changes may remove its cause.
 async fn request_once(context: &Context, change: VoteChange, earlier_pending: bool) -> bool {
     if waits_for_quorum(context, change).await {
         return false;
@@ -96,6 +101,7 @@ async fn request_once(context: &Context, change: VoteChange, earlier_pending: bo
                  {error}"
             );
         }
+        // The daemon is ending, so there is no point in trying again.
         Err(EngineError::Ended) => {}
         Err(EngineError::Busy | EngineError::Stalled) => return false,
     }

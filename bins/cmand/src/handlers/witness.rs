@@ -25,6 +25,7 @@ pub(super) async fn question(context: &Context) -> Result<Reply, EngineError> {
     ))
 }
 
+/// Registers the witness as the quorum device of this node, that is, as a voter that is not a node.
 pub(super) async fn register(context: &Context) -> Result<Reply, EngineError> {
     quorum_device::run(context, Command::WitnessRegister).await
 }
@@ -35,27 +36,38 @@ pub(super) async fn share(context: &Context) -> Result<Reply, EngineError> {
 }
 
 /// Reports the id of the current *streak*: the series of records in which no node has gained the
-/// vote.
+/// vote. A node that finds the same streak after a reboot knows that no absent node has had the
+/// vote in between (W-20). `None` means that no record is known.
 pub(super) async fn streak(context: &Context, streak: Option<u64>) -> Result<Reply, EngineError> {
     quorum_device::run(context, Command::WitnessStreak { streak }).await
 }
 
+/// Reports that the witness votes as the question has asked. `members` identifies the list of
+/// members in that question, which the protocol also calls a *ring*.
+///
+/// The vote was confirmed at `confirmed_at_ns`. A new vote does not count before `clear_at_ns`,
+/// which is when the nodes that had the vote before can no longer act (W-07). Both times are in
+/// nanoseconds since boot.
 pub(super) async fn vote(
     context: &Context,
-    ring: ViewName,
+    members: ViewName,
     confirmed_at_ns: u64,
     clear_at_ns: u64,
     is_sole: bool,
 ) -> Result<Reply, EngineError> {
     let confirmed_at = Instant::from_nanos(confirmed_at_ns);
     let clear_at = Instant::from_nanos(clear_at_ns);
-    quorum_device::run(context, Command::WitnessVote { ring, confirmed_at, clear_at, is_sole })
-        .await
+    quorum_device::run(
+        context,
+        Command::WitnessVote { ring: members, confirmed_at, clear_at, is_sole },
+    )
+    .await
 }
 
 /// Cleans up after the program has ended.
 pub(crate) async fn unregister(context: &Context) {
-    // A sole vote outlasts the program, but the program's status report in the key map must not.
+    // A sole vote outlasts the program, but the status report that the program has stored in the
+    // daemon must not.
     let _had_none = context.key_map.delete(&device_key::extra_info(context.startup.own_node.id));
     let _reply = quorum_device::run(context, Command::WitnessDetach).await;
 }

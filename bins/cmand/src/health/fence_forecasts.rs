@@ -1,5 +1,6 @@
-//! Keeps the *forecasts* of this machine's fence service, which say for each absent node what the
-//! service expects to do about fencing it. The daemon uses them to explain a pending failover.
+//! Keeps the *forecasts* of this machine's *fence service*, which is the program that fences other
+//! nodes. For each absent node, a forecast says what the service expects to do about it. The daemon
+//! uses them to explain a pending failover.
 
 use cman_io::{clock, lock::Lock};
 use cman_ipc::fencing::FenceForecast;

@@ -1,6 +1,7 @@
 //! Keeps the last report of this machine's *guard*. The guard is the program that ends the
-//! protected programs when the node loses quorum, or else lets the watchdog reset the machine. Its
-//! reports list the protected programs that are running.
+//! *protected programs* (those that must not run without quorum) when the node loses quorum, or
+//! else lets the watchdog reset the machine. Its reports list the protected programs that are
+//! running.
 
 use crate::clients::queue::{ClientQueue, ConnectionState};
 use cman_io::{clock, lock::Lock};
@@ -26,8 +27,9 @@ struct Report {
 }
 
 impl Report {
-    /// Silence alone does not show that a guard has ended. On a busy machine, its search for the
-    /// protected programs can take seconds.
+    /// A guard counts as running if it has reported recently, or if its connection is still open.
+    /// Silence alone proves nothing: on a busy machine, its search for the protected programs can
+    /// take seconds.
     fn is_from_running_guard(&self) -> bool {
         clock::now().since(Instant::from_nanos(self.state.at_ns)) < REPORT_TIMEOUT
             || self.connection.upgrade().is_some_and(|queue| queue.state() == ConnectionState::Open)

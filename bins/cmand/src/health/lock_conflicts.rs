@@ -9,7 +9,8 @@ use cman_replicated::locks::LockConflict;
 use cman_types::Instant;
 use std::time::Duration;
 
-/// The conflict ends within seconds, but monitoring must notice it, because data may be damaged.
+/// How long the alarm lasts. The conflict itself ends within seconds, but monitoring must notice
+/// it, because data may be damaged.
 const ALARM_TIME: Duration = Duration::from_secs(3600);
 
 const ADVICE: &str = "check the data that both have written";
@@ -28,6 +29,7 @@ struct LastConflict {
 
 impl LockConflicts {
     pub(crate) fn report(&self, now: Instant, conflict: &LockConflict, config: &Config) {
+        // When the partitions merge, the `loser` has to give up the lock.
         let LockConflict { name, loser, rival } = conflict;
         let (loser, rival) = (config.node_name(*loser), config.node_name(*rival));
         let text = format!(
@@ -82,6 +84,7 @@ mod tests {
         let raise = |now, text: &str| conflicts.raise(now, conflict.clone(), text.to_owned());
         let alarm = |now| conflicts.alarm(now, &OverlapLog::default());
 
+        // The times are in half hours. The second conflict extends the alarm until time 3.
         raise(at(0), "a");
         raise(at(1), "b");
         assert!(alarm(at(2)).unwrap().text.starts_with("b (the log has 1 more);"));

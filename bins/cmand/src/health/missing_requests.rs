@@ -11,7 +11,7 @@ use cman_service::{reports, status::Place, times::REQUEST_TIME_MAX};
 use cman_types::Instant;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The missing requests, by service and node.
+/// The missing requests. A `Place` is the name of a service and the id of a node.
 #[derive(Debug, Default)]
 pub(crate) struct MissingRequests(Lock<BTreeMap<Place, Gap>>);
 
@@ -24,6 +24,8 @@ struct Gap {
 impl MissingRequests {
     /// Notes which requests are missing now.
     pub(crate) fn observe(&self, config: &Config, snapshot: &Snapshot) {
+        // Each request carries the keeper's report about the service, so a report shows that the
+        // request exists.
         let reports = reports::all(&snapshot.service_holders.listed);
         let present: BTreeSet<_> =
             reports.map(|report| (report.service(), report.node())).collect();
@@ -65,6 +67,7 @@ mod tests {
     #[test]
     fn a_missing_request_is_expected_until_it_is_overdue() {
         let requests = MissingRequests::default();
+        // Updates at a time that is given in halves of `REQUEST_TIME_MAX`.
         let is_expected = |half_limits, missing: Option<Place>| {
             requests.update(Instant::ZERO + REQUEST_TIME_MAX / 2 * half_limits, missing);
             !requests.expected().is_empty()

@@ -42,7 +42,9 @@ pub(crate) struct Health {
     pub(crate) other_family: RecentProblem,
     /// Datagrams arrive that cannot be authenticated.
     pub(crate) wrong_key: RecentProblem,
+    /// Too many clients are connected.
     pub(crate) client_limit: RecentProblem,
+    /// A member or a local program takes messages so slowly that senders have to wait.
     pub(crate) slow_receiver: RecentProblem,
     pub(crate) missing_requests: MissingRequests,
     /// Two nodes held the same lock when their partitions merged. Every member sees these
@@ -162,7 +164,7 @@ impl FurtherLinkStatus {
         self.0.lock().clone()
     }
 
-    /// The addresses of a node on these links. `first`: its address on the first link.
+    /// The addresses of a node on these links. `first` is its address on the first link.
     pub(crate) fn addresses_of(&self, first: IpAddr) -> Vec<IpAddr> {
         self.0.lock().addresses.get(&first).cloned().unwrap_or_default()
     }
@@ -172,7 +174,7 @@ impl FurtherLinkStatus {
     }
 }
 
-/// A problem that is an alarm as long as it is observed.
+/// A problem that is an alarm as long as it keeps being observed.
 #[derive(Debug, Default)]
 pub(crate) struct RecentProblem(Lock<Option<(Instant, String)>>);
 
@@ -220,9 +222,9 @@ pub(crate) struct FirstLink {
     pub(crate) problem: Option<String>,
     /// The multicast group; `None` with unicast only.
     pub(crate) group: Option<IpAddr>,
-    /// Whether multicast works with at least one member that this node monitors (`true`), or with
-    /// none although unicast does (`false`). `None` if that is not known, for instance after a view
-    /// change.
+    /// `true` if multicast works with at least one member that this node monitors, and `false` if
+    /// only unicast works with them. `None` if that is not known, for instance after a change of
+    /// the membership.
     pub(crate) multicast: Option<bool>,
     /// If there are further links, `multicast` describes all links together.
     pub(crate) has_further_links: bool,
@@ -230,7 +232,9 @@ pub(crate) struct FirstLink {
 
 impl FirstLink {
     fn assess(own: IpAddr, group: Option<IpAddr>, found: Lookup, status: &node::Status) -> Self {
-        // The coordinator monitors all members. Other nodes monitor only the coordinator.
+        // A node learns whether multicast works only for the members that it monitors. The
+        // *coordinator*, which is the node that proposed the membership, monitors all members.
+        // Other nodes monitor only the coordinator.
         let has_member_with = |multicast_works| {
             status
                 .nodes
@@ -290,6 +294,8 @@ fn link_problem(own: IpAddr, interface: Option<&Interface>) -> Option<String> {
 }
 
 fn further_link_problem(LinkStatus { id, address, .. }: LinkStatus) -> String {
+    // The address is unspecified if this node's name on that link (`altname`) could not be
+    // resolved.
     if !address.is_unspecified() {
         return link_down(id, address);
     }
@@ -332,7 +338,9 @@ mod tests {
 
     /// The status of a node that monitors node 2.
     fn monitoring(multicast_works: bool) -> node::Status {
-        let mut status = status(5, 2);
+        let epoch = 5;
+        let votes = 2;
+        let mut status = status(epoch, votes);
         let multicast = Some(multicast_works);
         let other = node::NodeStatus { multicast, ..peer(&status, 2) };
         status.nodes.push(other);

@@ -12,9 +12,9 @@ use std::sync::{
 
 /// Target of messages about barriers.
 pub(crate) const BARRIER: &str = "cmand::barrier";
-/// Target of messages about views and quorum.
+/// Target of messages about quorum and views (agreed lists of members).
 pub(crate) const MEMBERSHIP: &str = "cmand::membership";
-/// Target of messages about the order of messages.
+/// Target of log messages about how the cluster orders the messages of its clients.
 pub(crate) const ORDER: &str = "cmand::order";
 
 /// The modules of the part [`debug::STARTUP`], including their submodules.
@@ -26,7 +26,7 @@ const STARTUP_MODULES: [&str; 6] = [
     "client_thread::systemd",
     "start",
 ];
-/// The modules of the part [`debug::MEMBERSHIP`].
+/// The modules of the part [`debug::MEMBERSHIP`], including their submodules.
 const MEMBERSHIP_MODULES: [&str; 3] =
     ["engine::thread", "events::membership_log", "client_thread::monitor"];
 
@@ -41,7 +41,7 @@ impl DebugFilter {
     pub(crate) fn set(&self, mask: u32) -> u32 {
         let known = mask & ALL;
         self.0.store(known, Ordering::Relaxed);
-        // `tracing` caches for each message whether it is enabled.
+        // `tracing` caches for each message whether it is enabled, so it has to ask again.
         tracing::callsite::rebuild_interest_cache();
         known
     }

@@ -182,7 +182,8 @@ fn printable(text: &str) -> String {
 }
 
 impl Output {
-    /// Errors are dropped, because there is nowhere to report them.
+    /// `stamped` is `text` with its time and level. Only a terminal needs those, because the other
+    /// outputs add their own. Errors are dropped, because there is nowhere to report them.
     fn write(&mut self, level: Level, text: &str, stamped: &str) {
         let priority = priority(level);
         match self {
@@ -242,8 +243,9 @@ pub(crate) fn print_error(text: &str) {
     let _lost = writeln!(io::stderr().lock(), "cmand: {text}");
 }
 
-/// Whether stderr is connected to the journal. The variable alone is not enough, because child
-/// processes inherit it.
+/// Whether stderr is connected to the journal. systemd names the journal's stream in
+/// `JOURNAL_STREAM`. That variable is compared with stderr, because a child process inherits it
+/// even if its stderr goes elsewhere.
 fn stderr_is_journal() -> bool {
     let journal = std::env::var("JOURNAL_STREAM").unwrap_or_default();
     rustix::fs::fstat(io::stderr())
@@ -315,6 +317,7 @@ mod tests {
         let path = dir.path().join("log");
         let mut syslog = SyslogSocket::at(&path);
         syslog.send_lines(priority(Level::INFO), "to nobody");
+        // The system logger starts, and is then restarted.
         for text in ["first", "second"] {
             let listener = UnixDatagram::bind(&path).unwrap();
             syslog.send_lines(priority(Level::INFO), text);
@@ -335,6 +338,7 @@ mod tests {
             recent: Arc::default(),
             debug_filter: DebugFilter::default(),
         };
+        // The queue has room for only the first line.
         for number in 0..3 {
             log.line(Level::INFO, format!("line {number}"));
         }

@@ -60,6 +60,8 @@ mod tests {
         let mut rate_limit = RateLimitedLog::default();
         let mut at =
             |seconds: u64| rate_limit.count_if_due(Instant::ZERO + Duration::from_secs(seconds));
+        // Each occurrence is given by its second. `Some(n)` means a line that stands for n
+        // occurrences.
         assert_eq!((at(1), at(2), at(10)), (Some(1), None, None));
         assert_eq!((at(11), at(12), at(30)), (Some(3), None, Some(2)));
     }

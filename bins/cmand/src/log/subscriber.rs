@@ -13,7 +13,8 @@ use tracing::{
     subscriber::{SetGlobalDefaultError, set_global_default},
 };
 
-/// Sends all messages up to `level`, and enabled debug messages, from all threads to `log`.
+/// Sends all messages up to `level`, from all threads, to `log`. Debug messages are also sent for
+/// the parts of the daemon that the debug filter of `log` enables.
 pub(crate) fn install(log: Log, level: Level) -> Result<(), SetGlobalDefaultError> {
     set_global_default(LogSubscriber { log, level })
 }
@@ -47,6 +48,7 @@ impl Subscriber for LogSubscriber {
         self.log.line(*event.metadata().level(), line.message + &line.fields);
     }
 
+    // The trait requires these methods. Spans are ignored, so all get the same id.
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
         span::Id::from_u64(1)
     }
@@ -100,6 +102,7 @@ mod tests {
     #[test]
     fn debug_messages_can_be_switched_at_run_time() {
         let recent = logged(Level::INFO, |log| {
+            // The message belongs to the part `DAEMON`, so only the second mask enables it.
             for (mask, number) in [(0, 1), (debug::DAEMON, 2), (debug::BARRIER, 3), (0, 4)] {
                 log.debug_filter().set(mask);
                 tracing::debug!(target: "cmand::test", "detail {number}");

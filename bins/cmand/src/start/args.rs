@@ -1,4 +1,5 @@
-//! The command line.
+//! Defines the command line of the daemon, and the environment variables that may stand in for its
+//! options. The doc comments of the options are their help texts.
 
 use crate::{
     corosync::corosync_file::CorosyncFile,
@@ -186,6 +187,7 @@ mod tests {
 
     #[test]
     fn options_of_cman_tool_2009_are_accepted() {
+        // That `cman_tool` starts the daemon under the name `corosync`.
         let args = Args::try_parse_from(["corosync", "-f", "-p"]).unwrap();
         assert!(args.foreground && args.no_realtime);
     }

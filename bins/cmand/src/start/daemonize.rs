@@ -32,8 +32,9 @@ const READY: &[u8] = b"ready\n";
 const REPORT_BYTES_MAX: u64 = 64;
 
 /// Starts this program again in the background, with the same arguments, and waits until it is
-/// ready. Its errors appear on our stderr, and its exit code becomes ours. With `tied`, the caller
-/// can cancel the start by closing our stdin without writing to it.
+/// ready. Its errors appear on our stderr, and its exit code becomes ours. The result is also
+/// written to `pipe`, on which our own caller may be waiting. With `tied`, the caller can cancel
+/// the start by closing our stdin without writing to it.
 pub(crate) fn run_in_background(tied: bool, pipe: &mut StartupPipe) -> ExitCode {
     spawn_daemon(tied, pipe).unwrap_or_else(|error| {
         print_error(&format!("cannot start in the background: {error}; use --foreground"));
@@ -89,7 +90,8 @@ pub(crate) struct ParentProcess {
 
 impl ParentProcess {
     /// Makes the kernel kill this process when the parent ends. That is safe as long as no file has
-    /// been created. It is needed because the start may block for a long time on resolving names.
+    /// been created. Calling [`Self::check_waiting`] would not be enough at this stage, because the
+    /// start may block for a long time on resolving names.
     pub(crate) fn bind_lifetime(detached: bool) -> Result<Self, StartError> {
         if detached {
             set_parent_process_death_signal(Some(Signal::KILL)).map_err(io::Error::from)?;

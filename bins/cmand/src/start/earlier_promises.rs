@@ -1,8 +1,9 @@
 //! Calculates how long a starting daemon must wait for the promises of its predecessors.
 //!
-//! A node helps to renew the leases of other nodes by promising not to support a rival majority for
-//! the length of a lease. Each run of the daemon is an *incarnation*, and a new one has forgotten
-//! these promises. So it must not vote until they have certainly expired.
+//! A *lease* is the time-limited permission of a node to act. A node helps to renew the leases of
+//! other nodes by promising not to support a rival majority for the length of a lease. Each run of
+//! the daemon is an *incarnation*, and a new one has forgotten these promises. So it must not vote
+//! until they have certainly expired.
 
 use cman_config::MAINTENANCE_TOKEN_MAX;
 use cman_io::state_file::StoredState;
@@ -26,6 +27,7 @@ impl FormerIncarnations<'_> {
     /// The time at which all their promises have expired. `lease` is the length of the longest
     /// possible promise.
     pub(crate) fn promised_until(self, now: Instant, lease: Duration) -> Instant {
+        // Former releases stored no boot id, so an empty one proves nothing.
         let is_other_boot =
             |state: &StoredState| !state.boot_id.is_empty() && state.boot_id != self.boot_id;
 
@@ -39,7 +41,8 @@ impl FormerIncarnations<'_> {
         let until = self.published.unwrap_or_else(|| ended_by + lease);
 
         // The published time may be more than `lease` away, because the last daemon may have had a
-        // longer token timeout. So it is limited only by the longest timeout that is possible.
+        // longer token timeout, from which the length of a lease follows. So the published time is
+        // limited only by the longest timeout that is possible, which is that during a maintenance.
         until.min(now + MAINTENANCE_TOKEN_MAX)
     }
 }

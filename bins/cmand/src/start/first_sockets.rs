@@ -31,9 +31,9 @@ pub(crate) struct FirstSockets {
 
 /// Opens the sockets, and returns them with the problems that do not prevent the start.
 ///
-/// `newer` is the operator's file, if it is newer than `config`. `earlier` has the versions before
-/// `config`. If another program has taken the port of `config`, the node falls back on the network
-/// settings of `newer`, and copies them into `config`.
+/// `newer` is the `cluster.conf` that the operator edits, if it is newer than `config`. `earlier`
+/// has the versions before `config`. If another program has taken the port of `config`, the node
+/// falls back on the network settings of `newer`, and copies them into `config`.
 pub(super) fn open(
     config: &mut Config,
     newer: Option<Config>,

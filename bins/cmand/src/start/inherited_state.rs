@@ -18,9 +18,9 @@ use std::path::Path;
 /// The value of [`StoredState::cluster`] in a state file that does not name its cluster.
 const UNKNOWN_CLUSTER: u64 = 0;
 
-/// Reads the state file, and uses an empty state if it is missing or unusable. Each unreadable file
-/// adds a warning to `startup`. `unreadable_config` is the path of the cluster's agreed
-/// configuration in the state directory, if the caller could not use that file.
+/// Reads the state file, and uses an empty state if it is missing or unusable. The state directory
+/// also has the configuration on which the cluster last agreed. If the caller could not use that
+/// file, `unreadable_config` is its path. Each unreadable file adds a warning to `startup`.
 pub(super) fn read(
     state_dir: &Path,
     selection: &Selection,
@@ -42,10 +42,11 @@ pub(super) fn read(
     let state = found.ok().flatten();
     let is_of_this_cluster = match state.as_ref().map(|state| state.cluster) {
         None => false,
+        // The file does not say, so go by whether the configuration has changed to another cluster.
         Some(UNKNOWN_CLUSTER) => !selection.is_other_cluster,
         Some(stored) => stored == cluster,
     };
-    let file = match &state {
+    let file_status = match &state {
         _ if !problems.is_empty() => StateFile::Unreadable,
         Some(state) if is_of_this_cluster => StateFile::Read { abstains: state.abstains },
         _ => StateFile::Missing,
@@ -66,7 +67,7 @@ pub(super) fn read(
     } else {
         VoteState::default()
     };
-    state.abstains = FoundState { state: file, config: source(selection) }.abstains();
+    state.abstains = FoundState { state: file_status, config: source(selection) }.abstains();
     log_voting_limits(&state);
     state
 }
@@ -101,8 +102,9 @@ fn log_voting_limits(state: &StoredState) {
 /// The stored vote state, converted from the format of the first release if necessary.
 ///
 /// That release stored only two facts: whether this node had given up its votes (`removed`), and
-/// the epoch in which some node had more votes than configured (`raised`, 0 for never). The raised
-/// numbers are unknown, so the only safe majority is that of all nodes, until they have met once.
+/// the epoch (the number of the membership) in which some node had more votes than configured
+/// (`raised`, 0 for never). The raised numbers are unknown, so the only safe majority is that of
+/// all nodes, until they have met once.
 fn vote_state(state: &StoredState, config: &Config, me: NodeId) -> VoteState {
     let FirstReleaseVotes { removed, raised } = state.first_release;
     if !removed && raised == Epoch(0) {

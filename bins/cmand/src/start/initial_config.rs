@@ -68,6 +68,7 @@ pub(super) fn read(args: &Args) -> Result<InitialConfig, StartError> {
     let newer = selection.newer().and_then(|newer| Some(overridden(newer).ok()?.0));
     let (config, own_node) = overridden(&selection.config.config)?;
 
+    // Only the earlier versions that are valid and belong to this cluster are of use.
     let earlier = storage.earlier().into_iter();
     let earlier = earlier.filter_map(|content| Some(cman_config::parse("", &content).ok()?.config));
     let earlier: Vec<_> = earlier.filter(|old| old.cluster_name == config.cluster_name).collect();
@@ -88,9 +89,10 @@ pub(super) fn read(args: &Args) -> Result<InitialConfig, StartError> {
     })
 }
 
-/// Reads the agreed configuration. If it is damaged, the node starts without it. But an unknown
-/// feature level is an error, because falling back on an older file could count votes in an
-/// outdated way (CF-10).
+/// Reads the agreed configuration. If it is damaged, the node starts without it. But it is an error
+/// if this release does not know its *feature level*, the number that says which features the
+/// cluster may use, because falling back on an older file could count votes in an outdated way
+/// (CF-10).
 fn read_agreed(storage: &ConfigStorage) -> Result<Option<ReadFile>, ConfigFileError> {
     let Some(content) = storage.agreed() else { return Ok(None) };
     match parse_content(&storage.agreed_path(), content) {

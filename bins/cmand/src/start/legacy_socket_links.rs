@@ -1,4 +1,4 @@
-//! Symbolic links that let programs with the old C library find the daemon.
+//! Symbolic links that let programs with an old copy of the C library `libcman` find the daemon.
 //!
 //! That library looks for the sockets in a fixed directory of its own. So the daemon creates links
 //! there, which point to its sockets in the default run directory (CL-12).
@@ -111,8 +111,10 @@ mod tests {
         let _other = UnixListener::bind(&other).unwrap();
         let text = create_in(links_dir.path(), run_dir.path()).unwrap_err().to_string();
         assert!(text.contains("cman_admin is the socket of another daemon"), "{text}");
+        // The link to the client socket was created before the failure.
         assert_eq!(fs::read_dir(links_dir.path()).unwrap().count(), 1, "the first link is removed");
 
+        // An ordinary file is not replaced either.
         fs::remove_file(&other).unwrap();
         fs::write(&other, "precious").unwrap();
         let text = create_in(links_dir.path(), run_dir.path()).unwrap_err().to_string();

@@ -32,6 +32,8 @@ pub(crate) fn setup(
     let mut salt = [0; 16];
     getrandom::fill(&mut salt).map_err(StartError::Random)?;
     let own_address = SocketAddr::new(interface.address, config.port);
+    // Former daemons on this machine may have promised other nodes their support for some time.
+    // This one must not vote until those promises have expired.
     let former = FormerIncarnations {
         published: prepared.lease.promised_before(),
         state: Some(state),
@@ -40,10 +42,13 @@ pub(crate) fn setup(
     };
     let last_seen = history.last_seen();
 
-    let keys = prepared.keys.ids();
-    let current_key = keys.first().copied().flatten();
+    // The ids of the encryption keys, the current one first.
+    let key_ids = prepared.keys.ids();
+    let current_key = key_ids.first().copied().flatten();
     let parsed = Parsed { config: config.clone(), ..selection.config.clone() };
     let id = prepared.keys.identify(&parsed);
+    // The node offers its configuration to others, together with its *lineage*: the list of the
+    // versions that led to it.
     let lineage = ConfigStorage::new(state_dir).lineage(&parsed);
     let content = lineage.attached_to(&selection.content, config.feature_level);
 
@@ -57,7 +62,9 @@ pub(crate) fn setup(
         cluster_id: config.cluster_id,
         config: node_config(&parsed, id, current_key, own_node.id, own_address.ip()),
         wire_versions: WIRE_VERSIONS,
-        keys,
+        keys: key_ids,
+        // An upper bound of the membership numbers that former daemons have used. 0 means that none
+        // is stored.
         epoch_ceiling: Some(state.epoch_ceiling).filter(|ceiling| *ceiling != Epoch(0)),
         wall_seconds: clock::wall().as_secs(),
         promised_until: former.promised_until(clock::now(), Timing::new(*longest_token).lease),
@@ -76,9 +83,9 @@ pub(crate) fn setup(
 /// The locks of the services whose systemd units may still be running from the time of the last
 /// daemon. The new daemon must treat these locks as held (LK-07).
 ///
-/// The program that runs services creates a file for a service, then checks the lease, and only
-/// then starts the unit. The lease of the last daemon has ended by now, so no unit can start whose
-/// file is missed here.
+/// The program that runs services creates a file for a service, then checks the *lease* (the time
+/// until which this node may act), and only then starts the unit. The lease of the last daemon has
+/// ended by now, so a unit whose file does not exist yet can no longer start.
 fn inherited_locks(run_dir: &Path) -> Vec<LockName> {
     let files = fs::read_dir(run_dir.join(SERVICES_DIR)).into_iter().flatten().flatten();
     files.filter_map(|file| LockName::of_service(file.file_name().to_str()?).ok()).collect()

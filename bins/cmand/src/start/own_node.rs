@@ -33,6 +33,7 @@ pub(super) fn find(args: &Args, config: &Config) -> Result<NodeConfig, StartErro
     let by_name = config.node_of_host(&name);
     let by_address = match &by_name {
         OwnNode::Is(node) => return Ok((*node).clone()),
+        // A name on the command line must match, so the addresses are not tried.
         _ if args.name.is_some() => OwnNode::Unknown,
         OwnNode::OneOf(_) | OwnNode::Unknown => node_of_addresses(config),
     };
@@ -64,8 +65,8 @@ fn join_names(nodes: Vec<&NodeConfig>) -> String {
 }
 
 /// Finds the node that has an address of this machine. It tries the addresses in the file first,
-/// which needs no name service, and then resolves the hosts. Finally it resolves the names of the
-/// nodes, in case this machine has moved to a new address.
+/// which needs no name service, and then resolves the host of each node. Finally it resolves the
+/// names even of the nodes that have an `address`, in case this machine has moved to a new address.
 fn node_of_addresses(config: &Config) -> OwnNode<'_> {
     let own = own_addresses();
     let mut found = config.node_of_addresses(&own, &[]);
@@ -143,8 +144,9 @@ pub(super) fn interface(
     if config.multicast.is_some() || !has_other_family(own, &found) {
         return Ok(found);
     }
-    let names = resolve_nodes(config);
-    let addresses: Vec<_> = names.into_iter().map(|(_, addresses)| addresses).collect();
+    let resolved_nodes = resolve_nodes(config);
+    let addresses: Vec<_> = resolved_nodes.into_iter().map(|(_, addresses)| addresses).collect();
+    // Only the family of this address matters. It selects the interface below.
     let of_common_family: IpAddr = match Family::of_all(&addresses) {
         Some(family) if family == Family::of(found.address) => return Ok(found),
         Some(Family::V4) => Ipv4Addr::UNSPECIFIED.into(),
@@ -170,9 +172,10 @@ fn interface_after_move(config: &Config, own: &NodeConfig) -> Option<Interface> 
     }
     let moved = find_now(&own.name)?;
 
-    // The addresses may instead put the cluster on a network of its own, whose interface is merely
-    // late. A daemon that started on another network would never find the other nodes. So the name
-    // is trusted only if some node's name resolves to that node's configured address.
+    // The machine need not have moved. The `address` attributes may put the cluster on a private
+    // network whose interface is merely late, while the names resolve to a public one. A daemon
+    // that started there would never find the other nodes. So the name is trusted only if this is
+    // the only node, or if some node's name resolves to that node's configured address.
     let is_alone = config.nodes.len() == 1;
     let may_move = is_alone || config.follows_names(&addresses_of_all(&config.names_of_nodes()));
     if may_move && Family::of(moved.address) == Family::of(written) { Some(moved) } else { None }

@@ -4,7 +4,8 @@
 //!
 //! 1. Read the files and resolve names, which may take long. Nothing is created yet.
 //! 2. Create and lock the directories, before any file in them changes.
-//! 3. Clear the lease that the last daemon has published to its clients, and open the sockets.
+//! 3. Clear the *lease* (the time until which this node may act) that the last daemon has published
+//!    to its clients, and open the sockets.
 //! 4. Store the new *incarnation*, the number that distinguishes this run of the daemon.
 //!
 //! If a step fails, everything created before is removed ([`crate::state_dir::locked_directory`]).
@@ -76,6 +77,7 @@ pub(crate) fn prepare(
     } = initial_config::read(args)?;
 
     RunDir::check(&args.run_dir)?;
+    // This lock needs no file. It keeps a second start out until the run directory is locked.
     let startup_lock = startup_lock::acquire(&args.run_dir)?;
     let mut startup = StartupInfo {
         interface: own_node::interface(&config, &own_node, on_wait)?,
@@ -92,9 +94,12 @@ pub(crate) fn prepare(
         warnings: Vec::new(),
     };
 
+    // Files are created from here on, so this process must no longer be killed when its parent
+    // ends.
     parent.release_lifetime()?;
     let mut run_dir = RunDir::acquire(&args.run_dir)?;
     drop(startup_lock);
+    // Fails if the clients of a former daemon have left cluster state on this machine.
     let dirty_flag = DirtyFlag::check(&args.run_dir, args.force_clean)?;
     let mut state_dir = StateDir::acquire(&args.state_dir)?;
 
@@ -129,8 +134,8 @@ pub(crate) fn prepare(
     Ok((run_dir, state_dir, prepared))
 }
 
-/// Returns the longest token timeout that this daemon or an earlier one may have used, and stores
-/// it for the next daemon.
+/// Returns the longest *token timeout* (after which a silent member counts as dead) that this
+/// daemon or an earlier one may have used, and stores it for the next daemon.
 ///
 /// A restarted node must not vote until the leases that it has helped to renew have expired, and
 /// their length follows from that timeout. `token` is the timeout of this daemon. If no

@@ -1,4 +1,6 @@
-//! The run directory: files that exist while the daemon runs.
+//! Manages the *run directory*, which has the files through which local programs reach the daemon:
+//! its sockets, its process id, and the shared memory that shows until when the node has quorum.
+//! The directory is locked, so that only one daemon uses it.
 
 use crate::{
     clients::access::client_sockets::{CLIENT_SOCKETS, ClientSocket},
@@ -54,9 +56,9 @@ impl RunDir {
         Ok(Self { created: TemporaryFiles::default(), directory })
     }
 
-    /// Returns the directory in which to create the lease page, the shared memory that shows
-    /// clients the node's lease. The page remains when the daemon ends, but is removed if the start
-    /// fails.
+    /// Returns the directory in which to create the lease page, which is the shared memory that
+    /// shows clients until when the node has quorum. The page remains when the daemon ends, but is
+    /// removed if the start fails.
     pub(crate) fn lease_page_dir(&mut self) -> &Path {
         self.directory.track_new_file(LEASE_PAGE);
         self.directory.path()
@@ -152,6 +154,7 @@ mod tests {
     fn failed_start_leaves_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("run/cman");
+        // A start fails if the directory is dropped without `commit`.
         let (run_dir, _listeners) = started(&path);
         drop(run_dir);
         assert_eq!(names(dir.path()), [""; 0]);
@@ -165,6 +168,7 @@ mod tests {
         drop(run_dir.listen().unwrap());
         drop(run_dir);
 
+        // An ordinary file in the place of a socket is kept, and the start fails.
         let precious = dir.path().join(PUBLIC_SOCKET);
         fs::write(&precious, "not a socket").unwrap();
         let mut run_dir = RunDir::acquire(dir.path()).unwrap();

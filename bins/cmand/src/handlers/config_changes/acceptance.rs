@@ -23,8 +23,9 @@ use cman_node::{Command, ConfigFile, NodeConfig};
 use cman_node_config::{Arrival, check_change, node_config};
 use cman_types::{ConfigId, FeatureLevel};
 
-/// Checks and stores a configuration, and tells the node whether it is accepted. With `is_voter`,
-/// the node adopts a configuration even if that no longer names it.
+/// Checks and stores a configuration, and tells the *node* (the state machine of the cluster
+/// protocol) whether it is accepted. `is_voter` means that a quorum may still need the votes of
+/// this node. It then adopts a configuration even if that no longer names it.
 pub(super) async fn store(
     context: &Context,
     longest_token: &mut LongestToken,
@@ -58,19 +59,22 @@ async fn try_store(
     is_voter: bool,
 ) -> Result<NodeConfig, String> {
     let ConfigFile { id, content } = file;
+    // A configuration travels encrypted (*sealed*). It comes with the key that the cluster is to
+    // use from then on, and with its *lineage*: the list of the versions that led to it.
     let (key, opened) = context.keys.open(&content).ok_or("it is sealed with another key")?;
     let (content, lineage) = lineage::detach(&opened);
     let content = content.to_vec();
     let path = context.configuration.path().to_owned();
     let parsed = in_thread(move || parse_content(&path, content)).await;
     let (mut parsed, content) = parsed.map_err(|error| error.refusal())?;
+    // Apply the options of this daemon's command line.
     parsed.config = overridden(context, parsed.config)?;
     check(context, &parsed.config, adopts).await?;
 
     let lineage = Lineage::of(&parsed, lineage);
-    // The lineage lists the versions that led to a configuration. If it bypasses the version in
-    // force here, the proposal would undo changes, so it is refused (CF-15). That needs a feature
-    // level at which the proposer can fall back to this node's configuration (CF-14).
+    // If the lineage bypasses the version in force here, the proposal would undo changes, so it is
+    // refused (CF-15). The proposer must then be able to fall back to this node's configuration
+    // (CF-14). At a lower feature level it cannot, so nothing is refused there.
     let undoes_changes = lineage.overrules(context.configuration.state().lineage());
     let proposer_can_fall_back =
         || context.configuration.config().feature_level >= FeatureLevel::LINEAGE;
@@ -78,14 +82,15 @@ async fn try_store(
         return Err("it lacks changes that are in force here".to_owned());
     }
     if !adopts {
-        // Secrets are shown as `***`. A file that was edited from such output must not replace
-        // them.
+        // Commands show secrets as `***`. A file that was edited from such output must not replace
+        // the real secrets with that mask.
         let old = context.configuration.state().content().to_vec();
         let new = content.clone();
         in_thread(move || cman_edit::refuse_masks(&old, &new))
             .await
             .map_err(|error| error.to_string())?;
     }
+    // The id is calculated from the settings, so all nodes must arrive at the same one.
     if key.identify(&parsed) != id {
         return Err(format!(
             "its sender derives other votes or times from the same text: give `cmand` the same \
@@ -102,11 +107,12 @@ async fn try_store(
 
     prepare_network(context, id, &parsed.config).await?;
     let key = accept_key(context, &parsed.config, id, key).await?;
-    let own = context.startup.interface.address;
-    let config = node_config(&parsed, id, key, own_id, own);
+    let own_address = context.startup.interface.address;
+    let config = node_config(&parsed, id, key, own_id, own_address);
 
-    // The longest token timeout goes to the disk first, because after a reboot the node has to wait
-    // for promises that it has made with that timeout.
+    // This node promises other nodes its support for a time that follows from the *token timeout*,
+    // after which a silent member counts as dead. After a reboot it has to wait until such promises
+    // have expired. So the longest timeout goes to the disk before the configuration does.
     let storage = context.configuration.storage().clone();
     let next = content.clone();
     let token = longest_token.raise(token_of(&parsed.config));
@@ -117,7 +123,7 @@ async fn try_store(
         if !adopts {
             return Err(reason);
         }
-        // The node continues with what the cluster agreed on.
+        // A refusal would keep this node out of the cluster, so it goes on without the file.
         tracing::warn!("version {} of the configuration is taken over, but {reason}", id.version);
     }
 
@@ -143,8 +149,8 @@ async fn check(context: &Context, new: &Config, adopts: bool) -> Result<(), Stri
     checked.map_err(|refusal| refusal.to_string())
 }
 
-/// Repeats a request to the engine thread until it is answered. The refusal of a configuration may
-/// be final, so a mere overload must not cause one.
+/// Repeats a request to the thread that runs the protocol until it is answered. The refusal of a
+/// configuration may be final, so a mere overload must not cause one.
 async fn retry_while_busy<T, F>(request: impl Fn() -> F) -> Result<T, String>
 where
     F: Future<Output = Result<T, EngineError>>,

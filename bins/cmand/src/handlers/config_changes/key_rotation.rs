@@ -15,7 +15,8 @@ use cman_node::Command;
 use cman_types::ConfigId;
 use std::{sync::Arc, time::Instant};
 
-/// Stores the key of a configuration, and accepts datagrams with it. Returns its id.
+/// Stores the key of a configuration, and accepts datagrams with it. Returns the id of the key, or
+/// `None` without encryption.
 pub(super) async fn accept_key(
     context: &Context,
     config: &Config,
@@ -56,6 +57,7 @@ pub(super) async fn retire_earlier_keys(
     context: &Context,
     all_present_since: &mut Option<Instant>,
 ) {
+    // There may be no earlier keys to retire.
     if !context.keys.accepts_others() {
         return;
     }
@@ -65,6 +67,8 @@ pub(super) async fn retire_earlier_keys(
     let is_member = |node: &cman_config::NodeConfig| {
         status.view.as_ref().is_some_and(|view| view.member_of_node(node.id).is_some())
     };
+    // While the membership is changing (not `working`), or a node is absent, the wait begins anew.
+    // An absent node may have only an earlier key.
     if !status.working || !config.nodes.iter().all(is_member) {
         *all_present_since = None;
         return;
@@ -75,8 +79,9 @@ pub(super) async fn retire_earlier_keys(
         return;
     }
 
-    // The node offers its configuration to other nodes in encrypted form, so it needs a copy that
-    // is encrypted for the present key.
+    // The node offers its configuration, with the list of the versions that led to it (*lineage*),
+    // to other nodes in encrypted form. So it needs a copy that is encrypted only for the key that
+    // stays.
     let content = {
         let state = context.configuration.state();
         state.lineage().attached_to(state.content(), config.feature_level)

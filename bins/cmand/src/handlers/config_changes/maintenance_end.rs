@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 /// Runs until it is aborted.
 pub(crate) async fn run(context: Arc<Context>) {
+    // This decides when it is the turn of this node to propose the end, and to try again.
     let mut end = MaintenanceEnd::default();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;

@@ -15,6 +15,7 @@ pub(super) async fn find(
     old: &Config,
     new: &Config,
 ) -> NodeAddresses {
+    // Without addresses of services there can be no conflict, so no names need to be resolved.
     if new.services.iter().all(|service| service.addresses.is_empty()) {
         return NodeAddresses::new();
     }
@@ -27,7 +28,8 @@ pub(super) async fn find(
     owners
 }
 
-/// The addresses of all nodes on the links of the cluster, and all others of this machine.
+/// The addresses of all nodes on the networks of the cluster, and all other addresses of this
+/// machine.
 fn in_use(context: &Context, snapshot: &Snapshot) -> NodeAddresses {
     let own = &context.startup.own_node.name;
     let local = interfaces().into_iter().flatten();
@@ -42,16 +44,17 @@ fn in_use(context: &Context, snapshot: &Snapshot) -> NodeAddresses {
 /// The addresses of the host names that the change adds, as far as they resolve.
 async fn of_new_hosts(old: &Config, new: &Config) -> NodeAddresses {
     let known: BTreeSet<&str> = old.nodes.iter().flat_map(hosts).collect();
-    let mut nodes = BTreeMap::new();
+    let mut node_of_host = BTreeMap::new();
     for node in &new.nodes {
         let added = hosts(node).filter(|host| !known.contains(host));
-        nodes.extend(added.map(|host| (host.to_owned(), node.name.clone())));
+        node_of_host.extend(added.map(|host| (host.to_owned(), node.name.clone())));
     }
 
     in_thread(move || {
-        let resolved = addresses_of_all(&nodes.keys().map(String::as_str).collect::<Vec<_>>());
+        let resolved =
+            addresses_of_all(&node_of_host.keys().map(String::as_str).collect::<Vec<_>>());
         let mut owners = NodeAddresses::new();
-        for (host, node) in &nodes {
+        for (host, node) in &node_of_host {
             owners.extend(
                 resolved.get(host).into_iter().flatten().map(|address| (*address, node.clone())),
             );
@@ -61,7 +64,7 @@ async fn of_new_hosts(old: &Config, new: &Config) -> NodeAddresses {
     .await
 }
 
-/// The host names of a node on all links.
+/// The host names of a node on all networks of the cluster.
 fn hosts(node: &NodeConfig) -> impl Iterator<Item = &str> {
     node.further_names.iter().flatten().map(String::as_str).chain([node.host()])
 }

@@ -8,7 +8,8 @@
 use crate::{blocking::in_thread, context::Context};
 use cman_config::mark;
 
-/// Saves `content`, which was in force until now, provided that members had agreed on it.
+/// Saves `content`, which was in force until now, provided that members had agreed on it. That is
+/// the case if the state directory has the same text as its agreed configuration.
 pub(super) async fn keep(context: &Context, content: Vec<u8>) {
     let configuration = &context.configuration;
     let storage = configuration.storage().clone();
@@ -18,8 +19,8 @@ pub(super) async fn keep(context: &Context, content: Vec<u8>) {
     });
     let Some(kept) = kept.await else { return };
 
-    // Discard the file that the daemon started with, if it is still waiting to be proposed. It
-    // would undo the changes of the other partition.
+    // A daemon that starts with a newer `cluster.conf` proposes it once it has quorum. If such a
+    // file is still waiting, discard it, because it would undo the changes of the other partition.
     configuration.take_started_file();
     if let Err(error) = kept {
         return tracing::warn!("the overruled configuration of this node cannot be kept: {error}");

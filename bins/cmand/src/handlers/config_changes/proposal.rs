@@ -58,8 +58,8 @@ pub(super) fn refusal_text(reply: Reply) -> String {
     }
 }
 
-/// Handles the request that all members use a version. 0 means the version of the file on this
-/// node.
+/// Handles a client's request that all members use a version, by proposing the operator's file.
+/// That file must have at least the requested version. 0 means whichever version the file has.
 pub(crate) async fn set_version(context: &Context, requested_version: u64) -> Reply {
     request_version(context, requested_version).await.err().unwrap_or(Reply::Done)
 }
@@ -68,7 +68,8 @@ async fn request_version(context: &Context, requested_version: u64) -> Result<()
     let in_force = context.configuration.version();
     let on_disk = context.configuration.read_file().await;
     if requested_version == in_force {
-        // The version in force may be requested again without a readable file.
+        // There is nothing to propose, so an unreadable file is no error. But the operator should
+        // learn of a file that was edited without raising its version.
         return on_disk.map_or(Ok(()), |on_disk| check_for_new_version(context, &on_disk));
     }
 
@@ -82,6 +83,7 @@ async fn request_version(context: &Context, requested_version: u64) -> Result<()
     let (parsed, content) = on_disk;
     let file_version = parsed.config.config_version;
     let requested = if requested_version == 0 { file_version } else { requested_version };
+    // Neither the request nor the file may go back behind the version in force.
     let oldest = requested.min(file_version);
     if oldest < in_force {
         let text = format!("version {oldest} is older than version {in_force}, which is in force");
@@ -117,6 +119,7 @@ pub(super) async fn propose(
     // The lineage lists the versions that led to this one, so that members can detect lost changes.
     let lineage = context.configuration.state().lineage().followed_by(&parsed);
     let proposer = context.startup.own_node.id;
+    // The proposal travels in encrypted form.
     let file = context.keys.seal_proposal(&parsed, &content, &lineage, proposer).map_err(failed)?;
     let decision = context.configuration.own_proposal.next_decision(file.id);
     run_command(context, Command::ProposeConfig(file)).await?;
@@ -124,6 +127,7 @@ pub(super) async fn propose(
         return Err(failed("the members did not decide in time".to_owned()));
     };
 
+    // What follows only explains a refusal.
     let Err(why) = decision else { return Ok(()) };
     let (why, advice) = match late_member(context).await {
         Some(late) => (

@@ -2,9 +2,9 @@
 //! writes the file on all nodes, and then requests a reload on one of them.
 //!
 //! The new key comes into force through a key rotation, which travels with a new version of the
-//! configuration and rewrites the key file of each member. If that fails, this node restores its
-//! earlier key file, because it could not rejoin with the new one. pcs then requests the reload on
-//! the next node, which does the same.
+//! configuration and rewrites the key file of each member. If the rotation fails, this node
+//! restores its earlier key file, because it could not rejoin with the new file. pcs then requests
+//! the reload on the next node, which does the same.
 
 use super::proposal::{propose, refusal_text};
 use crate::{
@@ -20,7 +20,7 @@ use std::fs;
 pub(crate) async fn propose_after(context: &Context, reload: impl Future<Output = Reply>) -> Reply {
     // A new configuration rewrites the key file, so the key is read first.
     let keys = context.keys.clone();
-    let path = context.keys.path();
+    let key_file_before = context.keys.path();
     let key = match in_thread(move || keys.replacement()).await {
         Ok(Some(key)) => key,
         Ok(None) => return reload.await,
@@ -30,7 +30,7 @@ pub(crate) async fn propose_after(context: &Context, reload: impl Future<Output 
     let proposed = match reload.await {
         Reply::Error(error) => Err(error.text),
         // The new configuration has another key file, or none.
-        reply if context.keys.path() != path => return reply,
+        reply if context.keys.path() != key_file_before => return reply,
         _ => propose_key(context, key).await,
     };
     match proposed {
@@ -47,6 +47,7 @@ async fn propose_key(context: &Context, key: ClusterKey) -> Result<(), String> {
     let present = context.configuration.state().content().to_vec();
     let keys = context.keys.clone();
     let path = context.configuration.path().to_owned();
+    // *Staging* writes the new key to a separate file, where the proposal of this content finds it.
     let staged = in_thread(move || {
         let present =
             EditableFile::read("cluster.conf", &present).map_err(|error| error.to_string())?;
@@ -66,9 +67,9 @@ async fn propose_key(context: &Context, key: ClusterKey) -> Result<(), String> {
     proposed.map_err(refusal_text)
 }
 
-/// A rotation gives the key an id, which the tool's key file lacks. An absent node would be
-/// left with the tool's file, and could not rejoin. The operator would not notice that, so the key
-/// is changed only while all nodes are members.
+/// Fails unless all configured nodes are members. A rotation gives the key an id, which the
+/// tool's key file lacks. An absent node would be left with the tool's file, and could not rejoin.
+/// The operator would not notice that, so the key is changed only while all nodes are members.
 async fn check_all_are_members(context: &Context) -> Result<(), String> {
     let view = context.engine.status().await.map_err(|error| error.to_string())?.status.view;
     let config = context.configuration.config();

@@ -38,9 +38,10 @@ pub(super) async fn write_files(context: &Context, switch: Option<&ActiveConfig>
     context.write_corosync_file().await;
 }
 
-/// The state directory keeps the longest token timeout with which this node may have made promises
-/// to other nodes, because it has to wait that long after a reboot. This lowers the stored value
-/// once the promises with an earlier, longer timeout have expired.
+/// This node promises other nodes its support for a time that follows from the *token timeout*,
+/// after which a silent member counts as dead. After a reboot it has to wait until such promises
+/// have expired, so the state directory keeps the longest timeout that they may be based on. This
+/// lowers the stored value once the promises with an earlier, longer timeout have expired.
 pub(super) async fn lower_longest_token(context: &Context, longest_token: &mut LongestToken) {
     if longest_token.get() == token_of(&context.configuration.config()) {
         return;
@@ -60,6 +61,8 @@ async fn store_agreed(context: &Context, earlier: Option<u64>) {
     let storage = context.configuration.storage().clone();
     let content = context.configuration.state().file_content();
     let lineage = context.configuration.state().lineage().clone();
+    // Without a switch, the file may be up to date already. The *lineage* that is stored with it
+    // lists the versions that led to this one.
     let stored = in_thread(move || match earlier {
         None if storage.agreed().as_ref() == Some(&content) => Ok(()),
         _ => storage.store_agreed(&content, earlier).and_then(|()| storage.store_lineage(&lineage)),
@@ -108,9 +111,10 @@ async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
 }
 
 /// Replaces the file at `path` with `content`, which has this `version`. A file with a higher
-/// version stays, because it is waiting to be proposed. The exception is the `overruled` text,
-/// which has lost against the configuration of another partition. Any text other than the `earlier`
-/// one is backed up first.
+/// version stays, because it is waiting to be proposed. The exception is a file with the
+/// `overruled` text, which has lost against the configuration of another partition. A file is
+/// backed up before it is replaced, unless it has the `earlier` text, on which the cluster had
+/// agreed.
 fn write_unless_newer(
     path: &Path,
     version: u64,
@@ -177,12 +181,16 @@ mod tests {
         let path = dir.path().join("cluster.conf");
         fs::write(&path, "<cluster/>").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
+        // With a password, only the owner and the group may read the file. The group root may not,
+        // because every file of root has it by default.
         let has_group_root = fs::metadata(&path).unwrap().gid() == 0;
         let private = if has_group_root { 0o600 } else { 0o640 };
+        let version = 2;
 
+        // The file stays private even after the password has been removed again.
         for (attribute, mode) in [("login", 0o644), ("passwd", private), ("login", private)] {
             let content = format!("<cluster><fencedevice {attribute}=\"a\"/></cluster>");
-            write_unless_newer(&path, 2, content.as_bytes(), None, None).unwrap();
+            write_unless_newer(&path, version, content.as_bytes(), None, None).unwrap();
             assert_eq!(fs::read_to_string(&path).unwrap(), content);
             assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, mode);
         }
