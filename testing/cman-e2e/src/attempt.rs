@@ -17,6 +17,15 @@ use std::{
     time::Duration,
 };
 
+/// The exit code of cman's programs after an error.
+pub const EXIT_ERROR: i32 = 1;
+/// The exit code of a command that has given up waiting.
+pub const EXIT_TIMED_OUT: i32 = 2;
+/// The exit code of the command `check` for a warning.
+pub const EXIT_WARNING: i32 = 1;
+/// The exit code of the command `check` for a critical problem.
+pub const EXIT_CRITICAL: i32 = 2;
+
 /// Starts the daemon of a node, and expects it to exit with code 1 within `bound`, to log all of
 /// `words`, and to leave no files behind. Returns its log.
 pub fn refused_start(node: &mut Node, words: &[&str], bound: Duration) -> Result<String> {
