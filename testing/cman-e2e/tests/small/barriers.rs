@@ -114,6 +114,8 @@ fn no_node_passes_a_barrier_before_the_last_arrival() -> Result<()> {
     let cluster = formed()?;
     let clients: Vec<_> =
         (1..=3).map(|number| open(&cluster, number, Socket::Public)).collect::<Result<_>>()?;
+
+    // The name `all` comes twice, to show that it can be used again.
     for (barrier, nodes) in [("fixed", 3), ("all", ALL_MEMBERS), ("all", ALL_MEMBERS)] {
         for calls in &clients {
             ensure!(register(calls, barrier, nodes)?.is_none(), "{barrier}");
@@ -143,24 +145,28 @@ fn invalid_requests_are_refused_and_waits_time_out() -> Result<()> {
     let one = open(&cluster, 1, Socket::Public)?;
     let two = open(&cluster, 2, Socket::Public)?;
 
+    // A barrier must be registered before a wait, and the flag `MULTISTEP` is refused.
     let wait = ClassicRequest::BarrierWait { name: name("b")? };
     ensure!(request(&one, wait)? == Some(ErrorCode::NotFound), "unknown");
     let flags = barrier::MULTISTEP | barrier::AUTODELETE;
     let steps = ClassicRequest::BarrierRegister { name: name("b")?, flags, nodes: 2 };
     ensure!(request(&one, steps)? == Some(ErrorCode::Invalid), "several steps");
+
+    // The first registration fixes the number of nodes. Registering again is allowed.
     ensure!(register(&one, "b", 2)?.is_none(), "the first");
     ensure!(register(&two, "b", 3)? == Some(ErrorCode::Invalid), "another number");
     ensure!(register(&two, "b", 2)?.is_none(), "the same number");
     ensure!(register(&one, "b", 2)?.is_none(), "taken over");
 
+    // Node 1 waits alone, with a timeout of two seconds.
     ensure!(change(&one, "b", BarrierChange::Timeout(2))?.is_none(), "timeout");
     let begin = Instant::now();
     ensure!(Waiter::start(&one, "b")?.outcome()? == Some(ErrorCode::TimedOut), "nobody came");
     let took = begin.elapsed();
     ensure!((1.9..10.0).contains(&took.as_secs_f64()), "{took:?} instead of two seconds");
 
-    // Node 1 has given up, so node 2 waits. Node 1 can still change its barrier, and arrives by
-    // enabling it.
+    // Node 1 has given up, so node 2 waits. Node 1 can still change its barrier, here to have no
+    // timeout. Enabling the barrier then counts as its arrival.
     let alone = Waiter::start(&two, "b")?;
     alone.expect_still_waiting()?;
     ensure!(change(&one, "b", BarrierChange::Timeout(0))?.is_none(), "not come yet");
@@ -229,6 +235,7 @@ fn process_that_waits(cluster: &Cluster, number: usize, barrier: &str) -> Result
 fn a_client_that_is_killed_leaves_no_barrier() -> Result<()> {
     let cluster = formed()?;
     let two = open(&cluster, 2, Socket::Public)?;
+    // The delays vary how far the client has come between its registration and its wait.
     for millis in [0, 1, 5, 300] {
         let mut killed = process_that_waits(&cluster, 1, "b")?;
         ensure!(register(&two, "b", 3)? == Some(ErrorCode::Invalid), "it is registered for two");
@@ -268,7 +275,8 @@ fn record_of_node_3(cluster: &Cluster, number: usize) -> Result<FenceStatus> {
     }
 }
 
-/// Waits until each of these nodes has this record of node 3.
+/// Waits until each of these nodes records that node 3 was last fenced at the time `at`. `fenced`
+/// is whether it still counts as fenced.
 fn wait_for_record(cluster: &Cluster, numbers: &[usize], at: u64, fenced: bool) -> Result<()> {
     let expected = FenceStatus { at, fenced, agent: b"fence_apc".to_vec() };
     cluster.wait_until("the record everywhere", TIMEOUT, |cluster| {
@@ -287,8 +295,8 @@ fn fencing_is_known_to_all_members() -> Result<()> {
     ensure!(record_of_node_3(&cluster, 2)? == FenceStatus::default(), "nothing has happened");
     cluster.node_mut(3)?.kill()?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
-    let line = "Node has not been fenced since it went down";
-    ensure!(cluster.node(1)?.tool_prints(&["nodes", "-f"])?.contains(line), "it was not");
+    let not_fenced = "Node has not been fenced since it went down";
+    ensure!(cluster.node(1)?.tool_prints(&["nodes", "-f"])?.contains(not_fenced), "it was not");
 
     // An administrator reports that node 3 has been fenced.
     let public = open(&cluster, 1, Socket::Public)?;
@@ -323,6 +331,6 @@ fn fencing_is_known_to_all_members() -> Result<()> {
     cluster.node_mut(3)?.kill()?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
     wait_for_record(&cluster, &[1, 2], FENCED_AT, false)?;
-    ensure!(cluster.node(2)?.tool_prints(&["nodes", "-f"])?.contains(line), "not since");
+    ensure!(cluster.node(2)?.tool_prints(&["nodes", "-f"])?.contains(not_fenced), "not since");
     Ok(())
 }

@@ -3,7 +3,7 @@
 
 use anyhow::{Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, refused},
+    attempt::{EXIT_ERROR, expect_words, refused},
     binaries,
     cases::{Scale, WatchedCluster},
     cluster::now_ns,
@@ -40,7 +40,8 @@ fn the_daemon_survives_its_clients() -> Result<()> {
             let size = random.index(4000);
             send_bytes(&socket, &random.bytes(size))?;
         }
-        // Send only headers, for many kinds of message. Most announce a body that never comes.
+        // Send only headers, which begin with the length of the body and the kind of message. Most
+        // announce a body that never comes.
         for kind in 0..64_u16 {
             for length in [0, 1, 0x00ff_ffff, u32::MAX] {
                 let mut frame = length.to_le_bytes().to_vec();
@@ -73,6 +74,7 @@ fn the_daemon_survives_its_clients() -> Result<()> {
         }
     };
     ensure!(status.is_formed(&[1, 2, 3]), "the cluster suffered: {:?}", status.view);
+    // No node has seen a change of members or of quorum.
     watched.watch.expect_unchanged(&watched.all, since)?;
     Ok(())
 }
@@ -80,6 +82,7 @@ fn the_daemon_survives_its_clients() -> Result<()> {
 /// Opens more idle connections than the daemon allows. Checks that another client is rejected with
 /// a reason, and that administrators can still connect.
 fn exhaust_connections(node: &Node) -> Result<()> {
+    // The test itself needs a file descriptor for each connection.
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
     let socket = node.run_dir().join("cman.sock");
@@ -94,9 +97,10 @@ fn exhaust_connections(node: &Node) -> Result<()> {
     late.read_to_end(&mut reported)?;
     expect_words(&String::from_utf8_lossy(&reported), &["too many clients"])?;
 
-    // `cman_tool` runs as an administrator, so it still gets answers.
+    // `cman_tool` runs as an administrator, so it still gets answers. The error about an unknown
+    // node is such an answer.
     expect_words(&node.tool_prints(&["overview", "--json"])?, &["client-limit"])?;
-    refused(node.tool_command().args(["kill", "-n", "nobody"]), 1, &["no node nobody"])?;
+    refused(node.tool_command().args(["kill", "-n", "nobody"]), EXIT_ERROR, &["no node nobody"])?;
     Ok(())
 }
 
@@ -121,7 +125,8 @@ fn a_client_that_never_listens_hurts_only_itself() -> Result<()> {
     let pid = rustix::process::Pid::from_child(&deaf);
     rustix::process::kill_process(pid, rustix::process::Signal::STOP)?;
 
-    // Cause events that it does not read. Errors are returned only after it is killed.
+    // Cause events that it does not read. Errors are returned only after the client has been
+    // killed, so that no frozen process stays behind.
     let outcome = (1..=3).try_for_each(|_| {
         watched.cluster.node_mut(3)?.stop(Duration::from_secs(10))?;
         watched.restore(&[3])
@@ -141,12 +146,13 @@ fn a_client_that_never_listens_hurts_only_itself() -> Result<()> {
 fn tool_survives_a_malformed_daemon() -> Result<()> {
     let cluster = binaries::cluster(&Conf::new(1))?;
     let node = cluster.node(1)?;
-    static OVER: AtomicBool = AtomicBool::new(false);
+    static IS_FINISHED: AtomicBool = AtomicBool::new(false);
     let socket = node.run_dir().join("cman.sock");
     let listener = UnixListener::bind(&socket)?;
+    // No daemon runs. In its place, this thread answers each connection with random bytes.
     let impostor = spawn(move || {
         let mut random = Prng::new(2);
-        while !OVER.load(Ordering::Relaxed) {
+        while !IS_FINISHED.load(Ordering::Relaxed) {
             let Ok((mut client, _)) = listener.accept() else { return };
             let size = random.index(2000);
             // The tool may hang up first.
@@ -156,12 +162,12 @@ fn tool_survives_a_malformed_daemon() -> Result<()> {
 
     let mut outcome = Ok(());
     for verb in [&["status"][..], &["nodes"], &["version"], &["wait", "-t", "2"], &["events"]] {
-        let printed = refused(node.tool_command().args(verb), 1, &[]);
+        let printed = refused(node.tool_command().args(verb), EXIT_ERROR, &[]);
         outcome = outcome.and(printed.map(drop));
     }
 
     // The last connection wakes the thread, which is waiting in `accept`.
-    OVER.store(true, Ordering::Relaxed);
+    IS_FINISHED.store(true, Ordering::Relaxed);
     drop(UnixStream::connect(&socket)?);
     ensure!(impostor.join().is_ok(), "the impostor panicked");
     outcome

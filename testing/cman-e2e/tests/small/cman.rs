@@ -4,7 +4,7 @@
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
-    attempt::{bounded, expect_words, printed, refused},
+    attempt::{EXIT_ERROR, EXIT_TIMED_OUT, bounded, expect_words, printed, refused},
     binaries,
     cases::{Scale, WatchedCluster},
     cluster::Cluster,
@@ -25,7 +25,7 @@ use std::{
 pub(crate) fn cman(cluster: &Cluster, number: usize, line: &str) -> Result<Command> {
     let mut command = cluster.node(number)?.cman_command();
     command.args(line.split_whitespace()).stdin(Stdio::null());
-    // Fence agents are links in the directory of the lab.
+    // The tests install their fence agents as links in the directory of the lab, the test network.
     command
         .env("PATH", format!("{}:{}", cluster.lab().directory().display(), std::env::var("PATH")?));
     Ok(command)
@@ -61,8 +61,9 @@ pub(crate) fn fresh_machines(count: usize) -> Result<Cluster> {
 #[test]
 fn a_cluster_takes_one_command_on_each_machine() -> Result<()> {
     let cluster = fresh_machines(4)?;
-    refused(&mut cman(&cluster, 2, "init alpha n1 n3")?, 1, &["is not among the nodes"])?;
-    refused(&mut cman(&cluster, 2, "init alpha n1 n3 --name n1")?, 1, &["cannot be n1"])?;
+    // The machine that creates the cluster must be one of its nodes, and machine 2 is n2.
+    refused(&mut cman(&cluster, 2, "init alpha n1 n3")?, EXIT_ERROR, &["is not among the nodes"])?;
+    refused(&mut cman(&cluster, 2, "init alpha n1 n3 --name n1")?, EXIT_ERROR, &["cannot be n1"])?;
 
     // `init` prints the command with which each of the other machines joins.
     let lines = done(&cluster, 2, "init alpha n1 n2 n3")?;
@@ -100,7 +101,7 @@ fn a_join_behind_a_firewall_names_the_ports() -> Result<()> {
     ensure!(cluster.lab().command(2, "nft").arg(rules).status()?.success(), "no firewall");
 
     let words = ["Waiting for another node; not there: n1", "UDP ports 5404 and 5405"];
-    refused(&mut cman(&cluster, 2, &format!("join {line} --timeout 8"))?, 2, &words)?;
+    refused(&mut cman(&cluster, 2, &format!("join {line} --timeout 8"))?, EXIT_TIMED_OUT, &words)?;
     Ok(())
 }
 
@@ -112,22 +113,24 @@ fn the_same_file_changes_the_cluster_once() -> Result<()> {
     let wanted = cluster.lab().directory().join("wanted.conf");
     fs::write(&wanted, Scale::short().conf(3).token(1500).to_xml())?;
     let line = format!("config apply {} --json", wanted.display());
+    // Applies the file on a node, and returns whether that has changed the configuration.
     let apply = |number| -> Result<bool> {
         Ok(serde_json::from_str::<Value>(&done(cluster, number, &line)?)?["changed"] == true)
     };
-    let version = || done(cluster, 2, "config get /cluster/@config_version //@token");
+    let version_and_token = || done(cluster, 2, "config get /cluster/@config_version //@token");
 
+    // All nodes apply the file at once, and the version rises only from 1 to 2.
     let running =
         [1, 2, 3].map(|number| Ok(cman(cluster, number, &line)?.stdout(Stdio::piped()).spawn()?));
     for child in running.into_iter().collect::<Result<Vec<Child>>>()? {
         let output = child.wait_with_output()?;
         ensure!(output.status.success(), "{}", printed(&output));
     }
-    ensure!(version()? == "2\n1500\n", "{}", version()?);
+    ensure!(version_and_token()? == "2\n1500\n", "{}", version_and_token()?);
 
     expect_words(&done(cluster, 1, "key rotate")?, &["All members use a new key"])?;
     ensure!(!apply(1)? && !apply(2)? && !apply(3)?, "the file was applied again");
-    ensure!(version()? == "3\n1500\n", "{}", version()?);
+    ensure!(version_and_token()? == "3\n1500\n", "{}", version_and_token()?);
     Ok(())
 }
 
@@ -147,8 +150,16 @@ fn the_last_node_continues_on_request_and_the_log_follows() -> Result<()> {
     cluster.wait_until("the new events", TIMEOUT, has("n1: n2 left"))?;
 
     // Without quorum, node 1 continues only after the operator confirms that the others are off.
-    refused(&mut cman(&cluster, 1, "fence confirm n2 --yes")?, 1, &["no quorum", "--force"])?;
-    refused(&mut cman(&cluster, 1, "quorum expect 1")?, 1, &["powered off: n2, n3", "--yes"])?;
+    refused(
+        &mut cman(&cluster, 1, "fence confirm n2 --yes")?,
+        EXIT_ERROR,
+        &["no quorum", "--force"],
+    )?;
+    refused(
+        &mut cman(&cluster, 1, "quorum expect 1")?,
+        EXIT_ERROR,
+        &["powered off: n2, n3", "--yes"],
+    )?;
     done(&cluster, 1, "quorum expect 1 --yes")?;
     done(&cluster, 1, "wait --quorum --timeout 30")?;
     expect_words(&done(&cluster, 1, "fence confirm n2 --yes")?, &["you confirmed that n2 is off"])
@@ -160,7 +171,12 @@ fn a_device_that_reports_a_member_as_off_fails_its_test() -> Result<()> {
     let agent = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../bins/cman/tests/agent.sh");
     symlink(agent, cluster.lab().directory().join("fence_power"))?;
     let add = "fence add n2 fence_power log=/dev/null";
-    refused(&mut cman(cluster, 1, &format!("{add} answer=2"))?, 1, &["reports n2 as off"])?;
+    // The test agent exits with `answer` when it is asked for the status, and 2 means "off".
+    refused(
+        &mut cman(cluster, 1, &format!("{add} answer=2"))?,
+        EXIT_ERROR,
+        &["reports n2 as off"],
+    )?;
     expect_words(&done(cluster, 1, add)?, &["The fence devices of n2 work."])?;
     cluster.wait_until("the method is on n3", TIMEOUT, |cluster| {
         Ok(done(cluster, 3, "fence list")?.contains("power-n2 (fence_power log=/dev/null)"))
@@ -176,14 +192,16 @@ fn a_node_that_only_votes_needs_no_password() -> Result<()> {
     let directory = cluster.lab().directory().to_owned();
     let agent = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../bins/cman/tests/agent.sh");
     symlink(agent, directory.join("fence_power"))?;
+    // Make n3 a node that only votes, with `sed` as the editor.
     let mut edit = cman(&cluster, 1, "config edit")?;
     bounded(edit.env("VISUAL", r#"sed -i 's/nodeid="3"/& votes_only="1"/'"#), TIMEOUT)?;
 
     // A password in the configuration causes a warning.
     let add = |options| cman(&cluster, 1, &format!("fence add n2 fence_power {options}"));
-    let open = bounded(&mut add("log=/dev/null password=old".to_owned())?, TIMEOUT)?;
-    expect_words(&printed(&open), &["n3 only votes, but receives", "options_file"])?;
+    let with_password = bounded(&mut add("log=/dev/null password=old".to_owned())?, TIMEOUT)?;
+    expect_words(&printed(&with_password), &["n3 only votes, but receives", "options_file"])?;
 
+    // Move the password into a file. The agent writes the options that it receives to `log`.
     let [options, log, voter_errors] = ["options", "log", "voter"].map(|name| directory.join(name));
     fs::write(&options, format!("password=hush\nlog={}", log.display()))?;
     bounded(&mut add(format!("options_file={}", options.display()))?, TIMEOUT)?;
@@ -222,7 +240,7 @@ fn the_watchdog_is_set_up_with_one_command_that_names_missing_guards() -> Result
     // No guard runs yet, so the command changes the configuration, but then fails.
     let line = format!("fence watchdog no-such-program --yes --device {}", watchdog.display());
     let words = ["is in force", "The guard of n3 holds no watchdog"];
-    refused(&mut cman(cluster, 1, &format!("{line} --timeout 1"))?, 1, &words)?;
+    refused(&mut cman(cluster, 1, &format!("{line} --timeout 1"))?, EXIT_ERROR, &words)?;
     cluster.wait_until("all files have the guard", TIMEOUT, |cluster| {
         Ok(cluster.nodes().all(|node| {
             fs::read_to_string(node.config()).is_ok_and(|text| text.contains("<guard"))

@@ -6,10 +6,13 @@
 //! The *token* is the timeout after which a silent member counts as dead. A *lease* is a node's
 //! permission to act for a limited time, and a longer token means longer leases. A *view* is the
 //! agreed list of members, and the *coordinator* is the node that proposed it.
+//!
+//! A `WatchedCluster` follows the events of its nodes in `watch`. `watch.remove` stops following a
+//! node whose daemon is about to end, and `most_changes` counts the changes of view and of quorum.
 
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
-    attempt::{expect_words, printed, refused},
+    attempt::{EXIT_ERROR, expect_words, printed, refused},
     binaries,
     cases::{Scale, WatchedCluster, key_rotation},
     cluster::{Cluster, now_ns},
@@ -61,10 +64,12 @@ fn wait_version(watched: &WatchedCluster, numbers: &[usize], version: u64) -> Re
 /// file `token` in their state directory (R-86).
 #[test]
 fn a_boot_after_a_lowered_token_waits_for_the_earlier_leases() -> Result<()> {
-    // The stored version 2 would also tell the nodes the longer token.
+    // Remove the stored copy of version 2, so that only the file `token` has the longer token.
     boot_after_lowered_token(|state| Ok(fs::remove_file(state.join("cluster.conf.2"))?))
 }
 
+/// Without a usable file `token`, the nodes find the longer token in their stored copy of version
+/// 2.
 #[test]
 fn earlier_versions_stand_in_for_a_damaged_token_file() -> Result<()> {
     boot_after_lowered_token(|state| Ok(fs::write(state.join("token"), "")?))
@@ -75,6 +80,8 @@ fn earlier_versions_stand_in_for_a_damaged_token_file() -> Result<()> {
 fn boot_after_lowered_token(damage: fn(&Path) -> Result<()>) -> Result<()> {
     let cluster = binaries::cluster(&conf(1, 3).token(1000))?;
     let mut watched = WatchedCluster::started(cluster, &[1, 2, 3])?;
+
+    // The token is raised, and then lowered.
     for (version, token) in [(2, 8000), (3, 500)] {
         update(&watched, 1, &conf(version, 3).token(token).to_xml())?;
         wait_version(&watched, &[1, 2, 3], version)?;
@@ -110,12 +117,13 @@ fn everything_changes_under_load() -> Result<()> {
     let removed = watched.coordinator()?;
     let stay = watched.others(&[removed]);
     let since = now_ns();
-    let load = |&number: &usize| {
+    // One of the members that stay sends to a process group, and the others receive.
+    let start_load = |&number: &usize| {
         let work = if number == stay[0] { "send --rate 300 --size 400" } else { "receive" };
         let arguments = format!("{work} --group busy --members 4 --count 4500");
         load::start(watched.cluster.node(number)?, &arguments)
     };
-    let load = stay.iter().map(load).collect::<Result<Vec<_>>>()?;
+    let load = stay.iter().map(start_load).collect::<Result<Vec<_>>>()?;
 
     // Add node 6.
     update(&watched, stay[0], &conf(2, 6).to_xml())?;
@@ -151,6 +159,7 @@ fn everything_changes_under_load() -> Result<()> {
         wait_version(&watched, &members, version)?;
     }
 
+    // All have received the same messages in the same order.
     load::finish_alike(load, TIMEOUT)?;
     let changes = watched.watch.most_changes(&stay, since)?;
     ensure!(changes.quorum == 0, "{changes:?}\n{}", watched.watch.timeline());
@@ -197,7 +206,7 @@ fn a_member_that_cannot_store_it_is_named() -> Result<()> {
     let node = watched.cluster.node(1)?;
     node.configure(&conf(2, 3))?;
     let words = ["version 1 stays in force on all nodes", "n2: it cannot be stored"];
-    refused(node.tool_command().args(["version", "-r"]), 1, &words)?;
+    refused(node.tool_command().args(["version", "-r"]), EXIT_ERROR, &words)?;
     wait_version(&watched, &[1, 2, 3], 1)?;
 
     fs::remove_dir_all(next)?;
@@ -213,7 +222,8 @@ fn faults_during_an_update_leave_one_version() -> Result<()> {
     let all = [1, 2, 3, 4, 5];
 
     // An update despite packet loss.
-    watched.cluster.lab_mut().loss_all(30.0)?;
+    let loss_percent = 30.0;
+    watched.cluster.lab_mut().loss_all(loss_percent)?;
     update(&watched, 1, &conf(2, 5).to_xml())?;
     wait_version(&watched, &all, 2)?;
     watched.cluster.lab_mut().heal()?;
@@ -242,10 +252,15 @@ fn faults_during_an_update_leave_one_version() -> Result<()> {
     majority.sort_unstable();
     watched.cluster.lab_mut().partition(&[&majority, cut_off])?;
     watched.cluster.wait_formed(&majority, TIMEOUT)?;
+
+    // A node without quorum cannot bring a new version into force. It gets its old file back, which
+    // it would otherwise propose later.
     let alone = watched.cluster.node(cut_off[0])?;
     alone.configure(&conf(5, 5))?;
-    refused(alone.tool_command().args(["version", "-r"]), 1, &["only with quorum"])?;
+    refused(alone.tool_command().args(["version", "-r"]), EXIT_ERROR, &["only with quorum"])?;
     alone.configure(&conf(3, 5))?;
+
+    // The majority can, and the others get that version after the repair.
     update(&watched, majority[0], &conf(4, 5).to_xml())?;
     wait_version(&watched, cut_off, 3)?;
     watched.cluster.lab_mut().heal()?;
@@ -266,7 +281,7 @@ fn a_copied_file_is_a_proposal() -> Result<()> {
 
     watched.cluster.node_mut(1)?.start()?;
     watched.cluster.node_mut(2)?.start()?;
-    // Two of three have quorum by the old file, and not by the new one.
+    // Two nodes have quorum by the old file, which lists three, but not by the new one with five.
     watched.cluster.wait_formed(&[1, 2], TIMEOUT)?;
     wait_version(&watched, &[1, 2], 2)?;
     expect_words(&watched.cluster.node(1)?.log(), &["proposes version 2", "by version 1"])
@@ -288,13 +303,15 @@ fn the_network_changes_under_load() -> Result<()> {
         "send --group busy --members 2 --size 400 --rate 300 --count 3600",
     )?;
 
-    let with = |version, cman: &str| Conf { cman: cman.to_owned(), ..conf(version, 3) }.to_xml();
-    let other_group = with(3, "port=\"6809\"")
+    let conf_with =
+        |version, cman: &str| Conf { cman: cman.to_owned(), ..conf(version, 3) }.to_xml();
+    let other_group = conf_with(3, "port=\"6809\"")
         .replace("port=\"6809\"/>", "port=\"6809\"><multicast addr=\"239.192.7.7\"/></cman>");
+    // Each new configuration, with a text that the status must then show.
     let networks = [
-        (with(2, "port=\"6809\""), "239.192."),
+        (conf_with(2, "port=\"6809\""), "239.192."),
         (other_group, "239.192.7.7"),
-        (with(4, "port=\"6809\" transport=\"udpu\""), "6809"),
+        (conf_with(4, "port=\"6809\" transport=\"udpu\""), "6809"),
     ];
     for (version, (text, shown)) in (2..).zip(&networks) {
         update(&watched, 1, text)?;
@@ -310,14 +327,14 @@ fn the_network_changes_under_load() -> Result<()> {
     ensure!((changes.views, changes.quorum) == (0, 0), "{}", watched.watch.timeline());
 
     // Node 3 returns with version 1, and so with the original port.
-    update(&watched, 2, &with(5, "port=\"6809\""))?;
+    update(&watched, 2, &conf_with(5, "port=\"6809\""))?;
     watched.cluster.node_mut(3)?.start()?;
     watched.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     wait_version(&watched, &[1, 2, 3], 5)
 }
 
-/// The key rotates while messages flow, a member is disconnected, and the coordinator dies.
-/// Afterwards nobody accepts the old keys (R-198).
+/// The key with which the nodes encrypt is replaced while messages flow, a member is disconnected,
+/// and the coordinator dies. Afterwards nobody accepts the old keys (R-198).
 #[test]
 fn the_key_rotates_under_load() -> Result<()> {
     check_all(&key_rotation::key_rotation(&Scale::short())?)
@@ -333,7 +350,11 @@ fn a_key_rotates_only_in_the_file_of_the_daemon() -> Result<()> {
     let other = node.run_dir().join("other.key");
     fs::write(&other, fs::read(node.keyfile())?)?;
     let named = ["key", "rotate", "-k", &other.display().to_string()].map(str::to_owned);
-    refused(node.tool_command().args(&named), 1, &["The key file of the daemon is", "other.key"])?;
+    refused(
+        node.tool_command().args(&named),
+        EXIT_ERROR,
+        &["The key file of the daemon is", "other.key"],
+    )?;
     ensure!(node.status()?.config_version == version, "the configuration has changed");
 
     let since = now_ns();
@@ -421,6 +442,7 @@ fn a_slow_disk_leaves_no_member_without_the_key() -> Result<()> {
     let Err(refusal) = update(&watched, 1, &other.to_xml()) else { bail!("the disk is fast") };
     expect_words(&refusal.to_string(), &["n3", "has not stored it within"])?;
 
+    // The rotation may succeed or fail. The restarts below show that all members share a key.
     let rotated = watched.cluster.node(1)?.tool(&["key", "rotate"])?;
     drop(slow);
     println!("the rotation: {}", printed(&rotated));

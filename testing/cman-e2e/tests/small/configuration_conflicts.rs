@@ -46,6 +46,8 @@ fn common_text(cluster: &Cluster) -> Result<String> {
 #[test]
 fn of_two_changes_at_once_one_is_refused() -> Result<()> {
     let cluster = cluster()?;
+    // The outcome is a race, so there are several rounds. The daemon does not use the element
+    // `<rm>`, which only makes the texts differ.
     for version in 2..6 {
         let mut commands = Vec::new();
         for node in cluster.nodes() {
@@ -95,7 +97,7 @@ fn an_edit_without_a_new_version_changes_nothing() -> Result<()> {
         cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     }
 
-    // The daemon appends a comment.
+    // Only the start is compared, because the daemon appends a comment.
     let found = common_text(&cluster)?;
     ensure!(found.starts_with(&text(1, "")), "the configuration has changed: {found}");
     for node in cluster.nodes() {
@@ -158,6 +160,8 @@ fn a_full_disk_keeps_no_node_out() -> Result<()> {
     fs::remove_file(&agreed)?;
     fs::create_dir_all(agreed.join("full"))?;
     cluster.node(1)?.configure_text(&text(3, "<rm/>"))?;
+    // The result of the first attempt is ignored, because node 3 cannot store a proposal until
+    // `next` is writable again.
     cluster.node(1)?.tool(&["version", "-r"])?;
     fs::remove_dir_all(&next)?;
     cluster.node(1)?.tool_prints(&["version", "-r"])?;

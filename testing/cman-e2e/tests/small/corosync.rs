@@ -31,6 +31,7 @@ pub(crate) fn formed(nodes: usize) -> Result<Cluster> {
     Ok(cluster)
 }
 
+/// `expected.c` tries to set the expected votes, and checks the results.
 #[test]
 fn no_fewer_votes_are_expected_than_are_present() -> Result<()> {
     let cluster = formed(3)?;

@@ -1,5 +1,8 @@
 //! Tests the daemon as a process: how it reacts to signals, what it tells systemd, what it logs,
 //! and which files it leaves behind.
+//!
+//! A *view* is the agreed list of members, and the *coordinator* is the node that proposed it. The
+//! event for a new view gives the reason why each missing node is gone.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
@@ -20,6 +23,7 @@ use std::{
 #[test]
 fn signals_mean_a_clean_leave() -> Result<()> {
     let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    // The nodes leave from the end of this list, so the coordinator, which is first, stays.
     let mut leavers = watched.by_rank()?;
     for signal in [Signal::TERM, Signal::INT] {
         let leaver = leavers.pop().context("nobody left")?;
@@ -33,8 +37,8 @@ fn signals_mean_a_clean_leave() -> Result<()> {
         expect_nothing_left(&watched.cluster.node(leaver)?.run_dir())?;
 
         // The others must see a clean leave, and not a failure.
-        let reasons = watched.watch.views(stayers.first().copied().unwrap_or(1), since)?;
-        let reason = reasons.first().map(|view| view.fields["reasons"][0]["reason"].to_string());
+        let views = watched.watch.views(stayers.first().copied().unwrap_or(1), since)?;
+        let reason = views.first().map(|view| view.fields["reasons"][0]["reason"].to_string());
         ensure!(reason.as_deref() == Some("\"left\""), "the reason was {reason:?}");
 
         watched.watch.remove(leaver);
@@ -113,8 +117,8 @@ fn the_log_explains_a_death() -> Result<()> {
             Ok(words.and_then(|()| expect_words(&log, &[&evicted])).is_ok())
         })?;
 
-        let view = watched.watch.views(number, since)?;
-        let reason = view.first().map(|view| view.fields["reasons"][0].to_string());
+        let views = watched.watch.views(number, since)?;
+        let reason = views.first().map(|view| view.fields["reasons"][0].to_string());
         expect_words(&reason.unwrap_or_default(), &["silent"])?;
     }
     Ok(())

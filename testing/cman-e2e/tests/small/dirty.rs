@@ -4,6 +4,9 @@
 //! with that of another partition. A dirty node that returns from another partition is
 //! *disallowed*: it may not join. The file `dirty` in the run directory keeps the flag across a
 //! crash of the daemon.
+//!
+//! A *view* is the agreed list of members. `TOKEN_MS` is how long a member may be silent before it
+//! counts as dead.
 
 use anyhow::{Result, ensure};
 use cman_client::{
@@ -72,8 +75,11 @@ fn a_side_with_state_ends_when_it_meets_the_quorum() -> Result<()> {
     sleep(Duration::from_millis(TOKEN_MS * 2));
     let changes = watched.watch.most_changes(&others, healed)?;
     ensure!(changes.views == 0 && changes.quorum == 0, "the others noticed: {changes:?}");
-    let reported = others.iter().filter_map(|&other| watched.cluster.node(other).ok());
-    let reported = reported.filter(|node| node.log().contains("is disallowed, and killed")).count();
+
+    // Only one of the others logs that it has killed the node.
+    let other_nodes = others.iter().filter_map(|&other| watched.cluster.node(other).ok());
+    let reported =
+        other_nodes.filter(|node| node.log().contains("is disallowed, and killed")).count();
     ensure!(reported == 1, "{reported} of the others say so in their logs");
 
     // Its daemon does not start again before a reboot, or until an administrator allows it.
@@ -92,6 +98,7 @@ fn halves_with_state_stay_apart_until_one_is_restarted() -> Result<()> {
     let mut watched = WatchedCluster::of(&Conf::new(4).token(TOKEN_MS))?;
     set_dirty(&watched.cluster, &[1, 2, 3, 4])?;
     watched.cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
+    // A side without quorum would keep its silent members for a while, so it is told to drop them.
     watched.cluster.remove_silent(&[1, 2], TIMEOUT)?;
     watched.cluster.remove_silent(&[3, 4], TIMEOUT)?;
     sleep(Duration::from_millis(TOKEN_MS));
@@ -129,10 +136,11 @@ fn halves_with_state_stay_apart_until_one_is_restarted() -> Result<()> {
     let text = watched.cluster.node(1)?.tool_prints(&["status"])?;
     expect_words(&text, &["DisallowedNodes", "Disallowed nodes: n3 n4", "Activity blocked"])?;
     let nodes = watched.cluster.node(1)?.tool_prints(&["nodes"])?;
+    // The status letter `d` stands for a disallowed node.
     ensure!(nodes.lines().filter(|line| line.contains("   d ")).count() == 2, "{nodes}");
 
+    // One half reboots, which removes its flags, and may then join.
     watched.cluster.kill_together(&[3, 4])?;
-    // A reboot would remove the flag.
     for number in [3, 4] {
         fs::remove_file(watched.cluster.node(number)?.run_dir().join("dirty"))?;
     }
@@ -165,7 +173,8 @@ fn a_daemon_that_died_on_a_node_with_state_does_not_start_again() -> Result<()> 
     ensure!(refused.code() == MUST_NOT_JOIN, "it ended with {refused}");
     expect_words(&node.log(), &["cman-dirty-1", "does not contain"])?;
 
-    // After another boot, and after a clean leave, the flag is removed.
+    // A flag with the id of another boot is removed at the start. A clean leave removes the flag
+    // too.
     fs::write(&file, "cman-dirty-1 00000000-0000-4000-8000-000000000000\n")?;
     for leaves_by_signal in [false, true] {
         cluster.node_mut(1)?.start()?;
@@ -186,6 +195,7 @@ fn a_daemon_that_died_on_a_node_with_state_does_not_start_again() -> Result<()> 
 /// At boot, services that mount file systems may set the flag before the node has joined.
 #[test]
 fn a_node_may_be_marked_before_it_is_a_member() -> Result<()> {
+    // With a longer timeout, node 1 looks for the other node for longer before it forms a view.
     let mut cluster = binaries::cluster(&Conf::new(2).token(TOKEN_MS * 3))?;
     cluster.node_mut(1)?.start()?;
     cluster.wait_until("answer", TIMEOUT, |cluster| Ok(cluster.node(1)?.status().is_ok()))?;

@@ -42,7 +42,7 @@ fn epoch(cluster: &Cluster) -> Result<u64> {
     Ok(highest)
 }
 
-/// One node leaves and returns, so that the epoch grows by two.
+/// One node leaves and returns. Each of the two is a new view, with a higher epoch.
 fn leave_and_return(cluster: &mut Cluster, number: usize) -> Result<()> {
     cluster.node(number)?.tool_prints(&["leave"])?;
     cluster.node_mut(number)?.wait_exit(EXIT_TIME_MAX)?;
@@ -151,8 +151,9 @@ fn a_full_disk_is_a_warning() -> Result<()> {
 #[test]
 fn a_change_of_votes_that_too_few_have_stored_is_an_alarm() -> Result<()> {
     const ALARM: &str = "too few nodes have stored the last change of votes";
-    // The refusal below comes after eight token timeouts. With this one, that is longer than the
-    // tool waits for an ordinary reply.
+    // The refusal below comes after eight times the timeout for a silent member. With 1400 ms, that
+    // is longer than `cman_tool` waits for an ordinary reply, so the test also shows that the tool
+    // waits longer for this one.
     let mut cluster = binaries::cluster(&Conf::new(3).token(1400))?;
     let disk = SmallDisk::at(&cluster.node(2)?.state_dir())?;
     cluster.start_all()?;
@@ -187,6 +188,8 @@ fn a_state_directory_is_not_written_before_it_could_be_locked() -> Result<()> {
     cluster.node_mut(1)?.start()?;
     cluster.wait_formed(&[1], WAIT_MAX)?;
     expect_words(&cluster.node(1)?.log(), &["state directory", "no space", "trying again"])?;
+    // With no room for its lock file, the daemon raises an alarm and writes nothing. Only the file
+    // `ballast`, which fills the disk, is there.
     let alarms = |cluster: &Cluster| -> Result<String> {
         Ok(cluster.node(1)?.status()?.raw["alarms"].to_string())
     };

@@ -54,9 +54,11 @@ fn apply_command(cluster: &Cluster, text: &str) -> Result<String> {
 /// Runs the commands of the manual's playbook, of which the last one applies this file.
 fn follow_playbook(file: &str) -> Result<()> {
     let cluster = new_cluster(3, 3)?;
+    // `cman init` has written a tolerance of 5000 ms, and addresses that begin with `10.`.
     let before = done(&cluster, 1, LATER_SETTINGS)?;
     ensure!(before.starts_with("5000\n10."), "{before}");
 
+    // The file sets the token timeout and keeps those settings. Applying it again changes nothing.
     let apply = apply_command(&cluster, file)?;
     ensure!(done(&cluster, 1, &apply)?.contains("\"changed\":true"));
     ensure!(done(&cluster, 1, "config get //totem/@token")? == "3000\n");
@@ -96,6 +98,7 @@ fn no_file_of_an_earlier_manual_undoes_a_later_command() -> Result<()> {
         }
         let apply = apply_command(&cluster, &file)?;
         done(&cluster, 1, &apply).context(page.clone())?;
+        // A later command sets the tolerance, which the second application must leave alone.
         done(&cluster, 1, "config tolerate 7s").context(page.clone())?;
 
         let answer = done(&cluster, 1, &apply).context(page.clone())?;

@@ -13,6 +13,7 @@ use std::{
 /// Whether the kernel has a handler for SIGTERM in a process.
 fn catches_sigterm(process: &Child) -> Result<bool> {
     let status = fs::read_to_string(format!("/proc/{}/status", process.id()))?;
+    // `SigCgt` is a hexadecimal mask of the caught signals, in which bit 0 stands for signal 1.
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
     let caught = u64::from_str_radix(caught.context("no SigCgt")?.trim(), 16)?;
     // The process is `strace` until it has executed the program.
@@ -27,7 +28,8 @@ fn slowed_down(cluster: &Cluster, program: &str) -> Result<Command> {
     let mut command = cluster.lab().command(1, "strace");
     // With `-D`, the process that is started becomes the program, and not the tracer.
     command.args(["-D", "-o", "/dev/null", "-e", "trace=rt_sigaction"]);
-    // The delay, in microseconds, is longer than the longest pause of `wait_until`.
+    // The delay, in microseconds, is longer than the longest pause of `wait_until`, so the test can
+    // send its signal before the program continues.
     command.args(["-e", "inject=rt_sigaction:delay_exit=300000"]).arg(node.program(program));
     command.env("CMAN_CONFIG", node.config()).env("CMAN_RUN_DIR", node.run_dir());
     command.env("CMAN_STATE_DIR", node.state_dir()).env("CMAN_KEYFILE", node.keyfile());
@@ -62,6 +64,7 @@ fn the_daemon_ends() -> Result<()> {
     expect_end_after_one_signal(&cluster, &mut command)
 }
 
+/// The keeper, `cman-services`, is the program that runs the services of a node.
 #[test]
 fn the_keeper_ends() -> Result<()> {
     let cluster = binaries::cluster(&Conf::new(1))?;
@@ -78,7 +81,8 @@ fn automatic_fencing_ends() -> Result<()> {
     expect_end_after_one_signal(&cluster, &mut command)
 }
 
-/// The configuration has no `guard`, so no watchdog is opened.
+/// The guard is the program that renews a machine's watchdog. The configuration has no `<guard>`,
+/// so no real watchdog is opened.
 #[test]
 fn the_guard_ends() -> Result<()> {
     let cluster = binaries::cluster(&Conf::new(1))?;

@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
-    attempt::{bounded, expect_words, printed, refused},
+    attempt::{EXIT_ERROR, bounded, expect_words, printed, refused},
     cases::{Scale, WatchedCluster},
     conf::Conf,
     timeout::TIMEOUT,
@@ -27,7 +27,7 @@ fn done(command: &mut Command) -> Result<String> {
     Ok(printed)
 }
 
-/// Changes the token timeout with an editor that needs no terminal.
+/// Changes a setting, the token timeout, with `sed` as the editor.
 fn set_token(watched: &WatchedCluster, number: usize, token: u32) -> Result<()> {
     let mut command = ccs_tool(watched, number, &["edit"])?;
     command.env("EDITOR", format!("sed -i 's/token=\"[0-9]*\"/token=\"{token}\"/'"));
@@ -53,16 +53,23 @@ fn a_local_file_does_not_revert_the_cluster() -> Result<()> {
     fs::write(&file, &edited)?;
     set_token(&watched, 1, 800)?;
 
+    // Node 3 has first the hand-edited file, and then the old one. Each time, a node is added
+    // there.
     for (local, node) in [(&edited, "n4"), (&old, "n5")] {
         fs::write(&file, local)?;
         let listed = done(&mut ccs_tool(&watched, 3, &["lsnode"])?)?;
         expect_words(&listed, &["not the configuration in force", "ccs_tool diff"])?;
-        refused(&mut ccs_tool(&watched, 3, &["diff", path(&file)?])?, 1, &["token \"800\" -> "])?;
+        refused(
+            &mut ccs_tool(&watched, 3, &["diff", path(&file)?])?,
+            EXIT_ERROR,
+            &["token \"800\" -> "],
+        )?;
 
         let added = done(&mut ccs_tool(&watched, 3, &["addnode", node])?)?;
         expect_words(&added, &["is kept as", "cluster.conf.old"])?;
         ensure!(fs::read_to_string(file.with_extension("conf.old"))? == *local, "it was lost");
 
+        // All members have the new node, and still the token of 800.
         for number in 1..=3 {
             let query = ["query", "//totem/@token", "//clusternode[last()]/@name"];
             let found = done(&mut ccs_tool(&watched, number, &query)?)?;
@@ -79,7 +86,7 @@ fn a_file_of_another_cluster_is_refused() -> Result<()> {
     let text = Conf { cluster: "beta".into(), version: 2, ..Scale::short().conf(2) }.to_xml();
     fs::write(&file, text)?;
     let words = ["names the cluster beta, expected ", "cannot change", "was not changed"];
-    refused(&mut ccs_tool(&watched, 1, &["update", path(&file)?])?, 1, &words)?;
+    refused(&mut ccs_tool(&watched, 1, &["update", path(&file)?])?, EXIT_ERROR, &words)?;
     Ok(())
 }
 

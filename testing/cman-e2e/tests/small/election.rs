@@ -108,6 +108,7 @@ fn check_order(cluster: &Cluster, all: &[&Candidate], newest: &Candidate) -> Res
 
 #[test]
 fn the_programs_of_the_manual_agree_on_a_leader_and_an_order() -> Result<()> {
+    // The page must show exactly the programs that are tested.
     for (language, source) in [("rust,no_run", RUST), ("c", C), ("python", PYTHON)] {
         let block = format!("```{language}\n{source}```\n");
         ensure!(PAGE.contains(&block), "the {language} block of the page differs from its file");

@@ -4,6 +4,7 @@
 //! A `WatchedCluster` runs `cman_tool events` on each node, and its `watch` collects the output. A
 //! *view* is the agreed list of members, and the *coordinator* is the node that proposed it. A
 //! `link` event concerns the path to one node, or the whole link if its field `node` is null.
+//! The *ordinary* members are all but the coordinator.
 
 use anyhow::{Context, Result, ensure};
 use cman_client::{
@@ -52,6 +53,7 @@ fn wait_once(
     watched
         .watch
         .wait(TIMEOUT, &what, |_| Ok(count_events(watched, number, since, kind, fields)? > 0))?;
+    // Leave time for a duplicate to arrive.
     sleep(Duration::from_millis(300));
     let times = count_events(watched, number, since, kind, fields)?;
     ensure!(times == 1, "{times} times: {what}");
@@ -132,6 +134,7 @@ fn broken_path_is_reported_without_other_effects() -> Result<()> {
     wait_once(&watched, coordinator, again, "link", &up)?;
 
     for &number in &watched.all {
+        // The third node has relayed between the two, so no member was lost.
         for kind in ["view", "quorum", "node"] {
             let times = count_events(&watched, number, since, kind, &json!({}))?;
             ensure!(times == 0, "node {number} reported {times} {kind} events");
@@ -143,6 +146,8 @@ fn broken_path_is_reported_without_other_effects() -> Result<()> {
 #[test]
 fn loss_and_return_of_multicast_are_reported() -> Result<()> {
     let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+
+    // Multicast is first blocked, and then passes again.
     for passes in [false, true] {
         let since = now_ns();
         for number in watched.all.clone() {

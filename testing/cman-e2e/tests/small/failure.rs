@@ -12,6 +12,7 @@ use cman_e2e::{
     figure::check_all,
 };
 
+/// Kills these nodes in a cluster of three.
 fn one_of_three(who: Victims) -> Result<()> {
     check_all(&failure::kill_once(&Scale::short(), 3, who)?)
 }
@@ -44,6 +45,8 @@ fn the_coordinator_of_three() -> Result<()> {
     one_of_three(Victims::Coordinator)
 }
 
+/// The successor is the node that would become the next coordinator. The one survivor has no
+/// quorum.
 #[test]
 fn coordinator_and_successor_of_three() -> Result<()> {
     one_of_three(Victims::CoordinatorAndSuccessor)

@@ -18,6 +18,9 @@ use std::fs;
 /// The exit status after which the service manager does not start the daemon again.
 const REFUSED: i32 = 3;
 
+/// A feature level that no release knows.
+const UNKNOWN_LEVEL: u16 = 999;
+
 /// Returns a configuration for two nodes, with version 2 and this feature level.
 fn with_level(level: u16) -> String {
     let text = Conf { version: 2, ..Scale::short().conf(2) }.to_xml();
@@ -45,13 +48,13 @@ fn a_node_does_not_start_while_one_of_its_files_has_an_unknown_level() -> Result
     for file in [node.state_dir().join("cluster.conf"), node.config()] {
         let before = fs::read(&file)?;
         let logged = node.log().len();
-        fs::write(&file, with_level(999))?;
+        fs::write(&file, with_level(UNKNOWN_LEVEL))?;
         node.start()?;
         let status = node.wait_exit(TIMEOUT)?;
         ensure!(status.code() == Some(REFUSED), "{status}: {}", node.log());
         let words = [&*file.to_string_lossy(), "feature level 999", "upgrade cman"];
         expect_words(&node.log().split_off(logged), &words)?;
-        ensure!(fs::read_to_string(&file)? == with_level(999), "the file was replaced");
+        ensure!(fs::read_to_string(&file)? == with_level(UNKNOWN_LEVEL), "the file was replaced");
         fs::write(&file, before)?;
     }
 
@@ -65,7 +68,7 @@ fn a_node_does_not_start_while_one_of_its_files_has_an_unknown_level() -> Result
 fn only_a_known_level_is_proposed() -> Result<()> {
     let cluster = formed()?;
     let node = cluster.node(1)?;
-    node.configure_text(&with_level(999))?;
+    node.configure_text(&with_level(UNKNOWN_LEVEL))?;
     let refused = bounded(node.tool_command().args(["version", "-r"]), TIMEOUT)?;
     ensure!(!refused.status.success(), "{}", printed(&refused));
     expect_words(&printed(&refused), &["version 1 stays", "feature level 999", "upgrade cman"])?;
@@ -86,6 +89,7 @@ fn a_node_that_goes_back_keeps_the_files_of_the_later_release() -> Result<()> {
     node.stop(TIMEOUT)?;
     let directory = node.state_dir();
     let names = ["history", "token"];
+    // The first line of each file names its format, here a future version 99.
     let later = |name| format!("cman-{name}-99\nlater\n");
     for name in &names {
         fs::write(directory.join(name), later(name))?;
@@ -128,7 +132,8 @@ fn a_node_knows_the_releases_of_the_members() -> Result<()> {
 fn a_new_cluster_has_the_highest_level_and_scripts_may_still_ask_for_one() -> Result<()> {
     let cluster = fresh_machines(2)?;
     done(&cluster, 1, "init alpha n1 n2 --valid-for 1s")?;
-    // These requests change nothing, so they need neither n2 nor quorum.
+    // The cluster already has at least these levels, so the requests change nothing, and need
+    // neither n2 nor quorum.
     done(&cluster, 1, "config level 3")?;
     done(&cluster, 1, "config level 2")?;
     let answer: serde_json::Value = done(&cluster, 1, "config level --json")?.parse()?;

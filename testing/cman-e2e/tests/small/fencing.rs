@@ -7,10 +7,12 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// `dlm_controld` has a dead node fenced by running `fence_node` with the node's id on standard
-/// input. The fence agent of this test is the program `true`, which succeeds with any options.
+/// `dlm_controld`, the daemon of the kernel's lock manager, has a dead node fenced by running
+/// `fence_node` with the node's id on standard input. The fence agent of this test is the program
+/// `true`, which succeeds with any options.
 #[test]
 fn all_members_know_who_fenced_a_dead_node() -> Result<()> {
+    // Configure a fence device for node 3.
     let mut conf = Conf::new(3).token(500);
     conf.more = "<fencedevices><fencedevice name=\"d\" agent=\"true\"/></fencedevices>".to_owned();
     let fence = "<fence><method><device name=\"d\"/></method></fence>";
@@ -30,8 +32,9 @@ fn all_members_know_who_fenced_a_dead_node() -> Result<()> {
     let unfenced = "Node has not been fenced since it went down";
     expect_words(&cluster.node(2)?.tool_prints(&["nodes", "--fence"])?, &[unfenced])?;
 
+    // Node 1 fences node 3, with the input that `dlm_controld` would give.
     let first = cluster.node(1)?;
-    let mut agent = Command::new(first.program("fence_node"))
+    let mut fence_node = Command::new(first.program("fence_node"))
         .env("CMAN_RUN_DIR", first.run_dir())
         .env("CMAN_CONFIG", first.config())
         .stdin(Stdio::piped())
@@ -39,10 +42,10 @@ fn all_members_know_who_fenced_a_dead_node() -> Result<()> {
         .stderr(Stdio::piped())
         .spawn()
         .context("cannot run fence_node")?;
-    let mut options = agent.stdin.take().context("no standard input")?;
+    let mut options = fence_node.stdin.take().context("no standard input")?;
     options.write_all(b"node=3\nfail_time=1766286000\n")?;
     drop(options);
-    let output = agent.wait_with_output()?;
+    let output = fence_node.wait_with_output()?;
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success() && errors.is_empty(), "{}: {errors}", output.status);
 

@@ -1,16 +1,17 @@
 //! Tests automatic fencing when victims return, programs hang, and fence devices fail.
 //!
 //! `Fenced` is a cluster in which each node runs `fence_node --automatic`. Its fence agent,
-//! `switch`, is a script that the tests control and observe through files; `PowerSwitch` lists
-//! them.
+//! `switch`, is a script that the tests control and observe through files. It logs nodes to
+//! `begun`, `was-on` and `unfenced`. The file `silent` makes its device unreachable, and `off-n3`
+//! makes it report n3 as off. `PowerSwitch` lists all files.
 //!
 //! A disk array fences a node by removing the node's *key*, and a node *unfences* itself by adding
-//! its key again. The mock imitates a missing key by reporting the node as off.
+//! its key again. The script imitates a missing key by reporting the node as off.
 
 use crate::automatic_fencing::{Fenced, PAIR};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, printed, refused},
+    attempt::{EXIT_ERROR, EXIT_TIMED_OUT, EXIT_WARNING, expect_words, printed, refused},
     conf::Conf,
     timeout::TIMEOUT,
 };
@@ -23,7 +24,8 @@ const QUICK: f32 = 0.1;
 
 /// Starts three nodes whose switch takes `seconds`. `change` edits the text of the configuration.
 fn three_nodes(seconds: f32, change: impl Fn(String) -> String) -> Result<Fenced> {
-    Fenced::start_changed(Conf::new(3).token(1000), "", seconds, change)
+    let cman_attributes = "";
+    Fenced::start_changed(Conf::new(3).token(1000), cman_attributes, seconds, change)
 }
 
 impl Fenced {
@@ -65,7 +67,11 @@ fn an_agent_ends_when_its_victim_returns_and_no_other_method_begins() -> Result<
 
     // While the agent runs, programs wait for the fencing.
     let wait = ["wait", "--fenced", "--timeout", "1"];
-    refused(fenced.cluster.node(1)?.tool_command().args(wait), 2, &["until n3 is fenced"])?;
+    refused(
+        fenced.cluster.node(1)?.tool_command().args(wait),
+        EXIT_TIMED_OUT,
+        &["until n3 is fenced"],
+    )?;
 
     // The node that is cut off must not advise or allow fencing the others, even at a terminal.
     fenced.wait_shown(&[3], &["n3 is cut off, and cannot tell whether other nodes"])?;
@@ -74,9 +80,9 @@ fn an_agent_ends_when_its_victim_returns_and_no_other_method_begins() -> Result<
     let typed = format!("{} n1", alone.program("fence_node").display());
     let mut terminal = Command::new("script");
     terminal.args(["-qec", &typed, "/dev/null"]).env("CMAN_RUN_DIR", alone.run_dir());
-    refused(&mut terminal, 1, &["no quorum", "--force"])?;
+    refused(&mut terminal, EXIT_ERROR, &["no quorum", "--force"])?;
 
-    // Node 3 returns.
+    // Node 3 returns. The agent, whose process id is in `agent-n3`, ends, and nobody is fenced.
     fenced.cluster.lab_mut().heal()?;
     let agent = format!("/proc/{}", fenced.switch.lines("agent-n3").concat());
     fenced.cluster.wait_until("the agent has ended", TIMEOUT, |_| Ok(!fs::exists(&agent)?))?;
@@ -91,11 +97,16 @@ fn an_agent_ends_when_its_victim_returns_and_no_other_method_begins() -> Result<
 #[test]
 fn a_member_that_survives_its_fencing_is_an_alarm_and_is_fenced_again() -> Result<()> {
     let mut fenced = three_nodes(QUICK, |text| text)?;
-    // The switch kills no process, like a switch of a storage network.
+    // With an empty list of processes for n3, the switch kills none, like a switch of a storage
+    // network.
     fs::write(fenced.switch.path("n3"), "")?;
     fenced.fence_node(1, &["n3"])?;
     fenced.wait_shown(&[1, 2, 3], &["n3 was fenced by switch, but still runs"])?;
-    refused(fenced.cluster.node(1)?.tool_command().arg("check"), 1, &["no more node may fail"])?;
+    refused(
+        fenced.cluster.node(1)?.tool_command().arg("check"),
+        EXIT_WARNING,
+        &["no more node may fail"],
+    )?;
     fenced.cut_off()?;
     fenced.wait_fenced(&["n3", "n3"])
 }
@@ -109,6 +120,7 @@ fn another_member_continues_when_the_one_with_the_claim_hangs() -> Result<()> {
     fenced.wait_begun(1)?;
     fenced.wait_shown(&[1], &["is fencing n3"])?;
 
+    // Freeze `fence_node --automatic` on the node that is fencing. The other node then begins too.
     let overview = fenced.cluster.node(1)?.tool_prints(&["overview"])?;
     let fencer = if overview.contains("n1 is fencing") { 1 } else { 2 };
     let (_, watcher) = &fenced.watches[fencer - 1];
@@ -121,6 +133,7 @@ fn another_member_continues_when_the_one_with_the_claim_hangs() -> Result<()> {
 /// A broken fence device must be noticed before it is needed (FR-12).
 #[test]
 fn all_members_warn_of_a_missing_agent_and_of_a_silent_device() -> Result<()> {
+    // The configuration names the agent `later`, which does not exist yet.
     let fenced = three_nodes(QUICK, |text| text.replace("/switch\"", "/later\""))?;
     fenced.wait_shown(&[1, 2, 3], &["n3 reports that it cannot fence n1", "is not installed"])?;
 
@@ -131,7 +144,7 @@ fn all_members_warn_of_a_missing_agent_and_of_a_silent_device() -> Result<()> {
         &[1, 2, 3],
         &["n3 reports that it cannot fence n1: d: no route to the device"],
     )?;
-    refused(fenced.cluster.node(2)?.tool_command().arg("check"), 1, &["warning"])?;
+    refused(fenced.cluster.node(2)?.tool_command().arg("check"), EXIT_WARNING, &["warning"])?;
     fenced.wait_fenced(&[])
 }
 
@@ -146,7 +159,11 @@ fn a_broken_spare_method_is_only_a_warning() -> Result<()> {
     let reports =
         [1, 2, 3].map(|number| format!("n{number} reports that it can fence each member, but"));
     fenced.wait_shown(&[1], &reports.each_ref().map(String::as_str))?;
-    refused(fenced.cluster.node(1)?.tool_command().arg("check"), 1, &["one more node may fail"])?;
+    refused(
+        fenced.cluster.node(1)?.tool_command().arg("check"),
+        EXIT_WARNING,
+        &["one more node may fail"],
+    )?;
     Ok(())
 }
 
@@ -188,7 +205,7 @@ fn a_node_notices_that_it_has_lost_its_storage_without_a_report() -> Result<()> 
 
     fs::write(fenced.switch.path("off-n3"), "")?;
     fenced.wait_shown(&[1, 3], &["its storage has locked it out"])?;
-    refused(node.tool_command().args(wait).arg("1"), 2, &[])?;
+    refused(node.tool_command().args(wait).arg("1"), EXIT_TIMED_OUT, &[])?;
 
     fs::remove_file(fenced.switch.path("off-n3"))?;
     node.tool_prints(&[&wait[..], &["30"]].concat())?;
@@ -210,6 +227,8 @@ fn nodes_unfence_themselves_when_the_array_has_forgotten_their_keys() -> Result<
     };
     fenced.cluster.wait_until("all have seen their keys", TIMEOUT, were_on)?;
 
+    // Each file `forgotten-NODE` removes a key, and the agent deletes it when the node unfences
+    // itself.
     let files = ["n1", "n2", "n3"].map(|node| fenced.switch.path(&format!("forgotten-{node}")));
     for file in &files {
         fs::write(file, "")?;
@@ -233,6 +252,7 @@ fn a_fencing_at_an_array_without_keys_does_not_count() -> Result<()> {
         node.tool_prints(&wait)?;
     }
 
+    // All keys vanish, and node 3 is lost.
     let missing_keys = ["off-n1", "off-n2", "off-n3"].map(|name| fenced.switch.path(name));
     for file in &missing_keys {
         fs::write(file, "")?;
@@ -241,7 +261,11 @@ fn a_fencing_at_an_array_without_keys_does_not_count() -> Result<()> {
     fenced.wait_shown(&[1], &["may have lost its reservations"])?;
     ensure!(fenced.switch.lines("begun").is_empty(), "a node without a key has run the agent");
     let mut unfence_other = fenced.cluster.node(1)?.cman_command();
-    refused(unfence_other.args(["--yes", "fence", "unfence", "n2"]), 1, &["Only n2 itself"])?;
+    refused(
+        unfence_other.args(["--yes", "fence", "unfence", "n2"]),
+        EXIT_ERROR,
+        &["Only n2 itself"],
+    )?;
 
     // Once the survivors have their keys back, the fencing succeeds.
     for file in &missing_keys[..2] {
@@ -255,6 +279,7 @@ fn a_fencing_at_an_array_without_keys_does_not_count() -> Result<()> {
 /// INV-PATIENCE).
 #[test]
 fn two_nodes_outlast_their_switch_and_a_delay_chooses_the_survivor() -> Result<()> {
+    // The device that fences node 2 has a delay of 8 s. `PAIR` lets either node have quorum alone.
     let device = "nodeid=\"2\" votes=\"1\"><fence><method><device";
     let delayed = |text: String| text.replace(device, &format!("{device} delay=\"8\""));
     let mut fenced = Fenced::start_changed(Conf::new(2).token(1000), PAIR, QUICK, delayed)?;

@@ -73,6 +73,7 @@ fn a_coordinator_with_a_blocked_data_port_is_excluded() -> Result<()> {
     groups.join(&GroupName::new(b"firewall")?)?;
     watched.cluster.wait_formed(&others, Duration::from_secs(30))?;
 
+    // The excluded node does not get back in.
     let since = now_ns();
     std::thread::sleep(scale.tokens(10.0));
     watched.watch.expect_unchanged(&others, since)

@@ -29,10 +29,12 @@ fn foreign_datagrams_are_counted() -> Result<()> {
 #[test]
 fn refused_nodes_are_reported_and_one_with_another_file_joins() -> Result<()> {
     let mut neighbourhood = Neighbourhood::new(&scale())?;
+    // One foreign node uses the id of node 2, and another is not in the configuration.
     check_all(&neighbourhood.same_id()?)?;
     check_all(&neighbourhood.not_configured()?)?;
 
-    // The absent node starts with a file that has the cluster's version, but other votes.
+    // The absent node starts with a file that has the cluster's version, but gives node 1 seven
+    // votes.
     let mut other = Conf::new(ABSENT).token(scale().token());
     other.version = VERSION;
     other.votes = vec![(1, 7)];

@@ -24,7 +24,7 @@ fn formed(nodes: usize) -> Result<Cluster> {
 fn all_members_see_the_same_messages_of_all_sizes_in_the_same_order() -> Result<()> {
     let cluster = formed(3)?;
     // The size of a message, the number that each node sends, and further options of the sender.
-    let loads = [
+    let cases = [
         (0, 100, ""),
         (64, 20_000, ""),
         (1024, 5000, ""),
@@ -32,7 +32,7 @@ fn all_members_see_the_same_messages_of_all_sizes_in_the_same_order() -> Result<
         (65_536, 100, ""),
         (4 << 20, 3, ""),
     ];
-    for (size, count, options) in loads {
+    for (size, count, options) in cases {
         // Each node runs a receiver and a sender, so the group has six members.
         let mut receivers = Vec::new();
         for node in cluster.nodes() {
@@ -47,8 +47,8 @@ fn all_members_see_the_same_messages_of_all_sizes_in_the_same_order() -> Result<
         }
 
         // `finish_alike` fails unless all receivers saw the same order.
-        let loads = finish_alike(receivers, BOUND).with_context(|| format!("{size} bytes"))?;
-        ensure!(loads.iter().all(|load| load.delivered == 3 * count), "{loads:?}");
+        let reports = finish_alike(receivers, BOUND).with_context(|| format!("{size} bytes"))?;
+        ensure!(reports.iter().all(|report| report.delivered == 3 * count), "{reports:?}");
         for sender in senders {
             ensure!(sender.finish(BOUND)?.sent == Some(count), "not all were sent");
         }

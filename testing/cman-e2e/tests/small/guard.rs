@@ -6,12 +6,13 @@
 //! waits for that time.
 //!
 //! Here the watchdog is a file that grows with each renewal, and a final `V` means that it was
-//! disarmed. `strace` makes its `ioctl` calls succeed, and makes the second renewal fail.
+//! disarmed. `strace` makes its `ioctl` calls succeed, and makes the second renewal fail, which the
+//! guard must survive.
 
 use anyhow::{Context, Result, ensure};
 use cman_client::{Connection, Socket};
 use cman_e2e::{
-    attempt::{expect_words, printed, refused},
+    attempt::{EXIT_CRITICAL, EXIT_ERROR, expect_words, printed, refused},
     binaries,
     cluster::Cluster,
     conf::Conf,
@@ -64,7 +65,8 @@ impl Guarded {
         Ok(guarded)
     }
 
-    /// Also registers a protected program, which only a reset can end.
+    /// Like `with_guard`, but also registers a protected program, by a file in `programs`. It has
+    /// no process that the guard could kill, so only a reset can end it.
     fn with_protected_program() -> Result<Self> {
         let guarded = Self::with_guard()?;
         fs::write(guarded.path("programs/test"), "")?;
@@ -197,6 +199,7 @@ fn a_guard_that_ends_without_quorum_does_not_count_afterwards() -> Result<()> {
 #[test]
 fn without_a_watchdog_the_status_says_that_nothing_protects_the_machine() -> Result<()> {
     let guarded = Guarded::new()?;
+    // The watchdog file does not exist. A second start must report the same as the first.
     for _ in 0..2 {
         let output = guarded.guard_command()?.output()?;
         expect_words(&String::from_utf8_lossy(&output.stderr), &["cannot use", UNGUARDED])?;
@@ -214,7 +217,7 @@ fn a_decided_reset_is_critical_also_with_quorum() -> Result<()> {
     guarded.wait_for_status("about to reset this machine")?;
     guarded.cluster.lab_mut().heal()?;
     guarded.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
-    refused(guarded.cluster.node(3)?.tool_command().arg("check"), 2, &["critical"])?;
+    refused(guarded.cluster.node(3)?.tool_command().arg("check"), EXIT_CRITICAL, &["critical"])?;
     Ok(())
 }
 
@@ -238,7 +241,8 @@ fn the_guard_follows_the_configuration_and_stops_programs_without_a_reset() -> R
     let mut program =
         program.args(["-c", "trap '' TERM; read line"]).stdin(Stdio::piped()).spawn()?;
 
-    // Protect the program while the guard is frozen. The status warns until the guard resumes.
+    // While the guard is frozen, add the program to the configuration and raise the timeout. The
+    // status warns until the guard resumes.
     guarded.signal_guard(Signal::STOP)?;
     let node = guarded.cluster.node(3)?;
     let text =
@@ -251,12 +255,13 @@ fn the_guard_follows_the_configuration_and_stops_programs_without_a_reset() -> R
     guarded.wait_for_status(&format!("protected programs that run: {name}"))?;
 
     // The node may not leave while the program runs.
-    refused(node.tool_command().arg("leave"), 1, &[&name])?;
-    // A guard that is late with its next report has not ended.
+    refused(node.tool_command().arg("leave"), EXIT_ERROR, &[&name])?;
+    // That also holds while the guard is frozen, and so is late with its report to the daemon.
     guarded.signal_guard(Signal::STOP)?;
-    refused(node.tool_command().arg("leave"), 1, &[&name])?;
+    refused(node.tool_command().arg("leave"), EXIT_ERROR, &[&name])?;
     guarded.signal_guard(Signal::CONT)?;
 
+    // Without quorum, the guard kills the program in time, and keeps renewing the watchdog.
     guarded.wait_for_promise()?;
     guarded.cut_off()?;
     let output = guarded.fence()?;
@@ -274,6 +279,6 @@ fn a_watchdog_that_never_fires_fails_its_test() -> Result<()> {
     fs::write(guarded.path("watchdog"), "")?;
     let mut test = guarded.guard_command()?;
     test.arg("--test-reset").env("CMAN_STATE_DIR", guarded.directory.path());
-    refused(&mut test, 1, &["did not reset this machine"])?;
+    refused(&mut test, EXIT_ERROR, &["did not reset this machine"])?;
     Ok(())
 }

@@ -1,12 +1,12 @@
 //! Tests invitations, with which a new machine joins a cluster.
 //!
 //! On a member, `cman_tool invite` adds the node and prints a line with a secret. On the new
-//! machine, `cman_tool accept` uses that line to fetch the configuration and the key, and starts
-//! the daemon.
+//! machine, `cman_tool accept` uses that line to fetch the configuration and the cluster's
+//! encryption key, and starts the daemon.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
-    attempt::{bounded, printed, refused},
+    attempt::{EXIT_ERROR, bounded, printed, refused},
     binaries,
     cases::{Scale, WatchedCluster},
     cluster::Cluster,
@@ -35,7 +35,8 @@ fn watched(conf: &Conf) -> Result<WatchedCluster> {
 }
 
 /// The line that `cman_tool invite` prints. Like `$(...)` in a shell, this waits until no process
-/// has the output open any more.
+/// has the output open any more. So it would be slow, and fail, if the background process that
+/// serves the invitation kept the output open.
 fn invite(member: &Node, options: &[&str]) -> Result<String> {
     let mut command = member.tool_command();
     command.arg("invite").args(options).arg("--keyfile").arg(member.keyfile());
@@ -72,11 +73,15 @@ fn a_machine_joins_with_two_commands() -> Result<()> {
 
     // A wrong argument, a mistyped line and the wrong machine are refused.
     let line = invite(member, &["n4"])?;
-    refused(&mut accept(four, "n4"), 1, &["not an invitation", "cman_tool invite"])?;
+    refused(&mut accept(four, "n4"), EXIT_ERROR, &["not an invitation", "cman_tool invite"])?;
     let other = if line.ends_with('a') { "b" } else { "a" };
     let modified = format!("{}{other}", &line[..line.len() - 1]);
-    refused(&mut accept(four, &modified), 1, &["typing error", "copy the line again"])?;
-    refused(&mut accept(five, &line), 1, &["for n4 with the address 10.77.0.4", "does not have"])?;
+    refused(&mut accept(four, &modified), EXIT_ERROR, &["typing error", "copy the line again"])?;
+    refused(
+        &mut accept(five, &line),
+        EXIT_ERROR,
+        &["for n4 with the address 10.77.0.4", "does not have"],
+    )?;
     ensure!(!five.config().exists(), "the files of another machine were stored");
 
     // The right machine joins, and gets the configuration and the key.
@@ -90,12 +95,13 @@ fn a_machine_joins_with_two_commands() -> Result<()> {
     // An invitation works only once.
     let line = invite(member, &["n5"])?;
     expect_success(accept(five, &line).arg("--no-join"))?;
-    refused(&mut accept(five, &line), 1, &["already been used", "cman_tool invite n5"])?;
+    refused(&mut accept(five, &line), EXIT_ERROR, &["already been used", "cman_tool invite n5"])?;
 
-    // The next invitation has the same port, but another secret.
+    // The next invitation is served on the same port, but has another secret, so the old line
+    // fails.
     let next = invite(member, &["n5"])?;
     fs::remove_file(five.keyfile())?;
-    refused(&mut accept(five, &line), 1, &["does not accept", "cman_tool invite n5"])?;
+    refused(&mut accept(five, &line), EXIT_ERROR, &["does not accept", "cman_tool invite n5"])?;
     ensure!(!five.keyfile().exists(), "a wrong line was accepted");
     expect_success(&mut accept(five, &next))?;
     watched.cluster.wait_formed(&[1, 2, 3, 4, 5], TIMEOUT)?;
@@ -111,11 +117,12 @@ fn an_expired_line_is_replaced_by_a_new_one() -> Result<()> {
 
     let line = invite(member, &["n4", "--valid-for", "1s"])?;
     sleep(Duration::from_secs(2));
-    refused(&mut accept(four, &line), 1, &["expired at", "cman_tool invite n4"])?;
+    refused(&mut accept(four, &line), EXIT_ERROR, &["expired at", "cman_tool invite n4"])?;
 
-    let added = fs::read(member.config())?;
+    // The first invitation has already added n4, so the second changes no configuration.
+    let config_with_n4 = fs::read(member.config())?;
     let line = invite(member, &["n4"])?;
-    ensure!(fs::read(member.config())? == added, "the node was added twice");
+    ensure!(fs::read(member.config())? == config_with_n4, "the node was added twice");
     expect_success(&mut accept(four, &line))?;
     watched.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
     ensure!(!four.keyfile().exists(), "a cluster without encryption has no key");

@@ -30,11 +30,13 @@ fn faults_take_effect_and_heal() -> Result<()> {
     assert!(!pings(&lab, 1, 2)? && pings(&lab, 2, 3)?);
     lab.heal()?;
 
+    // A ping needs both directions, so it fails if one of them is broken.
     lab.one_way(1, 2)?;
     assert!(!pings(&lab, 2, 1)? && pings(&lab, 1, 3)?);
     lab.heal()?;
 
-    lab.loss(1, 2, 100.0)?;
+    let loss_percent = 100.0;
+    lab.loss(1, 2, loss_percent)?;
     assert!(!pings(&lab, 1, 2)? && pings(&lab, 1, 3)?);
     lab.heal()?;
 
@@ -76,6 +78,7 @@ fn neighbours(lab: &Lab, node: usize, state: &str) -> Result<Vec<String>> {
     Ok(shown.lines().map(str::to_owned).collect())
 }
 
+/// The lab gives each node permanent ARP and IPv6 neighbour entries for all other nodes.
 #[test]
 fn hardware_addresses_need_no_requests() -> Result<()> {
     let lab = Lab::new(3)?;

@@ -25,6 +25,7 @@ enum Votes {
     Removed,
 }
 
+/// Lets one of four nodes leave. Each figure is a measurement, with a limit that `check` enforces.
 fn one_of_four_leaves(leaver: Leaver, votes: Votes) -> Result<()> {
     // The measured time includes the start of `cman_tool`, which takes long on a busy machine. So
     // it may exceed its limit by this factor, and only shows that nobody has waited for the token.
@@ -65,6 +66,7 @@ const ENDED_MAX: Duration = Duration::from_secs(5);
 /// `awake`. It may then be in the middle of rejoining, or have just rejoined.
 fn paused_member_leaves(leaver: Leaver, awake: Duration) -> Result<()> {
     let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    // The coordinator comes first in this list.
     let ranked = watched.by_rank()?;
     let paused = if leaver == Leaver::Coordinator { ranked.first() } else { ranked.last() };
     let paused = paused.copied().unwrap_or(1);

@@ -93,9 +93,13 @@ fn a_link_without_multicast_takes_over() -> Result<()> {
             faults.block_multicast(node);
         }
     })?;
-    let members = Members::start(&watched.cluster, LOAD, 1, TIMEOUT)?;
+
+    // A client on each node sends to a process group, and records what it receives.
+    let seed = 1;
+    let members = Members::start(&watched.cluster, LOAD, seed, TIMEOUT)?;
     watched.cluster.wait_until("multicasts on the first link only", TIMEOUT, |cluster| {
         let links = printed(&cluster.node(1)?.tool(&["links"])?);
+        // The line of each link ends with whether multicasts are received there.
         let states: Vec<&str> = links
             .lines()
             .filter_map(|line| line.strip_prefix("Link")?.rsplit(", ").next())
@@ -184,16 +188,16 @@ fn each_node_shows_which_others_cannot_reach_each_other() -> Result<()> {
     let mut watched = started()?;
     let apart: [&[usize]; 2] = [&[1, 3], &[2]];
     let separated = "Node 1: it and n2 cannot reach each other on link 1";
-    let wait = |watched: &WatchedCluster, expected: bool| {
+    let wait_until_shown_is = |watched: &WatchedCluster, expected: bool| {
         let shown = |cluster: &Cluster| {
             Ok(printed(&cluster.node(3)?.tool(&["links"])?).contains(separated) == expected)
         };
         watched.cluster.wait_until("node 3 shows it", TIMEOUT, shown).map(drop)
     };
     watched.cluster.lab_mut().change_on(Network::SECOND, |faults| faults.partition(&apart))?;
-    wait(&watched, true)?;
+    wait_until_shown_is(&watched, true)?;
     watched.cluster.lab_mut().heal_all()?;
-    wait(&watched, false)
+    wait_until_shown_is(&watched, false)
 }
 
 /// The scenario applies every kind of link fault, one after the other.
@@ -202,5 +206,6 @@ fn messages_flow_while_links_fail() -> Result<()> {
     let scale = Scale { token_ms: None, ..Scale::short() };
     // In passive mode, messages use one link at a time.
     let passive = true;
-    check_all(&links::links(&scale, 2, passive)?)
+    let link_count = 2;
+    check_all(&links::links(&scale, link_count, passive)?)
 }

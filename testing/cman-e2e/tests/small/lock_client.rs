@@ -17,7 +17,10 @@ use cman_client::{
 use cman_e2e::{binaries, cases::Scale, cluster::Cluster, timeout::TIMEOUT};
 use std::time::Duration;
 
-/// Starts three nodes at this feature level. Locks need level 2.
+/// The lowest *feature level* with locks. This setting says which features a cluster may use.
+const LOCKS_LEVEL: u16 = 2;
+
+/// Starts three nodes at this feature level.
 fn formed(level: u16) -> Result<Cluster> {
     let conf = Scale::short().conf(3);
     let mut cluster = binaries::cluster(&conf)?;
@@ -36,7 +39,7 @@ fn acquire(cluster: &Cluster, node: usize, name: &LockName) -> Result<Lock> {
 /// daemon leaves (LK-01, LK-02, LK-03, LK-09).
 #[test]
 fn a_lock_has_one_holder_and_passes_on() -> Result<()> {
-    let mut cluster = formed(2)?;
+    let mut cluster = formed(LOCKS_LEVEL)?;
     let name = LockName::new("größe 1")?;
 
     let first = acquire(&cluster, 1, &name)?;
@@ -68,7 +71,7 @@ fn a_lock_has_one_holder_and_passes_on() -> Result<()> {
 /// When an operator moves a lock, the holder keeps it until it releases it (LK-08).
 #[tokio::test(flavor = "current_thread")]
 async fn an_asynchronous_holder_learns_of_a_move_and_of_a_loss() -> Result<()> {
-    let mut cluster = formed(2)?;
+    let mut cluster = formed(LOCKS_LEVEL)?;
     let name = LockName::new("a")?;
     let one = cluster.node(1)?.run_dir();
     let two = cluster.node(2)?.run_dir();
@@ -96,7 +99,7 @@ async fn an_asynchronous_holder_learns_of_a_move_and_of_a_loss() -> Result<()> {
 /// A feature may only be used from its level on. The error says how to raise the level (CF-10).
 #[test]
 fn the_first_feature_level_has_no_locks() -> Result<()> {
-    let cluster = formed(1)?;
+    let cluster = formed(LOCKS_LEVEL - 1)?;
     let refused = Lock::acquire(&cluster.node(1)?.run_dir(), &LockName::new("a")?).err();
     let refused = refused.context("it was granted")?;
     ensure!(refused.code() == Some(ErrorCode::Unsupported), "{refused}");
@@ -108,7 +111,7 @@ fn the_first_feature_level_has_no_locks() -> Result<()> {
 /// beyond its limit. Even the largest set of requests can be transferred to a node that joins.
 #[test]
 fn requests_have_limits() -> Result<()> {
-    let mut cluster = formed(2)?;
+    let mut cluster = formed(LOCKS_LEVEL)?;
     let run_dir = cluster.node(1)?.run_dir();
     // The names and the notes are as long as possible.
     let terms = |number: usize| -> Result<LockTerms> {
@@ -136,10 +139,12 @@ fn requests_have_limits() -> Result<()> {
             change => ensure!(matches!(change, LockChange::Granted(_)), "{change:?}"),
         }
     }
+    // 4096 is `REQUESTS_MAX`.
     let is_right =
         |[first, second]: &[String; 2]| first.contains("fencing") && second.contains("4096");
     ensure!(refusals.as_slice().try_into().is_ok_and(is_right), "{refusals:?}");
 
+    // Node 3 restarts, and has to receive all the requests.
     cluster.node_mut(3)?.stop(TIMEOUT)?;
     cluster.node_mut(3)?.start()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
@@ -154,7 +159,7 @@ fn requests_have_limits() -> Result<()> {
 /// requests below `service/?/`. A question can contain the settings of a service (KP-36).
 #[test]
 fn only_administrators_see_the_questions_to_keepers() -> Result<()> {
-    let cluster = formed(2)?;
+    let cluster = formed(LOCKS_LEVEL)?;
     let run_dir = cluster.node(1)?.run_dir();
     let mut session = LockSession::open(&run_dir, Socket::Admin, "test")?;
     for name in ["service/?/1", "job"] {
@@ -166,6 +171,7 @@ fn only_administrators_see_the_questions_to_keepers() -> Result<()> {
         Ok(Connection::open(&run_dir, socket, "test")?.locks_below(prefix)?.len())
     };
     cluster.wait_until("both are listed", TIMEOUT, |_| Ok(listed(Socket::Admin, "")? == 2))?;
+    // An ordinary client sees only `job`, even if it asks for the questions by their prefix.
     let seen = [listed(Socket::Public, "")?, listed(Socket::Public, "service/?/")?];
     ensure!(seen == [1, 0], "{seen:?}");
     Ok(())

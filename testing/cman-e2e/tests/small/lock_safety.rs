@@ -32,7 +32,8 @@ pub(crate) fn edit(cluster: &Cluster, old: &str, new: &str) -> Result<String> {
     answer(cluster, 1, "config apply next.conf")
 }
 
-/// Adds the first service, without waiting for keepers.
+/// Adds the service `app` to a configuration without services. Unlike `cman service add`, this does
+/// not wait for keepers.
 pub(crate) fn configure_service(cluster: &Cluster, attributes: &str) -> Result<String> {
     let services = format!("<services><service name='app' {attributes}/></services></cluster>");
     edit(cluster, "</cluster>", &services)
@@ -50,7 +51,8 @@ fn hold_unit(cluster: &Cluster, node: usize) -> Result<(LockSession, RequestId)>
 }
 
 /// An operator can cause two quorums by wrongly declaring nodes off. When the two sides merge, only
-/// the holder with the higher fencing token keeps the lock (LK-11).
+/// the holder with the higher fencing token, the number that comes with each grant, keeps the lock
+/// (LK-11).
 #[test]
 fn one_of_two_holders_loses_at_the_merge_and_all_nodes_warn() -> Result<()> {
     let mut cluster = with_locks(3)?;
@@ -84,6 +86,7 @@ fn one_of_two_holders_loses_at_the_merge_and_all_nodes_warn() -> Result<()> {
         expect_words(&answer(&cluster, node, "status")?, &["DEGRADED", text])?;
         expect_words(&cluster.node(node)?.log(), &[text])?;
     }
+    // With equal tokens, the holder on node 1 is expected to win.
     let is_first_better = first.token() >= second.token();
     ensure!((first.is_held(), second.is_held()) == (is_first_better, !is_first_better));
     Ok(())
@@ -97,9 +100,12 @@ fn no_successor_and_no_change_cuts_a_stop_time_short() -> Result<()> {
     succeeds(&mut cman(&cluster, 1, "config level 3")?)?;
     let added = configure_service(&cluster, "unit='app' fencing='off' stop_time='12'")?;
     expect_words(&added, &["is in force"])?;
-    let _lost = hold_unit(&cluster, 3)?;
+
+    // While node 3 holds the lock, the stop time cannot be lowered.
+    let _holder = hold_unit(&cluster, 3)?;
     expect_words(&edit(&cluster, "'12'", "'5'")?, &["run `cman service stop app` first"])?;
 
+    // Node 3 is lost. During the stop time, neither the service nor the node can be removed.
     let began = Instant::now();
     cluster.node_mut(3)?.kill_daemon()?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;

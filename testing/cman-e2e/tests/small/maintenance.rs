@@ -1,14 +1,15 @@
 //! Tests `cman maintenance` with real daemons.
 //!
 //! An operator announces a maintenance before planned work. With `--outage TIME`, the cluster
-//! lengthens its timeouts and leases, so that a network outage of that length causes no failover.
-//! The price is a slower failover if a node really dies. With `--service NAME`, the cluster stops
-//! monitoring that service. The rules MT-nn are in `docs/spec/maintenance.md`.
+//! lengthens its timeouts and *leases* (a node's permission to act for a limited time), so that a
+//! network outage of that length causes no failover. The price is a slower failover if a node
+//! really dies. With `--service NAME`, the cluster stops monitoring that service. The rules MT-nn
+//! are in `docs/spec/maintenance.md`.
 //!
 //! A service runs on its *holder*, the node that has its lock. The *keeper*, `cman-services`, is
 //! the program on each node that requests that lock. A *witness* is a log on shared storage, whose
-//! vote lets one node of a pair keep quorum. The services here have only an address, because units
-//! need systemd.
+//! vote lets one node of a pair keep quorum. The services here have only an address, because a
+//! service with a systemd unit would need systemd.
 //!
 //! The environment variable `OUTAGE` sets the seconds of the announced outage, and `ROUNDS` how
 //! often each kind of outage is repeated.
@@ -19,7 +20,7 @@ use cman_client::{
     ipc::GroupEvent,
 };
 use cman_e2e::{
-    attempt::{bounded, expect_words, printed, refused},
+    attempt::{EXIT_ERROR, EXIT_TIMED_OUT, EXIT_WARNING, bounded, expect_words, printed, refused},
     cluster::{Forbidden, now_ns},
     conf::Conf,
     watch::Watch,
@@ -61,10 +62,12 @@ struct WebCluster {
 }
 
 impl WebCluster {
+    /// Starts three nodes. They have no witness, so the kind of storage does not matter.
     fn three() -> Result<Self> {
         Self::with_web_service(WitnessCluster::new(&Conf::new(3), Kind::Directory)?)
     }
 
+    /// Starts two nodes, with a witness on this kind of storage.
     fn pair(store: Kind) -> Result<Self> {
         Self::with_web_service(WitnessCluster::with_witness(&Conf::new(2), store)?)
     }
@@ -93,6 +96,7 @@ impl WebCluster {
         Ok(serde_json::from_str(&self.fixture.run(node, &format!("{line} --json"))?)?)
     }
 
+    /// Begins a maintenance for the announced outage, and returns the answer of the command.
     fn begin(&self, node: usize) -> Result<Value> {
         self.json(node, &format!("maintenance begin --outage {}", announced_outage()?.as_secs()))
     }
@@ -204,7 +208,8 @@ impl Chat {
 
     fn send(&mut self) -> Result<()> {
         for (member, number) in self.members.iter_mut().zip(1..) {
-            member.send(&self.group, &[number], false)?;
+            let safe = false;
+            member.send(&self.group, &[number], safe)?;
             member.flush()?;
         }
         Ok(())
@@ -281,9 +286,9 @@ fn the_survivor_of_a_pair_can_end_and_begin_maintenances_without_disruption() ->
     watch.expect_unchanged(&[2], since)
 }
 
-/// After a reboot, the vote of the witness would normally have to wait for the long lease, which
-/// lasts for 19 minutes here. Once both nodes are together again, it need not (W-19). Otherwise
-/// this test would time out.
+/// A node that has rebooted normally may not count the vote of the witness until the long lease has
+/// expired, which takes 19 minutes here. That wait ends once both nodes are together again (W-19),
+/// or else this test would time out.
 #[test]
 fn a_pair_restarts_one_node_after_the_other_and_keeps_serving() -> Result<()> {
     let mut web = WebCluster::pair(Kind::Directory)?;
@@ -297,6 +302,7 @@ fn a_pair_restarts_one_node_after_the_other_and_keeps_serving() -> Result<()> {
         web.fixture.power_off(node)?;
         web.fixture.cluster.wait_until("it is served", BOUND, |_| web.has_address(partner))?;
 
+        // This starts the node again.
         web.fixture.recover()?;
         for asked in [node, partner] {
             web.wait_for_status(asked, &["MAINTENANCE", "One node may fail"])?;
@@ -307,7 +313,8 @@ fn a_pair_restarts_one_node_after_the_other_and_keeps_serving() -> Result<()> {
 }
 
 /// The vote of a node that has just booted does not count until the long leases have expired. Here
-/// n5 is off and n3 has rebooted, so only two of five votes would count without n1 (MT-06).
+/// n5 is off and n3 has rebooted, so only two of five votes would count without n1. Stopping n1
+/// therefore needs a confirmation (MT-06).
 #[test]
 fn a_stop_asks_while_the_others_depend_on_a_delayed_vote() -> Result<()> {
     let mut fixture = WitnessCluster::new(&Conf::new(5), Kind::Directory)?;
@@ -318,7 +325,7 @@ fn a_stop_asks_while_the_others_depend_on_a_delayed_vote() -> Result<()> {
     fixture.start(3)?;
     fixture.cluster.wait_until("a vote is delayed", BOUND, |_| shows_delayed_vote(&fixture, 1))?;
 
-    refused(&mut fixture.cman(1, "stop")?, 1, &["the cluster stops", "n3"]).map(drop)
+    refused(&mut fixture.cman(1, "stop")?, EXIT_ERROR, &["the cluster stops", "n3"]).map(drop)
 }
 
 /// The default is to announce an outage, which slows failover down. So the command first lists the
@@ -403,7 +410,7 @@ fn a_maintenance_ends_by_itself_but_not_during_an_outage() -> Result<()> {
     web.break_network(Outage::DroppedPackets)?;
     refused(
         &mut web.fixture.cman(2, "maintenance end")?,
-        1,
+        EXIT_ERROR,
         &["stays in force", "n3 is not responding"],
     )?;
     web.wait_for_status(2, &["maintenance (cable) until", " 0 ms from now"])?;
@@ -437,7 +444,11 @@ fn a_maintenance_is_shown_and_only_its_commands_change_it() -> Result<()> {
         ("--service web --outage 10", "cannot be used with"),
         (&format!("--reason {}", "x".repeat(201)), "--reason"),
     ] {
-        refused(&mut fixture.cman(1, &format!("maintenance begin {options}"))?, 1, &[complaint])?;
+        refused(
+            &mut fixture.cman(1, &format!("maintenance begin {options}"))?,
+            EXIT_ERROR,
+            &[complaint],
+        )?;
     }
 
     let apply_earlier_copy = save_config("before.conf")?;
@@ -454,7 +465,7 @@ fn a_maintenance_is_shown_and_only_its_commands_change_it() -> Result<()> {
 
     // Every kind of monitoring shows the maintenance (MT-04).
     web.wait_for_status(3, &["MAINTENANCE"])?;
-    refused(&mut fixture.cman(3, "check")?, 1, &["WARNING", "maintenance (<é>) until"])?;
+    refused(&mut fixture.cman(3, "check")?, EXIT_WARNING, &["WARNING", "maintenance (<é>) until"])?;
     expect_words(&fixture.run(3, "metrics")?, &["cman_maintenance 1", "cman_problems 0"])?;
     let shown = &web.json(3, "status")?["maintenance"];
     ensure!(shown["services"][0] == "web" && shown["outage_ms"].is_null(), "{shown}");
@@ -473,17 +484,23 @@ fn no_maintenance_begins_during_a_start_or_a_fencing() -> Result<()> {
     let mut web = WebCluster::three()?;
 
     // A service that is starting prevents only a maintenance that would cover it.
+    // Its health check never passes, so the service keeps starting, and the command times out.
     let add = "service add slow --address 10.77.0.201 --check false --check-grace 600 --timeout 1";
-    refused(&mut web.fixture.cman(1, add)?, 2, &[])?;
+    refused(&mut web.fixture.cman(1, add)?, EXIT_TIMED_OUT, &[])?;
     web.wait_for_status(1, &["slow is starting"])?;
-    refused(&mut web.fixture.cman(1, "maintenance begin")?, 1, &["Service slow is starting"])?;
+    refused(
+        &mut web.fixture.cman(1, "maintenance begin")?,
+        EXIT_ERROR,
+        &["Service slow is starting"],
+    )?;
     web.fixture.run(1, "maintenance begin --service web")?;
 
     // The fence agent `false` always fails, so the fencing of n3 never ends.
-    refused(&mut web.fixture.cman(1, "fence add n3 false")?, 1, &["has been saved"])?;
+    refused(&mut web.fixture.cman(1, "fence add n3 false")?, EXIT_ERROR, &["has been saved"])?;
     web.fixture.power_off(3)?;
     web.wait_for_status(1, &["confirm-off n3"])?;
-    refused(&mut web.fixture.cman(1, "maintenance begin")?, 1, &["cannot begin while"]).map(drop)
+    refused(&mut web.fixture.cman(1, "maintenance begin")?, EXIT_ERROR, &["cannot begin while"])
+        .map(drop)
 }
 
 #[test]
@@ -512,6 +529,8 @@ fn why_tells_the_length_of_an_outage_that_nobody_announced() -> Result<()> {
 #[test]
 fn a_reset_warns_if_it_would_stop_a_service_on_the_remaining_node() -> Result<()> {
     let web = WebCluster::three()?;
+
+    // Without `--yes`, `cman reset` on n2 only prints what it would do.
     let question = || anyhow::Ok(printed(&bounded(&mut web.fixture.cman(2, "reset")?, BOUND)?));
 
     // Two of three nodes keep quorum, so there is nothing to warn of.
@@ -523,7 +542,7 @@ fn a_reset_warns_if_it_would_stop_a_service_on_the_remaining_node() -> Result<()
     web.fixture.cluster.wait_formed(&[1, 2], BOUND)?;
     expect_words(&question()?, &["web will stop on n1", "n1 will lose quorum", "node remove n2"])?;
 
-    // The advice keeps the service running.
+    // Following the advice, to remove n2 first, keeps the service running.
     web.fixture.run(2, "node drain n2 --yes")?;
     web.fixture.run(2, "node remove n2 --yes")?;
     web.fixture.cluster.wait_formed(&[1], BOUND)?;

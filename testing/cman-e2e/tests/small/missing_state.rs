@@ -19,6 +19,7 @@ use cman_e2e::{
 };
 use std::{fs, thread::sleep, time::Duration};
 
+/// How long a member may be silent before it counts as dead.
 const TOKEN_MS: u64 = 500;
 
 fn formed(nodes: usize) -> Result<Cluster> {
@@ -44,8 +45,8 @@ fn wait_for_view(cluster: &Cluster, numbers: &[usize]) -> Result<()> {
     Ok(())
 }
 
-/// Waits until these nodes form a view, and checks that it stays without quorum for four token
-/// timeouts, which is longer than any wait at a start.
+/// Waits until these nodes form a view, and checks that it stays without quorum for four times
+/// `TOKEN_MS`, which is longer than any wait at a start.
 fn expect_view_without_quorum(cluster: &Cluster, numbers: &[usize]) -> Result<()> {
     wait_for_view(cluster, numbers)?;
     for _ in 0..20 {
@@ -69,6 +70,7 @@ fn new_nodes_do_not_found_a_second_cluster_with_the_file_of_the_first() -> Resul
     }
     start(&mut cluster, &[1, 2])?;
     cluster.wait_formed(&[1, 2], TIMEOUT)?;
+    // The check of the output rules out a warning that the file is not the configuration in force.
     let first = cluster.node(1)?;
     for name in ["n4", "n5"] {
         let mut command = cluster.lab().command(1, first.program("ccs_tool"));
@@ -98,6 +100,7 @@ fn new_nodes_do_not_found_a_second_cluster_with_the_file_of_the_first() -> Resul
 
 #[test]
 fn a_state_of_a_later_release_is_kept_and_gives_no_vote() -> Result<()> {
+    /// A state file in a format that this release does not know.
     const LATER: &str = "# cman state, written by cmand\nversion 99\nchecksum 00000000\n";
 
     // Nodes 2 and 3 give up their votes, but can no longer read the file that records this.
@@ -150,7 +153,8 @@ fn a_start_in_another_cluster_does_not_bring_back_a_vote() -> Result<()> {
 
     partition(&mut cluster, &[&[1], &[2, 3]])?;
 
-    // This does not force quorum, because it does not lower the expected votes.
+    // An operator can force quorum by lowering the expected votes. This option repeats the
+    // configured 3, so it must have no such effect.
     cluster.node_mut(2)?.arguments.extend(["--expected-votes".into(), "3".into()]);
     start(&mut cluster, &[2, 3])?;
     expect_view_without_quorum(&cluster, &[2, 3])
@@ -182,7 +186,7 @@ fn a_declaration_is_an_alarm_and_ends_with_the_daemon_that_made_it() -> Result<(
     wait_for_view(&cluster, &[1])?;
     cluster.node(1)?.tool_prints(&["expected", "-e", "1"])?;
     cluster.wait_formed(&[1], TIMEOUT)?;
-    let declared = alarms(&cluster, 1)?;
+    let alarms_after_declaration = alarms(&cluster, 1)?;
 
     // Nodes 2 and 3 return and get quorum. Node 1 restarts, cut off from them.
     cluster.node_mut(1)?.stop(TIMEOUT)?;
@@ -191,7 +195,7 @@ fn a_declaration_is_an_alarm_and_ends_with_the_daemon_that_made_it() -> Result<(
     cluster.wait_formed(&[2, 3], TIMEOUT)?;
     start(&mut cluster, &[1])?;
     expect_view_without_quorum(&cluster, &[1])?;
-    expect_words(&declared, &["declaration", "n2, n3"])?;
+    expect_words(&alarms_after_declaration, &["declaration", "n2, n3"])?;
 
     // Node 1 has its ordinary vote again, so it has quorum together with node 2.
     cluster.kill_together(&[3])?;

@@ -98,6 +98,9 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
         WatchedCluster::started(cluster_with_broken_fence_device()?, &[1, 2, 3, 4, 5])?;
     let coordinator = watched.coordinator()?;
     let ordinary = watched.ordinary()?;
+    // The test reads the displays of `observer`. `other` loses paths, and `minority` is later cut
+    // off. None of them is the coordinator, the node that has proposed the membership, or the node
+    // that dies.
     let observer = ordinary[0];
     let other = ordinary[1];
     let minority = ordinary[2];
@@ -108,7 +111,7 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
     let daemon_alarms =
         ["realtime", "memory_locked"].iter().filter(|feature| daemon[feature] == false).count();
 
-    // Two other nodes lose their direct path, which is one more problem.
+    // Two nodes other than the observer lose their direct path, which is one more problem.
     let problems = daemon_alarms + 1;
     watched.cluster.lab_mut().cut(coordinator, other)?;
     let apart = "cannot reach each other; other members relay for them";
@@ -190,11 +193,13 @@ fn a_key_file_that_another_program_has_changed_is_a_problem_until_it_is_repaired
     let path = node.keyfile();
     let earlier = std::fs::read(&path)?;
     node.tool_prints(&["key", "rotate", "--keyfile", &path.display().to_string()])?;
+    // The file has one key per line.
     watched.cluster.wait_until("the earlier key is retired", TIMEOUT, |_| {
         Ok(std::fs::read_to_string(&path)?.lines().count() == 1)
     })?;
     let present = std::fs::read(&path)?;
 
+    // Another program puts the retired key into the file, and later the right one.
     for (key, is_problem) in [(earlier, true), (present, false)] {
         std::fs::write(&path, key)?;
         watched.cluster.wait_until("the file is checked", TIMEOUT, |_| {

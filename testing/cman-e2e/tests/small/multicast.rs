@@ -47,7 +47,8 @@ fn multicast_may_fail_and_recover_without_a_change_of_membership() -> Result<()>
         "trouble before there is any"
     );
 
-    // Multicast fails for one node that is not the coordinator, and then for all.
+    // Multicast fails for one node that is not the coordinator (the node that orders all messages),
+    // and then for all.
     let deaf = watched.ordinary()?.last().copied().unwrap_or(3);
     for blocked in [vec![deaf], watched.all.clone()] {
         let since = now_ns();
@@ -59,6 +60,7 @@ fn multicast_may_fail_and_recover_without_a_change_of_membership() -> Result<()>
         watched.cluster.wait_until("the trouble reported", timeout, |cluster| {
             any_reports_multicast_trouble(cluster, &all)
         })?;
+        // Wait for four times the timeout after which a silent member counts as dead.
         sleep(scale.tokens(4.0));
         watched.watch.expect_unchanged(&watched.all, since)?;
     }
@@ -110,6 +112,7 @@ fn the_unicast_transport_neither_uses_nor_misses_multicast() -> Result<()> {
     "transport=\"udpu\"".clone_into(&mut conf.cman);
     let cluster = without_multicast(&conf)?;
     cluster.wait_formed(&[1, 2, 3], Duration::from_secs(10))?;
+    // Leave the nodes time to report a problem with multicast.
     sleep(Duration::from_secs(3));
 
     ensure!(!any_reports_multicast_trouble(&cluster, &[1, 2, 3])?, "udpu misses multicast");

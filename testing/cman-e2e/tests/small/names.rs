@@ -5,7 +5,7 @@
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, refused},
+    attempt::{EXIT_ERROR, expect_words, refused},
     binaries,
     cluster::Cluster,
     conf::Conf,
@@ -93,9 +93,10 @@ fn a_machine_finds_its_node_by_names_and_addresses() -> Result<()> {
     // The daemon refuses to start if several nodes match its machine, or if none does.
     configure(&mut cluster, ["a-hb", "n1.cluster"])?;
     let several = ["several nodes", "a-hb, n1.cluster", "--name"];
-    refused(&mut on_host(&cluster, 1, "left")?, 1, &several)?;
+    refused(&mut on_host(&cluster, 1, "left")?, EXIT_ERROR, &several)?;
     configure(&mut cluster, ["b-hb", "n2.cluster"])?;
-    refused(&mut on_host(&cluster, 1, "left")?, 1, &["no node left", "b-hb, n2.cluster"]).map(drop)
+    refused(&mut on_host(&cluster, 1, "left")?, EXIT_ERROR, &["no node left", "b-hb, n2.cluster"])
+        .map(drop)
 }
 
 /// Returns the lines of `/etc/hosts` that give a node both an IPv4 and an IPv6 address.
@@ -103,7 +104,7 @@ fn dual_stack_hosts(number: usize) -> String {
     format!("{} n{number}\nfd77::{number} n{number}\n", Lab::address(number))
 }
 
-/// n1 has both kinds of address, but n2 has only IPv4.
+/// n1 has both an IPv4 and an IPv6 address, but n2 has only IPv4, so n1 must use IPv4 too.
 #[test]
 fn nodes_choose_a_family_that_all_can_use() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(2).token(500))?;

@@ -27,6 +27,7 @@ fn an_ipv6_cluster_forms_and_survives_its_coordinator() -> Result<()> {
 
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
+    // The nodes use IPv6, also for multicast.
     let link = cluster.node(2)?.status()?.raw["links"][0].clone();
     ensure!(link["address"] == "fd77::2", "the link is {link}");
     ensure!(
@@ -61,6 +62,7 @@ fn expect_link(watched: &WatchedCluster, number: usize, up: bool) -> Result<()> 
 /// Pulls the cable of one node and plugs it in again.
 fn pull_cable(role: Role) -> Result<()> {
     let watched = WatchedCluster::new(&Scale::short(), 3)?;
+    // The coordinator comes first in this list.
     let ranked = watched.by_rank()?;
     let unplugged = match role {
         Role::Coordinator => ranked.first(),
@@ -199,7 +201,8 @@ fn two_nodes_can_share_one_machine() -> Result<()> {
 const SHORTEN_ARP_TIMEOUTS: &str = "cd /proc/sys/net/ipv4/neigh/eth0 &&
     echo 500 > base_reachable_time_ms && echo 1 > delay_first_probe_time";
 
-/// The other tests run with permanent ARP entries, which this one removes.
+/// The other tests run with permanent ARP entries, which this one removes. `expect_quiet` checks
+/// that no event occurs for some multiple of the *token*, the timeout for a silent member.
 #[test]
 fn expiring_arp_entries_do_not_disturb_the_cluster() -> Result<()> {
     let scale = Scale::short();

@@ -45,6 +45,7 @@ fn edit(cluster: &Cluster, number: usize, substitution: &str) -> Result<()> {
 
 #[test]
 fn nodes_that_come_later_get_their_addresses_too() -> Result<()> {
+    // Six machines, of which three are members. Each command that adds a node writes its address.
     let cluster = new_cluster(6, 3)?;
     done(&cluster, 1, "invite n4 --valid-for 1s")?;
     ensure!(written_address(&cluster, "n4")? == Lab::address(4));
@@ -53,7 +54,8 @@ fn nodes_that_come_later_get_their_addresses_too() -> Result<()> {
     done(&cluster, 1, "node add n6")?;
     ensure!(written_address(&cluster, "n6")? == Lab::address(6));
 
-    // This name resolves only after the node has been added.
+    // The name `late` resolves only after the node has been added, so the invitation writes its
+    // address.
     done(&cluster, 1, "node remove n6 --yes")?;
     edit(&cluster, 1, r#"s|</clusternodes>|<clusternode name="late" nodeid="9"/>&|"#)?;
     cluster.lab().write_hosts(1, &format!("{}10.77.0.9 late\n", cluster.lab().hosts()))?;
@@ -89,6 +91,7 @@ fn a_new_address_is_written_on_the_stopped_node_itself() -> Result<()> {
 fn a_node_follows_its_name_to_a_new_address_and_asks_for_a_correction() -> Result<()> {
     let cluster = cluster_with_moved_machine()?;
     let old = Lab::address(3);
+    // Only `/etc/hosts` of n3 has the new address. The configuration still has the old one.
     cluster.lab().write_hosts(3, &cluster.lab().hosts().replace(&old, NEW_ADDRESS))?;
 
     done(&cluster, 3, "start --quorum --timeout 60")?;
@@ -104,6 +107,7 @@ fn a_node_follows_its_name_to_a_new_address_and_asks_for_a_correction() -> Resul
 
 #[test]
 fn a_backup_is_restored_on_machines_with_the_old_names_and_new_addresses() -> Result<()> {
+    // Machines 1 and 2 form the cluster, and machines 3 and 4 later take their names.
     let cluster = new_cluster(4, 2)?;
     let backup = cluster.lab().directory().join("backup").display().to_string();
     done(&cluster, 1, &format!("backup {backup}"))?;
@@ -120,8 +124,9 @@ fn a_backup_is_restored_on_machines_with_the_old_names_and_new_addresses() -> Re
     expect_words(&done(&cluster, 3, "config show")?, &[&Lab::address(3), &Lab::address(4)])
 }
 
-/// No name resolves to its configured address, so the cluster has a separate network. A node that
-/// lacks its address there must not fall back to the address of its name.
+/// If no name resolves to its configured address, the daemon concludes that the cluster has a
+/// separate network. A node that lacks its address there must not fall back to the address of its
+/// name.
 #[test]
 fn a_node_waits_for_its_address_if_the_cluster_has_a_network_of_its_own() -> Result<()> {
     let mut cluster = fresh_machines(2)?;

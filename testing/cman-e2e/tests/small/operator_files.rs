@@ -5,6 +5,9 @@
 //! may differ from it at the next start. A file with a higher `config_version` is proposed to the
 //! cluster, and any other is overwritten. If the newer file changes the port or the encryption, the
 //! node tries both settings, so that it finds the others whichever they use.
+//!
+//! `Conf { plain: true, .. }` turns encryption off. A `WatchedCluster` follows the events of its
+//! nodes, and `watch.remove` stops following a node whose daemon is about to end.
 
 use anyhow::{Result, ensure};
 use cman_e2e::{
@@ -160,6 +163,7 @@ fn all_nodes_find_each_other_although_the_earlier_port_is_closed() -> Result<()>
     let mut watched = start_cluster(&conf(1, ""))?;
     stop_all(&mut watched)?;
     for number in ALL {
+        // These are the default ports.
         for port in [5404, 5405] {
             watched.cluster.lab_mut().close_port(number, port)?;
         }
@@ -196,8 +200,8 @@ fn an_absent_node_rejoins_although_it_still_encrypts() -> Result<()> {
     expect_rejoin_with_old_file(&Conf { plain: true, ..conf(2, "") })
 }
 
-/// The operator changes the addresses but not the version, so the agreed addresses still apply. The
-/// node no longer has its own, and must say what to do.
+/// The operator changes the addresses but not the version, so the agreed addresses still apply.
+/// Node 3 no longer has its agreed address, so its daemon fails, and must say what to do.
 #[test]
 fn new_addresses_need_a_new_version() -> Result<()> {
     let mut watched = start_cluster(&conf(1, ""))?;

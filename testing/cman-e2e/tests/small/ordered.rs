@@ -22,6 +22,8 @@ use std::{env, thread::sleep, time::Duration};
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 /// How soon the death of a process must be reported. It takes milliseconds on an idle machine.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The seed of the clients' random numbers.
+const SEED: u64 = 0;
 /// Small messages from all members, all the time.
 const LOAD: Load = Load { rate: 100, size: Some(64) };
 
@@ -45,7 +47,7 @@ fn reasons_on(sessions: &[Session], node: u32) -> Result<(Vec<Reason>, Vec<Reaso
 #[test]
 fn group_reports_dead_members_with_the_reason() -> Result<()> {
     let mut cluster = formed(3)?;
-    let members = Members::start(&cluster, LOAD, 0, RECOVERY_TIMEOUT)?;
+    let members = Members::start(&cluster, LOAD, SEED, RECOVERY_TIMEOUT)?;
 
     // A fourth process joins the group, and is killed.
     let arguments = "receive --group ordered --count 1000000 --members 4";
@@ -76,7 +78,7 @@ fn group_reports_dead_members_with_the_reason() -> Result<()> {
 #[test]
 fn both_sides_of_a_partition_merge_their_groups() -> Result<()> {
     let mut cluster = formed(3)?;
-    let members = Members::start(&cluster, LOAD, 0, RECOVERY_TIMEOUT)?;
+    let members = Members::start(&cluster, LOAD, SEED, RECOVERY_TIMEOUT)?;
 
     cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
     cluster.remove_silent(&[1], RECOVERY_TIMEOUT)?;
@@ -88,7 +90,8 @@ fn both_sides_of_a_partition_merge_their_groups() -> Result<()> {
     cluster.lab_mut().heal()?;
     members.wait_together(&cluster, RECOVERY_TIMEOUT)?;
 
-    // Each client has seen the members of the other side leave and return.
+    // Each client has seen the members of the other side leave and return. `others` is their
+    // number.
     let sessions = members.settle(&cluster, RECOVERY_TIMEOUT)?;
     ensure!(sessions.len() == 3, "a member was disconnected: {} sessions", sessions.len());
     check(&sessions)?;
@@ -104,7 +107,8 @@ fn both_sides_of_a_partition_merge_their_groups() -> Result<()> {
 /// Two members cannot reach each other directly, so the others have to relay their messages.
 #[test]
 fn one_bad_path_does_not_stop_the_work() -> Result<()> {
-    // No node may lose its quorum here, so the lease has to outlast a pause of a virtual machine.
+    // No node may lose its quorum here, so the timeout for a silent member has to outlast a pause
+    // of the virtual machine that runs the test.
     let scale = Scale { token_ms: Some(3000), fault: Duration::from_secs(8), ..Scale::short() };
     let figures = one_bad_path::one_bad_path(&scale)?;
 

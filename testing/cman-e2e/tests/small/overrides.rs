@@ -6,7 +6,7 @@
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
-    attempt::refused,
+    attempt::{EXIT_ERROR, refused},
     binaries,
     cluster::Cluster,
     conf::Conf,
@@ -36,6 +36,7 @@ fn options_and_environment_override_the_configuration() -> Result<()> {
     let cluster = single_node_cluster()?;
     let node = cluster.node(1)?;
     let mut command = join(&cluster)?;
+    // The options set the name of the cluster, the multicast address and the node id.
     command.args(["-c", "beta", "-m", "239.9.9.9", "-N", "7", "-P"]).env("CMAN_IP_PORT", "6809");
     // Scripts pass empty values for unset options.
     command.env("CMAN_VOTES", "").env("CMAN_2NODE", "");
@@ -78,10 +79,16 @@ fn overridden_votes_take_effect_on_all_members() -> Result<()> {
 #[test]
 fn invalid_overrides_are_refused() -> Result<()> {
     let cluster = single_node_cluster()?;
-    refused(join(&cluster)?.arg("-2"), 1, &["two nodes", "1 nodes"])?;
-    refused(join(&cluster)?.arg("-X"), 1, &["-X", "cluster.conf"])?;
-    refused(join(&cluster)?.env("CMAN_NOCONFIG", "true"), 1, &["CMAN_NOCONFIG", "cluster.conf"])?;
-    refused(join(&cluster)?.args(["-p", "1"]), 1, &["--port", "2.."])?;
+    // `-2` needs a cluster of two nodes. `-X` and `CMAN_NOCONFIG` ask for a start without
+    // `cluster.conf`, which is not supported. The lowest port is 2.
+    refused(join(&cluster)?.arg("-2"), EXIT_ERROR, &["two nodes", "1 nodes"])?;
+    refused(join(&cluster)?.arg("-X"), EXIT_ERROR, &["-X", "cluster.conf"])?;
+    refused(
+        join(&cluster)?.env("CMAN_NOCONFIG", "true"),
+        EXIT_ERROR,
+        &["CMAN_NOCONFIG", "cluster.conf"],
+    )?;
+    refused(join(&cluster)?.args(["-p", "1"]), EXIT_ERROR, &["--port", "2.."])?;
     Ok(())
 }
 
@@ -111,6 +118,7 @@ fn waiting_program_receives_the_result_on_a_pipe() -> Result<()> {
     node.tool_prints(&["leave", "-w"])?;
     ensure!(daemon.wait()?.success());
 
+    // A failed start writes its error to the pipe instead.
     let printed = started_with_pipe(&cluster, "/nonexistent")?.output()?.stdout;
     let printed = String::from_utf8_lossy(&printed).into_owned();
     ensure!(printed.contains("cannot read the configuration /nonexistent"), "{printed}");

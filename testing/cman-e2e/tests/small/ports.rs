@@ -56,6 +56,7 @@ impl Client {
         Ok(client)
     }
 
+    /// Sends a message to the port on one node, or on all nodes if `to` is `None`.
     fn send(&self, to: Option<NodeId>, text: &str) -> Result<()> {
         let payload = text.as_bytes().to_vec().into();
         let request = ClassicRequest::PortSend { to, port: PORT, payload };
@@ -145,7 +146,8 @@ fn receive_all(client: &Client) -> Result<Vec<Notice>> {
     Ok(notices)
 }
 
-/// Covers PT-06 to PT-09, PT-12 and G-02.
+/// All nodes that stay members receive the messages to a port in one order (PT-06 to PT-09, PT-12
+/// and G-02).
 #[test]
 fn survivors_receive_the_same_messages_despite_loss_and_a_dead_node() -> Result<()> {
     let mut cluster = formed()?;
@@ -170,7 +172,8 @@ fn survivors_receive_the_same_messages_despite_loss_and_a_dead_node() -> Result<
         ensure!(number == 3 || wrote.is_ok(), "node {number}: {wrote:?}");
     }
 
-    // The survivors receive the same messages in the same order, including all of their own.
+    // The survivors receive the same messages in the same order, including all 400 of each
+    // survivor.
     let mut notices = [receive_all(&clients[0])?, receive_all(&clients[1])?];
     // Only the client that bound its port first was notified of the other's binding.
     for received in &mut notices {
@@ -239,7 +242,7 @@ fn first_difference<'a>(a: &'a [Notice], b: &'a [Notice]) -> Option<(&'a Notice,
     a.iter().zip(b).find(|(one, other)| one != other)
 }
 
-/// Covers PT-03, PT-06 and G-18.
+/// A port belongs to one client of a node, until that client disconnects (PT-03, PT-06 and G-18).
 #[test]
 fn a_port_comes_and_goes_with_its_client() -> Result<()> {
     let cluster = formed()?;
@@ -252,6 +255,7 @@ fn a_port_comes_and_goes_with_its_client() -> Result<()> {
     let taken = request(&another.requests, ClassicRequest::PortBind { port: PORT })?;
     ensure!(taken == Answer::Refused(ErrorCode::Exists), "{taken:?}");
 
+    // There is no node 9.
     let unknown = watcher.is_bound(9)?;
     ensure!(unknown == Answer::Refused(ErrorCode::NotFound), "{unknown:?}");
 
@@ -260,6 +264,7 @@ fn a_port_comes_and_goes_with_its_client() -> Result<()> {
         bail!("no status")
     };
     ensure!(status.ports_bound == [0, PORT], "{:?}", status.ports_bound);
+    // Node 2 has two clients, `client` and `another`.
     ensure!(status.active_subsystems == 2, "{} clients", status.active_subsystems);
 
     // When its client disconnects, the port is free for another.

@@ -20,7 +20,7 @@ use std::{thread::sleep, time::Duration};
 
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A short token timeout, so that dead nodes are detected quickly.
+/// The *token timeout*, after which a silent member counts as dead. It is short here.
 const TOKEN_MS: u64 = 500;
 
 /// How long a test waits to be sure that a node does not get quorum.
@@ -112,6 +112,8 @@ fn half_goes_on_with_the_tie_breaker() -> Result<()> {
     stay_inquorate(&cluster, &[3, 4])
 }
 
+/// With `last_man_standing`, the votes of a dead node are no longer expected after a while, here 2
+/// s. The last step, from two nodes to one, also needs the tie-breaker.
 #[test]
 fn last_man_standing_lowers_the_expected_votes_down_to_one_node() -> Result<()> {
     let mut conf = Conf::new(4).token(TOKEN_MS);
@@ -144,6 +146,7 @@ fn last_man_standing_lowers_the_expected_votes_down_to_one_node() -> Result<()> 
 /// majority.
 #[test]
 fn members_keep_quorum_whatever_joins() -> Result<()> {
+    // The number of nodes also serves as the version, which must rise with each change.
     let conf = |nodes| Conf { version: nodes as u64, ..Conf::new(nodes).token(4000) };
     let mut cluster = Cluster::in_lab(Lab::new(4)?, &conf(1).to_xml(), &binaries::programs()?)?;
     cluster.node_mut(1)?.start()?;
@@ -184,6 +187,7 @@ fn nodes_that_start_together_wait_for_no_lease() -> Result<()> {
 #[test]
 fn a_node_with_three_votes_outweighs_two_others() -> Result<()> {
     let mut conf = Conf::new(3).token(TOKEN_MS);
+    // Node 1 gets three votes.
     conf.votes.push((1, 3));
     let mut cluster = binaries::cluster(&conf)?;
     cluster.start_all()?;
@@ -237,6 +241,8 @@ fn half_of_four_is_not_enough_for_either_side() -> Result<()> {
     watched.cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
     watched.watch.wait_inquorate(&watched.all, since, TIMEOUT)?;
     for side in [[1, 2], [3, 4]] {
+        // A side without quorum would keep its silent members for a while, so it is told to drop
+        // them.
         watched.cluster.remove_silent(&side, TIMEOUT)?;
     }
     sleep(OBSERVATION_TIME);

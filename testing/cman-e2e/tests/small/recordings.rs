@@ -76,7 +76,8 @@ fn recorded_daemons_are_replayed_to_the_same_outputs() -> Result<()> {
     cluster.wait_formed(&[1, 2, 3], FORMED_MAX)?;
 
     // The recordings cover retransmissions, a crash, a rejoin and clean stops.
-    cluster.lab_mut().loss(1, 2, 20.0)?;
+    let loss_percent = 20.0;
+    cluster.lab_mut().loss(1, 2, loss_percent)?;
     exchange_messages(&cluster, &[1, 2, 3])?;
     cluster.lab_mut().heal()?;
 
@@ -99,7 +100,8 @@ fn recorded_daemons_are_replayed_to_the_same_outputs() -> Result<()> {
         ensure!(replayed.ended == (index != 2), "recording {index}: {replayed:?}");
         println!("node {number}: {} inputs, {} outputs", replayed.inputs, replayed.compared);
 
-        // A recording must not leak any part of the cluster's key.
+        // A recording must not contain any 16-byte piece of the file with the cluster's encryption
+        // key.
         let bytes = fs::read(recording)?;
         let holds_key =
             key.chunks_exact(16).any(|part| bytes.windows(16).any(|window| window == part));

@@ -7,11 +7,14 @@
 //!
 //! A *witness* is a log on shared storage that gives one half of a pair an extra vote. Its last
 //! record names the nodes that have this vote, and only those may write the next one (W-05).
+//!
+//! `fixture.survive(&[&[1]], fault)` causes the fault, and waits until n1 continues alone without a
+//! loss of quorum. A node *acts* while it has quorum.
 
 use crate::cman::{cman, done, fresh_machines};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, printed, refused},
+    attempt::{EXIT_ERROR, EXIT_TIMED_OUT, expect_words, printed, refused},
     binaries,
     cases::{Scale, WatchedCluster},
     cluster::Cluster,
@@ -30,26 +33,35 @@ fn join_line(cluster: &Cluster, node: usize, line: &str) -> Result<String> {
 }
 
 fn expect_no_quorum(cluster: &Cluster, node: usize) -> Result<()> {
-    refused(&mut cman(cluster, node, "wait --quorum --timeout 10")?, 2, &[]).map(drop)
+    refused(&mut cman(cluster, node, "wait --quorum --timeout 10")?, EXIT_TIMED_OUT, &[]).map(drop)
 }
 
 /// `confirm-off` both forces quorum, and reports the nodes as fenced (FR-02).
 #[test]
 fn one_command_gives_the_last_node_quorum_and_ends_the_fencings() -> Result<()> {
     let mut cluster = WatchedCluster::new(&Scale::short(), 3)?.cluster;
-    refused(&mut cman(&cluster, 1, "node confirm-off n2 -y")?, 1, &["n2 is a member"])?;
+    refused(&mut cman(&cluster, 1, "node confirm-off n2 -y")?, EXIT_ERROR, &["n2 is a member"])?;
 
     // The command must name all absent nodes, and needs a confirmation.
     cluster.kill_together(&[2, 3])?;
-    refused(&mut cman(&cluster, 1, "node confirm-off n2 -y")?, 1, &["confirm-off n2 n3`"])?;
-    refused(&mut cman(&cluster, 1, "node confirm-off n2 n3")?, 1, &["off: n2, n3", "--yes"])?;
+    refused(
+        &mut cman(&cluster, 1, "node confirm-off n2 -y")?,
+        EXIT_ERROR,
+        &["confirm-off n2 n3`"],
+    )?;
+    refused(
+        &mut cman(&cluster, 1, "node confirm-off n2 n3")?,
+        EXIT_ERROR,
+        &["off: n2, n3", "--yes"],
+    )?;
     expect_words(&done(&cluster, 1, "status")?, &["silent"])?;
 
     // A node can be given by its id, or by its name in any case. A repetition changes nothing.
     expect_words(&done(&cluster, 1, "node confirm-off N2 3 -y")?, &["has quorum"])?;
     done(&cluster, 1, "wait --fenced --timeout 30")?;
     expect_words(&done(&cluster, 1, "node confirm-off n2 --json")?, &["\"changed\":false"])?;
-    refused(&mut cman(&cluster, 1, "node replace n2 -y")?, 1, &["cman invite n2"]).map(drop)
+    refused(&mut cman(&cluster, 1, "node replace n2 -y")?, EXIT_ERROR, &["cman invite n2"])
+        .map(drop)
 }
 
 #[test]
@@ -75,7 +87,11 @@ fn a_half_takes_the_witness_and_continues_without_it_if_the_store_is_gone() -> R
     expect_words(&fixture.run(2, "status")?, &["declaration"])?;
 
     // Removing n1 needs `--force`, because the unreachable witness might still vote for it.
-    refused(&mut fixture.cman(2, "node remove n1 -y")?, 1, &["could still vote", "--force"])?;
+    refused(
+        &mut fixture.cman(2, "node remove n1 -y")?,
+        EXIT_ERROR,
+        &["could still vote", "--force"],
+    )?;
     fixture.run(2, "node remove n1 --force -y")?;
     fixture.run(2, "witness remove -y").map(drop)
 }
@@ -84,10 +100,12 @@ fn a_half_takes_the_witness_and_continues_without_it_if_the_store_is_gone() -> R
 fn a_replaced_machine_that_returns_gets_no_vote_of_the_witness() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
 
-    // n1 dies. The key is changed, and the third machine takes its place.
+    // n1 dies. The cluster's key is changed, and the third machine takes its place.
     fixture.survive(&[&[2]], |fixture| fixture.power_off(1))?;
     fixture.run(2, "key rotate")?;
     fixture.run(3, &join_line(&fixture.cluster, 2, "node replace n1 n3 -y")?)?;
+    // Start `cman-witness` on n3. The argument is a shell command that runs first, and does nothing
+    // here.
     fixture.start_program(3, "true")?;
     fixture.cluster.wait_until("the old key is refused", TIMEOUT, |cluster| {
         Ok(cluster.node(2)?.log().contains("earlier ones are refused"))
@@ -124,8 +142,8 @@ fn the_survivor_of_two_node_starts_alone_and_replaces_its_partner() -> Result<()
 
     // The old n1 is told to reset itself. It then joins as the replacement, and n1's fence method
     // is still there.
-    refused(&mut cman(&cluster, 1, "start --quorum --timeout 30")?, 1, &[])?;
-    refused(&mut cman(&cluster, 1, "status")?, 1, &["removed", "cman reset"])?;
+    refused(&mut cman(&cluster, 1, "start --quorum --timeout 30")?, EXIT_ERROR, &[])?;
+    refused(&mut cman(&cluster, 1, "status")?, EXIT_ERROR, &["removed", "cman reset"])?;
     done(&cluster, 1, "reset -y")?;
     expect_words(&done(&cluster, 1, &join)?, &["Members: n2, n1"])?;
     expect_words(&done(&cluster, 1, "fence list")?, &["false-n1"])
@@ -169,6 +187,7 @@ fn a_restored_half_acts_only_after_a_confirmation() -> Result<()> {
     expect_no_quorum(&fixture.cluster, 2)?;
 
     fixture.run(1, &join_line(&fixture.cluster, 2, "node replace n1 -y")?)?;
+    // `witness status` succeeds only if the witness is healthy.
     let votes = |_: &Cluster| Ok(fixture.run(1, "witness status").is_ok());
     fixture.cluster.wait_until("the witness votes for both", TIMEOUT, votes).map(drop)
 }
@@ -194,13 +213,13 @@ fn error_messages_guide_the_recreation_of_a_cluster() -> Result<()> {
     done(&cluster, 1, "key rotate")?;
     done(&cluster, 2, "stop")?;
 
-    refused(&mut cman(&cluster, 1, "init alpha n1 n2")?, 1, &["cman reset"])?;
+    refused(&mut cman(&cluster, 1, "init alpha n1 n2")?, EXIT_ERROR, &["cman reset"])?;
     done(&cluster, 1, "reset -y")?;
 
     // The new cluster gets the same name and key as the old one. n2 must still be told to reset.
     cluster.node(2)?.give_key(cluster.node(1)?)?;
     let join = join_line(&cluster, 1, "init alpha n1 n2")?;
-    refused(&mut cman(&cluster, 2, &join)?, 1, &["cman reset"])?;
+    refused(&mut cman(&cluster, 2, &join)?, EXIT_ERROR, &["cman reset"])?;
     done(&cluster, 2, "reset -y")?;
 
     // An invitation works even if a terminal has wrapped its line.
@@ -216,7 +235,7 @@ fn a_reset_ends_the_invitations() -> Result<()> {
     let old = join_line(&cluster, 1, init)?;
     done(&cluster, 1, "reset -y")?;
     let new = join_line(&cluster, 1, init)?;
-    refused(&mut cman(&cluster, 2, &old)?, 1, &["cman invite n2"])?;
+    refused(&mut cman(&cluster, 2, &old)?, EXIT_ERROR, &["cman invite n2"])?;
     done(&cluster, 2, &new).map(drop)
 }
 
@@ -225,6 +244,7 @@ fn rotations_of_the_key_at_the_same_time_all_succeed() -> Result<()> {
     let cluster = WatchedCluster::new(&Scale::short(), 3)?.cluster;
     let start = |node| Ok(cman(&cluster, node, "key rotate")?.stderr(Stdio::piped()).spawn()?);
 
+    // Node 1 runs two of the four rotations.
     for rotation in [1, 1, 2, 3].into_iter().map(start).collect::<Result<Vec<_>>>()? {
         let output = rotation.wait_with_output()?;
         ensure!(output.status.success(), "{}", printed(&output));

@@ -1,5 +1,5 @@
-//! Tests the marker file with which a daemon tells `cman-services` that its node has been removed
-//! from the cluster.
+//! Tests the marker file with which a daemon tells `cman-services`, the program that runs the
+//! node's services, that its node has been removed from the cluster.
 //!
 //! The daemon creates the file in its run directory before it exits. It must not do so if it exits
 //! for any other reason, and the next daemon must delete the file.
@@ -22,7 +22,8 @@ fn only_a_removed_node_has_the_mark() -> Result<()> {
     ensure!(ends_with_mark(&mut cluster, 5)?, "after its removal");
     cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
 
-    // A node that is killed is not removed. If it is removed later, it learns so at its next start.
+    // `cman_tool kill` ends the daemon of n4, but leaves n4 in the configuration. If n4 is removed
+    // later, it learns so at its next start.
     cluster.node(1)?.tool_prints(&["kill", "-n", "n4"])?;
     ensure!(!ends_with_mark(&mut cluster, 4)?, "after a kill");
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;

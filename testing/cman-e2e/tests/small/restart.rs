@@ -69,6 +69,7 @@ fn the_state_of_the_first_release_is_taken_over() -> Result<()> {
     cluster.wait_formed(&[1, 2, 3], RESTART_TIME_MAX)?;
 
     let status = cluster.node(1)?.status()?;
+    // The incarnation is one above the stored one, and the epoch is above the stored ceiling.
     let incarnation = status.raw["incarnation"].as_u64();
     ensure!(incarnation == Some(2_000_000_000_000), "it has incarnation {incarnation:?}");
     let epoch = status.view.map(|view| view.epoch);

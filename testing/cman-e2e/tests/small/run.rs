@@ -37,7 +37,8 @@ const NOT_OBTAINED: i32 = 75;
 /// The exit status of `cman run` if it has lost the lock while the job was running.
 const LOST: i32 = 76;
 
-/// Starts a cluster at feature level 1, which does not allow locks yet.
+/// Starts a cluster whose *feature level*, the setting that enables newer features, is 1. That does
+/// not allow locks yet.
 fn formed(nodes: usize) -> Result<Cluster> {
     let mut cluster = binaries::cluster(&Scale::short().conf(nodes))?;
     cluster.start_all()?;

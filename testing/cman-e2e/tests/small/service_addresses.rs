@@ -2,6 +2,9 @@
 //!
 //! There are two defences. The members refuse a configuration that gives a service the address of a
 //! node. And `cman service add` asks the network whether another machine answers for the address.
+//!
+//! In the test network, node N has the address 10.77.0.N and the hardware address
+//! 02:77:00:00:00:0N.
 
 use crate::{
     lock_safety::{answer, configure_service, edit},
@@ -16,6 +19,7 @@ fn the_members_refuse_the_address_of_a_node() -> Result<()> {
     let lab = cluster.lab();
     let add = |address| configure_service(&cluster, &format!("address='{address}'"));
 
+    // A node's main address and an additional one are refused, and a free one is accepted.
     expect_words(&add("10.77.0.2")?, &["10.77.0.2 is the address of n2"])?;
     lab.ip(3, &["address", "add", "10.99.0.3/24", "dev", "eth0"])?;
     expect_words(&add("10.99.0.3")?, &["10.99.0.3 is the address of n3"])?;

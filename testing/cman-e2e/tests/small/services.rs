@@ -6,6 +6,9 @@
 //! addresses. A *standby* is a node that would take the service over. An address expires unless the
 //! keeper renews it, so it goes away even if the keeper dies. The rules KP-nn are in
 //! `docs/spec/keeper.md`.
+//!
+//! In the test network, node N has the hardware address 02:77:00:00:00:0N. `add_networks(2)` gives
+//! the nodes a second network, 10.78.0.x on `eth1`.
 
 mod addresses;
 mod alerts;
@@ -17,7 +20,7 @@ mod spread;
 use crate::arp;
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
-    attempt::{bounded, expect_words, printed},
+    attempt::{EXIT_CRITICAL, EXIT_ERROR, bounded, expect_words, printed},
     binaries,
     cluster::Cluster,
     command::run,
@@ -66,6 +69,7 @@ impl ServiceCluster {
     fn with_web(address: &str) -> Result<Self> {
         let fixture = Self::new()?;
 
+        // Nodes can be given by name or by id, and `*` stands for all others.
         let added =
             fixture.done(2, &format!("service add web --address {address} --nodes n1,2,*"))?;
         expect_words(&added, &["feature level rises to 2", "Service web is running on n1."])?;
@@ -130,7 +134,8 @@ impl ServiceCluster {
     }
 }
 
-/// Covers KP-01 to KP-04, for IPv4 and IPv6.
+/// A move takes the address from one node to the next, and announces it to the other machines, both
+/// with IPv4 and with IPv6 (KP-01 to KP-04).
 #[test]
 fn an_address_moves_and_its_neighbours_follow() -> Result<()> {
     for (address, address_details) in [(V4, "/32"), (V6, "/128 scope global nodad deprecated")] {
@@ -149,6 +154,7 @@ fn an_address_moves_and_its_neighbours_follow() -> Result<()> {
         let knows =
             |_: &_| Ok(fixture.ip(3, &format!("neigh show to {address}"))?.contains(":00:02"));
         fixture.cluster.wait_until("the neighbour has the new holder", TIMEOUT, knows)?;
+        // The holder's own connections do not come from the service's address.
         ensure!(!fixture.ip(2, "route get fd77::3")?.contains(V6), "it is the source address");
 
         // The keeper restores an address that somebody has removed.
@@ -174,10 +180,13 @@ fn the_commands_wait_for_their_result() -> Result<()> {
         &fixture.done(3, "service list")?,
         &["running  n2", V4, "cannot run on n1: drained"],
     )?;
-    expect_words(&fixture.cman(3, "service move web n1", 1)?, &["cannot move: n1: drained"])?;
+    expect_words(
+        &fixture.cman(3, "service move web n1", EXIT_ERROR)?,
+        &["cannot move: n1: drained"],
+    )?;
     fixture.done(3, "node drain n3")?;
     expect_words(
-        &fixture.cman(3, "node drain n2", 1)?,
+        &fixture.cman(3, "node drain n2", EXIT_ERROR)?,
         &["(n1: drained; n2: drained; n3: drained)"],
     )?;
     fixture.done(3, "node resume n3")?;
@@ -221,7 +230,7 @@ fn a_service_that_cannot_run_is_refused_or_explained() -> Result<()> {
         ("service add a --address 10.77.0.9", "already exists"),
         ("service add b --address 10.77.0.9 --interface eth7", "eth7 does not exist"),
     ] {
-        expect_words(&fixture.cman(1, words, 1)?, &[complaint])?;
+        expect_words(&fixture.cman(1, words, EXIT_ERROR)?, &[complaint])?;
     }
 
     // The service with 10.99.0.9 was saved, so it starts once a node has an interface in that
@@ -264,7 +273,8 @@ fn the_address_leaves_a_node_that_is_cut_off() -> Result<()> {
     fixture.expect_on(2, V4)
 }
 
-/// Covers KP-09, KP-12 and KP-13.
+/// The keeper of the holder hangs, is killed or stops. Each time, another node takes over (KP-09,
+/// KP-12 and KP-13).
 #[test]
 fn the_address_leaves_a_node_whose_keeper_fails() -> Result<()> {
     let mut fixture = ServiceCluster::with_web(V4)?;
@@ -276,8 +286,8 @@ fn the_address_leaves_a_node_whose_keeper_fails() -> Result<()> {
     fixture.keepers[0] = fixture.keeper(1)?;
     fixture.wait_for_list(3, r#""standby":["n1","n3"]"#)?;
 
-    // The successor of a killed keeper cleans up, so the lock is released before the address
-    // expires.
+    // The next keeper on the node cleans up after a killed one, so the lock is released before the
+    // address expires.
     fixture.signal_keeper(2, Signal::KILL)?;
     fixture.keepers[1].0.wait()?;
     fixture.keepers[1] = fixture.keeper(2)?;
@@ -300,6 +310,7 @@ fn a_failing_check_or_no_carrier_moves_the_address() -> Result<()> {
     // The health check fails on the nodes whose hardware address is listed in this file.
     let broken = fixture.cluster.lab().directory().join("broken");
     let address = "10.78.0.200";
+    // In a shell, this is `! ip link show eth0 | grep -qf FILE`.
     let check = format!("!~ip~link~show~eth0|grep~-qf~{}", broken.display());
     fs::write(&broken, "")?;
     let options = format!("--nodes n1,n2,n3 --check-interval 1 --check {check}");
@@ -327,7 +338,7 @@ fn the_address_stays_while_no_node_has_a_carrier() -> Result<()> {
         fixture.ip(node, "link set eth1 down")?;
     }
     fixture.wait_for_list(3, r#""reason":"eth1 has no carrier""#)?;
-    expect_words(&fixture.cman(3, "check", 2)?, &["service web is down on n1"])?;
+    expect_words(&fixture.cman(3, "check", EXIT_CRITICAL)?, &["service web is down on n1"])?;
     fixture.expect_on(1, address)?;
 
     fixture.ip(3, "link set eth1 up")?;
@@ -344,7 +355,8 @@ fn the_neighbours_learn_a_new_hardware_address() -> Result<()> {
     fixture
         .ip(3, &format!("neigh replace {address} lladdr 02:99:00:00:00:00 nud stale dev eth1"))?;
 
-    // The announcements that follow a start are too few to cover this many changes.
+    // A start is followed by a few announcements anyway. With six changes, those cannot be what
+    // updates the cache of node 3.
     for mac in (1..=6).map(|number| format!("02:99:00:00:00:0{number}")) {
         fixture.ip(1, &format!("link set eth1 address {mac}"))?;
         let knows = |_: &_| Ok(fixture.ip(3, &format!("neigh show to {address}"))?.contains(&mac));
@@ -362,10 +374,12 @@ fn many_addresses_are_announced_slowly_for_ever() -> Result<()> {
     let addresses: String = (200..232).map(|host| format!(" --address 10.77.0.{host}")).collect();
     fixture.done(1, &format!("service add web --nodes n1{addresses}"))?;
 
+    // Count the ARP requests that arrive at node 3.
     let rate = arp::rate(fixture.cluster.lab(), 3, "input")?;
     ensure!(rate > 0.0 && rate < arp::REQUESTS_PER_SECOND_MAX, "{rate} requests a second");
 
-    // The second time, no announcement from the start of the service can still be in the queue.
+    // Node 3 gets a wrong entry twice. An announcement from the start of the service might correct
+    // the first, but only a regular one can correct the second.
     for _ in 0..2 {
         fixture.ip(3, &format!("neigh replace {V4} lladdr {INTRUDER} nud stale dev eth0"))?;
         let knows = |_: &_| Ok(fixture.ip(3, &format!("neigh show to {V4}"))?.contains("02:77:"));
@@ -401,6 +415,7 @@ fn fifty_addresses_cost_little_and_leave_together() -> Result<()> {
     let service = |number| {
         format!("<service name=\"s{number}\" address=\"10.77.0.{number}\" nodes=\"n1,n2\"/>")
     };
+    // Together with `web`, these make fifty.
     let services: String = (101..150).map(service).collect();
     let node = fixture.cluster.node(1)?;
     let text =

@@ -11,7 +11,7 @@ use cman_client::{
     split_connection::{EventConnection, RequestConnection},
 };
 use cman_e2e::{
-    attempt::{expect_words, printed, refused},
+    attempt::{EXIT_ERROR, expect_words, printed, refused},
     binaries,
     cluster::Cluster,
     conf::Conf,
@@ -27,6 +27,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// How long a member may be silent before it counts as dead.
 const TOKEN_MS: u64 = 500;
 
 /// What the daemon tells its clients when it asks whether the node may leave.
@@ -140,9 +141,13 @@ fn programs_are_asked_before_their_node_leaves() -> Result<()> {
     let tool = start_tool(node, &["leave"])?;
     ensure!(program.shutdown_request()? == LEAVE, "the wrong request");
     expect_words(&node.tool_prints(&["status"])?, &["Shutdown"])?;
-    refused(node.tool_command().arg("leave"), 1, &["already voting"])?;
+    refused(node.tool_command().arg("leave"), EXIT_ERROR, &["already voting"])?;
     program.object_to_shutdown()?;
-    expect_exit(tool, 1, &["this node stays in the cluster: clvmd objects", "cman stop --force"])?;
+    expect_exit(
+        tool,
+        EXIT_ERROR,
+        &["this node stays in the cluster: clvmd objects", "cman stop --force"],
+    )?;
 
     // The tool that has asked is killed. That cancels the request, so a late agreement has no
     // effect.
@@ -181,7 +186,7 @@ fn a_silent_program_keeps_its_node_in_the_cluster() -> Result<()> {
 
     let tool = start_tool(node, &["leave", "remove"])?;
     ensure!(program.shutdown_request()? == REMOVAL, "the wrong request");
-    expect_exit(tool, 1, &["clvmd has not answered within 1000 ms"])?;
+    expect_exit(tool, EXIT_ERROR, &["clvmd has not answered within 1000 ms"])?;
     ensure!(node.status()?.is_formed(&[1]), "it did not stay");
     Ok(())
 }
@@ -236,7 +241,8 @@ fn the_node_leaves_when_its_client_agrees() -> Result<()> {
 }
 
 /// A client that reacts to a notification must find the state that it announces, both in the status
-/// and in the shared memory that shows the node's lease. A *view* is an agreed list of members.
+/// and in the shared memory that shows the node's lease, the time until which it has quorum. A
+/// *view* is an agreed list of members.
 #[test]
 fn events_match_the_state() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(TOKEN_MS))?;
@@ -302,14 +308,15 @@ fn a_configuration_comes_into_force_while_nodes_run() -> Result<()> {
     let broken = conf(3).to_xml().replace("nodeid=\"2\"", "nodeid=\"two\"");
     cluster.node(1)?.configure_text(&broken)?;
     let words = ["version 2 stays in force", "cluster.conf:7:", "two"];
-    refused(cluster.node(1)?.tool_command().args(["version", "-r", "3"]), 1, &words)?;
+    refused(cluster.node(1)?.tool_command().args(["version", "-r", "3"]), EXIT_ERROR, &words)?;
     ensure!(version(cluster.node(1)?)? == "6.2.0 config 2", "it was used");
 
     // The daemon does not wait for a version that no member has.
     cluster.node(1)?.configure(&conf(3))?;
     let words =
         ["version 40 was requested", "has version 3", "copy the new file to this node first"];
-    refused(cluster.node(1)?.tool_command().args(["version", "-r", "40"]), 1, &words).map(drop)
+    refused(cluster.node(1)?.tool_command().args(["version", "-r", "40"]), EXIT_ERROR, &words)
+        .map(drop)
 }
 
 #[test]
@@ -341,12 +348,14 @@ fn the_environment_enables_the_debug_log_from_the_start() -> Result<()> {
 fn details_are_logged_on_request() -> Result<()> {
     let cluster = formed(1, "")?;
     let node = cluster.node(1)?;
-    let words = "client cman_tool uses protocol version";
-    ensure!(!node.log().contains(words), "there are details already");
+    let client_detail = "client cman_tool uses protocol version";
+    ensure!(!node.log().contains(client_detail), "there are details already");
     let watcher = Program::start(node, "watcher")?;
 
     // The bits of the debug mask stand for membership, clients and the ordering of messages.
-    for (mask, detail) in [("4", "quorate: true; 2 votes"), ("8", words), ("16", "view began")] {
+    for (mask, detail) in
+        [("4", "quorate: true; 2 votes"), ("8", client_detail), ("16", "view began")]
+    {
         node.tool_prints(&["debug", "-d", mask])?;
         // This causes an event of each kind: votes change, a client connects, and a message is
         // sent.
@@ -363,10 +372,10 @@ fn details_are_logged_on_request() -> Result<()> {
     // Lines that were already written may still be on their way into the log.
     let last = "a client set the debug mask to 0";
     cluster.wait_until(last, TIMEOUT, |cluster| Ok(cluster.node(1)?.log().contains(last)))?;
-    let before = node.log().matches(words).count();
+    let before = node.log().matches(client_detail).count();
     node.tool_prints(&["version"])?;
     sleep(Duration::from_millis(300));
-    ensure!(node.log().matches(words).count() == before, "they did not end");
+    ensure!(node.log().matches(client_detail).count() == before, "they did not end");
     Ok(())
 }
 

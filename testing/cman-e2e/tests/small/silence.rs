@@ -63,15 +63,20 @@ fn programs_lose_quorum_but_no_member_and_no_message() -> Result<()> {
     let watched = two_of_three()?;
     let group = GroupName::new(b"dlm:controld")?;
     let mut members = [join(&watched, 1, &group)?, join(&watched, 2, &group)?];
-    members[0].send(&group, b"before", false)?;
+
+    // A first message lets the members read past the events of their joins.
+    let safe = false;
+    members[0].send(&group, b"before", safe)?;
     for member in &mut members {
         changes_before_message(member)?;
     }
 
+    // n1 loses quorum, and sends a message. Once n2 resumes, both receive it, with no change before
+    // it.
     let since = now_ns();
     pause_second(&watched)?;
     watched.watch.wait_inquorate(&[1], since, TIMEOUT)?;
-    members[0].send(&group, b"meanwhile", false)?;
+    members[0].send(&group, b"meanwhile", safe)?;
     members[0].flush()?;
 
     watched.cluster.node(2)?.resume()?;
@@ -104,8 +109,8 @@ fn config_explain_does_not_count_a_silent_member() -> Result<()> {
     expect_words(&String::from_utf8(output.stdout)?, &fields)
 }
 
-/// The daemon does not wait if Pacemaker's controller runs, which it recognises by the group
-/// `crmd`.
+/// If Pacemaker's controller runs, the daemon installs the new *view* (list of members) without the
+/// wait. It recognises the controller by the process group `crmd`.
 #[test]
 fn pacemaker_gets_its_view_at_once() -> Result<()> {
     let watched = two_of_three()?;

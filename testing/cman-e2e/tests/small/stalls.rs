@@ -59,6 +59,7 @@ fn resumed_node_reports_its_last_view_until_the_next() -> Result<()> {
     watched.cluster.lab_mut().partition(&[&others, &[paused]])?;
     watched.cluster.node(paused)?.resume()?;
 
+    // Poll the node until it has a new view, which has another epoch (number).
     let awake = Instant::now();
     let mut inquorate_answers = 0;
     loop {

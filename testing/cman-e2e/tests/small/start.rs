@@ -7,7 +7,7 @@
 use crate::disk::SmallDisk;
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
-    attempt::refused,
+    attempt::{EXIT_ERROR, EXIT_TIMED_OUT, refused},
     binaries,
     cluster::Cluster,
     conf::Conf,
@@ -58,6 +58,7 @@ impl Fixture {
         Ok(Self { cluster, top })
     }
 
+    /// Prepares a `cmand` command with this run directory and the additional arguments `more`.
     fn command(&self, run_dir: &Path, more: &[&str]) -> Result<Command> {
         let node = self.cluster.node(1)?;
         let mut command = self.cluster.lab().command(1, &binaries::programs()?.cmand);
@@ -77,8 +78,8 @@ impl Fixture {
     /// The same with another run directory.
     fn expect_failure_in(&self, run_dir: &Path, more: &[&str], words: &[&str]) -> Result<()> {
         let before = tree(&self.top)?;
-        refused(self.command(run_dir, more)?.arg("--foreground"), 1, words)?;
-        refused(&mut self.command(run_dir, more)?, 1, words)?;
+        refused(self.command(run_dir, more)?.arg("--foreground"), EXIT_ERROR, words)?;
+        refused(&mut self.command(run_dir, more)?, EXIT_ERROR, words)?;
         let after = tree(&self.top)?;
         ensure!(before == after, "{words:?}: before {before:?}, after {after:?}");
         Ok(())
@@ -106,7 +107,7 @@ fn a_failed_start_leaves_nothing_behind() -> Result<()> {
     fixture.expect_failure(&[], &["in use"])?;
     fixture.cluster.node_mut(1)?.stop(Duration::from_secs(20))?;
 
-    // A path that is too long for a socket is noticed before that.
+    // A path that is too long for a socket is noticed before any directory is created.
     let long = fixture.top.join("x".repeat(100));
     fixture.expect_failure_in(&long, &[], &["107 bytes", "--run-dir"])
 }
@@ -124,7 +125,8 @@ fn a_failed_start_on_a_full_disk_leaves_nothing_behind() -> Result<()> {
         &["cannot lock", "no space", "room", "--run-dir"],
     )?;
 
-    // A full state directory alone does not stop the start, so the existing recording has to.
+    // A full state directory alone does not stop the start, so an existing file for `--record`
+    // provides the failure.
     let record = fixture.top.join("recording");
     fs::write(&record, "an old one")?;
     let record = record.to_str().context("UTF-8")?;
@@ -169,7 +171,7 @@ fn too_few_descriptors_are_reported() -> Result<()> {
     };
 
     for limit in [16, 30, 63] {
-        refused(&mut limited(limit), 1, &["may open", "needs 64", "ulimit"])?;
+        refused(&mut limited(limit), EXIT_ERROR, &["may open", "needs 64", "ulimit"])?;
     }
     ensure!(tree(&fixture.top)?.is_empty(), "something was left behind");
     Ok(())
@@ -293,11 +295,15 @@ fn a_join_that_gives_up_waiting_leaves_the_daemon_to_itself() -> Result<()> {
     let mut tool = node.tool_command();
     tool.args(["join", "-t", "1", "--name", "n1", "--config"]).arg(node.config());
     tool.arg("--keyfile").arg(node.keyfile()).arg("--state-dir").arg(fixture.top.join("b/state"));
-    refused(&mut tool, 2, &["still starting"])?;
+    refused(&mut tool, EXIT_TIMED_OUT, &["still starting"])?;
 
     // The daemon is still trying to resolve its name, so a second one is refused.
-    refused(&mut tool, 1, &["is already starting (pid ", "kill"])?;
-    refused(&mut fixture.command(&node.run_dir(), &["--foreground"])?, 1, &["already starting"])?;
+    refused(&mut tool, EXIT_ERROR, &["is already starting (pid ", "kill"])?;
+    refused(
+        &mut fixture.command(&node.run_dir(), &["--foreground"])?,
+        EXIT_ERROR,
+        &["already starting"],
+    )?;
 
     // Once the name resolves, the first daemon completes its start.
     fixture.cluster.lab().write_hosts(1, &format!("{} n1\n", Lab::address(1)))?;
@@ -311,6 +317,7 @@ fn a_start_whose_starter_is_killed_is_either_complete_or_undone() -> Result<()> 
     let fixture = Fixture::new()?;
     let node = fixture.cluster.node(1)?;
     let mut undone = 0;
+    // The daemon is frozen at nine moments of its start, which shows how far it has come.
     for after_ms in [0, 1, 2, 5, 10, 20, 40, 80, 500] {
         let mut starter = fixture.command(&node.run_dir(), &[])?.stderr(Stdio::null()).spawn()?;
         let daemon = child_of(starter.id())?;

@@ -6,11 +6,17 @@
 //! locked out.
 //!
 //! The script `storage_array.sh` plays the array, the fence agents and their tools. The key of each
-//! node is its number, and the victim is always n3.
+//! node is its number, and the victim is always n3. A disk is a directory, with the files
+//! `keys/KEY`, and `holder` and `type` for its reservation. The script runs the shell commands in
+//! the files `after-off` and `after-status` after those actions of the agent.
 
 use crate::automatic_fencing::Fenced;
 use anyhow::{Context, Result, ensure};
-use cman_e2e::{attempt::refused, conf::Conf, timeout::TIMEOUT};
+use cman_e2e::{
+    attempt::{EXIT_ERROR, refused},
+    conf::Conf,
+    timeout::TIMEOUT,
+};
 use std::{
     fs,
     os::unix::fs::symlink,
@@ -26,6 +32,7 @@ const VICTIM: usize = 3;
 /// A key that belongs to no node.
 const STRANGER: usize = 9;
 
+/// The token timeout, after which a silent member counts as dead.
 const TOKEN_MS: u64 = 1000;
 /// The type of reservation that fencing relies on.
 const FOR_REGISTRANTS: &str = "Write Exclusive, registrants only";
@@ -72,7 +79,10 @@ impl San {
             }
             text.replace("</fencedevices>", &device)
         };
-        let fenced = Fenced::start_changed(Conf::new(3).token(token_ms), "", 0.0, use_array)?;
+        let cman_attributes = "";
+        let switch_seconds = 0.0;
+        let conf = Conf::new(3).token(token_ms);
+        let fenced = Fenced::start_changed(conf, cman_attributes, switch_seconds, use_array)?;
 
         let san = Self { fenced, array };
         for &node in users {
@@ -81,7 +91,8 @@ impl San {
         Ok(san)
     }
 
-    /// Ends the fence services, so that only the commands of the test change the array.
+    /// Ends the *fence services*, which fence lost nodes and check the devices, so that only the
+    /// commands of the test change the array.
     fn without_fence_services(mut self) -> Result<Self> {
         for (_, service) in &mut self.fenced.watches {
             service.kill()?;
@@ -188,7 +199,7 @@ fn a_fencing_does_not_count_if_the_reservation_ends_during_the_attempt() -> Resu
         let san = San::start(agent)?.without_fence_services()?;
         fs::write(san.path("after-off"), "rm log/type")?;
         for _attempt in 0..2 {
-            refused(&mut san.fence_now()?, 1, &["log has no reservation"])?;
+            refused(&mut san.fence_now()?, EXIT_ERROR, &["log has no reservation"])?;
         }
 
         fs::remove_file(san.path("after-off"))?;
@@ -202,6 +213,7 @@ fn a_fencing_works_whoever_holds_the_reservation() -> Result<()> {
     for agent in AGENTS {
         let san = San::start(agent)?.without_fence_services()?;
         for holder in [VICTIM, 1, 2, STRANGER] {
+            // The first call gives the victim its key back.
             san.hand_reservations_to(VICTIM, FOR_REGISTRANTS)?;
             san.hand_reservations_to(holder, FOR_REGISTRANTS)?;
             san.expect_fencing_to_work().with_context(|| format!("{agent}, holder {holder}"))?;
@@ -216,7 +228,7 @@ fn a_reservation_of_another_type_is_a_warning_and_does_not_count() -> Result<()>
     san.hand_reservations_to(STRANGER, "Write Exclusive")?;
 
     san.expect_warning_from_check("db has a reservation of a type")?;
-    refused(&mut san.fence_now()?, 1, &["db has a reservation of a type"]).map(drop)
+    refused(&mut san.fence_now()?, EXIT_ERROR, &["db has a reservation of a type"]).map(drop)
 }
 
 #[test]
@@ -224,7 +236,7 @@ fn a_node_without_a_key_counts_a_fencing_only_if_there_is_a_reservation() -> Res
     let san = San::start_with("fence_mpath", &[2, VICTIM], TOKEN_MS)?.without_fence_services()?;
     san.remove_key(VICTIM)?;
     san.release("db")?;
-    refused(&mut san.fence_now()?, 1, &["db has no reservation"])?;
+    refused(&mut san.fence_now()?, EXIT_ERROR, &["db has no reservation"])?;
 
     san.hand_reservations_to(2, FOR_REGISTRANTS)?;
     san.fenced.fence_node(1, &["n3"])
@@ -238,7 +250,7 @@ fn a_node_that_is_fenced_while_it_fences_does_not_regain_its_access() -> Result<
         san.hand_reservations_to(VICTIM, FOR_REGISTRANTS)?;
         fs::write(san.path("after-status"), "rm -f $devices/keys/1")?;
 
-        refused(&mut san.fence_now()?, 1, &["n3 is not fenced"])?;
+        refused(&mut san.fence_now()?, EXIT_ERROR, &["n3 is not fenced"])?;
 
         ensure!(!san.accepts(1), "{agent}: n1 has registered its key again");
         ensure!(san.path("db/keys/3").exists(), "{agent}: n1 has fenced n3 without a key");
@@ -257,14 +269,15 @@ fn the_regular_check_restores_a_reservation_and_warns() -> Result<()> {
     Ok(())
 }
 
-/// A virtual machine whose clock stood still has a valid lease when it resumes, although it was
-/// fenced during the pause. A long token timeout puts n3 into the same position.
+/// A virtual machine whose clock stood still has a valid lease (permission to act) when it resumes,
+/// although it was fenced during the pause. A long token timeout puts n3 into the same position.
 #[test]
 fn a_fenced_node_that_still_has_its_lease_does_not_restore_its_key() -> Result<()> {
     const LONG_TOKEN_MS: u64 = 60_000;
     let mut san = San::start_with("fence_mpath", &ALL, LONG_TOKEN_MS)?;
     san.hand_reservations_to(1, FOR_REGISTRANTS)?;
-    // Only a node that has seen its key would restore it.
+    // Only a node that has seen its key would restore it. This command creates the file
+    // `seen-KEY-DISK` when a node checks its own key.
     let note_own_check = "test $(cat $own_key_file) != $key || touch seen-$key-$devices";
     fs::write(san.path("after-status"), note_own_check)?;
     san.wait_until("n3 has seen its key", || Ok(san.path("seen-3-log").exists()))?;
@@ -273,6 +286,7 @@ fn a_fenced_node_that_still_has_its_lease_does_not_restore_its_key() -> Result<(
     san.remove_key(VICTIM)?;
 
     san.wait_until("n3 has noticed that its key is gone", || {
+        // This is the log of the fence service of n3.
         let log = san.fenced.switch.lines("log3").concat();
         Ok(log.contains("may have been fenced") || san.accepts(VICTIM))
     })?;

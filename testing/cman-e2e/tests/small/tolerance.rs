@@ -8,7 +8,7 @@ use crate::cman::{cman, done, fresh_machines, guard};
 use anyhow::{Result, ensure};
 use cman_client::{Connection, Socket};
 use cman_e2e::{
-    attempt::{bounded, expect_words, printed, refused},
+    attempt::{EXIT_ERROR, bounded, expect_words, printed, refused},
     binaries,
     cases::{Scale, WatchedCluster},
     conf::Conf,
@@ -19,8 +19,8 @@ use std::{fs, os::unix::fs::symlink, thread::sleep, time::Duration};
 
 #[test]
 fn a_new_cluster_tolerates_five_seconds_unless_it_is_told_otherwise() -> Result<()> {
-    // Feature level 4 has no such setting, so there the tolerance follows from the default
-    // timeouts.
+    // The *feature level* says which features a cluster may use. Level 4 has no such setting, so
+    // there the tolerance follows from the default timeouts.
     for (options, expected_ms) in [("", 5000), ("--tolerate 1s", 1000), ("--feature-level 4", 720)]
     {
         let cluster = fresh_machines(1)?;
@@ -31,7 +31,7 @@ fn a_new_cluster_tolerates_five_seconds_unless_it_is_told_otherwise() -> Result<
 
     let cluster = fresh_machines(1)?;
     let mut too_old = cman(&cluster, 1, "init alpha n1 --tolerate 5s --feature-level 4")?;
-    refused(&mut too_old, 1, &["needs feature level 5"]).map(drop)
+    refused(&mut too_old, EXIT_ERROR, &["needs feature level 5"]).map(drop)
 }
 
 /// The tolerance is long, so that a busy machine cannot stretch the pause beyond it.
@@ -42,9 +42,11 @@ fn a_running_cluster_gets_a_tolerance_and_reports_a_near_miss() -> Result<()> {
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     done(&cluster, 1, "config tolerate 10s")?;
     expect_words(&done(&cluster, 2, "config explain")?, &["Interruptions of up to 10 s"])?;
-    // The leases become long with the next heartbeats.
+    // The leases, the times for which nodes may act without a renewal, become long with the next
+    // heartbeats.
     sleep(Duration::from_secs(2));
 
+    // A pause of 6 s is a near miss. It must not change the membership, which the epoch numbers.
     let mut daemon = Connection::open(&cluster.node(1)?.run_dir(), Socket::Public, "watcher")?;
     let mut epoch = || anyhow::Ok(daemon.status()?.view.map(|view| view.epoch));
     let before = epoch()?;
@@ -76,7 +78,8 @@ fn the_watchdogs_of_virtual_machines_follow_the_tolerance() -> Result<()> {
     let run = |line: &str| anyhow::Ok(printed(&bounded(&mut cman(cluster, 1, line)?, TIMEOUT)?));
 
     done(cluster, 1, "config tolerate 5s")?;
-    // A guard exits if its configuration has no `guard`, so the first attempt finds none running.
+    // A guard exits if the configuration has no `<guard>`. So the command first adds that element,
+    // and gives up waiting for the guards. The test then starts them, and repeats the command.
     let set_up = format!("fence watchdog no-such-program --yes --device {}", watchdog.display());
     let words = ["is now 6 s", "takes about 15 s", "a pause of a virtual machine can destroy"];
     expect_words(&run(&format!("{set_up} --timeout 1"))?, &words)?;
@@ -89,6 +92,7 @@ fn the_watchdogs_of_virtual_machines_follow_the_tolerance() -> Result<()> {
     expect_words(&run(&format!("{set_up} --timeout 50"))?, &["n1, n2, n3 are armed"])?;
     expect_words(&run("config explain")?, &["6 s of the watchdog", "Paused virtual machines"])?;
 
+    // The watchdog's timeout stays one second above the tolerance.
     expect_words(&run("config tolerate 10s")?, &["is now 11 s", "5 s slower"])?;
     expect_words(&run(&format!("{set_up} --timeout 50"))?, &["n1, n2, n3 are armed"])?;
 

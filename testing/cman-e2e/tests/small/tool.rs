@@ -3,10 +3,13 @@
 //!
 //! Old scripts parse the text, so it is compared exactly, down to spaces at the ends of lines. The
 //! exit code is 1 for an error, and 2 for a timeout.
+//!
+//! `refused(command, code, words)` expects a command to exit with that code and to print those
+//! words.
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
-    attempt::{bounded, expect_words, printed, refused},
+    attempt::{EXIT_ERROR, EXIT_TIMED_OUT, bounded, expect_words, printed, refused},
     binaries,
     cases::{Scale, WatchedCluster},
     cluster::Cluster,
@@ -53,7 +56,7 @@ fn every_verb_reports_a_missing_daemon() -> Result<()> {
         &["kill", "-n", "n1"],
         &["wait", "-t", "1"],
     ] {
-        refused(node.tool_command().args(verb), 1, &["not running", "cman_tool join"])?;
+        refused(node.tool_command().args(verb), EXIT_ERROR, &["not running", "cman_tool join"])?;
 
         let mut command = node.tool_command();
         let output = bounded(command.args(verb).arg("--json"), TIMEOUT)?;
@@ -81,7 +84,7 @@ fn wrong_usage_is_exit_code_1() -> Result<()> {
         &["nodes", "-F", "colour"],
     ] {
         let mut command = cluster.node(1)?.tool_command();
-        let printed = refused(command.args(arguments), 1, &[])?;
+        let printed = refused(command.args(arguments), EXIT_ERROR, &[])?;
         ensure!(!printed.trim().is_empty(), "cman_tool {arguments:?} says nothing");
     }
     Ok(())
@@ -105,10 +108,10 @@ fn join_respects_its_time_limit() -> Result<()> {
     // `-q` waits for quorum, which one node cannot get. The tool times out, but the daemon keeps
     // running.
     let waited = std::time::Instant::now();
-    refused(join(one).args(["-q", "-t", "3"]), 2, &["quorum", "n2", "n3"])?;
+    refused(join(one).args(["-q", "-t", "3"]), EXIT_TIMED_OUT, &["quorum", "n2", "n3"])?;
     ensure!(waited.elapsed() >= Duration::from_secs(3), "it gave up after {:?}", waited.elapsed());
-    refused(join(one).arg("-w"), 1, &["already running"])?;
-    refused(one.tool_command().args(["wait", "-q", "-t", "1"]), 2, &["quorum"])?;
+    refused(join(one).arg("-w"), EXIT_ERROR, &["already running"])?;
+    refused(one.tool_command().args(["wait", "-q", "-t", "1"]), EXIT_TIMED_OUT, &["quorum"])?;
     one.tool_prints(&["wait", "-t", "20"])?;
     let inquorate = one.tool_prints(&["status"])?;
     ensure!(inquorate.contains("\nQuorum: 2 Activity blocked\n"), "status is\n{inquorate}");
@@ -136,9 +139,9 @@ fn impossible_join_is_explained() -> Result<()> {
     let cluster = binaries::cluster(&Conf::new(1))?;
     let node = cluster.node(1)?;
     node.configure_text("<cluster/>")?;
-    refused(&mut join(node), 1, &["CM0104", "config_version"])?;
+    refused(&mut join(node), EXIT_ERROR, &["CM0104", "config_version"])?;
     fs::remove_file(node.config())?;
-    refused(join(node).arg("-w"), 1, &["cluster.conf"])?;
+    refused(join(node).arg("-w"), EXIT_ERROR, &["cluster.conf"])?;
     cman_e2e::attempt::expect_nothing_left(&node.run_dir())
 }
 
@@ -204,8 +207,13 @@ fn expect_status_format(node: &Node) -> Result<()> {
     )?;
     ensure!(status["quorum"]["votes"] == 2 && status["quorum"]["expected_votes"] == 3);
     ensure!(status["encrypted"] == true, "not encrypted by default");
-    let left = status["quorum"]["lease_ms_left"].as_u64().unwrap_or(0);
-    ensure!((1..=1000).contains(&left), "{left} ms of lease left of a token of 1000 ms");
+    // The lease, the time for which the node may act without a renewal, is at most the token
+    // timeout.
+    let lease_left = status["quorum"]["lease_ms_left"].as_u64().unwrap_or(0);
+    ensure!(
+        (1..=1000).contains(&lease_left),
+        "{lease_left} ms of lease left of a token of 1000 ms"
+    );
 
     // The text has the lines of the original tool, in the same order.
     let text = node.tool_prints(&["status"])?;
@@ -270,7 +278,7 @@ fn expect_nodes_format(node: &Node, dead: usize) -> Result<()> {
     ensure!(fields == format!("1 n1 {state} 10.77.0.1 \n"), "the fields are {fields:?}");
     let addresses = node.tool_prints(&["nodes", "-a"])?;
     ensure!(addresses.contains("       Addresses: 10.77.0.1 \n"), "it is\n{addresses}");
-    refused(node.tool_command().args(["nodes", "-n", "n9"]), 1, &["n9", "n1"])?;
+    refused(node.tool_command().args(["nodes", "-n", "n9"]), EXIT_ERROR, &["n9", "n1"])?;
     Ok(())
 }
 
@@ -280,12 +288,13 @@ fn kill_ends_the_daemon_of_another_node() -> Result<()> {
     let victim = watched.ordinary()?.last().copied().unwrap_or(3);
     let stayers = watched.others(&[victim]);
     let killer = watched.cluster.node(stayers.first().copied().unwrap_or(1))?;
-    refused(killer.tool_command().args(["kill", "-n", "n9"]), 1, &["n9", "n1"])?;
+    refused(killer.tool_command().args(["kill", "-n", "n9"]), EXIT_ERROR, &["n9", "n1"])?;
 
     let since = cman_e2e::cluster::now_ns();
     killer.tool_prints(&["kill", "-n", &format!("n{victim}")])?;
     watched.watch.wait_formed(&stayers, &stayers, since, TIMEOUT)?;
     let ended = watched.cluster.node_mut(victim)?.wait_exit(TIMEOUT)?;
+    // Exit code 3 tells the service manager not to restart the daemon.
     ensure!(ended.code() == Some(3), "the killed daemon ended with {ended}");
     expect_words(&watched.cluster.node(victim)?.log(), &["removed from the cluster"])?;
     cman_e2e::attempt::expect_nothing_left(&watched.cluster.node(victim)?.run_dir())?;
@@ -307,10 +316,14 @@ fn keygen_makes_private_keys_and_spares_old_ones() -> Result<()> {
     let mode = fs::metadata(&file)?.permissions().mode() & 0o777;
     ensure!(mode == 0o600, "the key has mode {mode:o}");
 
-    refused(node.tool_command().args(["keygen", "--keyfile", path]), 1, &["never overwritten"])?;
+    refused(
+        node.tool_command().args(["keygen", "--keyfile", path]),
+        EXIT_ERROR,
+        &["never overwritten"],
+    )?;
     ensure!(fs::read(&file)? == key, "the old key was touched");
     let nowhere = ["keygen", "--keyfile", "/nowhere/at/all/key"];
-    refused(node.tool_command().args(nowhere), 1, &["/nowhere/at/all"])?;
+    refused(node.tool_command().args(nowhere), EXIT_ERROR, &["/nowhere/at/all"])?;
     Ok(())
 }
 
@@ -415,10 +428,11 @@ fn a_sleeping_daemon_does_not_hang_its_tools() -> Result<()> {
 
     // The results are checked only after the daemon has been resumed.
     node.pause()?;
-    let outcome = refused(node.tool_command().arg("status"), 1, &["no answer"]);
-    let timed = refused(node.tool_command().args(["wait", "-q", "-t", "1"]), 2, &[]);
+    let status_result = refused(node.tool_command().arg("status"), EXIT_ERROR, &["no answer"]);
+    let wait_result =
+        refused(node.tool_command().args(["wait", "-q", "-t", "1"]), EXIT_TIMED_OUT, &[]);
     node.resume()?;
-    outcome?;
-    timed?;
+    status_result?;
+    wait_result?;
     Ok(())
 }

@@ -14,7 +14,7 @@ use cman_e2e::{attempt::expect_words, binaries, cluster::Cluster, conf::Conf, ti
 use cman_types::Instant;
 use std::{fmt::Debug, thread::sleep, time::Duration};
 
-/// A short token timeout, so that dead nodes are detected quickly.
+/// How long a member may be silent before it counts as dead. It is short here.
 const TOKEN_MS: u64 = 500;
 
 /// The poll interval, as the tests set it with `quorum_dev_poll`.
@@ -44,6 +44,7 @@ fn votes_change_for_all_at_once_and_nonsense_is_refused() -> Result<()> {
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
 
+    // n1 gets three votes, and then the expected votes are raised to seven.
     cluster.node(2)?.tool_prints(&["votes", "-v", "3", "-n", "n1"])?;
     ensure!(counted(&cluster, 2)? == (5, 5, 3), "{:?}", counted(&cluster, 2)?);
     cluster.wait_until("the same on all nodes", TIMEOUT, |cluster| {
@@ -52,6 +53,7 @@ fn votes_change_for_all_at_once_and_nonsense_is_refused() -> Result<()> {
     cluster.node(3)?.tool_prints(&["-e", "7", "expected"])?;
     ensure!(counted(&cluster, 3)? == (5, 7, 4), "{:?}", counted(&cluster, 3)?);
 
+    // Zero is refused, and so are ten expected votes, which would cost the cluster its quorum.
     refused(&cluster, 1, &["expected", "-e", "0"], &["0 votes"])?;
     refused(&cluster, 1, &["expected", "-e", "10"], &["6 votes", "5 are here"])?;
     refused(&cluster, 1, &["votes", "-v", "0"], &["0 votes"])?;
@@ -147,7 +149,7 @@ fn device_keeps_one_of_two_nodes_quorate_while_polled() -> Result<()> {
     let unregister = ClassicRequest::DeviceUnregister;
     ensure!(refusal_code(request(&cluster, 1, unregister))? == ErrorCode::Busy, "it lives");
 
-    // Node 1 keeps quorum without node 2, for as long as the polls go on.
+    // Node 1 keeps quorum without node 2, for as long as the polls go on, here for four intervals.
     cluster.node_mut(2)?.kill()?;
     for _ in 0..16 {
         poll(&cluster, true)?;
@@ -158,7 +160,7 @@ fn device_keeps_one_of_two_nodes_quorate_while_polled() -> Result<()> {
     let why = cluster.node(1)?.status()?.raw["quorum"]["why"].to_string();
     ensure!(why.contains("(n1, quorum device)"), "{why}");
 
-    // The polls stop, as if the program had died.
+    // The polls stop for more than two intervals, as if the program had died.
     sleep(POLL * 2 + POLL / 2);
     ensure!(!quorate(&cluster, 1)?, "quorate by a dead device\n{}", cluster.log_tails());
     expect_words(
@@ -265,11 +267,12 @@ fn only_the_part_with_the_quorum_disk_is_quorate() -> Result<()> {
         for number in [1, 2] {
             request(cluster, number, ClassicRequest::DevicePoll { available: true })?;
         }
+        // Nodes 1 and 2 count two votes and the four of the disk, and the other side counts three.
         let divided = counted(cluster, 1)?.0 == 6 && counted(cluster, 3)?.0 == 3;
         Ok(divided && quorate(cluster, 1)? && quorate(cluster, 2)?)
     })?;
 
-    // Wait until all leases from before the split have expired.
+    // Wait until the quorum from before the split has certainly expired.
     sleep(Duration::from_millis(4 * TOKEN_MS));
     for number in [3, 4, 5] {
         let votes = counted(&cluster, number)?;

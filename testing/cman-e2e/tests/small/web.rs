@@ -5,7 +5,7 @@
 
 use anyhow::{Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, refused},
+    attempt::{EXIT_ERROR, expect_words, refused},
     cases::{Scale, WatchedCluster},
     timeout::TIMEOUT,
     web_page::{self, PASSWORD, WebPage},
@@ -20,7 +20,7 @@ fn the_page_shows_what_the_overview_shows() -> Result<()> {
     // Listening on all addresses needs a password.
     refused(
         &mut web_page::command(node, "0.0.0.0:0"),
-        1,
+        EXIT_ERROR,
         &["needs a password", "--password-file"],
     )?;
 

@@ -7,6 +7,11 @@
 //! each node. A node *acts* while it has quorum, so that its programs may work.
 //!
 //! The rules W-nn are in `docs/spec/witness.md`.
+//!
+//! `fixture.survive(sides, fault)` causes the fault, and waits until one of the listed sides
+//! continues alone without a loss of quorum. `recover` repairs the network and restarts the nodes.
+//! `start_program(node, setup)` restarts `cman-witness` after the shell command `setup`, where
+//! `true` does nothing.
 
 mod azurite;
 mod disk;
@@ -17,7 +22,7 @@ mod survivor;
 
 use anyhow::{Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, refused},
+    attempt::{EXIT_ERROR, expect_words, refused},
     cluster::now_ns,
     command::run,
     conf::Conf,
@@ -60,8 +65,9 @@ fn survives_each_failure(fixture: &mut WitnessCluster, failures: &[Failure]) -> 
     for (&failure, victim) in failures.iter().zip([1, 2].into_iter().cycle()) {
         let other = 3 - victim;
 
-        // If both nodes still reach the storage, either may win. Only a server has a relay and is
-        // reached over the network, so a node that is cut off still reaches a directory.
+        // If both nodes still reach the storage, either may win. A node that is cut off loses only
+        // storage that is on a server, which is machine 3. The fixture has a `relay` only for such
+        // storage.
         let is_race = failure == Failure::CableIsCut
             || failure == Failure::IsCutOff && fixture.relay.is_none();
         let possible_winners: &[&[usize]] = if is_race { &[&[1], &[2]] } else { &[&[other]] };
@@ -98,6 +104,7 @@ fn without_events(
     fixture: &mut WitnessCluster,
     during: impl FnOnce(&mut WitnessCluster) -> Result<()>,
 ) -> Result<()> {
+    // Each stream of events begins with the present state, which must arrive before `since`.
     let streams = fixture.nodes.iter().map(|&node| fixture.cluster.node(node)?.events());
     let streams = streams.collect::<Result<Vec<_>>>()?;
     fixture.cluster.wait_until("the first events", BOUND, |_| {
@@ -133,12 +140,12 @@ fn one_of_two_halves_continues() -> Result<()> {
     Ok(())
 }
 
-/// Covers W-02 and W-09.
+/// A pair gets a witness and gives it up again, and has quorum all the time (W-02 and W-09).
 #[test]
 fn adding_and_removing_costs_no_quorum() -> Result<()> {
     let conf = Conf { cman: "two_node=\"1\" expected_votes=\"1\"".to_owned(), ..Conf::new(2) };
     let mut fixture = WitnessCluster::new(&conf, Kind::Directory)?;
-    refused(&mut fixture.cman(1, "witness status")?, 1, &["has no witness"])?;
+    refused(&mut fixture.cman(1, "witness status")?, EXIT_ERROR, &["has no witness"])?;
 
     // The witness replaces `two_node`.
     let words = ["`two_node` was removed", "any 1 node may fail while the witness", "million"];
@@ -147,9 +154,13 @@ fn adding_and_removing_costs_no_quorum() -> Result<()> {
     let status = fixture.run(2, "witness status")?;
     expect_words(&status, &["for n1, n2", "n1 has the vote", "n2 has the vote"])?;
     expect_words(&fixture.run(2, "config explain --without n1")?, &["if it has the witness"])?;
-    refused(&mut fixture.cman(2, "witness add file:///other")?, 1, &["already has a witness"])?;
+    refused(
+        &mut fixture.cman(2, "witness add file:///other")?,
+        EXIT_ERROR,
+        &["already has a witness"],
+    )?;
 
-    refused(&mut fixture.cman(2, "witness remove")?, 1, &["--yes"])?;
+    refused(&mut fixture.cman(2, "witness remove")?, EXIT_ERROR, &["--yes"])?;
     fixture.run(2, "witness remove --yes")?;
     ensure!(fixture.alarms(1)?.is_empty(), "no alarm remains");
     expect_words(&fixture.run(1, "config explain")?, &["stops the cluster"])?;
@@ -168,16 +179,17 @@ fn adding_and_removing_costs_no_quorum() -> Result<()> {
 #[test]
 fn a_directory_that_the_nodes_do_not_share_is_refused() -> Result<()> {
     let mut fixture = WitnessCluster::new(&Conf::new(2), Kind::Directory)?;
-    refused(&mut fixture.cman(1, "witness add mnt/a")?, 1, &["does not begin with"])?;
-    refused(&mut fixture.cman(1, "witness add s3://bucket/a")?, 1, &["--credentials"])?;
-    refused(&mut fixture.cman(1, "witness add /no/such/mount")?, 1, &["cannot create"])?;
+    refused(&mut fixture.cman(1, "witness add mnt/a")?, EXIT_ERROR, &["does not begin with"])?;
+    refused(&mut fixture.cman(1, "witness add s3://bucket/a")?, EXIT_ERROR, &["--credentials"])?;
+    refused(&mut fixture.cman(1, "witness add /no/such/mount")?, EXIT_ERROR, &["cannot create"])?;
+    // Adding a witness would have raised the feature level of the configuration.
     ensure!(!fixture.run(1, "config show")?.contains("feature_level"), "nothing has changed");
 
     // On n2, a private mount hides the directory.
     fs::create_dir(fixture.directory())?;
     fixture.start_program(2, &format!("mount -t tmpfs tmpfs {}", fixture.directory().display()))?;
     let mut add = fixture.cman(1, &format!("witness add {}", fixture.arguments))?;
-    refused(&mut add, 1, &["on n2", "mounted", "removed again"])?;
+    refused(&mut add, EXIT_ERROR, &["on n2", "mounted", "removed again"])?;
     ensure!(!fixture.run(2, "config show")?.contains("<witness"), "the witness is gone");
 
     // Without that mount, it works.
@@ -227,7 +239,8 @@ fn a_directory_that_is_unmounted_or_emptied_is_an_alarm_and_gives_no_vote() -> R
 #[test]
 fn a_node_that_was_away_waits_for_the_operator() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
-    // The command fails, because the agent does not pass its test, but the method is saved.
+    // Give n1 a fence method. The command fails, because the agent does not pass its test, but the
+    // method is saved.
     fixture.cman(1, "fence add n1 /bin/false")?.output()?;
 
     fixture.survive(&[&[1]], |fixture| fixture.power_off(2))?;
@@ -239,7 +252,7 @@ fn a_node_that_was_away_waits_for_the_operator() -> Result<()> {
     ensure!(!fixture.acts(2)?, "it has taken over by itself");
 
     // Taking the vote also records n1 as fenced by the administrator.
-    refused(&mut fixture.cman(2, "witness take")?, 1, &["nodes are powered off: n1"])?;
+    refused(&mut fixture.cman(2, "witness take")?, EXIT_ERROR, &["nodes are powered off: n1"])?;
     fixture.run(2, "witness take --yes")?;
     ensure!(fixture.acts(2)?, "the command ends with quorum");
     expect_words(&fixture.cluster.node(2)?.tool_prints(&["nodes", "-f"])?, &["administrator"])?;
@@ -260,7 +273,7 @@ fn no_change_replaces_one_witness_with_another() -> Result<()> {
     let present = fs::read_to_string(fixture.cluster.node(1)?.config())?;
     fs::write(&file, present.replace(" id=\"", " id=\"other"))?;
     let mut apply = fixture.cman(1, &format!("config apply {}", file.display()))?;
-    refused(&mut apply, 1, &["a change of its own"]).map(drop)
+    refused(&mut apply, EXIT_ERROR, &["a change of its own"]).map(drop)
 }
 
 /// Removing a witness closes its log, so that it never votes again (W-12).
@@ -285,7 +298,11 @@ fn a_node_from_an_old_backup_gets_no_vote_from_a_removed_witness() -> Result<()>
     fixture.cluster.lab_mut().cut(1, 2)?;
     fixture.start(2)?;
     fixture.wait_for_alarm(2, "was removed as the witness")?;
-    refused(&mut fixture.cman(2, "witness take --yes")?, 1, &["was removed as the witness"])?;
+    refused(
+        &mut fixture.cman(2, "witness take --yes")?,
+        EXIT_ERROR,
+        &["was removed as the witness"],
+    )?;
     ensure!(fixture.acts(1)? && !fixture.acts(2)?, "not only n1 acts\n{}", fixture.logs());
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! Tests `libcman` and the daemon with demanding C clients: many handles at once, clients that are
 //! killed, and clients that stop reading. The programs are in `capi/libcman/tests`.
+//!
+//! `at_first` compiles a program and runs it on node 1. `Watched::No` means without a sanitizer.
 
 use super::*;
 use anyhow::{Context, ensure};
@@ -38,11 +40,12 @@ fn a_killed_client_leaves_nothing_behind() -> Result<()> {
     let cluster = formed(1)?;
     let node = cluster.node(1)?;
     let chat = Program::compile(&cluster, "examples/chat", Watched::No)?;
-    let waits = Program::compile(&cluster, "tests/barriers", Watched::No)?;
+    let barriers = Program::compile(&cluster, "tests/barriers", Watched::No)?;
 
     for round in 0..20_u64 {
         let mut talker = chat.start(node, &[])?;
-        let mut waiter = waits.start(node, &["left", "2"])?;
+        // This client waits at the barrier `left` for two nodes, so it never passes.
+        let mut waiter = barriers.start(node, &["left", "2"])?;
         // Early rounds kill the clients while they start. The last five wait until both are
         // connected.
         if round >= 15 {
@@ -57,7 +60,8 @@ fn a_killed_client_leaves_nothing_behind() -> Result<()> {
         }
         drop((talker, waiter));
 
-        // Only the tool that asks is connected, and only port 0 is bound.
+        // Only the tool that asks is connected, and only message port 0, which is always bound, is
+        // left.
         let is_clean = || Ok(clients_and_ports(node)? == (1, vec![0]));
         ensure!(
             poll::until(BOUND, Interval::fixed_ms(20), is_clean)?,
@@ -67,7 +71,8 @@ fn a_killed_client_leaves_nothing_behind() -> Result<()> {
     }
 
     // The barrier of a crashed client can be created again, for another number of nodes.
-    let made = waits.succeeds(node, &["left", "1"], BOUND)?;
+    // The program ends by printing the result of its wait, where 0 means success.
+    let made = barriers.succeeds(node, &["left", "1"], BOUND)?;
     ensure!(made.ends_with("0 \n"), "the barrier: {made}");
     Ok(())
 }

@@ -14,7 +14,7 @@ fn the_chat_example_delivers_lines_to_all_nodes() -> Result<()> {
         talkers.push(chat.start(node, &[])?);
     }
     for (talker, number) in talkers.iter_mut().zip(1..) {
-        // Each program has joined when it receives its own message, and none sends before that.
+        // A program that receives its own message is connected, and so will get the lines below.
         talker.type_in(&format!("here is {number}\n"))?;
         talker.wait_for(&format!("n{number}: here is {number}"))?;
     }
@@ -55,6 +55,7 @@ fn a_watcher_sees_nodes_come_and_go() -> Result<()> {
     Ok(())
 }
 
+/// The example `leader` leads while it holds a cluster-wide lock, here the lock `report`.
 #[test]
 fn the_lead_passes_on_when_a_daemon_leaves_or_hangs() -> Result<()> {
     let mut cluster = crate::run::with_locks(3)?;
@@ -82,8 +83,8 @@ fn the_lead_passes_on_when_a_daemon_leaves_or_hangs() -> Result<()> {
     Ok(())
 }
 
-/// One of two nodes keeps quorum alone as long as its quorum device votes, which the example does
-/// while a file exists.
+/// One of two nodes keeps quorum alone as long as its quorum device, an additional voter, votes for
+/// it, which the example does while a file exists.
 #[test]
 fn a_device_keeps_half_a_cluster_alive() -> Result<()> {
     let mut conf = Conf::new(2);
@@ -93,6 +94,7 @@ fn a_device_keeps_half_a_cluster_alive() -> Result<()> {
     fs::write(&file, "yes")?;
     let device = Program::compile(&cluster, "examples/quorum_device", Watched::No)?;
     let path = file.to_str().context("no name")?;
+    // The arguments are the file and the votes of the device.
     let running = device.start(cluster.node(1)?, &[path, "1"])?;
     cluster.wait_until("at three votes", BOUND, |cluster| {
         Ok(cluster.node(1)?.status()?.quorum.votes == 3)

@@ -2,7 +2,8 @@
 //! and with each documented error. The programs contain the assertions.
 //!
 //! There are three scenarios. `Watched` selects whether a scenario runs plainly, with sanitizers,
-//! or under valgrind.
+//! or under valgrind. `at_first` compiles a program, runs it on node 1 with the given arguments,
+//! and expects it to succeed.
 
 use super::*;
 
@@ -13,7 +14,8 @@ fn alone(watched: Watched) -> Result<()> {
         at_first(&cluster, watched, program, &[])?;
     }
 
-    // Locks are refused until the cluster's feature level is raised.
+    // Locks are refused until the cluster's feature level, the setting that enables newer features,
+    // is raised.
     at_first(&cluster, watched, "locks", &["below-the-level"])?;
     raise_level(&cluster)?;
     at_first(&cluster, watched, "locks", &[])
@@ -22,9 +24,11 @@ fn alone(watched: Watched) -> Result<()> {
 /// Runs the programs that need three nodes, one of which is killed halfway.
 fn with_others(watched: Watched) -> Result<()> {
     let mut cluster = formed(3)?;
+    // `queries` is told how many nodes are up, and the version of the configuration if it is not 1.
     at_first(&cluster, watched, "queries", &["3"])?;
     at_first(&cluster, watched, "events", &[])?;
 
+    // The program makes the daemons load a new version of the configuration.
     let next = Conf { version: 2, ..Conf::new(3) };
     for node in cluster.nodes() {
         node.configure(&next)?;
@@ -43,6 +47,7 @@ fn with_others(watched: Watched) -> Result<()> {
 /// Runs the programs that see their daemon end: at their own request, and finally by a crash.
 fn endings(watched: Watched) -> Result<()> {
     let mut cluster = formed(1)?;
+    // Each of these programs makes the daemon end, so it has to be started again.
     let cases: [(&str, &[&str]); 4] =
         [("shutdown", &[]), ("ending", &[]), ("ended", &["leave"]), ("ended", &["kill", "1"])];
     for (program, arguments) in cases {

@@ -10,8 +10,9 @@ use cman_client::{
 };
 use cman_e2e::{command::run, timeout::TIMEOUT};
 
-/// A starting node looks for the others for a part of the token timeout before it forms a view (a
-/// member list) alone. The long timeout keeps it in that state.
+/// A starting node looks for the others for a part of the token timeout (the time after which a
+/// silent node counts as dead) before it forms a view (a member list) alone. The long timeout keeps
+/// it in that state.
 #[test]
 fn queries_before_the_first_view_report_it() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(20_000))?;
@@ -44,6 +45,7 @@ fn disallowed_nodes_are_listed() -> Result<()> {
         Ok(nodes.iter().filter(|node| node.state == "disallowed").count() == 2)
     })?;
 
+    // The program checks that nodes 3 and 4 are listed as disallowed.
     program.succeeds(cluster.node(1)?, &["apart", "3", "4"], BOUND)?;
     Ok(())
 }
@@ -72,6 +74,7 @@ fn ports_of_a_new_member_are_unknown_at_first() -> Result<()> {
     cluster.wait_until("view of three", TIMEOUT, |cluster| {
         Ok(cluster.node(1)?.status()?.view.is_some_and(|view| view.members.len() == 3))
     })?;
+    // The program asks whether node 3 has bound port 21, and expects `EBUSY`.
     program.succeeds(cluster.node(1)?, &["behind", "3", "21"], BOUND)?;
     Ok(())
 }

@@ -19,6 +19,7 @@ fn expect_same_output(printed: &[String]) -> Result<()> {
     Ok(())
 }
 
+/// The arguments of `peers` are the number of nodes, and how many messages each one sends.
 #[test]
 fn messages_come_in_one_order_everywhere() -> Result<()> {
     expect_same_output(&on_all(&formed(3)?, "peers", &["3", "2000"])?)
@@ -27,7 +28,8 @@ fn messages_come_in_one_order_everywhere() -> Result<()> {
 #[test]
 fn messages_come_in_one_order_over_bad_paths() -> Result<()> {
     let mut cluster = formed(3)?;
-    cluster.lab_mut().loss_all(5.0)?;
+    let loss_percent = 5.0;
+    cluster.lab_mut().loss_all(loss_percent)?;
     expect_same_output(&on_all(&cluster, "peers", &["3", "500"])?)
 }
 
@@ -67,6 +69,7 @@ fn events_of_ports_reach_their_binders() -> Result<()> {
 #[test]
 fn all_nodes_pass_a_barrier_when_the_last_has_come() -> Result<()> {
     let mut cluster = formed(3)?;
+    // The program waits at the named barrier for three nodes, and prints the result, 0 for success.
     let printed = on_all(&cluster, "barriers", &["all", "3"])?;
     ensure!(printed.iter().all(|text| text == "registered\n0 \n"), "{printed:?}");
 

@@ -26,14 +26,15 @@ fn a_device_decides_about_each_ring() -> Result<()> {
         device.wait_for("quorum 1")?;
         devices.push(device);
     }
+    // Each node counts the votes of the two nodes, and one of its device.
     cluster.wait_until("with both devices", BOUND, |cluster| {
         let votes = |node| Ok::<_, anyhow::Error>(cluster.node(node)?.status()?.quorum.votes);
         Ok(votes(1)? == 3 && votes(2)? == 3)
     })?;
 
     cluster.lab_mut().partition(&[&[1], &[2]])?;
-    // Neither program is told of a loss of quorum before the new members. Then only node 2 loses
-    // it.
+    // Each program first learns that its ring has one member, without a loss of quorum before that.
+    // Only then does it print `quorum 1` on node 1, which keeps quorum, and `quorum 0` on node 2.
     for (device, quorum) in devices.iter_mut().zip(["quorum 1\n", "quorum 0\n"]) {
         let before = device.lines_up_to(|line| line.starts_with("members 1"))?;
         let after = device.lines_up_to(|line| line.starts_with("quorum"))?;
@@ -47,6 +48,8 @@ fn a_device_decides_about_each_ring() -> Result<()> {
     Ok(())
 }
 
+/// `extra_info.c` registers a device with the name in its first argument, and attaches the second
+/// as *extra information*. It prints the information of each node as `node N says ...`.
 #[test]
 fn all_nodes_see_the_devices_of_all() -> Result<()> {
     let cluster = formed(3)?;
@@ -72,7 +75,8 @@ fn all_nodes_see_the_devices_of_all() -> Result<()> {
         two.wait_for(&format!("device of {asked}: {device} {asked}"))?;
     }
     two.type_in("3\n")?;
-    // As with corosync, a node without a device shows the device of the node that is queried.
+    // As with corosync, the answer about node 3, which has no device, names the device of the
+    // asking node.
     two.wait_for("device of 3: disk, votes 2, flags 0, says \n")?;
 
     // When a program ends, its information is cleared.

@@ -3,8 +3,8 @@
 //!
 //! The client is `capi/libcorosync/tests/member.c`, which imitates `dlm_controld` and prints each
 //! event. A *ring* is corosync's word for a numbered list of members. In a line such as
-//! `group members 1/0 left 3/3 joined`, each entry is a node id and a reason: 1 for a join, 2 for a
-//! leave, and 3 for a lost node.
+//! `group members 1/0 left 3/3 joined`, each entry is a node id and a reason: 0 for none, 1 for a
+//! join, 2 for a leave, and 3 for a lost node.
 
 use super::{BOUND, formed};
 use anyhow::{Context, Result, ensure};
@@ -34,8 +34,8 @@ fn ring_of(line: &str) -> Option<u64> {
     line.split("ring ").nth(1)?.split(' ').next()?.parse().ok()
 }
 
-/// Reads a program's output until its groups and its quorum are in the same ring, compares it with
-/// the expected events, and returns the number of the ring.
+/// Reads a program's output until it prints `settled`, which means that its groups and its quorum
+/// are in the same ring, compares it with the expected events, and returns the number of the ring.
 fn expect_events(running: &mut Running, groups: &[&str], quorum: &[&str]) -> Result<u64> {
     let lines = running.lines_up_to(|line| line.starts_with("settled"))?;
     let (ring, seen) = by_descriptor(&lines)?;
@@ -43,7 +43,7 @@ fn expect_events(running: &mut Running, groups: &[&str], quorum: &[&str]) -> Res
     Ok(ring)
 }
 
-/// Three nodes with daemons of one kind.
+/// Three nodes that run either cman's daemon or corosync.
 pub(crate) trait Nodes {
     /// Starts the program of these tests at the daemon of a node.
     fn start_program(&self, program: &Program, node: usize) -> Result<Running>;
@@ -133,6 +133,7 @@ fn a_lock_manager_sees_members_come_and_go() -> Result<()> {
     let [mut one, two] = members_come_and_go(&mut cluster, &program)?;
     two.finish(BOUND)?;
 
+    // The program has node 3 killed, and gives "a test" as the reason, which all nodes must log.
     one.type_in("kill 3\n")?;
     one.wait_for("nodes ring")?;
     cluster.node_mut(3)?.wait_exit(BOUND)?;

@@ -25,6 +25,7 @@ fn mistakes_are_refused() -> Result<()> {
 fn calls_in_any_order_return_a_documented_result() -> Result<()> {
     let cluster = formed(1)?;
     let program = Program::compile_corosync(&cluster, "tests/sequences", Watched::Sanitized)?;
+    // The arguments are the first random seed and the number of seeds.
     program.succeeds(cluster.node(1)?, &["1", "100"], BOUND)?;
     let status = cluster.node(1)?.status()?;
     ensure!(status.view.is_some(), "the daemon is disturbed");
@@ -72,6 +73,7 @@ fn killed_programs_of_corosync_leave_nothing_behind() -> Result<()> {
     let program = Program::compile_corosync(&cluster, "tests/misuse", Watched::No)?;
     let before = count_resources(node)?;
 
+    // Each round kills the program a millisecond later in its life than the round before.
     for round in 0..40 {
         let running = program.start(node, &["churn"])?;
         sleep(Duration::from_millis(round));
@@ -89,7 +91,9 @@ fn killed_programs_of_corosync_leave_nothing_behind() -> Result<()> {
     same.map(drop).with_context(|| format!("descriptors, groups, files: {before:?}, then {now:?}"))
 }
 
-/// A node does not leave while the lock manager of the kernel needs it.
+/// A node does not leave while the kernel's lock manager has a *lockspace*, a set of locks, in use.
+/// The program joins the process group of a lockspace, and prints `refused` when its own request
+/// for a shutdown has failed.
 #[test]
 fn a_node_with_a_lockspace_stays() -> Result<()> {
     let mut cluster = formed(1)?;

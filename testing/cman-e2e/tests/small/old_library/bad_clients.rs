@@ -3,6 +3,9 @@
 //!
 //! The clients here send garbage, never read, or use up all connections. Some bind a *port*, which
 //! is a number under which cman delivers data messages to a client.
+//!
+//! `status` sends a command and returns the number in its answer: 0 if `BIND` has succeeded, and 1
+//! if `IS_ACTIVE` finds a working daemon.
 
 use super::*;
 use anyhow::ensure;
@@ -42,8 +45,8 @@ fn the_daemon_survives_garbage_and_half_messages() -> Result<()> {
             send_bytes(&random.bytes(size))?;
         }
 
-        // Every command number, with a random body, both complete and cut in half. Only the
-        // commands that would end the daemon are left out.
+        // Every command number (the highest is below 0x110), with a random body, both complete and
+        // cut in half. Only the commands that would end the daemon are left out.
         let ends_daemon = |number: u32| {
             matches!(
                 number | command::ADMIN_BIT,
@@ -117,6 +120,7 @@ fn only_the_client_that_does_not_read_is_disconnected() -> Result<()> {
 fn idle_clients_cannot_lock_out_administrators() -> Result<()> {
     /// More than the daemon accepts. Each of these clients counts as two connections.
     const SILENT: usize = 2100;
+    // The test itself needs a file descriptor for each client.
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
 
@@ -147,6 +151,7 @@ fn client_that_ignores_its_own_messages_is_disconnected() -> Result<()> {
     let mut client = OldClient::open(cluster.node(1)?, SocketKind::Client)?;
     ensure!(client.status(command::BIND, &ints(&[PORT]))? == 0);
 
+    // 1492 bytes are the longest payload.
     let data = [ints(&[ALL_NODES, PORT]), vec![7; 1492]].concat();
     let mut sent = 0;
     let end = loop {

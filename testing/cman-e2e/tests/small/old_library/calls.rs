@@ -54,7 +54,8 @@ fn queries_are_answered() -> Result<()> {
     let cluster = formed(2)?;
     let mut client = OldClient::open(cluster.node(1)?, SocketKind::Client)?;
 
-    // These queries are answered with a status alone. Port 0 is always bound.
+    // These queries are answered with a status alone. `listening` asks whether a client on a node
+    // has bound a message port. Port 0 is always bound, and there is no node 3.
     let listening = |port: u8, node: i32| [vec![port, 0, 0, 0], ints(&[node])].concat();
     let table = [
         (command::IS_QUORATE, vec![], 1),
@@ -91,7 +92,8 @@ fn queries_are_answered() -> Result<()> {
         );
     }
 
-    // Node 2 has one address, which is also in its record.
+    // Node 2 has one address, which is also in its record. The answer begins with the number of
+    // addresses, and the first one is at offset 16.
     let (status, addresses) = client.request(command::NODE_ADDRESSES, &ints(&[2]))?;
     ensure!((status, int(&addresses, 0)?, addresses.len()) == (0, 1, 144), "{addresses:?}");
     ensure!(addresses[16..32] == second[NODE_ADDRESS..NODE_ADDRESS + 16]);
@@ -100,6 +102,7 @@ fn queries_are_answered() -> Result<()> {
     let (status, version) = client.request(command::VERSION, &[])?;
     ensure!((status, version) == (0, ints(&[6, 2, 0, 1])));
 
+    // The record of the cluster has 24 bytes, and begins with its name.
     let (status, name) = client.request(command::CLUSTER, &[])?;
     ensure!((status, name.len()) == (0, 24) && !text(&name, 0)?.is_empty(), "{name:?}");
 
@@ -116,6 +119,7 @@ fn only_administrators_change_the_cluster() -> Result<()> {
     let mut cluster = formed(2)?;
     let mut admin = OldClient::open(cluster.node(1)?, SocketKind::Admin)?;
     let mut client = OldClient::open(cluster.node(1)?, SocketKind::Client)?;
+    // The body that registers a quorum device, which is an additional voter.
     let device =
         |votes: i32, name: &str| [ints(&[votes]), name.as_bytes().to_vec(), vec![0]].concat();
 
@@ -127,11 +131,12 @@ fn only_administrators_change_the_cluster() -> Result<()> {
         // Node 2 gets two votes.
         (command::SET_VOTES, ints(&[2, 2]), 0),
         (command::SET_VOTES, ints(&[UNKNOWN_NODE, 2]), ENOENT),
+        // The first three numbers must be the version of the protocol, 6.2.0.
         (command::SET_VERSION, ints(&[6, 2, 0, 1]), 0),
         (command::SET_VERSION, ints(&[5, 0, 0, 1]), EINVAL),
         (command::KILL, ints(&[UNKNOWN_NODE]), EINVAL),
         // A quorum device cannot have the name of a node, and there can be only one. It cannot be
-        // unregistered while it is available.
+        // unregistered while it is available, which a poll reports with 1, and revokes with 0.
         (command::REGISTER_DEVICE, device(1, "n2"), EALREADY),
         (command::REGISTER_DEVICE, device(1, "disk"), 0),
         (command::REGISTER_DEVICE, device(1, "other"), EBUSY),
@@ -139,6 +144,7 @@ fn only_administrators_change_the_cluster() -> Result<()> {
         (command::UNREGISTER_DEVICE, vec![], EBUSY),
         (command::POLL_DEVICE, ints(&[0]), 0),
         (command::UNREGISTER_DEVICE, vec![], 0),
+        // Node 2 is reported as fenced at the time 99, by the agent `apc`.
         (command::NODE_FENCED, fencing_record(2, 99, "apc"), 0),
         (command::NODE_FENCED, fencing_record(UNKNOWN_NODE, 99, "apc"), EINVAL),
         (command::SET_DEBUG_LOG, ints(&[8]), 0),

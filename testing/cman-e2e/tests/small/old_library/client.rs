@@ -166,6 +166,7 @@ impl OldClient {
         let field = |at| int(&header, at).map(i32::cast_unsigned);
         ensure!(field(0)? == MAGIC, "a message begins with {:#x}", field(0)?);
 
+        // The length is at offset 8, and includes the header. The command is at offset 12.
         let len =
             usize::try_from(field(8)?)?.checked_sub(HEADER_LEN).context("a length below 20")?;
         let mut body = vec![0; len];

@@ -77,6 +77,7 @@ fn data_goes_both_ways_and_ports_are_noticed() -> Result<()> {
     Ok(())
 }
 
+/// A `View` lists the members, the nodes that have left, and those that have joined.
 #[test]
 fn views_and_lost_nodes_are_reported() -> Result<()> {
     let mut cluster = formed(3)?;
@@ -87,6 +88,7 @@ fn views_and_lost_nodes_are_reported() -> Result<()> {
     );
     cluster.kill_together(&[3])?;
     client.wait_for(&Notice::View([vec![1, 2], vec![3], vec![]]))?;
+    // The argument 1 means that the node has quorum.
     client.wait_for(&Notice::Event { reason: reason::STATE_CHANGE, argument: 1 })?;
 
     // The client turns the notifications off while node 3 returns, and then on again.
@@ -180,6 +182,7 @@ fn sockets_are_there_while_the_daemon_answers() -> Result<()> {
 /// `/run`.
 #[test]
 fn the_daemon_of_the_machine_is_found_where_the_library_looks() -> Result<()> {
+    // Starts the daemon from its arguments, waits up to 25 s for the links, and stops it again.
     const SCRIPT: &str = "
         mount -t tmpfs none /run || exit
         \"$@\" &

@@ -60,11 +60,13 @@ fn each_line_of_the_manual_delivers() -> Result<()> {
 
     run(SETUP)?;
     let _servers = KillOnDrop(shell("exec python3 receivers.py").spawn()?);
+    // This process runs the alert command of the node.
     let _sender = KillOnDrop(shell("exec cman notify --alerts hooks").spawn()?);
     let inbox = home.join("inbox");
     cluster.wait_until("the servers listen", DELIVERY_TIMEOUT, |_| Ok(inbox.exists()))?;
 
     let lines: Vec<_> = MANUAL.lines().filter(|line| line.starts_with("cman alert set")).collect();
+    // One recipient for each example, in the order of the manual.
     let recipients = ["ops@example.org", "ntfy.example.org/alpha", "hooks.example.org/TOKEN"];
     ensure!(lines.len() == recipients.len());
     for (line, recipient) in lines.into_iter().zip(recipients) {

@@ -33,7 +33,8 @@ struct Ctdbd {
     namespace: String,
 }
 
-/// Kills all processes of its node, because its children leave the process group.
+/// Kills all processes in the node's network namespace, because the children of `ctdbd` leave its
+/// process group.
 impl Drop for Ctdbd {
     fn drop(&mut self) {
         let listed = run("ip", &["netns", "pids", &self.namespace]).unwrap_or_default();
@@ -115,6 +116,7 @@ fn leader_of(cluster: &Cluster, nodes: &[usize]) -> Result<usize> {
     Ok(leader)
 }
 
+/// Returns the two other nodes.
 fn without(node: usize) -> Vec<usize> {
     (1..=3).filter(|other| *other != node).collect()
 }
@@ -136,7 +138,7 @@ fn the_leader_of_ctdb_follows_the_lock() -> Result<()> {
 
     cluster.lab_mut().heal()?;
     cluster.wait_formed(&[1, 2, 3], BOUND)?;
-    // A request that comes too early has no effect, although the next status may show no ban. Only
+    // An `unban` that comes too early has no effect, although the next status may show no ban. Only
     // the end of the recovery proves that the ban is over.
     cluster.wait_until("the former leader is not banned", BOUND, |cluster| {
         succeeds(command(cluster, first, "ctdb")?.arg("unban"))?;

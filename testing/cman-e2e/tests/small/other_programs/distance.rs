@@ -30,7 +30,8 @@ fn each_change_warns_of_a_token_that_is_too_short() -> Result<()> {
         anyhow::Ok(printed(&bounded(cman.args(arguments), BOUND)?))
     };
 
-    // Both `config apply` and `config edit` shorten the timeout from 3 s to 1 s.
+    // Both `config apply` and `config edit` shorten the timeout from 3 s to 1 s. The dry run is
+    // repeated, because it can warn only once the daemon has measured a round trip.
     let shorter = cluster.lab().directory().join("shorter.conf");
     fs::write(&shorter, conf.token(1000).to_xml())?;
     let dry_run = ["config", "apply", "--dry-run", &shorter.display().to_string()];

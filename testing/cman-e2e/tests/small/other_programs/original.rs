@@ -20,12 +20,14 @@ fn run_with_corosync(cluster: &Cluster, program: &str, arguments: &[&str]) -> Re
     let mut original = Corosync::new(1)?;
     original.start(1)?;
     cluster.wait_until("in a cluster of corosync", BOUND, |_| {
+        // Whether node 1 has reported itself as the only member, at any time.
         Ok(original.when(1, &[1], 0).is_some())
     })?;
 
     let run = || anyhow::Ok(original.client(1, program.path())?.args(arguments).output()?);
     let mut output = run()?;
-    // On a busy machine corosync may be late, and this is no test of corosync.
+    // On a busy machine corosync may answer too late for the program. Its speed is not what is
+    // tested, so a failed run is repeated up to twice.
     for _ in 0..2 {
         if !output.status.success() {
             output = run()?;

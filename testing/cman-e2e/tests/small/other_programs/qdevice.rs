@@ -4,6 +4,8 @@
 //! its votes. On each node, `corosync-qdevice` talks to the server and reports the result to the
 //! daemon. With the algorithm `ffsplit` the device has one vote. With `lms` (last man standing) it
 //! has one vote less than the cluster has nodes.
+//!
+//! The *token* timeout is how long a member may be silent before it counts as dead.
 
 use super::BOUND;
 use anyhow::{Context, Result, ensure};
@@ -108,11 +110,12 @@ fn one_of_two_nodes_goes_on_without_a_pause() -> Result<()> {
         Ok(alarms(cluster, 2)?.contains("does not count yet"))
     })?;
     wait_for_votes(&cluster, &[1, 2], 3)?;
-    let left = alarms(&cluster, 2)?;
-    ensure!(!left.contains("quorum device"), "the vote counts: {left}");
+    let remaining = alarms(&cluster, 2)?;
+    ensure!(!remaining.contains("quorum device"), "the vote counts: {remaining}");
 
     // Node 2 loses power. It is cut off first, because a machine without power closes no
     // connections, so that the server notices the loss late. Node 1 must keep quorum throughout.
+    // Machine 3 is the server.
     cluster.lab_mut().partition(&[&[1, 3], &[2]])?;
     cluster.kill_together(&[2])?;
     drop(second);
@@ -158,6 +161,7 @@ fn takeover_by_qdevice() -> Result<Duration> {
 #[test]
 fn a_witness_is_faster() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
+    // Measure how long node 1 takes to continue alone after node 2 has lost power.
     let (_, witness) = fixture.survive(&[&[1]], |fixture| fixture.power_off(2))?;
     drop(fixture);
 
@@ -180,7 +184,7 @@ fn the_device_waits_for_the_first_view_of_a_long_token() -> Result<()> {
 
 /// The setting `quorum_dev_poll`, which is the time for which a report of the device is valid. It
 /// is much longer than a token timeout of a second, so a device notices the loss of its server only
-/// well after the node's lease has ended.
+/// well after the node's lease, its permission to act for a limited time, has ended.
 const PERIOD: Duration = Duration::from_secs(4);
 
 /// Starts the server, the nodes and their devices, and waits until all nodes count `votes`. Returns
@@ -231,11 +235,13 @@ fn expect_isolated_node_keeps_quorum(nodes: usize, algorithm: &str, votes: u32) 
 
 #[test]
 fn one_of_two_parts_has_quorum() -> Result<()> {
+    // Three nodes, and a device with two votes.
     expect_isolated_node_keeps_quorum(3, "lms", 5)
 }
 
 #[test]
 fn a_node_whose_cable_is_pulled_stops_first() -> Result<()> {
+    // Two nodes, and a device with one vote. Node 1 is the one that is cut off from everything.
     expect_isolated_node_keeps_quorum(2, "ffsplit", 3)
 }
 

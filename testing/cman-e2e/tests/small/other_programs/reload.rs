@@ -23,8 +23,8 @@ fn change(cluster: &Cluster, old: &str, new: &str) -> Result<Output> {
     Ok(on_cman(cluster, "corosync-cfgtool")?.arg("-R").output()?)
 }
 
-/// Returns why the last reload has failed. Later releases of `corosync-cfgtool -R` read this key,
-/// and fail if it exists.
+/// Returns why the last reload has failed, from corosync's map of keys and values. Later releases
+/// of `corosync-cfgtool -R` read this entry, and fail if it exists.
 fn reload_error(cluster: &Cluster) -> Result<String> {
     let key = ["-g", "config.reload_error_message"];
     Ok(printed(&on_cman(cluster, "corosync-cmapctl")?.args(key).output()?))
@@ -89,7 +89,8 @@ fn restart(cluster: &mut Cluster, number: usize) -> Result<()> {
 #[test]
 fn a_key_of_a_tool_comes_into_force() -> Result<()> {
     let mut cluster = pair()?;
-    // A playbook sends the same file at each run.
+    // A playbook sends the same file at each run, so sending it again must work too. A key of
+    // corosync consists of raw bytes.
     for _ in 0..2 {
         let sent = send_key(&cluster, &[0x80; 160])?;
         ensure!(sent.status.success(), "{}", printed(&sent));
@@ -97,6 +98,7 @@ fn a_key_of_a_tool_comes_into_force() -> Result<()> {
         // The daemon rewrites the file in its own format, with the first 32 bytes as the key.
         let in_force = fs::read_to_string(cluster.node(1)?.keyfile())?;
         ensure!(in_force.starts_with(&format!("cman-key-1 {} ", "80".repeat(32))), "{in_force}");
+        // The restart shows that the key file of node 2 fits the key in use.
         restart(&mut cluster, 2)?;
     }
     Ok(())

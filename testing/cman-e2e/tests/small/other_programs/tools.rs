@@ -62,6 +62,7 @@ fn tools_print_the_same() -> Result<()> {
     let mut original = Corosync::new(1)?;
     original.start(1)?;
     cluster.wait_until("in a cluster of corosync", BOUND, |_| {
+        // Whether node 1 has reported itself as the only member, at any time.
         Ok(original.when(1, &[1], 0).is_some())
     })?;
 
@@ -90,7 +91,8 @@ const RESTARTS: usize = 6;
 fn a_node_whose_rejoin_is_delayed_shows_itself() -> Result<()> {
     let mut cluster = formed(3)?;
 
-    // This builds the libraries, which takes too long to do after the restarts.
+    // `on_cman` builds the libraries. After the restarts, that would outlast the delay of the
+    // rejoin.
     let mut tool = on_cman(&cluster, "corosync-quorumtool")?;
     for restart in 1..=RESTARTS {
         if restart > 1 {

@@ -4,11 +4,15 @@
 //! It must also be able to end all processes of the command. It tracks them in a control group, or
 //! else in a PID namespace, whose first process is `cman-supervisor`. The test nodes have no
 //! control groups. `--linger` is how long processes may go on after the command itself has exited.
+//!
+//! `run(cluster, node, options, script)` prepares `cman run OPTIONS -- sh -c SCRIPT`, where the
+//! options begin with the name of the lock. The last argument of `ends_with` is the expected exit
+//! status.
 
 use super::{Background, LOST, cman, ends_with, run, succeeds, with_locks};
 use anyhow::{Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, printed},
+    attempt::{EXIT_ERROR, expect_words, printed},
     cluster::Cluster,
 };
 use rustix::process::Signal;
@@ -28,6 +32,8 @@ pub(super) fn script(cluster: &Cluster, text: &str) -> Result<Command> {
 #[test]
 fn the_exit_status_follows_the_conventions_of_a_shell() -> Result<()> {
     let cluster = with_locks(1)?;
+    // A shell reports 128 plus the number of a fatal signal, 127 for a missing program, and 126 for
+    // a file that is not executable.
     ensure!(printed(&ends_with(&mut run(&cluster, 1, "job", "exit 7")?, 7)?).trim().is_empty());
     ends_with(&mut run(&cluster, 1, "job", "kill -TERM $$")?, 143)?;
     let missing = ends_with(&mut cman(&cluster, 1, "run job -- no-such-program")?, 127)?;
@@ -38,6 +44,8 @@ fn the_exit_status_follows_the_conventions_of_a_shell() -> Result<()> {
 #[test]
 fn input_arguments_descriptors_and_ignored_signals_reach_the_command() -> Result<()> {
     let cluster = with_locks(1)?;
+    // The command copies its input, prints its arguments to the inherited descriptor 3, and sends
+    // itself a SIGHUP, which it survives only if that is still ignored.
     let text = r#"trap '' HUP; echo in | cman run job -- sh -c '
         cat; printf "[%s]" "$@" >&3; kill -HUP $$' sh '' 'a b' --json 3>&1"#;
     let output = succeeds(&mut script(&cluster, text)?)?;
@@ -52,7 +60,9 @@ fn input_arguments_descriptors_and_ignored_signals_reach_the_command() -> Result
 #[test]
 fn in_a_namespace_the_command_has_its_own_proc_and_shares_other_mounts() -> Result<()> {
     let cluster = with_locks(1)?;
-    // The script has a mount namespace of its own, whose mounts are shared as under systemd.
+    // The script has a mount namespace of its own, whose mounts are shared as under systemd. The
+    // command prints the names of process 1 and of itself from its own `/proc`, and mounts a tmpfs.
+    // Afterwards the script must still have its own `/proc`, and must see that tmpfs.
     let text = r#"mount --make-rprivate / && mount --make-rshared / && mkdir mounted &&
         cman run job --namespace -- \
             sh -c 'cat /proc/1/comm /proc/$$/comm; mount -t tmpfs none mounted' &&
@@ -81,18 +91,20 @@ fn a_namespace_is_explained_as_a_fallback_and_required_as_an_option() -> Result<
     expect_words(&fallback, &["No control group", "cman-supervisor"])?;
 
     let text = "setpriv --bounding-set -sys_admin cman run job --namespace -- true";
-    let refused = printed(&ends_with(&mut script(&cluster, text)?, 1)?);
+    let refused = printed(&ends_with(&mut script(&cluster, text)?, EXIT_ERROR)?);
     expect_words(&refused, &["Cannot create a PID namespace"])
 }
 
 #[test]
 fn work_in_the_background_finishes_under_the_lock_or_is_reported() -> Result<()> {
     let cluster = with_locks(1)?;
+    // The command exits at once. A second later, its background process finds the lock still held.
     let text = "cman run job -- sh -c '(sleep 1; cman lock list) & exit 3'";
     let finished = ends_with(&mut script(&cluster, text)?, 3)?;
     ensure!(finished.stderr.is_empty(), "{}", printed(&finished));
     expect_words(&printed(&finished), &["holds"])?;
 
+    // A process that outlasts `--linger` is killed.
     let killed = ends_with(&mut run(&cluster, 1, "job --linger 1", "sleep 120 &")?, 0)?;
     expect_words(&printed(&killed), &["were killed: sleep (", "--linger"])
 }
@@ -115,6 +127,7 @@ fn a_signal_ends_the_wait_for_work_in_the_background() -> Result<()> {
 #[test]
 fn it_runs_with_another_boot_id_than_the_daemon_and_without_one() -> Result<()> {
     let cluster = with_locks(1)?;
+    // The first `cman run` sees a random boot id, and the second an empty directory.
     let text = "random=/proc/sys/kernel/random; cat $random/uuid > other &&
         mount --bind other $random/boot_id && cman run job --no-namespace -- true &&
         mount -t tmpfs none $random && cman run job --no-namespace -- true";
@@ -128,6 +141,7 @@ fn it_can_be_the_first_process_of_a_container() -> Result<()> {
         sh -c 'trap "exit 9" TERM; echo holds; sleep 120 & wait'"#;
     let mut container = Background::start(&cluster, script(&cluster, text)?)?;
     container.wait_for(&cluster, "holds")?;
+    // The child of `unshare` is `cman run` itself, as process 1. It must forward the signal.
     rustix::process::kill_process(container.supervisor()?, Signal::TERM)?;
     container.ends_with(&cluster, 9)
 }
@@ -165,5 +179,9 @@ fn a_command_that_is_ended_can_clean_up_and_its_success_does_not_count() -> Resu
     holder.ends_with(&cluster, LOST)?;
     expect_words(&holder.output(), &["cleaned"])?;
 
-    expect_words(&printed(&ends_with(&mut run(&cluster, 1, "job", "true")?, 1)?), &["not running"])
+    // Without a daemon, a new `cman run` fails.
+    expect_words(
+        &printed(&ends_with(&mut run(&cluster, 1, "job", "true")?, EXIT_ERROR)?),
+        &["not running"],
+    )
 }

@@ -33,6 +33,7 @@ impl Caller {
     /// Creates a group below that of this process. Returns `None` if the hierarchy does not exist,
     /// or does not allow that.
     fn create(hierarchy: &'static str, cluster: &Cluster) -> Option<Self> {
+        // In `/proc/self/cgroup`, the path of our own group follows this text.
         let key = if hierarchy.ends_with("systemd") { ":name=systemd:/" } else { "0::/" };
         let listed = fs::read_to_string("/proc/self/cgroup").ok()?;
         let own =
@@ -46,6 +47,7 @@ impl Caller {
     /// Returns a command for `cman run` on node 1 in this group. It sees only this hierarchy,
     /// mounted at `/sys/fs/cgroup`.
     fn run(&self, cluster: &Cluster, script: &str) -> Result<Command> {
+        // The arguments are the hierarchy ($0), the group, the `cman` program and the script.
         let enter = r#"echo $$ > "$1/cgroup.procs"; mount --bind "$0" /sys/fs/cgroup
             exec "$2" run job -- sh -c "$3""#;
         let node = cluster.node(1)?;
@@ -91,9 +93,9 @@ fn in_each_hierarchy(test: impl Fn(&Cluster, &Caller) -> Result<()>) -> Result<(
     Ok(())
 }
 
-/// Starts a job that resists being ended, and causes the fault. When the next holder gets the
-/// cluster's lock, the job's file lock must be free, which proves that all its processes have
-/// ended.
+/// Starts a job that resists being ended, and whose processes share a lock on the file `witness`.
+/// Then causes the fault. When the next holder gets the cluster's lock, the job's file lock must be
+/// free, which proves that all its processes have ended.
 fn expect_job_ends_after(
     fault: impl Fn(&Cluster, &Caller, &Background) -> Result<()>,
 ) -> Result<()> {
@@ -174,6 +176,7 @@ fn a_killed_sentinel_is_replaced() -> Result<()> {
 #[test]
 fn processes_that_have_left_the_group_end_too() -> Result<()> {
     expect_job_ends_after(|_, caller, holder| {
+        // Move the processes of the job out of its group, and then kill `cman run`.
         let mut entries = fs::read_dir(&caller.group)?.flatten().map(|entry| entry.path());
         let job = entries.find(|path| path.is_dir()).context("the job has no group")?;
         for pid in fs::read_to_string(job.join("cgroup.procs"))?.lines() {

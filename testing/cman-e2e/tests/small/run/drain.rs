@@ -9,7 +9,7 @@ use super::{
     with_locks,
 };
 use anyhow::{Result, ensure};
-use cman_e2e::attempt::{expect_words, printed};
+use cman_e2e::attempt::{EXIT_TIMED_OUT, expect_words, printed};
 
 #[test]
 fn a_drain_waits_for_a_job_and_lets_it_take_further_locks() -> Result<()> {
@@ -18,8 +18,10 @@ fn a_drain_waits_for_a_job_and_lets_it_take_further_locks() -> Result<()> {
     let mut job = Background::start(&cluster, script(&cluster, text)?)?;
     job.wait_for(&cluster, "holds")?;
 
-    let late = ends_with(&mut cman(&cluster, 2, "node drain n1 --timeout 1")?, 2)?;
-    expect_words(&printed(&late), &["still running on n1: backup (sh, process"])?;
+    // The drain cannot finish while the job runs.
+    let timed_out =
+        ends_with(&mut cman(&cluster, 2, "node drain n1 --timeout 1")?, EXIT_TIMED_OUT)?;
+    expect_words(&printed(&timed_out), &["still running on n1: backup (sh, process"])?;
     let mut drain = Background::start(&cluster, cman(&cluster, 2, "node drain n1")?)?;
     drain.wait_for(&cluster, "Waiting for the jobs on n1: backup")?;
 
@@ -44,7 +46,8 @@ fn a_drained_node_starts_neither_new_nor_waiting_jobs() -> Result<()> {
     wait_for_requests(&cluster, 4)?;
 
     succeeds(&mut cman(&cluster, 1, "node drain n1")?)?;
-    // One waiter gets its lock right after the drain, and the other one never.
+    // Closing its input ends the job `short`, so one lock becomes free, while the other stays
+    // taken. Neither waiter may run, and nor may a new job.
     drop(short.child.stdin.take());
     for mut job in waiters.into_iter().chain([start(1, "new --try")?]) {
         job.ends_with(&cluster, NOT_OBTAINED)?;
@@ -52,11 +55,14 @@ fn a_drained_node_starts_neither_new_nor_waiting_jobs() -> Result<()> {
         ensure!(!job.output().contains("ran"), "{}", job.output());
     }
 
+    // n2 is not affected, and n1 runs jobs again after `node resume`.
     succeeds(&mut run(&cluster, 2, "new --try", "true")?)?;
     succeeds(&mut cman(&cluster, 1, "node resume n1")?)?;
     succeeds(&mut run(&cluster, 1, "new", "true")?).map(drop)
 }
 
+/// Three locks are held on n1: the one that Samba's CTDB keeps for as long as it leads, one that
+/// `--hold-for` keeps after its job has ended, and that of the job which runs the drain.
 #[test]
 fn a_drain_does_not_wait_for_ctdb_an_ended_job_or_its_own_job() -> Result<()> {
     let cluster = with_locks(1)?;

@@ -24,7 +24,8 @@ pub(super) const STUBBORN: &str = r#"
     echo "token $CMAN_LOCK_TOKEN started"
     sleep 120"#;
 
-/// Returns the fencing token that a job has printed. It must be greater for each new holder.
+/// Returns the *fencing token* that a job has printed, a number that comes with the lock. It must
+/// be greater for each new holder.
 fn token(holder: &Background) -> Result<u64> {
     let output = holder.output();
     let (_, rest) = output.split_once("token ").context("no token")?;
@@ -32,7 +33,8 @@ fn token(holder: &Background) -> Result<u64> {
 }
 
 /// Lets node 1 run a job while node 2 waits for the lock, and causes the fault. The job of node 2
-/// must then start without an overlap. Returns the cluster, and the `cman run` of node 1.
+/// must then start without an overlap. `options` are the name of the lock and any options of `cman
+/// run`. Returns the cluster, and the `cman run` of node 1.
 fn expect_lock_passes_on(
     options: &str,
     fault: impl FnOnce(&mut Cluster, &Background) -> Result<()>,
@@ -58,7 +60,8 @@ fn expect_loss_reported(words: &str, fault: impl FnOnce(&mut Cluster) -> Result<
     expect_words(&first.output(), &[words])
 }
 
-/// Checks that the lock passes on, and that the first `cman run` has died of SIGKILL.
+/// Checks that the lock passes on, and that the first `cman run` has died of SIGKILL. A frozen one
+/// is killed by a timer.
 fn expect_keeper_killed(
     options: &str,
     fault: impl FnOnce(&Cluster, &Background) -> Result<()>,
@@ -159,6 +162,7 @@ fn a_frozen_waiter_does_not_keep_the_lock() -> Result<()> {
     let frozen = Background::start(&cluster, run(&cluster, 2, "job", "echo ran")?)?;
     wait_for_requests(&cluster, 2)?;
 
+    // The holder ends while the next waiter is frozen. A later request must still get the lock.
     frozen.signal(Signal::STOP)?;
     holder.type_in("\n")?;
     succeeds(&mut run(&cluster, 1, "job", "true")?)?;

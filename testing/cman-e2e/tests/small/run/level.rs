@@ -6,10 +6,12 @@
 use super::{Background, NOT_OBTAINED, cman, ends_with, formed, run, succeeds};
 use anyhow::{Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, printed},
+    attempt::{EXIT_ERROR, expect_words, printed},
     timeout::TIMEOUT,
 };
 
+/// With `--try`, a job does not wait for its lock. The winner keeps the lock for 8 s, so that a
+/// slower node cannot get it afterwards.
 #[test]
 fn three_nodes_raise_the_level_at_once_and_one_runs_the_job() -> Result<()> {
     let cluster = formed(3)?;
@@ -39,12 +41,12 @@ fn an_absent_node_is_named_and_nothing_changes() -> Result<()> {
 
     for mut command in [run(&cluster, 1, "job", "echo ran")?, cman(&cluster, 1, "config level 2")?]
     {
-        let output = ends_with(&mut command, 1)?;
+        let output = ends_with(&mut command, EXIT_ERROR)?;
         ensure!(output.stdout.is_empty(), "{}", printed(&output));
         expect_words(&printed(&output), &["feature level 2", "n3"])?;
     }
 
     ensure!(succeeds(&mut cman(&cluster, 1, "config level")?)? == "1\n");
     ensure!(cluster.node(2)?.status()?.config_version == 1);
-    ends_with(&mut cman(&cluster, 1, "config level 999")?, 1).map(drop)
+    ends_with(&mut cman(&cluster, 1, "config level 999")?, EXIT_ERROR).map(drop)
 }

@@ -5,7 +5,10 @@
 
 use super::{Background, cman, command::script, ends_with, wait_for_requests, with_locks};
 use anyhow::{Result, ensure};
-use cman_e2e::{attempt::printed, timeout::TIMEOUT};
+use cman_e2e::{
+    attempt::{EXIT_ERROR, printed},
+    timeout::TIMEOUT,
+};
 use rustix::process::Signal;
 
 // The answers of the helper.
@@ -17,7 +20,7 @@ const ERROR: &[u8] = b"3";
 fn it_answers_with_one_character_and_ends_with_its_parent_or_its_lock() -> Result<()> {
     let mut cluster = with_locks(3)?;
     let failed_attempt_on_n2 = |cluster: &_| -> Result<_> {
-        Ok(ends_with(&mut cman(cluster, 2, "lock ctdb")?, 1)?.stdout)
+        Ok(ends_with(&mut cman(cluster, 2, "lock ctdb")?, EXIT_ERROR)?.stdout)
     };
 
     // A second helper finds the lock busy. The first releases it when its parent dies.
@@ -38,7 +41,7 @@ fn it_answers_with_one_character_and_ends_with_its_parent_or_its_lock() -> Resul
     let mut holder = Background::start(&cluster, cman(&cluster, 2, "lock ctdb")?)?;
     holder.wait_for(&cluster, HELD)?;
     cluster.node_mut(2)?.kill_daemon()?;
-    holder.ends_with(&cluster, 1)?;
+    holder.ends_with(&cluster, EXIT_ERROR)?;
     ensure!(failed_attempt_on_n2(&cluster)? == ERROR);
 
     // On a node without quorum, the lock counts as busy.
@@ -46,7 +49,7 @@ fn it_answers_with_one_character_and_ends_with_its_parent_or_its_lock() -> Resul
     cluster.wait_until("n1 has no quorum", TIMEOUT, |cluster| {
         Ok(!cluster.node(1)?.status()?.quorum.quorate)
     })?;
-    let alone = ends_with(&mut cman(&cluster, 1, "lock ctdb")?, 1)?;
+    let alone = ends_with(&mut cman(&cluster, 1, "lock ctdb")?, EXIT_ERROR)?;
     ensure!(alone.stdout == BUSY && printed(&alone).contains("no quorum"), "{}", printed(&alone));
     Ok(())
 }

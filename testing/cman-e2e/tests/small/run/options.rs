@@ -7,7 +7,7 @@ use super::{
 };
 use anyhow::{Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, printed},
+    attempt::{EXIT_ERROR, expect_words, printed},
     timeout::TIMEOUT,
 };
 use rustix::process::Signal;
@@ -67,6 +67,7 @@ fn a_short_job_keeps_its_lock_for_the_given_time() -> Result<()> {
 #[test]
 fn the_list_has_the_holder_and_then_the_waiters() -> Result<()> {
     let mut cluster = with_locks(3)?;
+    // `CMAN_LOCK_TOKEN` is the fencing token, the number that identifies this grant of the lock.
     let holds = "echo holds $CMAN_LOCK_TOKEN; read secret";
     let holder = Background::start(&cluster, run(&cluster, 2, "größe", holds)?)?;
     holder.wait_for(&cluster, "\n")?;
@@ -91,6 +92,7 @@ fn the_list_has_the_holder_and_then_the_waiters() -> Result<()> {
         &["Lock   Node  State  Token", "größe  n2    holds", "größe  n3    waits"],
     )?;
 
+    // A waiter gives up when its daemon stops.
     cluster.node_mut(3)?.stop(TIMEOUT)?;
     waiter.ends_with(&cluster, NOT_OBTAINED)?;
     expect_words(&waiter.output(), &["the cluster daemon has stopped"])
@@ -99,6 +101,7 @@ fn the_list_has_the_holder_and_then_the_waiters() -> Result<()> {
 #[test]
 fn invalid_arguments_are_refused() -> Result<()> {
     let cluster = with_locks(1)?;
+    // The name of a lock may have 128 bytes.
     let long = "x".repeat(129);
     for (options, words) in [
         ("service/web", "belong to services"),
@@ -106,7 +109,13 @@ fn invalid_arguments_are_refused() -> Result<()> {
         ("job --try --timeout 1", "cannot be used with"),
         ("job --hold-for soon", "expected seconds"),
     ] {
-        expect_words(&printed(&ends_with(&mut run(&cluster, 1, options, "true")?, 1)?), &[words])?;
+        expect_words(
+            &printed(&ends_with(&mut run(&cluster, 1, options, "true")?, EXIT_ERROR)?),
+            &[words],
+        )?;
     }
-    expect_words(&printed(&ends_with(&mut cman(&cluster, 1, "run job")?, 1)?), &["-- <COMMAND>"])
+    expect_words(
+        &printed(&ends_with(&mut cman(&cluster, 1, "run job")?, EXIT_ERROR)?),
+        &["-- <COMMAND>"],
+    )
 }

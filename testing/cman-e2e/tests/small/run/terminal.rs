@@ -26,6 +26,7 @@ fn shell(cluster: &Cluster) -> Result<Background> {
 fn the_command_reads_the_terminal_survives_ctrl_z_and_ends_by_ctrl_c() -> Result<()> {
     let cluster = with_locks(1)?;
     let mut shell = shell(&cluster)?;
+    // The job prints `holds`, repeats one line of input twice, and then sleeps.
     let job = r#"sh -c 'echo "$0"s; read x < /dev/tty; echo "$x$x"; exec sleep 120' hold"#;
     shell.type_in(&format!("for round in 1 2; do cman run job -- {job}; done\n"))?;
     shell.wait_for(&cluster, "holds")?;
@@ -36,7 +37,7 @@ fn the_command_reads_the_terminal_survives_ctrl_z_and_ends_by_ctrl_c() -> Result
     shell.type_in("mur\n")?;
     shell.wait_for(&cluster, "murmur")?;
 
-    // Ctrl-C also ends the shell's loop, so there is no second round.
+    // Ctrl-C also ends the shell's loop, so there is no second round. Status 130 stands for SIGINT.
     shell.type_in(CTRL_C)?;
     wait_for_requests(&cluster, 0)?;
     shell.type_in("echo \"round $round status $?\"\n")?;

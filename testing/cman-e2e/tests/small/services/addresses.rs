@@ -3,10 +3,17 @@
 //! The *keeper*, `cman-services`, adds the addresses on the node that holds the service. It may
 //! also add routes and routing rules, and must leave none behind. n1 and n2 run the services, and
 //! n3 is their client.
+//!
+//! `fixture.done(node, line)` runs a `cman` command that must succeed, and `fixture.ip(node, line)`
+//! runs `ip`. Node N has 10.77.0.N and fd77::N on `eth0`, and with `add_networks(2)` also 10.78.0.N
+//! on `eth1`.
 
 use super::{ServiceCluster, V4, V6};
 use anyhow::{Result, ensure};
-use cman_e2e::{attempt::expect_words, timeout::TIMEOUT};
+use cman_e2e::{
+    attempt::{EXIT_ERROR, expect_words},
+    timeout::TIMEOUT,
+};
 use rustix::process::Signal;
 use std::{
     net::{SocketAddr, TcpListener, TcpStream},
@@ -38,13 +45,15 @@ fn routing(fixture: &ServiceCluster, node: usize) -> Result<Vec<String>> {
     Ok(lines.map(|line| line.replace("linkdown ", "")).collect())
 }
 
-/// Covers KP-02, KP-09 and KP-19.
+/// All addresses of a service are reachable on its node, and the routing of a node is as before
+/// once the service has left it (KP-02, KP-09 and KP-19).
 #[test]
 fn addresses_of_several_networks_move_together_and_leave_nothing() -> Result<()> {
     let mut fixture = ServiceCluster::new()?;
     fixture.cluster.lab_mut().add_networks(2)?;
     fixture.ip(3, "address add 10.88.0.3/24 dev eth1")?;
     fixture.ip(3, "address add fd88::3/64 dev eth1 nodad")?;
+    // n1 already reaches the foreign subnet through a gateway.
     fixture.ip(1, "route add 10.88.0.0/16 via 10.77.0.254")?;
     let before = [routing(&fixture, 1)?, routing(&fixture, 2)?];
 
@@ -62,7 +71,8 @@ fn addresses_of_several_networks_move_together_and_leave_nothing() -> Result<()>
     ensure!(routing(&fixture, 1)? == before[0], "{:#?}", routing(&fixture, 1));
 
     // A network manager deletes the rules and addresses that it does not know, and then adds the
-    // node's own address again. The keeper must repair the rest.
+    // node's own address again. The keeper must repair the rest. n1 is drained, so that the service
+    // cannot move there instead.
     fixture.done(3, "node drain n1")?;
     fixture.ip(2, "rule flush priority 32765")?;
     fixture.ip(2, "-4 address flush dev eth1")?;
@@ -74,7 +84,7 @@ fn addresses_of_several_networks_move_together_and_leave_nothing() -> Result<()>
     fixture.cluster.wait_until("the address of the node is the source", TIMEOUT, is_own)?;
     expect_served_by(&fixture, 2)?;
 
-    // The successor of a killed keeper removes what that one has left.
+    // The keeper of n2 is killed, and the next keeper there removes what it has left.
     fixture.done(3, "node resume n1")?;
     fixture.wait_for_list(3, r#""standby":["n1"]"#)?;
     fixture.signal_keeper(2, Signal::KILL)?;
@@ -83,6 +93,7 @@ fn addresses_of_several_networks_move_together_and_leave_nothing() -> Result<()>
     fixture.wait_for_list(3, r#""standby":["n2"]"#)?;
     ensure!(routing(&fixture, 2)? == before[1], "{:#?}", routing(&fixture, 2));
 
+    // The failure of one interface moves all addresses.
     fixture.ip(1, "link set eth1 down")?;
     expect_served_by(&fixture, 2)
 }
@@ -113,6 +124,7 @@ fn expect_sources(fixture: &ServiceCluster, node: usize, v4: &str, v6: &str) -> 
 #[test]
 fn an_address_is_the_source_and_the_routes_of_the_node_outlast_it() -> Result<()> {
     let fixture = ServiceCluster::new()?;
+    // n3 is the gateway of n1 and n2, and also plays a host behind that gateway.
     fixture.ip(3, "address add 10.99.0.3/32 dev lo")?;
     fixture.ip(3, "address add fd99::3/128 dev lo")?;
     for node in [1, 2] {
@@ -122,8 +134,11 @@ fn an_address_is_the_source_and_the_routes_of_the_node_outlast_it() -> Result<()
     let before = [routing(&fixture, 1)?, routing(&fixture, 2)?];
 
     // Pacemaker's agent for the same purpose is refused, with a pointer to the option.
-    let refusal =
-        fixture.cman(3, &format!("service add web --agent IPsrcaddr~ipaddress={V4}"), 1)?;
+    let refusal = fixture.cman(
+        3,
+        &format!("service add web --agent IPsrcaddr~ipaddress={V4}"),
+        EXIT_ERROR,
+    )?;
     expect_words(&refusal, &["`--address-source`"])?;
 
     let addresses = format!("--address {V4}/255.255.255.0 --address [{V6}]/64");
@@ -161,6 +176,7 @@ fn an_address_is_the_source_and_the_routes_of_the_node_outlast_it() -> Result<()
 fn the_new_holder_of_a_gateway_address_is_still_a_router() -> Result<()> {
     let fixture = ServiceCluster::new()?;
     let forwarding = "/proc/sys/net/ipv6/conf/eth0/forwarding";
+    // Only n2 forwards packets.
     fixture.cluster.lab().within(2, || Ok(std::fs::write(forwarding, "1")?))?;
     fixture.done(3, "service add web --nodes n1,n2 --address fe80::200%eth0")?;
     fixture.done(3, "service move web n1")?;
@@ -176,7 +192,8 @@ fn the_new_holder_of_a_gateway_address_is_still_a_router() -> Result<()> {
     Ok(())
 }
 
-/// Covers KP-02 and KP-07.
+/// The keeper adds the address to the new interface, and does not treat the gap as a failure (KP-02
+/// and KP-07).
 #[test]
 fn a_recreated_interface_gets_the_address_back_without_a_restart() -> Result<()> {
     let fixture = ServiceCluster::new()?;

@@ -8,7 +8,11 @@
 use super::{ALL, KillOnDrop, ServiceCluster, V4};
 use anyhow::{Context, Result, ensure};
 use cman_client::{Connection, Socket, ipc::Event};
-use cman_e2e::{attempt::expect_words, command::run, cost::processor_ns};
+use cman_e2e::{
+    attempt::{EXIT_ERROR, expect_words},
+    command::run,
+    cost::processor_ns,
+};
 use serde_json::Value;
 use std::{
     fs::{self, File},
@@ -44,7 +48,10 @@ impl Alerted {
         }
 
         let inbox = alerted.file("inbox");
+        // `~` stands for a space. The command runs the script `$FAULT` with the secret as its
+        // argument, and then appends the message to the inbox.
         let command = format!("sh~$FAULT~{TOKEN}~&&~cat~$CMAN_ALERT_JSON~>>{}", inbox.display());
+        // Setting the command sends a test message from each node.
         let printed = alerted.fixture.done(2, format!("alert set {command} {options}").trim())?;
         expect_words(&printed, &["n1    sent", "n2    sent", "n3    sent"])?;
         ensure!(fs::read_to_string(inbox)?.matches(r#""test":true"#).count() == ALL.len());
@@ -138,14 +145,15 @@ impl Alerted {
     }
 }
 
-/// Covers AL-02 and AL-08.
+/// n1 both sends the alerts and runs the service. When it dies, another node reports the failover
+/// (AL-02 and AL-08).
 #[test]
 fn a_power_cut_of_the_sender_is_reported_but_a_move_is_not() -> Result<()> {
     let mut alerted = Alerted::new("")?;
     alerted.fixture.done(2, "service move web n3")?;
     alerted.fixture.done(2, "service move web n1")?;
 
-    // The survivors must have seen the service run on n1.
+    // Before the power cut, the survivors must have seen the service run on n1.
     let has_settled = |_: &_| {
         let mut daemon =
             Connection::open(&alerted.fixture.cluster.node(2)?.run_dir(), Socket::Admin, "test")?;
@@ -175,7 +183,7 @@ fn a_power_cut_of_the_whole_site_is_reported_and_stays_reported() -> Result<()> 
     alerted.wait_for(&["web was down for", "the whole cluster was down"])?;
     expect_words(&alerted.fixture.done(3, "why web")?, &["the whole cluster was down"])?;
 
-    // The nodes store once a second that the outage has been reported.
+    // The nodes store once a second which outages have been reported, so give them time for that.
     sleep(Duration::from_secs(3));
     alerted.cut_and_restore_all_power()?;
     let is_reported = |_: &_| {
@@ -190,11 +198,11 @@ fn a_power_cut_of_the_whole_site_is_reported_and_stays_reported() -> Result<()> 
         .map(drop)
 }
 
-/// The history must show it as planned downtime (OU-05).
+/// The history of the service must show such a reboot as planned downtime (OU-05).
 #[test]
 fn an_orderly_reboot_of_all_nodes_is_no_power_cut() -> Result<()> {
     let mut fixture = ServiceCluster::with_web(V4)?;
-    // The standbys go first, so the last thing that they have seen is a running service.
+    // n3 and n2 stop first, so the last thing that they see is the service running on n1.
     let has_stored_the_run = |_: &_| {
         let file = fixture.cluster.node(3)?.state_dir().join("outages");
         Ok(file.exists() && fixture.done(3, "log")?.contains("service web runs on n1"))
@@ -218,13 +226,14 @@ fn an_orderly_reboot_of_all_nodes_is_no_power_cut() -> Result<()> {
     Ok(())
 }
 
-/// Covers AL-07, AL-09 and AL-10.
+/// The alert command of n1 fails, and prints its secret, `TOKEN`. The failure must be shown, but
+/// not the secret (AL-07, AL-09 and AL-10).
 #[test]
 fn a_failing_command_raises_an_alarm_without_its_token() -> Result<()> {
     let alerted = Alerted::new("")?;
     let fixture = &alerted.fixture;
     alerted.set_fault(1, "echo \"the server refuses $1\" >&2; exit 7")?;
-    let mut shown = fixture.cman(3, "alert test", 1)?;
+    let mut shown = fixture.cman(3, "alert test", EXIT_ERROR)?;
     expect_words(&shown, &["n1    failed", "the server refuses ***", "n2    sent"])?;
     expect_words(&fixture.done(3, "status --json")?, &["alert-failing", "n1 cannot send alerts"])?;
 
@@ -251,7 +260,7 @@ fn a_failing_command_raises_an_alarm_without_its_token() -> Result<()> {
 fn without_an_alert_the_sender_sleeps() -> Result<()> {
     let mut alerted = Alerted::without_alert()?;
     alerted.start_sender(1)?;
-    expect_words(&alerted.fixture.cman(1, "alert test", 1)?, &["no alert command"])?;
+    expect_words(&alerted.fixture.cman(1, "alert test", EXIT_ERROR)?, &["no alert command"])?;
     expect_words(&alerted.fixture.done(1, "config explain")?, &["tells nobody"])?;
 
     let pid = alerted.senders[0].0.id();
@@ -268,6 +277,7 @@ fn without_an_alert_the_sender_sleeps() -> Result<()> {
     alerted.wait_for_offers(0)
 }
 
+/// These are slow, so only `cargo xtask test --long` runs them.
 mod long {
     use super::*;
 
@@ -321,6 +331,7 @@ mod long {
     #[test]
     fn a_rolling_restart_and_a_maintenance_cause_no_message() -> Result<()> {
         let mut alerted = Alerted::new("--delay 6")?;
+        // Well beyond the delay of 6 s, so that a wrong alert would have been sent.
         let time_for_a_message = Duration::from_secs(22);
         for node in ALL {
             alerted.fixture.cluster.node_mut(node)?.stop(ALERT_TIMEOUT)?;

@@ -3,23 +3,24 @@
 //!
 //! The service `web` consists of an IP address, and runs on n1 at first. A *standby* is a node that
 //! would take it over. In the command lines, `~` stands for a space within an argument. Several
-//! tests use a health check that fails on a node where an interface has the alias `broken`. The
-//! rules KP-nn are in `docs/spec/keeper.md`.
+//! tests use a health check that fails on a node where an interface has the alias `broken`: `! ip
+//! link | grep broken`. The rules KP-nn are in `docs/spec/keeper.md`.
 
 use super::{ServiceCluster, V4, V6};
 use anyhow::{Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, refused},
+    attempt::{EXIT_ERROR, expect_words, refused},
     command::run,
     timeout::TIMEOUT,
 };
 use serde_json::Value;
 use std::net::TcpListener;
 
-/// Covers KP-11 and KP-18.
+/// A new health check or order of nodes needs no restart, but a new address does (KP-11 and KP-18).
 #[test]
 fn a_service_restarts_only_for_the_settings_that_need_it() -> Result<()> {
     let fixture = ServiceCluster::with_web(V4)?;
+    // How often the service has started on n1, n2 and n3.
     let starts = || fixture.cluster.nodes().map(|node| node.log().matches("web: starts").count());
 
     // These settings take effect without a restart, so there is still only one start, on n1.
@@ -45,7 +46,8 @@ fn a_service_restarts_only_for_the_settings_that_need_it() -> Result<()> {
     // A stopped service can be changed, and stays stopped.
     fixture.done(1, "service stop web")?;
     expect_words(&fixture.done(1, "service set web --unset nodes")?, &["is stopped"])?;
-    expect_words(&fixture.cman(1, "service restart web", 1)?, &["is stopped"])?;
+    expect_words(&fixture.cman(1, "service restart web", EXIT_ERROR)?, &["is stopped"])?;
+    // The status and the log describe the last change, which has made version 7.
     expect_words(&fixture.done(1, "status --json")?, &[" configuration 7: "])?;
     expect_words(&fixture.done(1, "log")?, &[": service web is changed (nodes)"])
 }
@@ -53,11 +55,12 @@ fn a_service_restarts_only_for_the_settings_that_need_it() -> Result<()> {
 #[test]
 fn a_failing_check_is_corrected_and_its_password_is_in_no_log() -> Result<()> {
     let fixture = ServiceCluster::new()?;
+    // In a shell, the check is `PGPASSWORD=hush; echo denied: $PGPASSWORD >&2; false`.
     let check = "PGPASSWORD=hush;echo~denied:~$PGPASSWORD~>&2;false --check-interval 1";
     let added = fixture.cman(
         1,
         &format!("service add web --address {V4} --nodes n1 --check {check}"),
-        1,
+        EXIT_ERROR,
     )?;
     expect_words(&fixture.done(2, "service set web --check true")?, &["running on n1."])?;
 
@@ -75,13 +78,13 @@ fn a_wrong_setting_stops_nothing_or_can_be_undone() -> Result<()> {
     for (option, why) in
         [("--interface eht0", "eht0 does not exist"), ("--address 10.78.0.9", "no interface")]
     {
-        let refused = fixture.cman(2, &format!("service set web {option}"), 1)?;
+        let refused = fixture.cman(2, &format!("service set web {option}"), EXIT_ERROR)?;
         expect_words(&refused, &[why, "Nothing was changed"])?;
         ensure!(fixture.has(1, V4)?);
     }
 
     // This one shows only afterwards, so the error gives the command that undoes it.
-    let failed = fixture.cman(2, "service set web --nodes n2 --check false", 1)?;
+    let failed = fixture.cman(2, "service set web --nodes n2 --check false", EXIT_ERROR)?;
     expect_words(&failed, &["the change: cman service set web --nodes 'n1,n2,*' --unset check"])?;
     expect_words(
         &fixture.done(2, "service set web --nodes n1,n2,* --unset check")?,
@@ -94,8 +97,12 @@ fn a_wrong_setting_stops_nothing_or_can_be_undone() -> Result<()> {
 fn a_check_that_cannot_work_is_refused_before_it_is_stored() -> Result<()> {
     let fixture = ServiceCluster::with_web(V4)?;
     let add = format!("service add other --address {V6} --check sytemctl~is-active~other");
-    expect_words(&fixture.cman(2, &add, 1)?, &["On n1, n2, n3: sytemctl: command not found"])?;
+    expect_words(
+        &fixture.cman(2, &add, EXIT_ERROR)?,
+        &["On n1, n2, n3: sytemctl: command not found"],
+    )?;
 
+    // A misspelt program, an open quote, another misspelt program, a failure, and a closed port.
     for (option, why) in [
         ("--check curll~localhost", "curll: command not found"),
         ("--check test~'a", "syntax error"),
@@ -103,7 +110,7 @@ fn a_check_that_cannot_work_is_refused_before_it_is_stored() -> Result<()> {
         ("--check echo~$CMAN_ADDRESS~>&2;false", "(status 1: 10.77.0.200)"),
         ("--check-port 81", "nothing listens on 10.77.0.200:81"),
     ] {
-        let refused = fixture.cman(2, &format!("service set web {option}"), 1)?;
+        let refused = fixture.cman(2, &format!("service set web {option}"), EXIT_ERROR)?;
         expect_words(&refused, &[why, "Nothing was changed"])?;
     }
 
@@ -128,13 +135,14 @@ fn a_service_moves_when_its_port_closes() -> Result<()> {
     fixture.wait_for_list(3, "nothing listens on 10.77.0.200:80")
 }
 
-/// Covers KP-17 and KP-18.
+/// A failed restart moves the service away, and the node is shown with a warning until the service
+/// has started there again (KP-17 and KP-18).
 #[test]
 fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
     let fixture = ServiceCluster::with_web(V4)?;
     fixture.done(2, "service set web --check !~ip~link|grep~broken")?;
     fixture.ip(1, "link set eth0 alias broken")?;
-    let failed = fixture.cman(2, "service restart web", 1)?;
+    let failed = fixture.cman(2, "service restart web", EXIT_ERROR)?;
     expect_words(&failed, &["The restart on n1 has failed", "running on n2"])?;
 
     // n1 would still take over, as the last choice, so the JSON lists it. The text output does not
@@ -168,8 +176,12 @@ fn the_members_refuse_a_file_with_the_mask_of_a_secret() -> Result<()> {
     let text = fixture.done(1, "config show")?.replace("<service ", "<service check='***' ");
     let node = fixture.cluster.node(1)?;
     node.configure_text(&text.replace("config_version=\"2\"", "config_version=\"3\""))?;
-    refused(node.tool_command().args(["version", "-r"]), 1, &["stands for a hidden secret"])
-        .map(drop)
+    refused(
+        node.tool_command().args(["version", "-r"]),
+        EXIT_ERROR,
+        &["stands for a hidden secret"],
+    )
+    .map(drop)
 }
 
 /// `cman service test` moves a service to each standby in turn, and then back.
@@ -178,7 +190,7 @@ fn a_test_visits_each_standby_and_ends_at_a_broken_one() -> Result<()> {
     let fixture = ServiceCluster::with_web(V4)?;
     fixture.done(2, "service set web --check !~ip~link|grep~broken --check-interval 1")?;
     expect_words(
-        &fixture.cman(2, "service test web", 1)?,
+        &fixture.cman(2, "service test web", EXIT_ERROR)?,
         &["to n2, n3, and back to n1", "--yes"],
     )?;
 
@@ -198,7 +210,10 @@ fn a_test_visits_each_standby_and_ends_at_a_broken_one() -> Result<()> {
 
     // After a failure, the service returns to its original node.
     fixture.ip(3, "link set eth0 alias broken")?;
-    expect_words(&fixture.cman(2, "service test web --yes", 1)?, &["stopped at the move to n3"])?;
+    expect_words(
+        &fixture.cman(2, "service test web --yes", EXIT_ERROR)?,
+        &["stopped at the move to n3"],
+    )?;
     ensure!(fixture.has(1, V4)? && !fixture.has(3, V4)?);
     Ok(())
 }
@@ -225,7 +240,7 @@ fn a_test_warns_of_a_firewall_that_keeps_clients_from_a_standby() -> Result<()> 
 }
 
 /// A service can move away and back so quickly that a daemon sees only that the same node holds its
-/// lock with a new fencing token. That must not count as a crash (OU-02).
+/// lock with a new fencing token, the number of the grant. That must not count as a crash (OU-02).
 #[test]
 fn the_round_trips_of_an_address_are_not_recorded_as_crashes() -> Result<()> {
     let fixture = ServiceCluster::new()?;

@@ -3,11 +3,14 @@
 //!
 //! The service `web` consists of an IP address. The *keeper* is the program on each node that runs
 //! it there while the node holds its lock. A *standby* is a node that would take it over.
+//!
+//! In the command lines, `~` stands for a space. Dropping an entry of `fixture.keepers` kills that
+//! keeper.
 
 use super::{KillOnDrop, ServiceCluster, V4};
 use anyhow::Result;
 use cman_e2e::{
-    attempt::{bounded, expect_words, printed},
+    attempt::{EXIT_CRITICAL, EXIT_ERROR, EXIT_WARNING, bounded, expect_words, printed},
     timeout::TIMEOUT,
 };
 use std::{fs, os::unix::fs::PermissionsExt};
@@ -77,14 +80,17 @@ fn each_place_shows_where_a_service_runs_or_why_nowhere() -> Result<()> {
     let reason = "is down: no node can run it (n2: cman-services.service is not running there";
     hook_has(&fixture, reason)?;
     expect_words(&fixture.done(3, "status")?, &["SERVICE DOWN", "web is not running", reason])?;
-    expect_words(&fixture.cman(3, "check", 2)?, &["CRITICAL", reason])?;
+    expect_words(&fixture.cman(3, "check", EXIT_CRITICAL)?, &["CRITICAL", reason])?;
     expect_words(&fixture.done(3, "status --json")?, &["managed_services", "\"down\""])?;
     expect_words(&fixture.done(3, "metrics")?, &[r#"cman_service_down{service="web"} 1"#])
 }
 
+/// The status, `check`, `config explain` and the metrics all judge whether a node may fail.
 #[test]
 fn each_verdict_notices_a_service_without_a_standby() -> Result<()> {
     let mut fixture = ServiceCluster::with_web(V4)?;
+    // A drained node takes no services, so n3 is the only standby. The loss of n1 is still
+    // harmless.
     fixture.done(1, "node drain n2")?;
     expect_words(&fixture.done(3, "status")?, &["One node may fail", "drained", "standby: n3"])?;
     fixture.done(3, "config explain --without n1")?;
@@ -94,8 +100,11 @@ fn each_verdict_notices_a_service_without_a_standby() -> Result<()> {
     fixture.wait_for_list(3, r#""standby":[]"#)?;
     let words = ["DEGRADED", "A failure of n1 stops web.", "`cman node resume n2`"];
     expect_words(&fixture.done(3, "status")?, &words)?;
-    expect_words(&fixture.cman(3, "check", 1)?, &["no more node may fail"])?;
-    expect_words(&fixture.cman(3, "config explain --without n1", 1)?, &["this stops web"])?;
+    expect_words(&fixture.cman(3, "check", EXIT_WARNING)?, &["no more node may fail"])?;
+    expect_words(
+        &fixture.cman(3, "config explain --without n1", EXIT_ERROR)?,
+        &["this stops web"],
+    )?;
     let problem = r#"cman_problem{code="no-standby",severity="warning",node="n1",service="web"} 1"#;
     expect_words(&fixture.done(3, "metrics")?, &[problem, "cman_reserve_nodes 0", "cman_health 1"])
 }
@@ -111,7 +120,10 @@ fn a_service_that_fails_its_check_everywhere_runs_but_counts_as_down() -> Result
 
     fs::write(broken, "")?;
     fixture.wait_for_list(3, r#""state":"down""#)?;
-    expect_words(&fixture.cman(3, "check", 2)?, &["service web is down on n1: the check failed"])?;
+    expect_words(
+        &fixture.cman(3, "check", EXIT_CRITICAL)?,
+        &["service web is down on n1: the check failed"],
+    )?;
     let metrics = [
         r#"cman_service_down{service="web"} 1"#,
         r#"cman_service_running{service="web"} 0"#,

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use cman_e2e::{attempt::expect_words, timeout::TIMEOUT};
 use serde_json::Value;
 
-/// Counts the services on each node, by their addresses.
+/// Counts the services on each node. Each has one address, which `ip` shows with `/32`.
 fn shares(fixture: &ServiceCluster) -> Result<Vec<usize>> {
     ALL.iter().map(|&node| Ok(fixture.ip(node, "-4 address")?.matches("/32").count())).collect()
 }
@@ -36,6 +36,7 @@ fn wait_for_standbys(fixture: &ServiceCluster) -> Result<()> {
 #[test]
 fn ten_services_spread_when_added_after_each_death_and_on_rebalance() -> Result<()> {
     let mut fixture = ServiceCluster::new()?;
+    // `spread_order` needs this feature level.
     fixture.done(1, "config level 4")?;
     let add = |number: u8| format!("service add s{number} --address 10.77.0.{}", 100 + number);
     for number in 1..=10 {
@@ -46,6 +47,7 @@ fn ten_services_spread_when_added_after_each_death_and_on_rebalance() -> Result<
     // Repeating the command for an existing service does not move it.
     expect_words(&fixture.done(3, &add(1))?, &["Nothing was changed", "s1 is running on n1"])?;
 
+    // Each node dies in turn, while the services are balanced.
     for dead in ALL {
         wait_for_standbys(&fixture)?;
         expect_words(&fixture.done(1, "service rebalance --json")?, &[r#""changed":false"#])?;
@@ -56,6 +58,7 @@ fn ten_services_spread_when_added_after_each_death_and_on_rebalance() -> Result<
             .cluster
             .wait_until("each survivor has five", TIMEOUT, |_| Ok(shares(&fixture)? == halves))?;
 
+        // The node returns empty, and a rebalance gives it three services.
         fixture.cluster.node_mut(dead)?.start()?;
         fixture.cluster.wait_formed(&ALL, TIMEOUT)?;
         wait_for_standbys(&fixture)?;

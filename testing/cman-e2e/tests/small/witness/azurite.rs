@@ -10,6 +10,7 @@ use cman_e2e::{
     witness::{Kind, WitnessCluster},
 };
 
+/// Lets a node die, freeze, stop or lose its network. Each time, exactly one node must keep quorum.
 #[test]
 #[ignore = "needs azurite-blob of the npm package azurite"]
 fn one_of_two_nodes_continues() -> Result<()> {

@@ -3,11 +3,16 @@
 //! A *witness* is the tie-breaker of a pair: a log whose last record names the nodes that have its
 //! vote. It is safe only if both nodes really see the same disk. A node *acts* while it has quorum.
 //! The rules DW-nn are in `docs/spec/disk-witness.md`.
+//!
+//! `fixture.survive(sides, fault)` causes the fault, and waits until one of the listed sides
+//! continues alone without a loss of quorum. `recover` repairs the network and restarts the nodes.
+//! `start_program(node, setup)` restarts `cman-witness` after the shell command `setup`, where
+//! `true` does nothing.
 
 use super::{Failure, WITH_WAIT, survives_each_failure, without_events};
 use anyhow::{Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, printed, refused},
+    attempt::{EXIT_ERROR, expect_words, printed, refused},
     command::run,
     conf::Conf,
     loop_device::LoopDevice,
@@ -24,7 +29,11 @@ fn pair() -> Result<WitnessCluster> {
 }
 
 fn add_is_refused(fixture: &WitnessCluster, words: &[&str]) -> Result<()> {
-    refused(&mut fixture.cman(1, &format!("witness add {}", fixture.arguments))?, 1, words)?;
+    refused(
+        &mut fixture.cman(1, &format!("witness add {}", fixture.arguments))?,
+        EXIT_ERROR,
+        words,
+    )?;
     ensure!(!fixture.run(2, "config show")?.contains("<witness"), "the witness has stayed");
     Ok(())
 }
@@ -34,7 +43,8 @@ fn overwrite(fixture: &WitnessCluster, content: &[u8]) -> Result<()> {
     Ok(fs::File::options().write(true).open(fixture.disk_image())?.write_all_at(content, 0)?)
 }
 
-/// Covers DW-04. The environment variable `ROUNDS` repeats the test, to measure the failover times.
+/// A node dies, or the cable between the nodes is cut, and exactly one node keeps quorum (DW-04).
+/// The environment variable `ROUNDS` repeats the test, to measure the failover times.
 #[test]
 fn one_of_two_nodes_continues() -> Result<()> {
     let rounds = std::env::var("ROUNDS").map_or(Ok(1), |rounds| rounds.parse())?;
@@ -43,6 +53,7 @@ fn one_of_two_nodes_continues() -> Result<()> {
         // rejoins.
         let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Disk)?;
         let mut failures = [Failure::Dies, Failure::CableIsCut];
+        // The victims alternate within the list, so the other order lets the other node die.
         failures.rotate_left(round % 2);
         survives_each_failure(&mut fixture, &failures)?;
     }
@@ -54,20 +65,35 @@ fn one_of_two_nodes_continues() -> Result<()> {
 fn a_disk_with_data_or_a_user_is_refused_and_unchanged() -> Result<()> {
     let mut fixture = pair()?;
     let device = fixture.working_directory(1).join("disk");
-    refused(&mut fixture.cman(1, "witness add disk:///dev/zero")?, 1, &["first MiB", "--yes"])?;
-    refused(&mut fixture.cman(1, "witness add disk:///dev/zero -y")?, 1, &["a block device"])?;
-    refused(&mut fixture.cman(1, "witness add /dev/disk/by-id/none -y")?, 1, &["disk attached"])?;
+    refused(
+        &mut fixture.cman(1, "witness add disk:///dev/zero")?,
+        EXIT_ERROR,
+        &["first MiB", "--yes"],
+    )?;
+    refused(
+        &mut fixture.cman(1, "witness add disk:///dev/zero -y")?,
+        EXIT_ERROR,
+        &["a block device"],
+    )?;
+    refused(
+        &mut fixture.cman(1, "witness add /dev/disk/by-id/none -y")?,
+        EXIT_ERROR,
+        &["disk attached"],
+    )?;
 
+    // Another program has the device open exclusively.
     let user = rustix::fs::open(&device, OFlags::RDONLY | OFlags::EXCL, Mode::empty())?;
     add_is_refused(&fixture, &["it is in use"])?;
     drop(user);
     ensure!(fs::read(fixture.disk_image())? == [0; SIZE_BYTES], "the disk was written");
 
+    // The disk has a file system.
     run("mkfs.ext2", &["-q", &fixture.disk_image().to_string_lossy()])?;
     let file_system = fs::read(fixture.disk_image())?;
     add_is_refused(&fixture, &["it has data at byte 0", "dd if=/dev/zero"])?;
     ensure!(fs::read(fixture.disk_image())? == file_system, "the file system was written");
 
+    // The disk is too small. No attempt has raised the feature level, as adding a witness would.
     let small = fixture.disk_image().with_extension("small");
     fixture.give_disk(1, LoopDevice::create(&small, 512 << 10)?)?;
     add_is_refused(&fixture, &["at least 1 MiB"])?;
@@ -79,12 +105,13 @@ fn a_disk_with_data_or_a_user_is_refused_and_unchanged() -> Result<()> {
 #[test]
 fn two_disks_and_a_cache_are_refused() -> Result<()> {
     let mut fixture = pair()?;
+    // n2 has another disk than n1.
     let other = fixture.disk_image().with_extension("other");
     fixture.give_disk(2, LoopDevice::create(&other, SIZE_BYTES as u64)?)?;
     add_is_refused(&fixture, &["on n2", "do not share this store"])?;
     ensure!(fs::read(other)? == [0; SIZE_BYTES], "the other disk was written");
 
-    // A loop device reads the device below it through the page cache.
+    // n2 gets a loop device on top of another one, which it reads through the page cache.
     let cached = LoopDevice::attach(&fixture.disk_image(), &[])?;
     fixture.give_disk(2, LoopDevice::attach(&cached.path, &[])?)?;
     add_is_refused(&fixture, &["a cache"])?;
@@ -119,6 +146,7 @@ fn a_disk_that_fencing_takes_away_is_refused() -> Result<()> {
     Ok(())
 }
 
+/// The pair still expects a third vote, from a quorum disk that the witness is to replace.
 #[test]
 fn the_votes_of_a_former_quorum_disk_are_refused() -> Result<()> {
     let conf = Conf { cman: r#"expected_votes="3""#.to_owned(), ..Conf::new(2) };
@@ -128,7 +156,7 @@ fn the_votes_of_a_former_quorum_disk_are_refused() -> Result<()> {
     )
 }
 
-/// Covers DW-02.
+/// First n1 loses its access to the disk, and then something else overwrites the disk (DW-02).
 #[test]
 fn a_node_without_the_disk_loses_a_split_and_an_overwritten_disk_gives_no_vote() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Disk)?;
@@ -154,8 +182,8 @@ fn a_node_without_the_disk_loses_a_split_and_an_overwritten_disk_gives_no_vote()
     Ok(())
 }
 
-/// If one node is given a copy of the disk, both could win a split. Their regular probes must
-/// detect that (DW-10).
+/// If one node is given a copy of the disk, both could win a split. Their regular *probes*, with
+/// which they test that they share the disk, must detect that (DW-10).
 #[test]
 fn a_copy_of_the_disk_gives_no_vote() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Disk)?;

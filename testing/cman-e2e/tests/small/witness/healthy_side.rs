@@ -4,11 +4,15 @@
 //! record gets its vote, and so keeps quorum. A node that has lost its link, or cannot ping the
 //! gateway, delays its write so that a healthy partner wins (W-17). Other tests here cover a node
 //! whose access to the witness's disk hangs.
+//!
+//! `fixture.survive(sides, fault)` causes the fault, and waits until one of the listed sides
+//! continues alone without a loss of quorum. `recover` repairs the network and restarts the nodes.
+//! The partner of node `n` is `3 - n`.
 
 use super::without_events;
 use anyhow::{Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, refused},
+    attempt::{EXIT_ERROR, expect_words, refused},
     conf::Conf,
     lab::Lab,
     witness::{BOUND, Kind, WitnessCluster},
@@ -69,7 +73,11 @@ fn a_node_without_a_carrier_loses_but_outlives_a_dead_partner() -> Result<()> {
 fn a_node_whose_pings_are_not_answered_loses() -> Result<()> {
     let mut fixture = WitnessCluster::new(&Conf::new(2), Kind::Directory)?;
     let add = format!("witness add {}", fixture.arguments);
-    refused(&mut fixture.cman(1, &format!("{add} --ping gateway"))?, 1, &["IPv4 or IPv6 address"])?;
+    refused(
+        &mut fixture.cman(1, &format!("{add} --ping gateway"))?,
+        EXIT_ERROR,
+        &["IPv4 or IPv6 address"],
+    )?;
 
     for (victim, gateway) in [(1, Lab::address(GATEWAY)), (2, format!("fd77::{GATEWAY}"))] {
         fixture.run(1, &format!("{add} --ping {gateway}"))?;
@@ -116,7 +124,8 @@ fn a_survivor_without_the_disk_hands_its_vote_to_its_partner() -> Result<()> {
     let has_vote = |_: &_| {
         let alarms = fixture.alarms(2)?;
         let is_waiting = alarms.contains("witness of n2") || alarms.contains("not count yet");
-        // Just after the join there is no alarm yet, so only the third vote shows the handover.
+        // Just after the join there is no alarm yet, so only the third vote, that of the witness,
+        // shows the handover.
         let votes = fixture.cluster.node(2)?.status()?.quorum.votes;
         Ok(votes == 3 && alarms.contains("witness of n1") && !is_waiting)
     };

@@ -4,11 +4,16 @@
 //! gets its vote. The program `cman-witness` does that on each node. Its requests pass through a
 //! relay, with which the tests make the store slow or faulty. The rules W-nn are in
 //! `docs/spec/witness.md`.
+//!
+//! The *store* is the S3 server. `fixture.survive(sides, fault)` causes the fault, and waits until
+//! one of the listed sides continues alone without a loss of quorum. `recover` repairs the network
+//! and restarts the nodes. `start_program(node, setup)` restarts `cman-witness` after the shell
+//! command `setup`, where `true` does nothing.
 
 use super::{FAILURES, Failure, survives_each_failure, without_events};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, refused},
+    attempt::{EXIT_ERROR, expect_words, refused},
     cluster::now_ns,
     command::run,
     conf::Conf,
@@ -27,6 +32,7 @@ fn set_store_fault(fixture: &WitnessCluster, fault: Fault) -> Result<()> {
     fixture.relay.as_ref().context("a bucket has a relay").map(|relay| relay.set(fault))
 }
 
+/// `survives_each_failure` checks that exactly one node keeps quorum after each failure.
 #[test]
 fn one_of_two_nodes_continues() -> Result<()> {
     survives_each_failure(&mut WitnessCluster::with_witness(&Conf::new(2), Kind::Minio)?, &FAILURES)
@@ -84,17 +90,18 @@ fn wrong_keys_and_a_store_with_several_winners_are_refused() -> Result<()> {
 
     // A store that lets two requests create the same object would give both nodes the vote.
     set_store_fault(&fixture, Fault::IgnoresCondition)?;
-    refused(&mut add()?, 1, &["several requests create the same object"])?;
+    refused(&mut add()?, EXIT_ERROR, &["several requests create the same object"])?;
     set_store_fault(&fixture, Fault::None)?;
 
     let other = fixture.arguments.replace("s3://bucket", "s3://missing");
-    refused(&mut fixture.cman(1, &format!("witness add {other}"))?, 1, &["NoSuchBucket"])?;
+    refused(&mut fixture.cman(1, &format!("witness add {other}"))?, EXIT_ERROR, &["NoSuchBucket"])?;
 
     // Wrong access keys are reported, but not printed.
     let keys = fixture.cluster.lab().directory().join("keys.txt");
     fs::write(&keys, format!("access_key_id = {KEY_ID}\nsecret_access_key = wrong-secret\n"))?;
-    let printed = refused(&mut add()?, 1, &["403", "check the keys"])?;
+    let printed = refused(&mut add()?, EXIT_ERROR, &["403", "check the keys"])?;
     ensure!(!printed.contains("wrong-secret") && !printed.contains(KEY_ID), "{printed}");
+    // Adding a witness would have raised the feature level of the configuration.
     ensure!(!fixture.run(1, "config show")?.contains("feature_level"), "nothing has changed");
     Ok(())
 }
@@ -123,7 +130,7 @@ fn the_credentials_reach_the_other_node_and_no_output() -> Result<()> {
     let archive = fixture.cluster.lab().directory().join("report.tar.gz").display().to_string();
     all_output += &fixture.run(2, &format!("report --output {archive}"))?;
     all_output += &run("tar", &["--extract", "--to-stdout", "--file", &archive])?;
-    all_output += &refused(&mut fixture.cman(2, "witness status --json")?, 1, &["403"])?;
+    all_output += &refused(&mut fixture.cman(2, "witness status --json")?, EXIT_ERROR, &["403"])?;
     set_store_fault(&fixture, Fault::None)?;
     fixture.recover()?;
     for line in ["status", "status --json", "log", "metrics", "config explain", "witness remove -y"]
@@ -159,9 +166,10 @@ fn a_survivor_needs_neither_the_store_nor_the_program_nor_its_old_keys() -> Resu
     fixture.end_program(1);
     fixture.wait_for_alarm(1, "is not using the witness")?;
     outlast_the_vote();
+    // The daemon of n1 still runs, so this starts only `cman-witness`.
     fixture.start(1)?;
     fixture.wait_for_alarm(1, "does not answer")?;
-    refused(&mut fixture.cman(1, "witness status")?, 1, &["keeps it without the store"])?;
+    refused(&mut fixture.cman(1, "witness status")?, EXIT_ERROR, &["keeps it without the store"])?;
 
     // n2 joins and dies again, and the cluster's key is rotated, all without the store.
     fixture.start(2)?;
@@ -198,7 +206,8 @@ fn keys_are_replaced_without_quorum() -> Result<()> {
     fixture.wait_for_alarm(1, "refuses the keys")?;
     fixture.cluster.wait_until("n1 stops", BOUND, |_| Ok(!fixture.acts(1)?))?;
 
-    refused(&mut fixture.cman(1, "witness keys")?, 1, &["were not replaced", "403"])?;
+    // Without a file of new keys, the command fails.
+    refused(&mut fixture.cman(1, "witness keys")?, EXIT_ERROR, &["were not replaced", "403"])?;
     fixture.run(1, &format!("witness keys {}", keys.display()))?;
     ensure!(fixture.acts(1)?, "the command ends with quorum");
 

@@ -2,10 +2,13 @@
 //!
 //! MinIO serves the bucket with a certificate that no public authority has signed. The nodes must
 //! trust it only if it is given with `--ca`, or if its authority is among those of the system.
+//!
+//! The fixture starts two nodes without a witness, and its own `Kind::Directory` storage stays
+//! unused. `recover` waits until no node has an alarm about the witness.
 
 use anyhow::Result;
 use cman_e2e::{
-    attempt::refused,
+    attempt::{EXIT_ERROR, refused},
     command::run,
     conf::Conf,
     lab::Lab,
@@ -46,9 +49,17 @@ fn a_self_signed_certificate_is_trusted_by_its_file_and_can_be_replaced() -> Res
     let (server, store) = servers::start_with_https(fixture.cluster.lab(), HOST)?;
 
     // The server is refused without `--ca`, and with a file that is not a certificate.
-    refused(&mut fixture.cman(1, &format!("witness add {store}"))?, 1, &["certificate", "--ca"])?;
+    refused(
+        &mut fixture.cman(1, &format!("witness add {store}"))?,
+        EXIT_ERROR,
+        &["certificate", "--ca"],
+    )?;
     let key = ca.replace("public.crt", "private.key");
-    refused(&mut fixture.cman(1, &format!("witness add {store} {key}"))?, 1, &["no certificate"])?;
+    refused(
+        &mut fixture.cman(1, &format!("witness add {store} {key}"))?,
+        EXIT_ERROR,
+        &["no certificate"],
+    )?;
     fixture.run(1, &format!("witness add {store} {ca}"))?;
 
     // The server gets a new certificate, which `witness keys` passes to the nodes.
@@ -58,6 +69,7 @@ fn a_self_signed_certificate_is_trusted_by_its_file_and_can_be_replaced() -> Res
     fixture.wait_for_alarm(2, "is not trusted")?;
     fixture.run(1, &format!("witness keys {ca}"))?;
     fixture.recover()?;
+    // n2 keeps quorum when n1 dies, which shows that the witness works.
     fixture.survive(&[&[2]], |fixture| fixture.power_off(1)).map(drop)
 }
 
@@ -68,7 +80,8 @@ fn a_private_authority_is_trusted_by_its_file_or_when_the_system_gets_it() -> Re
     let ca = format!("{directory}/ca.crt");
     let system = format!("{directory}/system.crt");
 
-    // The file with the system's certificates does not exist yet.
+    // Restart `cman-witness`, so that it takes the system's authorities from a file that does not
+    // exist yet.
     for node in [1, 2] {
         fixture
             .start_program(node, &format!("unset SSL_CERT_DIR; export SSL_CERT_FILE={system}"))?;
@@ -77,7 +90,7 @@ fn a_private_authority_is_trusted_by_its_file_or_when_the_system_gets_it() -> Re
     // A certificate for another name is refused, and one for the server's address is accepted.
     let (server, store) = servers::start_with_https(fixture.cluster.lab(), HOST)?;
     let add = format!("witness add {store} --ca {ca}");
-    refused(&mut fixture.cman(1, &add)?, 1, &["not valid for name"])?;
+    refused(&mut fixture.cman(1, &add)?, EXIT_ERROR, &["not valid for name"])?;
     let with_new_authority = |server| {
         drop(server);
         sign(&fixture, &format!("IP:{}", Lab::address(HOST)))?;

@@ -7,7 +7,7 @@
 
 use anyhow::{Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, refused},
+    attempt::{EXIT_ERROR, expect_words, refused},
     conf::Conf,
     witness::{BOUND, Kind, WitnessCluster},
 };
@@ -31,7 +31,8 @@ fn replacing(fixture: &WitnessCluster, node: usize, old: &str, new: &str) -> Res
     Ok(format!("config apply --yes {}", path.display()))
 }
 
-/// Covers CF-13, and the rotation of keys in a node's absence.
+/// A node that has quorum by the witness can change the configuration (CF-13), and rotate the
+/// cluster's key. Its partner adopts both when it returns.
 #[test]
 fn a_survivor_operates_and_its_partner_follows() -> Result<()> {
     let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
@@ -48,7 +49,7 @@ fn a_survivor_operates_and_its_partner_follows() -> Result<()> {
     for command in ["node resume n2", "key rotate", "key rotate", "node drain n1"] {
         fixture.run(2, command)?;
     }
-    refused(&mut fixture.cman(2, "witness remove --yes")?, 1, &["cman quorum expect 1"])?;
+    refused(&mut fixture.cman(2, "witness remove --yes")?, EXIT_ERROR, &["cman quorum expect 1"])?;
     ensure!(losses(&fixture)? == before, "a change has interrupted quorum");
 
     // The same holds after a reboot.
@@ -111,7 +112,8 @@ fn expect_overruled(fixture: &mut WitnessCluster, loser: usize) -> Result<()> {
         .try_for_each(|node| expect_words(&fs::read_to_string(node.config())?, &[&winner]))
 }
 
-/// Covers CF-15, R-193 and R-198.
+/// Both nodes have quorum when they meet, so n1, whose version is lower, gives way (CF-15, R-193
+/// and R-198).
 #[test]
 fn of_two_declared_sides_the_higher_version_wins() -> Result<()> {
     expect_overruled(&mut rivals()?, 1)
