@@ -81,9 +81,11 @@ fn run_with_hanging_daemon(options: &str) -> Result<Report, Failure> {
 #[test]
 fn own_messages_return_and_are_measured() {
     let report = run_alone("send --group g --size 64 --count 1000").unwrap();
+    // The one membership change is the sender's own join.
     assert_eq!((report.sent, report.delivered, report.changes), (Some(1000), 1000, 1));
     assert!(report.per_second > 0.0 && report.p50_us <= report.p999_us, "{report:?}");
     assert!(report.p50_us.is_some());
+    // Both rates must describe the same messages of 64 bytes.
     let rate = report.megabytes_per_second * 1e6 / 64.0;
     assert!((rate / report.per_second - 1.0).abs() < 1e-6, "{report:?}");
 }
@@ -91,6 +93,7 @@ fn own_messages_return_and_are_measured() {
 #[test]
 fn staying_member_counts_messages_of_others() {
     let report = run_with_three_messages("send --group g --size 16 --count 2 --stay 0.1").unwrap();
+    // Two own messages and three of the other node are delivered, and the rate covers all five.
     assert_eq!((report.sent, report.delivered), (Some(2), 5));
     assert!((report.per_second * report.seconds - 5.0).abs() < 1e-6, "{report:?}");
 }
@@ -99,24 +102,29 @@ fn staying_member_counts_messages_of_others() {
 fn a_rate_is_kept() {
     let report = run_alone("send --group g --size 4 --count 21 --rate 100").unwrap();
     assert_eq!(report.sent, Some(21));
+    // There are 20 pauses of 10 ms between the 21 messages.
     assert!(report.seconds >= 0.2, "{report:?}");
+    // Latencies come from a time stamp in each message, which does not fit into four bytes.
     assert_eq!(report.p50_us, None, "there was no room for a stamp");
 }
 
 #[test]
 fn sending_ends_after_a_time() {
     let report = run_alone("send --group g --size 0 --seconds 0.1 --rate 50").unwrap();
+    // About five messages fit into 0.1 s.
     assert!((4..=6).contains(&report.delivered), "{report:?}");
 }
 
 #[test]
 fn pauses_between_messages_may_be_longer_than_the_patience() {
+    // The two messages are 1.4 s apart.
     let options = "send --group g --size 4 --count 2 --rate 0.7 --patience 1";
     assert_eq!(run_alone(options).unwrap().sent, Some(2));
 }
 
 #[test]
 fn nothing_is_waited_for_behind_the_last_message() {
+    // At this rate, a second message would be due after 100 s.
     let began = Instant::now();
     let report = run_alone("send --group g --size 4 --count 1 --rate 0.01").unwrap();
     assert_eq!(report.sent, Some(1));
@@ -182,9 +190,11 @@ fn a_missing_daemon_is_a_failure_with_advice() {
 #[test]
 fn wrong_options_are_refused() {
     for options in [
+        // There is no limit, a message of more than 4 MiB, or two limits.
         "send --group g --size 1",
         "send --group g --size 4194305 --count 1",
         "send --group g --size 1 --count 1 --seconds 1",
+        // A rate or a time is malformed or out of range.
         "send --group g --size 1 --count 1 --rate 0",
         "send --group g --size 1 --count 1 --stay x",
         "send --group g --size 1 --count 1 --stay 1e19",
@@ -193,6 +203,7 @@ fn wrong_options_are_refused() {
         "receive --group g --count 1 --patience 1e19",
         "receive --group g --seconds 1e19",
         "receive --group g --seconds -1",
+        // The group is missing.
         "receive --count 1",
     ] {
         let words = ["cman_bench"].into_iter().chain(options.split(' '));

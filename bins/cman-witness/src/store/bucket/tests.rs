@@ -40,6 +40,8 @@ fn serve(answers: Vec<(&'static str, &'static str)>) -> (String, JoinHandle<Stri
     (url, thread::spawn(move || answers.into_iter().map(serve).collect()))
 }
 
+/// Opens the bucket at `url` on the server `endpoint`, for a witness with the id `a1`. The id is a
+/// part of each object's path.
 fn open(url: &str, endpoint: &str, settings: &[(&str, &str)]) -> Result<Bucket, String> {
     let location = Location::parse(url)?;
     let settings = settings.iter().map(|&(name, value)| (name.into(), value.into())).collect();
@@ -67,16 +69,20 @@ fn writes_to_google_are_conditional_and_never_retried() {
     let bucket =
         open("gs://bucket/alpha", &url, &[(credentials::SERVICE_ACCOUNT, account)]).unwrap();
 
+    // The first creation succeeds, the second finds that the object exists, and the third fails. A
+    // retry of the third would use up the answer that is meant for the read.
     assert_eq!((bucket.create("x", b""), bucket.create("x", b"")), (Ok(true), Ok(false)));
     assert!(bucket.create("x", b"").unwrap_err().text.contains("503"));
     assert_eq!(bucket.read("x"), Ok(None));
 
+    // Each of the three writes had the condition that the object does not exist.
     let requests = server.join().unwrap();
     assert_eq!(requests.matches("x-goog-if-generation-match: 0").count(), 3, "{requests}");
     assert!(requests.contains("GET /bucket/alpha%2Fa1%2Fx "), "{requests}");
 }
 
-/// W-03
+/// A node keeps its vote as long as the next record is absent. So a 404 from a proxy, or for a
+/// missing bucket, must be an error (W-03).
 #[test]
 fn only_the_store_itself_reports_an_absent_object() {
     let others = ["", "404 page not found", "<Error><Code>NoSuchBucket</Code></Error>"];
@@ -90,7 +96,8 @@ fn only_the_store_itself_reports_an_absent_object() {
     }
 }
 
-/// W-09
+/// The *probe* is the regular test that the bucket accepts writes. It must pass with an Azure token
+/// that may neither overwrite nor delete, and warn if that token expires soon (W-09).
 #[test]
 fn a_token_that_may_only_create_passes_the_probe_until_it_is_about_to_expire() {
     let content = std::str::from_utf8(probe::CONTENT).unwrap();
@@ -99,11 +106,14 @@ fn a_token_that_may_only_create_passes_the_probe_until_it_is_about_to_expire() {
         // A probe creates an object, reads it, tries to create it again, and deletes it.
         let (url, _) = serve(vec![("201 Created", ""), ("200 OK", content), denied, denied]);
         let end = Timestamp::now() + SignedDuration::from_hours(days * 24);
+        // `sp` lists the permissions (read, create, list), and `se` is the expiry.
         let token = format!("sp=rcl&se={end}&sig=x");
         let keys = [(credentials::ACCOUNT, "a"), (credentials::SAS, &token)];
 
+        // Only shared disks have marks of other nodes to compare.
+        let no_marks = [];
         let outcome =
-            probe::run(&ObjectLog(open("az://bucket", &url, &keys).unwrap()), TIMEOUT, &[]);
+            probe::run(&ObjectLog(open("az://bucket", &url, &keys).unwrap()), TIMEOUT, &no_marks);
         assert_eq!((outcome.failure, outcome.warning.map(|problem| problem.kind)), (None, warning));
     }
 }

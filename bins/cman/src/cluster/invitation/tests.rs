@@ -95,6 +95,7 @@ fn an_altered_invitation_is_refused_and_does_not_use_up_the_real_one() {
 
 #[test]
 fn an_invitation_expires() {
+    // The invitation has expired already, and its server returns soon although no machine has come.
     let (listener, invitation) = invite(Duration::ZERO);
     let began = Instant::now();
     serve_files(&listener, &invitation, Duration::from_millis(50));
@@ -127,11 +128,13 @@ fn silent_and_malformed_connections_do_not_block_the_invited_machine() {
 
 #[test]
 fn each_invitation_has_a_port_of_its_own() {
+    // The first port is taken, so the server moves on to a higher one.
     let first = TcpListener::bind((HERE, 0)).unwrap();
     let port = first.local_addr().unwrap().port();
     let second = listen(HERE, port).unwrap();
     assert!(second.local_addr().unwrap().port() > port);
 
+    // No port can be bound on an address that this machine does not have.
     let foreign_address = Ipv4Addr::new(203, 0, 113, 9);
     assert!(listen(foreign_address.into(), port).is_err(), "another machine's");
 }
