@@ -1,8 +1,9 @@
 //! Exchanges *notices* between the nodes that send alerts. A notice is, for example, a node's offer
 //! to be the sender, or the result of a test.
 //!
-//! Each notice travels as a lock request. The cluster shows all requests to all members in the same
-//! order, and withdraws them when their process or their node dies.
+//! Each notice travels as a request to the cluster's lock service, which serves only as a transport
+//! here. The cluster shows all requests to all members in the same order, and withdraws them when
+//! their process or their node dies.
 
 use crate::ui::{Common, output};
 use cman_client::{
@@ -36,7 +37,8 @@ impl Board {
     }
 
     /// Replaces the notices of this process with `wanted`. A notice that is already published is
-    /// left alone, so that it keeps its place in the order.
+    /// left alone, so that it keeps its place in the order. That matters because the oldest offer
+    /// decides which node sends.
     pub(super) fn publish(&mut self, wanted: &[Notice]) -> Result<(), Failure> {
         // Forget the requests that have ended, so that they are made again if they are still
         // wanted.

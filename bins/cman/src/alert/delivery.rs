@@ -28,7 +28,8 @@ const ERROR_BYTES_MAX: u64 = 1 << 20;
 /// How many of the last lines of standard error are shown to explain a failure.
 const ERROR_LINES: usize = 3;
 
-/// Sends a message. The error is a clause for operators, without secrets.
+/// Sends a message by running `command`. The error says why that failed, as a part of a sentence
+/// for operators, and has no secrets.
 pub(super) fn send(command: &str, message: &Message, timeout: Duration) -> Result<(), String> {
     let (status, errors) = execute(command, message, timeout)
         .map_err(|error| format!("the command could not be started: {error}"))?;
@@ -38,6 +39,7 @@ pub(super) fn send(command: &str, message: &Message, timeout: Duration) -> Resul
         None => format!("the command did not finish within {}", Span(timeout)),
     };
 
+    // This hides the secrets in what the command has printed.
     let errors = errors.text(&possible_secrets(command));
     let lines: Vec<_> = errors.lines().collect();
     let details = lines[lines.len().saturating_sub(ERROR_LINES)..].join("; ");
@@ -60,11 +62,12 @@ fn execute(
     // delivery, and a closed pipe could kill that process.
     let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
     let mut errors = File::from(memfd_create("errors", flags)?);
+    // The file gets its full size now, and is sealed against growing, which limits the output.
     errors.set_len(ERROR_BYTES_MAX)?;
     fcntl_add_seals(&errors, SealFlags::GROW)?;
 
     // The command is passed in the environment, because every user can read the arguments of a
-    // process.
+    // process. The shell removes the variable first, so that its children do not inherit it.
     let mut child = Command::new("/bin/sh")
         .args(["-c", "eval \"unset CMAN_COMMAND; $CMAN_COMMAND\""])
         .env("CMAN_COMMAND", command)
@@ -78,6 +81,7 @@ fn execute(
         .spawn()?;
     let status = wait(&mut child, timeout)?;
 
+    // The command has shared this file's position, which therefore shows how much it has written.
     let length = errors.stream_position()?;
     errors.rewind()?;
     let mut bytes = Vec::new();
@@ -95,6 +99,7 @@ fn possible_secrets(command: &str) -> Vec<&str> {
         let words = stage.split_whitespace().enumerate();
         words.filter(|(index, word)| *index > 0 || word.contains(['=', ':'])).map(|(_, word)| word)
     });
+    // An error may quote a whole argument, or only a piece of it, such as a part of a URL.
     let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_".contains(letter);
     let parts = arguments.flat_map(|word| word.split(is_separator).chain([word]));
     let is_known_secret = false;
@@ -119,6 +124,7 @@ mod tests {
     /// (AL-10).
     #[test]
     fn the_message_reaches_the_command_as_data() {
+        // The first line of the input is the subject, and 1 is the status of `Health::Warning`.
         let command = r#"read -r first && test "$first $CMAN_HEALTH" = "$CMAN_SUBJECT 1" &&
                          grep -qF "$first" "$CMAN_ALERT_JSON""#;
         assert_eq!(run(command, COMMAND_TIMEOUT), Ok(()));

@@ -15,17 +15,21 @@ use cman_config::{CONFIG_ENV, CONFIG_FILE, Config, OwnNode};
 use cman_io::watchdog::reset_test::state_dir;
 use std::{env, path::PathBuf};
 
-/// Follows the attempts of systemd to start the daemon.
+/// Follows the attempts of systemd to start the daemon. A [`Sender`] decides when an alert is due,
+/// and runs the alert command.
 #[derive(Default)]
 pub(super) struct StartWatch {
+    /// The sender that was made from the files, while the daemon fails to start.
     sender: Option<Sender>,
-    /// The latest explanation. Each new attempt begins without one.
+    /// Why the last start failed. It is kept here because systemd has no reason to show while a new
+    /// attempt is under way.
     reason: Option<String>,
 }
 
 impl StartWatch {
-    /// Does one round of work while no daemon answers. `of_last_daemon` is the sender that was in
-    /// use if a daemon has crashed or hangs. Such a fault is reported whatever systemd says.
+    /// Does one round of work while no daemon answers. If a daemon was running, and has crashed or
+    /// hangs, `of_last_daemon` is the sender that was in use with it. Such a fault is reported
+    /// whatever systemd says.
     pub(super) fn step(&mut self, common: &Common, of_last_daemon: Option<&mut Sender>) {
         if let Some(sender) = of_last_daemon {
             self.update_reason(common);
@@ -34,6 +38,7 @@ impl StartWatch {
 
         // Reading the files comes first, so that a cluster without alerts never runs systemctl.
         let sender = self.sender.take().or_else(sender_from_files);
+        // A node that was removed from its cluster is not expected to run a daemon.
         let is_removed = common.run_dir.join(REMOVED_FILE).exists();
         if let Some(mut sender) = sender
             && !is_removed

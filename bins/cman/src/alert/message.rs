@@ -41,7 +41,7 @@ pub(super) struct Headline {
     pub(super) health: Health,
     pub(super) title: &'static str,
     pub(super) explanation: String,
-    /// The state of each service, which includes the last log lines of its failed units.
+    /// The state of each service, which includes the last log lines of its failed systemd units.
     pub(super) services: Vec<ServiceForecast>,
 }
 
@@ -183,8 +183,8 @@ fn subject(headline: &Headline, report: &Report, nodes: &[NodeStatus]) -> String
         return format!("{title}: {outages}: {}. {explanation}", shortened(&last.cause));
     }
 
-    // Otherwise one problem is named. The explanation already mentions absent nodes and lost
-    // quorum.
+    // Otherwise one problem is named. It is not an absent node or lost quorum, which the
+    // explanation already mentions. In a critical state, it is not a problem that has ended either.
     let is_detail = |entry: &&Entry| match entry.change {
         Change::New | Change::Open => {
             !matches!(entry.problem.code, ProblemCode::NodeAbsent | ProblemCode::NoQuorum)
@@ -192,7 +192,7 @@ fn subject(headline: &Headline, report: &Report, nodes: &[NodeStatus]) -> String
         Change::Resolved | Change::Passed => *health != Health::Critical,
     };
     // An overlap, in which a service ran on two nodes, has priority. Its data can be saved only if
-    // somebody acts soon.
+    // somebody acts soon. Without an overlap, the first problem is taken.
     let details = report.problems.iter().filter(is_detail);
     let detail = details
         .min_by_key(|entry| entry.problem.code != ProblemCode::ServiceOverlap)
@@ -212,6 +212,7 @@ fn describe_outages(outages: &[ServiceOutage], nodes: &[NodeStatus]) -> String {
     let mut services: Vec<_> = outages.iter().map(|outage| outage.service.clone()).collect();
     services.dedup();
     let lengths = || outages.iter().filter_map(ServiceOutage::length);
+    // Outages of several services are only summarized.
     let (Some(last), [service]) = (outages.last(), services.as_slice()) else {
         let longest = Span(lengths().max().unwrap_or_default());
         return format!("{} were down for up to {longest}", listed(&services));
@@ -304,9 +305,10 @@ fn line(Entry { change, problem, lasted }: &Entry, nodes: &[NodeStatus]) -> Stri
     match change {
         Change::New => problem.text.clone(),
         Change::Open => format!("{} (noticed {lasted} ago)", problem.text),
-        // No duration is given, because the sender may have seen only a part of the outage.
+        // The outage has ended. No duration is given, because this node may have seen only a part
+        // of it.
         _ if problem.code == ProblemCode::ServiceDown => name_of_ended_problem(problem, nodes),
-        // The problem's own text has advice that is out of date, and may be dangerous by now. It
+        // The problem's own text is not used, because its advice may be dangerous by now. The line
         // says "at least", because the problem may have begun before this node became the sender.
         Change::Resolved | Change::Passed => {
             format!("{}, after at least {lasted}", name_of_ended_problem(problem, nodes))

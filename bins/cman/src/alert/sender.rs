@@ -1,9 +1,9 @@
 //! Sends the alerts of this node, and answers `cman alert test`.
 //!
 //! Every node offers to send alerts, by publishing a notice on the [`Board`]. The node with the
-//! oldest offer is the sender, and the others stand by, unless they have no quorum. The sender
-//! passes the cluster's problems and outages to a [`Schedule`], which decides when a message is
-//! due.
+//! oldest offer is the sender, and the others stand by. A node without quorum never stands by,
+//! because it cannot count on another node to report its state. The sender passes the cluster's
+//! problems and outages to a [`Schedule`], which decides when a message is due.
 
 use super::{
     board::Board,
@@ -35,7 +35,7 @@ use std::{
     time::Duration,
 };
 
-/// After a failure of the command, the other nodes get this long to try (AL-07).
+/// After a failure of the operator's alert command, the other nodes get this long to try (AL-07).
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
 /// The state of alerting on this node.
@@ -79,6 +79,9 @@ impl Sender {
         let status = board.daemon.status()?;
         self.origin.cluster = status.cluster;
         self.origin.node = status.node_name;
+
+        // The notices travel as lock requests. They are published again after each run of the alert
+        // command, whose outcome changes them.
         board.publish(&self.notices())?;
         let locks = board.read()?;
         self.answer_tests(&mut board.daemon, &locks, config_version)?;
@@ -111,6 +114,7 @@ impl Sender {
             }
         };
 
+        // A node without a daemon has no quorum, so the fault is reported under that code.
         let problem = Problem::new(ProblemCode::NoQuorum, text)
             .advising(&format!(". On {node}, run"), "systemctl status cman");
         self.schedule.on_verdict(clock::now(), &[problem], &PlannedWork::default());
@@ -174,6 +178,8 @@ impl Sender {
         locks: &[ListedLock],
         own_version: u64,
     ) -> Result<(), Failure> {
+        // A test that was made with a newer configuration has to wait, because this node might
+        // still run the old command.
         let answerable = requests::notices(locks).filter_map(|(_, notice)| match notice {
             Notice::Test { id, config_version } if config_version <= own_version => Some(id),
             _ => None,
@@ -181,6 +187,7 @@ impl Sender {
         let open: BTreeSet<_> = answerable.collect();
         self.tests.retain(|id, _| open.contains(id));
 
+        // Some open test has no outcome yet.
         if self.tests.len() < open.len() {
             let health = Overview::read(daemon)?.verdict().health;
             let outcome = self.send(&Message::test(&self.origin, health));

@@ -22,7 +22,8 @@ use std::{
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A sender that is running publishes some notice within this time.
 const PRESENCE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The sender may have to finish a real alert first.
+/// This allows for two runs of the alert command, because the sender may have to finish a real
+/// alert before the test.
 const ANSWER_TIMEOUT: Duration = COMMAND_TIMEOUT.saturating_mul(2).saturating_add(PRESENCE_TIMEOUT);
 const NO_ANSWER: &str = "it did not answer; run `systemctl restart cman-notify` there";
 
@@ -66,6 +67,7 @@ pub(crate) fn run(common: &Common) -> Result<Answer, Failure> {
 /// Returns an outcome for each of the members.
 fn ask(board: &mut Board, members: &[NodeId], config_version: u64) -> Result<Outcomes, Failure> {
     let began = clock::now();
+    // The id tells the answers to this test from those to other tests.
     let own_id = format!("{}.{}", board.daemon.status()?.node.get(), began.as_nanos());
     let question = [Notice::Test { id: own_id.clone(), config_version }];
     let mut outcomes = Outcomes::new();
@@ -84,6 +86,7 @@ fn ask(board: &mut Board, members: &[NodeId], config_version: u64) -> Result<Out
                 Notice::Test { .. } | Notice::Tested { .. } => {}
             }
         }
+        // A node that has published no notice probably has no sender, and is given up on sooner.
         for node in members {
             let timeout = if senders.contains(node) { ANSWER_TIMEOUT } else { PRESENCE_TIMEOUT };
             if clock::now().since(began) > timeout {

@@ -54,6 +54,7 @@ fn follow(
     start_watch: &mut StartWatch,
 ) -> Result<(), Failure> {
     let mut events = common.connect()?.subscribe()?;
+    // If an alert has said that the daemon cannot start, the same sender must report the recovery.
     if let Some(of_failed_start) = start_watch.finish() {
         *sender = Some(of_failed_start);
     }
@@ -73,6 +74,8 @@ fn follow(
 /// Drives the sender, and replaces it when its settings change. Returns when the node has left the
 /// cluster.
 fn serve(common: &Common, events: &mut Events, sender: &mut Option<Sender>) -> Result<(), Failure> {
+    // The board is the connection through which the senders of all nodes coordinate. It is open
+    // only while there is a sender.
     let mut board = None;
     loop {
         let config = configuration(&mut common.connect_admin()?)?;
@@ -89,7 +92,7 @@ fn serve(common: &Common, events: &mut Events, sender: &mut Option<Sender>) -> R
             if let Some((sender, board)) = sender.as_mut().zip(board.as_mut()) {
                 sender.step(board, config.config_version)?;
             }
-            // Without an alert, only a new configuration gives this thread any work.
+            // Without an alert command, only a new configuration gives this thread any work.
             let timeout = if sender.is_some() { Some(INTERVAL) } else { None };
             match wait(events, timeout)? {
                 Wakeup::Timeout => {}

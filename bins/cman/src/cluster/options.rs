@@ -93,9 +93,9 @@ pub(crate) struct Start {
 
 #[derive(Debug)]
 pub(crate) struct Join {
-    /// The invitation; `-` stands for standard input.
+    /// The invitation that `cman invite` has printed; `-` stands for standard input.
     pub(crate) line: String,
-    /// Whether the files are only stored.
+    /// Whether the fetched configuration and key are only stored, without starting the daemon.
     pub(crate) no_start: bool,
     /// Whether the configuration of another cluster is replaced.
     pub(crate) force: bool,
@@ -104,7 +104,8 @@ pub(crate) struct Join {
 
 #[derive(Debug)]
 pub(crate) struct Stop {
-    /// Whether the other nodes lower their expected votes.
+    /// Whether the other nodes stop counting this one in the total of which quorum needs a
+    /// majority.
     pub(crate) remove: bool,
     /// Whether the node leaves although programs object.
     pub(crate) force: bool,
@@ -139,7 +140,7 @@ pub(crate) struct Report {
 #[derive(Debug)]
 pub(crate) struct Invite {
     pub(crate) node: String,
-    /// Whether a node that is added only votes.
+    /// Whether a node that is added only votes, and runs no services.
     pub(crate) votes_only: bool,
     pub(crate) options: InviteOptions,
     pub(crate) keyfile: Option<PathBuf>,

@@ -57,14 +57,18 @@ pub(super) fn nodes(cluster: &Cluster, args: &List) -> Result<Answer, Failure> {
     }
     text.push_str("Nodename                        Votes Nodeid Fencetype\n");
     for node in nodes {
+        // The column has room for only one fence device, so the first is shown.
         let device = devices(node).next();
         let fence = device.map(|device| printable(device, "name")).unwrap_or_default();
         let votes = number(node, "votes").unwrap_or(1);
+        // A node without an id is listed with 0.
         let id = number(node, "nodeid").unwrap_or(0);
         let name = printable(node, "name");
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{name:<32} {votes:3}  {id:3}    {fence}");
         if args.verbose {
+            // The verbose lines omit the attributes that have a column. `altname` is the node's
+            // name on a second network.
             if let Some(altname) = child(node, "altname") {
                 let others = properties(altname, &[]);
                 let _ = writeln!(text, " altname name={}{others}", printable(altname, "name"));
@@ -126,7 +130,7 @@ fn value<'a>(element: Node<'a, '_>, name: &str) -> Option<&'a str> {
 }
 
 /// The numeric value of an attribute. As in the original tool, anything after the digits is
-/// ignored.
+/// ignored, and a value without digits is 0.
 fn number(element: Node<'_, '_>, name: &str) -> Option<u64> {
     let text = value(element, name)?.trim();
     let digits = text.find(|c: char| !c.is_ascii_digit()).map_or(text, |end| &text[..end]);

@@ -57,7 +57,9 @@ fn execute(command: Command, cluster: &Cluster, json: bool) -> Result<Answer, Fa
     match command {
         Command::Check { file } => check::run(&file),
         Command::Create(cli::Create { name, nodes, two_node, file }) => {
-            // Scripts run this command on every node, so all releases must write the same file.
+            // Scripts run this command on every node, so all releases must write the same file. It
+            // therefore gets the lowest feature level, which permits only what every release
+            // supports.
             let feature_level = FeatureLevel::BASE;
             let votes_only = Vec::new();
             create::run(&Create {
@@ -85,6 +87,8 @@ fn execute(command: Command, cluster: &Cluster, json: bool) -> Result<Answer, Fa
             cman_edit::remove_fence_device(file, &args.name)
         }),
         Command::Lsfence(args) => listing::fence_devices(cluster, &args),
+        // The closures would confirm a dangerous change, and try out changed services. This tool
+        // does neither.
         Command::Edit { files } => edit::edit(cluster, &files.into(), |_| Ok(()), |_, _| Ok(())),
         Command::Update { file } => edit::update(cluster, &file),
         Command::Diff(args) => compare::run(cluster, &args),
@@ -111,8 +115,9 @@ fn add_node(cluster: &Cluster, args: AddNode) -> Result<Answer, Failure> {
     change::run(cluster, &args.files.into(), |file| cman_edit::add_node(file, &node))
 }
 
-/// Removes `"changed": true` from the JSON. Scripts for this tool may take the mere presence of
-/// that key to mean that nothing was changed.
+/// Removes `"changed": true` from the JSON, so that the key appears only as `"changed": false`.
+/// Scripts for this tool may test only for the presence of the key, and conclude that nothing was
+/// changed.
 fn omit_changed_if_true(mut answer: Answer) -> Answer {
     if let Some(Value::Object(fields)) = &mut answer.json {
         fields.retain(|key, value| key != "changed" || value == false);

@@ -63,8 +63,10 @@ pub(super) fn run(options: &Options) -> Result<Answer, Failure> {
         return Ok(Answer::text(format!("{NAME} version {}\n", env!("CARGO_PKG_VERSION"))));
     }
 
+    // `-f` and `-l` are two more ways to name the file, and take precedence over the argument.
     let file = options.other_file.as_ref().or(options.load_file.as_ref()).unwrap_or(&options.file);
     let outcome = check::read(file)?;
+    // Only a valid configuration has a version.
     let version = outcome.as_ref().ok().map(|parsed| parsed.config.config_version);
     let (status, verdict) = match (version, options.newer_than) {
         (None, _) => (FAILED, "Configuration fails to validate".to_owned()),

@@ -315,6 +315,8 @@ mod tests {
 
         for verb in command.get_subcommands() {
             let name = verb.get_name();
+            // The manual has a Markdown table with the verbs in its first column, and their options
+            // in the same row. Only `join` has a chapter for further options.
             let is_row_of_verb = |row: &&str| {
                 row.split('|').nth(1).is_some_and(|cell| cell.contains(&format!("`{name}`")))
             };

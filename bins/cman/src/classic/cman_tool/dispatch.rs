@@ -47,10 +47,12 @@ pub(super) fn run(common: &Common, verb: Verb) -> Result<(), Failure> {
         Verb::Metrics { http } => metrics::run(common, Format::OpenMetrics, http),
         Verb::Nodes(args) => follow::watch(common, args.watch, || nodes::show(common, &args)),
         Verb::Notify(args) => notify::run(common, &args),
+        // The overview is what `cman status` shows. The verb `status` is `cman node show`.
         Verb::Overview(_) | Verb::Top(cli::Top { once: true }) => status::run(common),
         Verb::Report(cli::Report { output, config }) => {
             report::run(common, &Report { output, config })
         }
+        // The original tool called the process groups services.
         Verb::Services => groups::run(common),
         Verb::Status(args) => {
             follow::watch(common, args.watch, || node_show::run(common, args.long))

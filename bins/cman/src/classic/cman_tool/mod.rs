@@ -20,7 +20,8 @@ use std::{
 const ALL_VERBS: &str = "`cman_tool help` shows all verbs.";
 
 /// The original tool's message when no daemon runs. `pcs`, Pacemaker's command-line tool, compares
-/// the whole output with it, so it is printed unless a person is reading.
+/// the whole output with this text. So it replaces our own message, unless standard error is a
+/// terminal or JSON was requested.
 const NOT_RUNNING: &str = "Cannot open connection to cman, is it running ?";
 
 pub(crate) fn main() -> ExitCode {
@@ -54,6 +55,7 @@ fn usage(error: &clap::Error) -> Result<(), Failure> {
     if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) {
         return Err(unknown_verb(word, error));
     }
+    // Clap's text has the error in its first paragraph, and hints on the usage after that.
     let (sentence, advice) = text.split_once("\n\n").unwrap_or((&text, ""));
     Err(Failure::new(sentence, advice))
 }

@@ -1,5 +1,5 @@
-//! `cman_tool nodes`, which lists the configured nodes and the quorum device in the format of the
-//! original tool.
+//! `cman_tool nodes`, which lists the configured nodes and the quorum device (a voter that is not a
+//! node) in the format of the original tool.
 
 use super::cli::Nodes;
 use crate::{
@@ -31,6 +31,7 @@ pub(super) fn show(common: &Common, args: &Nodes) -> Result<(), Failure> {
         return output::json_line(&render::json::nodes(&reply, device));
     }
     if !args.format.is_empty() {
+        // The expected votes take another request, and are unused unless their column is selected.
         let expected_votes = match args.format.contains(&NodeField::Exp) {
             true => daemon.status()?.quorum.expected_votes,
             false => 0,
@@ -39,6 +40,7 @@ pub(super) fn show(common: &Common, args: &Nodes) -> Result<(), Failure> {
         return output::text(&text);
     }
 
+    // A disallowed node may not join, because its programs have state from another partition.
     if reply.nodes.iter().any(|node| node.state == NodeState::Disallowed) {
         output::remark("warning: some nodes are disallowed; other nodes may show other members.");
     }
@@ -50,7 +52,9 @@ pub(super) fn show(common: &Common, args: &Nodes) -> Result<(), Failure> {
     let fencings = fencings.as_ref();
     let has_several_links = reply.nodes.iter().any(|node| node.addresses.len() > 1);
 
-    // The paths are present only if the addresses are to be shown.
+    // `None` hides the addresses. If the cluster has several links (networks), the addresses are
+    // followed by the state of the *path* to the node over each link. An empty list shows only the
+    // addresses.
     let paths = if !args.addresses {
         None
     } else if has_several_links {

@@ -47,8 +47,8 @@ pub(super) struct Overrides {
     no_config: bool,
 }
 
-/// The original tool's `-C` selected a module that loads the configuration. This one read
-/// `cluster.conf`, as the daemon always does, so it is the only value that is accepted.
+/// The original tool's `-C` selected a module that loads the configuration. The module with this
+/// name read `cluster.conf`, as the daemon now always does, so it is the only one that is accepted.
 const XML_MODULE: &str = "xmlconfig";
 
 impl Overrides {
@@ -127,6 +127,8 @@ mod tests {
 
     #[test]
     fn overrides_are_passed_to_the_daemon() {
+        // `-A` is an original option that is ignored. `-C xmlconfig` is accepted, but not passed
+        // on.
         let join = parse_join(
             "-m 239.1.2.3 -2 -p 6809 -o n1-heart -N 7 -c beta -P -A -C xmlconfig -v 2 -e 3",
         );

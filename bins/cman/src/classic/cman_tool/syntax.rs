@@ -50,6 +50,7 @@ pub(super) fn translate(args: impl IntoIterator<Item = OsString>) -> Vec<OsStrin
 fn without_ignored(args: Vec<OsString>) -> Vec<OsString> {
     let command = Cli::command();
     let original = |verb: &&str| ORIGINAL_VERBS.contains(verb);
+    // `verb_first` has moved the verb to this place.
     let verb = args.get(1).and_then(|verb| verb.to_str()).filter(original);
     let Some(verb) = verb.and_then(|verb| command.find_subcommand(verb)) else { return args };
 
@@ -62,8 +63,10 @@ fn without_ignored(args: Vec<OsString>) -> Vec<OsString> {
     let ignores_words = verb.get_positionals().next().is_none();
 
     let mut kept = Vec::new();
+    // Whether the previous argument ended in a removed option, whose value must then go too.
     let mut ignore_value = false;
     for (role, arg) in roles(&args).into_iter().zip(&args) {
+        // `letters` is set for a group of short options. Long options are always kept.
         let letters = arg.to_str().and_then(|arg| arg.strip_prefix('-'));
         let letters = letters.filter(|letters| !letters.starts_with('-'));
         match (role, letters) {
@@ -231,12 +234,15 @@ mod tests {
             ("cman_tool -qt 60 status", "cman_tool status"),
             ("cman_tool -t 60 -w leave remove", "cman_tool leave -t 60 -w remove"),
             ("cman_tool status force", "cman_tool status"),
+            // Here `force` is the name of a node.
             ("cman_tool kill -n force -w", "cman_tool kill -n force"),
+            // `-V` overrides the verb.
             ("cman_tool status -V", "cman_tool -V"),
+            // Here `-t` is the name of a directory.
             ("cman_tool status --run-dir -t", "cman_tool status --run-dir -t"),
-            // Unknown options stay, and are refused.
+            // The unknown `-b` stays, so that Clap refuses it.
             ("cman_tool status -bt 5", "cman_tool status -b"),
-            // Verbs that the original did not have.
+            // Nothing is removed for a verb that the original did not have.
             ("cman_tool events -t 5", "cman_tool events -t 5"),
         ] {
             assert_eq!(translated(line), expected, "{line}");

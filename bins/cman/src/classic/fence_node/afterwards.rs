@@ -39,8 +39,9 @@ const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the helper. Call this just before exiting.
 ///
-/// `claim` is the connection that holds the exclusive right to fence the node. The helper keeps it
-/// open until the fencing is reported, so that no other program fences the node again.
+/// `fencing` is what remains to be reported, if anything. `claim` is the connection to the cluster
+/// daemon that holds the exclusive right to fence the node. The helper keeps it open until the
+/// fencing is reported, so that no other program fences the node again.
 pub(super) fn start(fencing: Option<&Fencing>, claim: Option<Connection>) -> io::Result<()> {
     let connection = connect_lock_manager().map_or_else(|_| Stdio::null(), Stdio::from);
     let mut command = Command::new(SELF);
@@ -69,6 +70,7 @@ fn connect_lock_manager() -> io::Result<OwnedFd> {
 pub(super) fn run(args: &[OsString]) -> bool {
     let Some((parent, fencing)) = parse_arguments(args) else { return false };
     let end = Instant::now() + END_TIMEOUT;
+    // When `fence_node` exits, this process gets another parent.
     while parent_id() == parent && Instant::now() < end {
         sleep(Duration::from_millis(1));
     }
@@ -119,6 +121,8 @@ mod tests {
             run_dir: PathBuf::from("/run"),
         };
 
+        // The arguments are the process id, the node, the time, the agents, the run directory, and
+        // the membership period, which identifies the loss that the fencing belongs to.
         assert_eq!(parse("fence_node --after 7 2 9 power /run 4"), Some((7, Some(fencing))));
         assert_eq!(parse("fence_node --after 7"), Some((7, None)));
         for other in ["fence_node", "fence_node n2", "fence_node --status n2", "a --after x"] {

@@ -51,11 +51,14 @@ pub(super) fn call(options: &Options, defaults: Cli) -> Result<Call, Failure> {
         (Action::ValidateAll, _) | (Action::Monitor, None) => {
             list_fenceable_nodes(&request).map(|_| Call::Answered(String::new()))
         }
+        // All other actions concern a node. `node()` fails if none is named.
         _ => options.node().map(|_| Call::Node(request)),
     }
 }
 
 fn metadata(request: &Request) -> Metadata {
+    // Pacemaker must be told if some node needs *unfencing*, which gives it access to its storage
+    // when it starts.
     let unfences = target::read(request).is_ok_and(|Parsed { config, fencing, .. }| {
         config.nodes.iter().any(|node| fencing.is_unfenced_at_start(node.id))
     });

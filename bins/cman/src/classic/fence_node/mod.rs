@@ -24,6 +24,7 @@ use std::{ffi::OsString, os::unix::process::parent_id, process::ExitCode};
 
 pub(crate) fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
+    // If this process is the helper, this does all of its work.
     if afterwards::run(&args) {
         return ExitCode::SUCCESS;
     }
@@ -44,6 +45,7 @@ fn dispatch(args: &[OsString]) -> Result<Result<(), Failure>, clap::Error> {
         let log = Messages { print: false, log: true };
         let options =
             Options::read("fence_node", rest).inspect_err(|error| log.write(&error.to_string()))?;
+        // Parsing only the program's name yields the defaults of all options.
         return Ok(run_as_agent(&options, arguments::read(program)?, caller));
     }
 
@@ -65,8 +67,10 @@ fn run_as_agent(options: &Options, defaults: Cli, caller: u32) -> Result<(), Fai
         Ok(Call::Node(request)) => perform::report(&request, Some(caller), &messages),
         Err(failure) => Err(failure),
     };
+    // An error is logged here, so the failures that are returned below only set the exit status.
     let report = report.map_err(|failure| messages.write(&failure.into_classic().to_string())).ok();
 
+    // By the convention for fence agents, a special exit status says that the node is off.
     if options.action == Action::Status && report.as_ref().is_some_and(Report::is_off) {
         return Err(Failure::silent(IS_OFF));
     }
@@ -77,8 +81,9 @@ fn run_as_agent(options: &Options, defaults: Cli, caller: u32) -> Result<(), Fai
     if has_failed { Err(Failure::silent(FAILED)) } else { Ok(()) }
 }
 
-/// Leaves the report of the fencing to the helper process, because the caller is waiting for this
-/// process to exit. If the helper does not start, reports the fencing here.
+/// The cluster still has to be told of an `unrecorded` fencing. That is left to the helper process,
+/// because the caller is waiting for this one to exit. If the helper does not start, it is done
+/// here. Until then, the connection `claim` keeps other programs from fencing the node again.
 fn finish(unrecorded: Option<&Fencing>, claim: Option<Connection>, messages: &Messages) {
     let Err(error) = afterwards::start(unrecorded, claim) else { return };
     messages.write(&format!("Cannot start another process: {error}."));

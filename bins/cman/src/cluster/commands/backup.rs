@@ -49,8 +49,8 @@ pub(crate) fn run(
 
     let files = invite::read_files(cluster, keyfile)?;
     let config = cman_config::parse(CONFIG, &files.config)?.config;
-    let files = [(CONFIG, files.config.to_vec()), (KEY, files.key.to_vec())];
-    archive::pack(DIRECTORY, clock::wall().as_secs(), &files)
+    let entries = [(CONFIG, files.config.to_vec()), (KEY, files.key.to_vec())];
+    archive::pack(DIRECTORY, clock::wall().as_secs(), &entries)
         .and_then(|packed| replace_file::write(path, &packed, MODE))
         .map_err(|error| Failure::new(format!("Cannot write {shown}: {error}."), ""))?;
 
@@ -71,13 +71,15 @@ pub(super) fn answer(beginning: &str, config: &Config, advice: &str) -> Answer {
 
 /// Reads a backup from a file, or from a pipe, so that a decrypted copy need not touch a disk.
 pub(super) fn read_file_or_pipe(path: &Path) -> Result<ClusterFiles, Failure> {
+    // The name `-` stands for standard input.
     if is_standard(path) || path == Path::new("/dev/stdin") {
         if io::stdin().is_terminal() {
             let advice = "Pipe the backup in, as in `gpg -d backup.gpg | cman restore -`.";
             return Err(Failure::new("Standard input is a terminal.", advice));
         }
         let files = explain_error(path, unpack(io::stdin().lock()))?;
-        // The pipe is used up, and the command still has to ask for confirmation.
+        // The pipe is used up, but the command still has to ask for confirmation. So standard input
+        // is switched back to the terminal.
         terminal::reattach();
         Ok(files)
     } else if path.starts_with("/dev/fd") {

@@ -11,7 +11,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The size of one read.
 const READ_BYTES: usize = 4096;
 
 /// The prefix of the line with the exit reason. Log messages begin with a time or a level instead.
@@ -22,7 +21,8 @@ const EXIT_REASON: &str = "ended: ";
 pub(super) struct DaemonOutput {
     /// `None` if the daemon has closed it.
     pipe: Option<ChildStderr>,
-    /// The start of a line whose end has not arrived.
+    /// Output that has not been returned yet. Between calls, that is the start of an unfinished
+    /// line.
     partial: Vec<u8>,
     exit_reason: Option<String>,
 }
@@ -89,6 +89,7 @@ impl DaemonOutput {
                 self.partial.extend(buffer.iter().take(count));
                 true
             }
+            // The daemon has closed the pipe, or it cannot be read.
             _ => {
                 self.pipe = None;
                 false

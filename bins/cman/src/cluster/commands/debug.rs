@@ -1,9 +1,9 @@
-//! `cman debug`.
+//! `cman debug`, which changes how much the running daemon logs.
 
 use crate::ui::Common;
 use cman_tool_support::Failure;
 
-/// Enables or disables debug messages in the daemon's log.
+/// Each bit of `mask` enables the debug messages of one part of the daemon.
 pub(crate) fn run(common: &Common, mask: u32) -> Result<(), Failure> {
     common.connect_admin()?.set_debug(mask)?;
     common.done(match mask {

@@ -10,7 +10,8 @@ use cman_io::regular_file;
 use cman_tool_support::Failure;
 
 /// Fails if the state directory has a configuration with the name `cluster`, and `conflicts`
-/// returns true for it.
+/// returns true for it. With `conflicts`, the caller can accept a stored configuration that does no
+/// harm, as when a former member joins its own cluster again.
 pub(super) fn refuse(
     files: &DaemonFiles,
     cluster: &str,

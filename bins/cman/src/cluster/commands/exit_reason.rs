@@ -34,7 +34,8 @@ impl ExitReason {
         Self(reason)
     }
 
-    /// The error for a daemon that has ended.
+    /// The error for a daemon that has ended. `sentence` says so, and the reason is added as advice
+    /// if it arrives in time.
     pub(super) fn failure(&self, sentence: &str) -> Failure {
         match self.0.recv_timeout(LAST_EVENT_LIMIT) {
             Ok(reason) => failure(sentence, &reason),

@@ -50,7 +50,7 @@ pub(super) fn each_event(
     if has_left { Ok(()) } else { Err(Error::Closed.into()) }
 }
 
-/// Discards the events that have arrived.
+/// Discards one batch of events, such as those with which a subscription begins.
 pub(super) fn skip_waiting(events: &mut Events) -> Result<(), Failure> {
     for _ in 0..BATCH_EVENTS_MAX {
         if !matches!(next(events, Some(BATCH_GAP))?, Next::Event(_)) {
@@ -75,6 +75,8 @@ pub(crate) fn watch(
     let mut events = common.connect()?.subscribe()?;
     let mut timeout = Some(BATCH_GAP);
     loop {
+        // Wait for an event, and then for the rest of its batch. The first round waits only
+        // briefly, so that the first output appears at once.
         for _ in 0..BATCH_EVENTS_MAX {
             match next(&mut events, timeout)? {
                 Next::Event(_) => timeout = Some(BATCH_GAP),

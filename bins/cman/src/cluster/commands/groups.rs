@@ -14,6 +14,7 @@ pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     if common.json {
         return output::json_line(&render::json::groups(&groups));
     }
+    // `cman_tool`, whose output scripts parse, prints only the empty table.
     if groups.is_empty() && !common.dialect.is_classic() {
         output::message("No program has joined a process group.");
     }

@@ -35,6 +35,7 @@ pub(crate) fn run(
     // command with a correction, it would fail because a configuration exists.
     refuse_present(&cluster.file)?;
     start::refuse_second(common)?;
+    // Any stored configuration of a cluster with this name is a conflict.
     earlier_cluster::refuse(&start.files, &cluster.name, |_| true)?;
 
     // The configuration is generated twice. The first version has no addresses, and serves to find
@@ -43,10 +44,12 @@ pub(crate) fn run(
     let own = find_own(&by_name, start.name.as_ref())?;
     let mut addresses = node_addresses::of_new_cluster(&cluster.nodes);
     if let Some(address) = addresses.get_mut(&own.name) {
-        // The name may have several addresses, and this machine only some of them.
+        // The name may resolve to several addresses, of which this machine has only some. So take
+        // one that it has, if possible of the same family.
         let interface = own_interface(&own.name, Some(*address), OWN_NAME_TIMEOUT, |_| ());
         *address = interface.map_or(*address, |interface| interface.address);
     }
+
     let own = &own.name;
     let text = create::text(cluster, &addresses);
     let Parsed { config, warnings, .. } = parse(cluster, &text)?;
@@ -57,6 +60,7 @@ pub(crate) fn run(
     for warning in warnings {
         output::message(&check::problem_text(warning));
     }
+    // Without two-node mode, one node of two is not a majority.
     if config.nodes.len() == 2 && !config.two_node {
         output::message(&format!(
             "With only two nodes, the cluster stops when either of them fails. {}",
@@ -85,11 +89,11 @@ fn invite_others(
 ) -> Result<(), Failure> {
     // Each open invitation needs a TCP port, and their number is limited.
     let others: Vec<&String> = nodes.iter().filter(|name| *name != own).collect();
-    let (now, later) = others.split_at(others.len().min(PORTS_MAX.into()));
+    let (invited_now, left_for_later) = others.split_at(others.len().min(PORTS_MAX.into()));
 
     let mut invitations = Vec::new();
     let mut result = Ok(());
-    for &node in now {
+    for &node in invited_now {
         let keyfile = keyfile.map(Path::to_owned);
         let args = Invite { node: node.clone(), votes_only: false, options, keyfile };
         match invite::open(common, &args) {
@@ -101,12 +105,12 @@ fn invite_others(
         }
     }
 
-    // Even after a failure, the earlier invitations are valid, so they are printed. JSON output is
-    // a single object, which is then the error.
+    // Even after a failure, the earlier invitations are valid, so they are printed. But JSON output
+    // is a single object, which after a failure must be the error.
     if result.is_ok() || !common.json {
         print(common, config, own, &invitations)?;
     }
-    if let Some(next) = later.first() {
+    if let Some(next) = left_for_later.first() {
         output::message(&format!(
             "At most {PORTS_MAX} invitations can be open at a time. Once these have been used, \
              run `cman invite NODE` for {next} and the remaining nodes."

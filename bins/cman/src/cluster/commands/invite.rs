@@ -111,6 +111,7 @@ pub(crate) fn run(common: &Common, args: &Invite) -> Result<(), Failure> {
 /// Adds a node unless it exists, and starts to wait for its machine.
 pub(super) fn open(common: &Common, args: &Invite) -> Result<Invited, Failure> {
     let (_, old) = present_configuration(common, &args.node)?;
+    // This is a dry run, which checks that the node can be added. `add` submits the change later.
     let (node, edited) = find_or_add(&old, args)?;
     warn_if_unresolved(&old, &node.name);
 
@@ -235,7 +236,8 @@ fn submit(cluster: &Cluster, old: &EditableFile, edited: &Edited) -> Result<(), 
     Ok(())
 }
 
-/// Starts the server, and returns its invitation.
+/// Starts the server, and returns its invitation. The option `--detached` makes this program run
+/// [`wait_for_machine`].
 fn start_server(common: &Common, args: &Invite, name: &str) -> Result<(Offer, Child), Failure> {
     let failed = |error: io::Error| {
         Failure::new(format!("Cannot start a process that waits for the node: {error}."), "")
@@ -325,6 +327,8 @@ pub(crate) fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Fai
         let parsed = cman_config::parse("", &files.config);
         parsed.is_ok_and(|parsed| matches!(parsed.config.node_of_host(&args.node), OwnNode::Is(_)))
     };
+    // The invitation may end early, for example if a newer one replaces it. The files are handed
+    // out only while it is known to be open.
     let read_if_permitted = || match validity.state() {
         State::Open => read().ok().filter(has_node),
         State::Unknown | State::Ended(_) => None,
@@ -345,10 +349,10 @@ pub(super) fn read_files(
 ) -> Result<ClusterFiles, Failure> {
     let present = cluster.configuration()?.config;
 
-    // Once the cluster has quorum, the configuration gets a mark that says that the cluster exists.
-    // A machine that starts with a marked file has no vote until the members admit it, so it cannot
-    // found a second cluster. The first nodes get no mark, because their votes are needed
-    // for the first quorum.
+    // If the cluster has quorum, the copy of the configuration gets a mark that says that the
+    // cluster exists. A machine that starts with a marked file has no vote until the members admit
+    // it, so it cannot found a second cluster. Nodes that are invited before there is
+    // quorum get no mark, because their votes are needed for the first quorum.
     let is_founded = cluster.membership().is_some_and(|membership| membership.quorate);
     let bytes = present.bytes();
     let bytes =

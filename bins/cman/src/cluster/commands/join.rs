@@ -35,8 +35,8 @@ use std::{
 use zeroize::Zeroizing;
 
 /// If the members have enough votes, they get quorum within this many seconds of a join. The delay
-/// is longest while some node is absent: a daemon that has just started first waits until any
-/// promise of its earlier run has expired, which takes 5.8 s by default.
+/// is longest while some node is absent: a new daemon cannot know what an earlier run has promised
+/// to that node, and waits until any such promise has expired. That takes 5.8 s by default.
 const QUORUM_FOLLOWS_WITHIN: u64 = 10;
 const QUORUM_INTERVAL: Duration = Duration::from_millis(50);
 /// Configurations may hold passwords of fence devices.
@@ -92,6 +92,7 @@ fn parse(line: &str, dialect: Dialect) -> Result<Invitation, Failure> {
 
 /// The final message, which says whether this node has joined the others and has quorum.
 fn describe_membership(common: &Common, goal: Option<Goal>) -> Result<String, Failure> {
+    // With this goal, the start has waited only until this node and another one are members.
     if goal == Some(Goal::Together) {
         // If the votes suffice, quorum is about to follow, so do not report "no quorum" too early.
         let is_settled = |status: StatusReply| {
@@ -169,7 +170,8 @@ fn check_config_path(path: &Path, invitation: &Invitation, force: bool) -> Resul
 
 /// Checks that this machine has the name of the node, or its address.
 fn check_machine(node: &str) -> Result<(), Failure> {
-    // The configuration usually has the address of the node, so its name need not resolve here.
+    // A matching host name is enough. It need not resolve here, because the configuration that will
+    // be fetched usually has the node's address.
     if first_label(&own_node::host_name()).eq_ignore_ascii_case(first_label(node)) {
         return Ok(());
     }
@@ -203,11 +205,12 @@ fn refuse_earlier_cluster(
     files: &ClusterFiles,
 ) -> Result<(), Failure> {
     let own_key = regular_file::read(paths.key(Some(&new.config)), u64::MAX).unwrap_or_default();
-    // The inviting cluster is a new one if it has another key, or if it has never had quorum. A
-    // configuration is marked only after the cluster has had quorum.
+    // The inviting cluster is a new one if it has another key, or if it has never had quorum. The
+    // latter shows in the fetched configuration, which the member marks only if it has quorum.
     let is_new_cluster =
         !Zeroizing::new(own_key).starts_with(&files.key) || !mark::is_marked(&files.config);
     earlier_cluster::refuse(paths, &new.config.cluster_name, |stored| {
+        // The stored configuration does no harm if the fetched one replaces it, or is the same.
         let is_outdated = stored.config.config_version < new.config.config_version;
         is_new_cluster && !is_outdated && stored.content_hash != new.content_hash
     })

@@ -28,7 +28,8 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// Only one rotation runs on this node at a time, because two would write the same file.
+/// This lock file lets only one rotation run on this node at a time, because two would write the
+/// same file.
 const LOCK: &str = "rotate.lock";
 const DAY_S: u64 = 24 * 60 * 60;
 /// How long the daemon may take to store the new key after all members have switched.
@@ -84,7 +85,8 @@ fn remove_leftovers(present: &Path) {
     }
 }
 
-/// The first line of a key file, which holds the key that is used for sending.
+/// The first line of a key file, which holds the key that is used for sending. The file may also
+/// have a previous key that is still accepted.
 fn first_key(path: &Path) -> Option<Zeroizing<Vec<u8>>> {
     let keys = Zeroizing::new(fs::read(path).ok()?);
     keys.split(|byte| *byte == b'\n').next().map(|line| line.to_vec().into())
@@ -107,6 +109,8 @@ fn rotate_once(common: &Common, args: &RotateKey) -> Result<(), Failure> {
         ));
     }
 
+    // With `two_node`, each node has quorum alone. Unless fencing ensures that only one of them
+    // continues (`survivor_acts`), an absent partner may be rotating its key too.
     let is_absent = |node: &NodeStatus| node.state != NodeState::Member;
     if config.two_node && !config.survivor_acts && daemon.nodes()?.nodes.iter().any(is_absent) {
         return Err(Failure::new(
@@ -133,6 +137,8 @@ fn rotate_once(common: &Common, args: &RotateKey) -> Result<(), Failure> {
     remove_leftovers(&present);
     let edited =
         cman_edit::raise_version(&old).map_err(|error| Failure::new(error.to_string(), ""))?;
+    // The name of the new key file is derived from the new configuration. That is how the daemon
+    // finds it.
     let next = KeyFile::next_path(&present, &edited.bytes);
     keygen::create(&next)?;
     let submitted = cluster.submit(Some(old.bytes()), &edited.bytes);

@@ -15,6 +15,7 @@ use zeroize::Zeroizing;
 /// Creates a cluster key. Never overwrites a file.
 pub(crate) fn run(common: &Common, keyfile: &Path) -> Result<(), Failure> {
     create(keyfile)?;
+    // Warn if another user could change the file.
     if let Some(warning) = obeyed_files::warning("the cluster key", keyfile) {
         common.tell(&warning);
     }
@@ -51,6 +52,7 @@ fn write_new(path: &Path, content: &[u8]) -> io::Result<()> {
     if written.is_err() {
         let _remains = fs::remove_file(path);
     }
+    // Synchronize the directory too, so that the new name survives a crash.
     written.and_then(|()| File::open(directory_of(path))?.sync_all())
 }
 
@@ -150,6 +152,7 @@ mod tests {
 
     #[test]
     fn other_write_errors_get_the_general_message() {
+        // The directory exists, but no file can be created in it.
         let path = Path::new("/proc/key");
         let failure = explain_error(path, &write_new(path, b"key").unwrap_err());
         assert!(failure.to_string().starts_with("Cannot write the cluster key to"), "{failure}");

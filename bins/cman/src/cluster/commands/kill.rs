@@ -11,6 +11,7 @@ pub(crate) fn run(common: &Common, names: &[String]) -> Result<(), Failure> {
     let nodes = daemon.nodes()?;
     let ids: Vec<NodeId> = names.iter().map(|name| find(&nodes, name)).collect::<Result<_, _>>()?;
 
+    // The warning needs the votes from before the nodes are gone.
     let status = daemon.status()?;
     for &id in &ids {
         daemon.kill(id)?;
@@ -24,13 +25,13 @@ pub(crate) fn run(common: &Common, names: &[String]) -> Result<(), Failure> {
 /// A warning if the remaining members lose quorum when the `killed` nodes are gone.
 fn lost_quorum(status: &StatusReply, nodes: &NodesReply, killed: &[NodeId]) -> Option<String> {
     let is_lost = |id, state| killed.contains(&id) && state == NodeState::Member;
-    let lost = nodes.nodes.iter().filter(|node| is_lost(node.id, node.state));
-    let lost: u32 = lost.map(|node| node.votes).sum();
+    let lost_members = nodes.nodes.iter().filter(|node| is_lost(node.id, node.state));
+    let lost_votes: u32 = lost_members.map(|node| node.votes).sum();
 
     let quorum = &status.quorum;
-    let left = quorum.votes.saturating_sub(lost);
+    let left = quorum.votes.saturating_sub(lost_votes);
     let needed = quorum.needed;
-    if !quorum.quorate || lost == 0 || left >= needed {
+    if !quorum.quorate || lost_votes == 0 || left >= needed {
         return None;
     }
     Some(format!(

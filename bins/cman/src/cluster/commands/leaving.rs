@@ -15,14 +15,16 @@ pub(crate) struct Consequences {
     pub(crate) services: Vec<String>,
     /// Present if the other nodes would lose quorum.
     pub(crate) quorum: Option<String>,
-    /// Present if the others would lose quorum while a tie-breaker's vote for one of them is
-    /// delayed, as after a maintenance. Waiting for that vote may then avoid the loss (MT-06).
+    /// Present if the others would lose quorum, and one of them is still waiting for the extra vote
+    /// of a tie-breaker, as happens after a maintenance. Leaving later, once that vote counts, may
+    /// avoid the loss (MT-06).
     pub(crate) too_early: Option<String>,
 }
 
 impl Consequences {
     pub(crate) fn read(mut daemon: Connection) -> Result<Self, Failure> {
         let status = daemon.status()?;
+        // The diagnosis is the daemon's analysis of the cluster. An older daemon has none.
         let Some(diagnosis) = daemon.diagnosis()? else { return Ok(Self::default()) };
         // Without quorum, there is nothing left to lose.
         if !status.quorum.quorate {
@@ -39,6 +41,8 @@ impl Consequences {
         let nodes = daemon.nodes()?.nodes;
         let mut consequences = Self::default();
         for service in &facts.services {
+            // The holder is the node on which the service runs. Without quorum, every service
+            // stops.
             if let Some(holder) = service.holder
                 && (loss.ends_quorum || loss.stopped.contains(&service.name))
             {

@@ -18,8 +18,8 @@ pub(crate) fn run(common: &Common) -> Result<(), Failure> {
         return output::json_line(&render::json::links(&status, &paths));
     }
 
-    // Scripts may read the node ids that `cman_tool` prints. With an empty list of nodes, no id is
-    // replaced by a name.
+    // `cman` shows the names of nodes. `cman_tool` must show their ids, which scripts may read, so
+    // it gets an empty list in which no name is found.
     let nodes = if matches!(common.dialect, Dialect::Cman) {
         connection.nodes()?.nodes
     } else {

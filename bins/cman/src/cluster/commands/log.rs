@@ -31,7 +31,8 @@ pub(crate) fn follow(common: &Common, args: &Selection) -> Result<(), Failure> {
     // A subscription begins with events that describe the present state. Skip them, because the
     // past events already cover that state.
     follow::skip_waiting(&mut events)?;
-    let printed = log.print_past(if args.since.is_some() { usize::MAX } else { LAST_EVENTS })?;
+    let own_past_events =
+        log.print_past(if args.since.is_some() { usize::MAX } else { LAST_EVENTS })?;
 
     follow::each_event(events, |message| {
         if matches!(message.event, Event::Config(_)) {
@@ -40,8 +41,10 @@ pub(crate) fn follow(common: &Common, args: &Selection) -> Result<(), Failure> {
                 log.nodes = reply.nodes;
             }
         }
-        // Events about ports only concern client programs, and are not part of the log.
-        let is_new = !printed.contains(&message) && !matches!(message.event, Event::Port(_));
+        // Events about message ports only concern the programs that use them, and are not part of
+        // the log. And an event that happened just after subscribing is also among the past ones.
+        let is_new =
+            !own_past_events.contains(&message) && !matches!(message.event, Event::Port(_));
         let recorded = Recorded { by: vec![own], message };
         if is_new && log.selects(&recorded) { log.print(&recorded) } else { Ok(()) }
     })
@@ -90,7 +93,9 @@ impl Log {
     /// node, so that the caller can avoid printing one twice.
     fn print_past(&mut self, count: usize) -> Result<Vec<EventMessage>, Failure> {
         let members = self.daemon.member_events()?;
+        // The records of this node come first.
         let own = members.first().and_then(|own| own.events.clone()).unwrap_or_default();
+        // This notice names the nodes whose records are not available.
         let missing = history::missing(&members, &self.nodes, self.dialect.is_classic());
 
         let mut past = history::merge(members);
@@ -143,6 +148,7 @@ mod tests {
     #[test]
     fn since_accepts_days_spans_local_times_and_timestamps() {
         let now: Zoned = "2026-11-22T15:04:05+01:00[+01:00]".parse().unwrap();
+        // The local zone is one hour ahead of UTC, in which the results are given.
         for (text, expected) in [
             ("today", "2026-11-21T23:00:00Z"),
             ("yesterday", "2026-11-20T23:00:00Z"),

@@ -34,7 +34,7 @@ fn read(common: &Common) -> Result<Observed, Error> {
     Ok(Observed {
         overview,
         dialect: common.dialect,
-        // An older daemon does not have these.
+        // An older daemon cannot answer these two requests, so their errors are ignored.
         fencings: daemon.open_fencings().unwrap_or_default(),
         messages: daemon.daemon_metrics().unwrap_or_default(),
     })

@@ -28,8 +28,8 @@ pub(crate) fn run(common: &Common, is_long: bool) -> Result<(), Failure> {
     } else {
         warn(&status);
         if status.state == State::Member && !status.quorum.quorate {
-            let missing = missing(&mut daemon, status.node);
-            let why = why_inquorate(&status, &missing);
+            let absent_nodes = missing(&mut daemon, status.node);
+            let why = why_inquorate(&status, &absent_nodes);
             output::remark(&format!("warning: no quorum: {why}"));
         }
     }
@@ -37,7 +37,7 @@ pub(crate) fn run(common: &Common, is_long: bool) -> Result<(), Failure> {
 }
 
 /// Hides the votes of a quorum device (a voter that is not a node) unless it is alive. Init scripts
-/// wait for that line to appear, and then rely on the device.
+/// wait until the line "Quorum device votes" appears, and then rely on the device.
 fn hide_dead_device(daemon: &mut Connection, status: &mut StatusReply) -> Result<(), Error> {
     if status.quorum_device_votes.is_some() {
         let device = daemon.quorum_device()?.filter(|device| device.alive);

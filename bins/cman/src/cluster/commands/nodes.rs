@@ -1,4 +1,4 @@
-//! `cman node list`.
+//! `cman node list`, which lists the configured nodes, and the quorum device if there is one.
 
 use crate::{
     cluster::render,
@@ -12,7 +12,7 @@ use cman_tool_support::Failure;
 use cman_types::NodeId;
 use std::collections::BTreeMap;
 
-/// Lists the nodes for people, and says which of them only vote.
+/// Lists the nodes, and says which of them only vote, and run no services.
 pub(crate) fn list(common: &Common) -> Result<(), Failure> {
     let mut daemon = common.connect()?;
     let status = daemon.status()?;
@@ -31,7 +31,8 @@ pub(crate) fn list(common: &Common) -> Result<(), Failure> {
     output::json_line(&render::json::nodes(&reply, device.as_ref()).with_roles(votes_only))
 }
 
-/// The fencing record of each node, including fencings before its last failure.
+/// When and by which agent each node was last fenced. Unlike `reply`, this still has a fencing
+/// after the node has returned and failed again. `cman_tool nodes` and `cman report` show it.
 pub(crate) fn fencings(
     daemon: &mut Connection,
     reply: &NodesReply,

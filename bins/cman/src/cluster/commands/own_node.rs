@@ -18,6 +18,8 @@ pub(super) fn find(config: &Config) -> Option<&NodeConfig> {
         return Some(node);
     }
 
+    // Each name gets one attempt to resolve. A loopback address says nothing, because every machine
+    // has it.
     let is_here = |node: &&NodeConfig| {
         let interface = own_interface(node.host(), None, Duration::ZERO, |_| ());
         interface.is_ok_and(|interface| !interface.address.is_loopback())

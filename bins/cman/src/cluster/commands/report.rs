@@ -48,8 +48,8 @@ pub(crate) fn run(common: &Common, args: &Report) -> Result<(), Failure> {
         parts.add_recording(common, &config);
     }
 
-    // The journal may contain secrets: in the output of programs that resource agents have started,
-    // and in the messages of earlier releases.
+    // The journal may contain secrets: in the output of resource agents (the scripts that start
+    // services) and their programs, and in the messages of earlier releases.
     let mask = parameter_mask(&config);
     parts.add("system.txt", system::facts(|journal| mask.apply(&redact_health_checks(journal))));
     parts.add_list_of_problems();
@@ -131,6 +131,8 @@ impl Parts {
             let fencings =
                 self.keep_or_note("fencing", super::nodes::fencings(&mut daemon, &nodes));
             let fencings = fencings.unwrap_or_default();
+            // The empty list of network paths makes it show the addresses of the nodes, and no
+            // paths.
             let text = render::classic::nodes(&nodes, device, widths, Some(&[]), Some(&fencings));
             self.add("nodes.txt", text);
         }
@@ -207,6 +209,7 @@ impl Parts {
 /// Hides the commands of health checks in a log. Daemons of release 0.3.0 logged them, and they may
 /// contain passwords.
 fn redact_health_checks(log: &str) -> String {
+    // A log line named the attribute `check` like this, followed by its value.
     const ATTRIBUTE: &str = "/@check \"";
     let line = |line: &str| match line.split_once(ATTRIBUTE) {
         Some((before, value)) if !value.starts_with(HIDDEN) => {

@@ -36,13 +36,14 @@ struct Deleted {
     deleted: Vec<String>,
 }
 
-/// Ends cman on this machine, and deletes what it has of its cluster. `confirm` asks the operator
-/// before the first change.
+/// Ends cman on this machine, and deletes what it has of its cluster. `start` only supplies the
+/// paths from the command line. `confirm` asks the operator before the first change.
 pub(crate) fn run(
     common: &Common,
     start: &Start,
     confirm: impl FnOnce(&str) -> Result<(), Failure>,
 ) -> Result<Answer, Failure> {
+    // This is `None` if no daemon is running.
     let daemon_files = files_of_daemon(common, &start.files)?;
     let uses_systemd = unit::starts_this_daemon(common, start);
     let files = daemon_files.as_ref().unwrap_or(&start.files);
@@ -85,6 +86,7 @@ pub(crate) fn run(
 /// Fails if a daemon still uses the state directory. That can be a daemon with another run
 /// directory, which this command has not found.
 fn refuse_locked_state_dir(state_dir: &Path) -> Result<(), Failure> {
+    // The lock is only tested, and given up again at once.
     match LockFile::acquire(&state_dir.join("state.lock")).map(LockFile::discard) {
         Err(LockError::Held { .. }) => Err(Failure::new(
             format!("A daemon still uses {}.", state_dir.display()),
@@ -126,8 +128,8 @@ fn shown(files: &[PathBuf]) -> Vec<String> {
 }
 
 /// Stops the units of the services and of cman. The services come first, because `cman-guard`,
-/// which supervises them, exits only after them. They are also disabled, or the next boot would
-/// start them outside the control of the cluster.
+/// which supervises them, exits only after they have stopped. The services are also disabled, or
+/// the next boot would start them outside the control of the cluster.
 fn stop_units(blocked: &[String]) -> Result<(), Failure> {
     let disabled = blocked.iter().map(String::as_str).chain(OPTIONAL_UNITS);
     for name in disabled.filter(|name| unit::is_loaded(name)) {

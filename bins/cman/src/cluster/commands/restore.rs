@@ -29,7 +29,8 @@ pub(crate) fn run(
     let mut files = backup::read_file_or_pipe(path)?;
     let stored = EditableFile::read(&path.to_string_lossy(), &files.config)?;
 
-    // A maintenance that was announced at the time of the backup must not come back (MT-05).
+    // An announced maintenance, during which the cluster tolerates more, is recorded in the
+    // configuration. One from the time of the backup must not come back (MT-05).
     let bytes = cman_edit::without_maintenance(&stored)?;
     if bytes != stored.bytes() {
         common.tell("The backup was made during a maintenance. The maintenance is not restored.");
@@ -45,11 +46,13 @@ pub(crate) fn run(
         common.tell(&format!("{name} gets the address {address}, to which its name now resolves."));
     }
 
-    // The mark says that the cluster already exists. A node that starts with a marked file and
-    // without stored state does not vote.
+    // The file gets a mark that says that the cluster already exists. A node that starts with a
+    // marked file and without stored state does not vote.
     files.config = mark::marked(&bytes).into();
     let config = cman_config::parse(&path.to_string_lossy(), &files.config)?.config;
 
+    // This machine must have no configuration, no running daemon, and no state at all from a
+    // cluster with this name.
     let file = start.files.config();
     init::refuse_present(file)?;
     start::refuse_second(common)?;

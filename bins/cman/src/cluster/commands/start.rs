@@ -31,7 +31,6 @@ use std::{
     time::Duration,
 };
 
-/// The program of the daemon.
 const DAEMON: &str = "cmand";
 /// Writing anything to the pipe unties the daemon, so that it survives the end of this command.
 const DETACH: &[u8] = b"go on\n";
@@ -63,7 +62,9 @@ pub(super) fn start_and_wait(common: &Common, args: &Start) -> Result<(), Failur
     let Some(goal) = args.goal else { return Ok(()) };
     wait::until(common, goal, deadline, &progress, &exit_reason)?;
     if goal == Goal::Quorum && !common.dialect.is_classic() {
-        // If the cluster has a witness (a tie-breaker on shared storage), wait for that too.
+        // If the cluster has a witness (a tie-breaker on shared storage), wait until its vote
+        // counts here, so that the operator can safely stop the other node. `cman_tool` does not
+        // wait.
         new_vote::wait(common, deadline, &progress)?;
     }
     Ok(())
@@ -95,9 +96,12 @@ fn start_unit(common: &Common, mut systemctl: Command, deadline: Deadline) -> Re
         .map_err(|error| Failure::new(format!("Cannot run systemctl: {error}."), ""))?;
     let status = wait_for_exit(&mut child, deadline, thread::sleep)?;
 
+    // systemctl does nothing for a unit that is already active. If its daemon cannot be reached all
+    // the same, its socket is missing.
     if was_active && common.connect().is_err_and(|error| error.is_not_running()) {
         return Err(unit::without_socket());
     }
+    // systemctl also reports success if a condition has made systemd skip the unit.
     if status.success() { unit::check_not_skipped() } else { Err(unit::failure()) }
 }
 
@@ -135,6 +139,7 @@ fn start_directly(
     // The daemon may have exited right after its start. Its reason is then on standard error, or in
     // its last event.
     let connected = common.connect();
+    // The reason is worth waiting for only if the daemon does not answer.
     let limit = if connected.is_ok() { Duration::ZERO } else { EXIT_REASON_LIMIT };
     let sentence = "The cluster daemon exited right after it had started.";
     match (output.exit_reason(limit), connected) {

@@ -28,6 +28,7 @@ pub(crate) fn run(common: &Common) -> Result<(), Failure> {
 pub(crate) fn watch(common: &Common) -> Result<(), Failure> {
     // Fail at once if there is no daemon to begin with.
     common.connect()?;
+    // Pressing `q` ends the display. Dropping this value restores the settings of the terminal.
     let _terminal_settings = if common.json { None } else { terminal::quit_on_key() };
 
     loop {
@@ -36,6 +37,7 @@ pub(crate) fn watch(common: &Common) -> Result<(), Failure> {
         if failure.is_silent() || common.json || Terminal::of_stdout().is_none() {
             return Err(failure);
         }
+        // The dialect adapts the advice to the program in use, `cman` or `cman_tool`.
         let failure = common.dialect.failure(failure);
         output::text(&format!("{}{failure}\n", follow::CLEAR_SCREEN))?;
         sleep(follow::REFRESH);

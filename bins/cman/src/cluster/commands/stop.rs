@@ -23,7 +23,7 @@ use std::{fs, time::Duration};
 /// an ending daemon is checked.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// The time that a daemon needs to end after it has stopped listening.
+/// How many seconds a daemon may take to end after it has stopped listening.
 const ENDING_LIMIT_S: u64 = 2;
 
 /// Makes the daemon leave the cluster and end, unless a program on this node objects.
@@ -64,6 +64,8 @@ fn request_shutdown(
     deadline: Deadline,
     progress: &Progress,
 ) -> Result<Option<Connection>, Failure> {
+    // The deadline's *patience* is the timeout for one reply. The reply to the shutdown request may
+    // take until the deadline itself (`long_patience`).
     let opened = common.open(Socket::Admin, deadline.patience());
     let mut daemon = match opened {
         Ok(daemon) => daemon,
@@ -83,6 +85,7 @@ fn request_shutdown(
         );
         match daemon.shut_down(args.force, args.remove, deadline.long_patience()) {
             Ok(()) => return Ok(Some(daemon)),
+            // Another program's request for a shutdown is still being decided.
             Err(error) if args.wait && error.code() == Some(ErrorCode::Already) => {
                 if deadline.has_passed() {
                     return Err(timed_out(error.to_string(), error.advice()));

@@ -30,6 +30,7 @@ pub(super) fn starts_this_daemon(common: &Common, args: &Start) -> bool {
     is_under_systemd(common)
         && custom_paths.into_iter().all(Option::is_none)
         && args.name.iter().all(|name| is_default_node(name))
+        // The unit passes no such options to the daemon.
         && !args.force_clean
         && args.overrides.is_empty()
         && is_loaded(UNIT)
@@ -51,8 +52,8 @@ pub(super) fn start_command(common: &Common, args: &Start) -> Option<Command> {
     Some(command)
 }
 
-/// Enables the unit, so that the daemon of a new node starts at boot. Only the Debian package does
-/// that on installation.
+/// Enables the unit, so that the daemon of a new node starts at boot. The Debian package has done
+/// that on installation, but other packages have not.
 pub(super) fn enable(common: &Common, args: &Start) {
     if !starts_this_daemon(common, args)
         || daemon_property("UnitFileState").as_deref() != Some("disabled")
@@ -109,6 +110,7 @@ pub(super) fn is_starting(common: &Common) -> bool {
         || daemon_property("ActiveState").is_some_and(|state| state == "activating");
     let is_stopping =
         || daemon_property("ActiveState").is_some_and(|state| state == "deactivating");
+    // A queued job is taken for a start, unless the unit is stopping.
     is_under_systemd(common) && (is_activating() || has_job() && !is_stopping())
 }
 
@@ -141,13 +143,17 @@ impl PendingStart {
         };
         let is_retried = match (property("ActiveState"), property("Result")) {
             ("activating", _) => true,
-            // The pause between two attempts is a command that runs while the unit stops.
+            // The unit pauses between two attempts in a command that runs while it stops. So
+            // stopping after a failure means that another attempt follows.
             ("deactivating", result) if result != "success" => true,
+            // systemd has given up. That matters only if the unit is enabled, and so is meant to
+            // run.
             ("failed", _) if property("UnitFileState").starts_with("enabled") => false,
             _ => return None,
         };
 
-        // After a crash, the text still describes the running daemon.
+        // The daemon puts its reason into the status text before it exits. After a crash, which has
+        // another result, the text is left over from the running daemon.
         let is_explained = matches!(property("Result"), "success" | "exit-code");
         let text = property("StatusText").trim_end_matches('.');
         let reason = (is_explained && !text.is_empty()).then(|| text.to_owned());

@@ -9,11 +9,13 @@ use crate::{
 use cman_tool_support::Failure;
 use serde::Serialize;
 
-/// Shows the versions, or reloads the configuration.
+/// `cman_tool version`. With `reload`, it makes all members switch to the configuration file of
+/// this node, which must have that version; 0 accepts any newer one.
 pub(crate) fn run(common: &Common, reload: Option<u64>) -> Result<(), Failure> {
     if let Some(version) = reload {
         let mut daemon = common.connect_admin()?;
         daemon.set_config_version(version)?;
+        // Some changes take effect only when the daemon restarts.
         if let Some(text) = restart_needed(&mut daemon) {
             output::remark(&format!("warning: {text}"));
         }
@@ -34,7 +36,7 @@ struct WithoutDaemon<'a> {
     daemon_version: Option<&'a str>,
 }
 
-/// Shows the releases of this program and, if one runs, of the daemon.
+/// `cman version`. Shows the releases of this program and, if one runs, of the daemon.
 pub(crate) fn releases(common: &Common) -> Result<(), Failure> {
     let own = env!("CARGO_PKG_VERSION");
     let running = match common.connect() {

@@ -27,7 +27,7 @@ pub(crate) fn votes(common: &Common, name: Option<&str>, votes: u32) -> Result<(
 }
 
 /// Changes the expected votes, and returns once the change is in effect. Operators do this to
-/// regain quorum, so the command also says why there is still none.
+/// regain quorum, so if the node still has none, the command says why.
 pub(crate) fn expected(common: &Common, votes: u32) -> Result<(), Failure> {
     let mut daemon = connect(common)?;
     daemon.set_expected_votes(votes)?;

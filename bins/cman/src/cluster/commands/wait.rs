@@ -1,5 +1,6 @@
-//! `cman wait`, and the waiting part of `cman start`. Both poll the daemon until a [`Goal`] such as
-//! membership or quorum is reached, and show meanwhile what is still missing.
+//! `cman wait`, and the waiting part of `cman start`. Both poll the daemon until a [`Goal`] is
+//! reached: membership, membership *together* with another node, quorum, or quorum with all lost
+//! nodes fenced. They show meanwhile what is still missing.
 
 use super::{exit_reason::ExitReason, unit};
 use crate::{
@@ -22,7 +23,7 @@ use std::time::Duration;
 /// The interval between two requests for the status.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// The interval at which a daemon is looked for.
+/// The interval between two attempts to connect to a daemon that is not there yet.
 const DAEMON_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) fn run(common: &Common, args: &Wait) -> Result<(), Failure> {
@@ -46,6 +47,8 @@ fn wait_for_daemon(
 ) -> Result<(), Failure> {
     loop {
         let Err(error) = common.open_to_read(deadline.patience()) else { return Ok(()) };
+        // A daemon is expected if its process exists already, if the caller says so, or if systemd
+        // is about to start it.
         let is_expected = matches!(error, Error::NotListening { .. })
             || (error.is_not_running() && (args.expects_daemon || unit::is_starting(common)));
         if !is_expected {
@@ -72,6 +75,7 @@ pub(super) fn until(
     loop {
         daemon.set_reply_timeout(deadline.patience());
         let status = daemon.status().map_err(lost)?;
+        // `waiting` describes what is still missing, and is `None` once the goal is reached.
         let waiting = if !goal.is_reached(&status)? {
             Some(goal.describe_wait(&status, &missing(&mut daemon, status.node)))
         } else if goal == Goal::Fenced {
@@ -99,7 +103,9 @@ fn open_fencing(daemon: &mut Connection) -> Result<Option<String>, Error> {
     let mut nodes = daemon.nodes()?.nodes.into_iter();
     let awaited = nodes.find(|node| status.of(node.id).is_some_and(|entry| entry.is_awaited));
     Ok(Some(match awaited {
+        // No node is awaited, so the members have yet to exchange what they know about fencing.
         None => "Waiting for the state of the other members".to_owned(),
+        // This node has to regain its access to shared storage.
         Some(own) if own.id == status.node => {
             "Waiting until cman-fence.service has unfenced this node".to_owned()
         }
@@ -139,6 +145,7 @@ impl Goal {
     /// What to do if the goal was not reached in time.
     fn advice(self, status: &StatusReply) -> String {
         match status.links.first() {
+            // No other node has answered, which suggests a firewall. cman uses two adjacent ports.
             Some(link) if self == Self::Together => format!(
                 "The daemon keeps trying. Open the UDP ports {} and {} between the machines; \
                  `cman status` shows more.",

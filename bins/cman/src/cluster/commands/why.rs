@@ -43,6 +43,7 @@ pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
     let status = daemon.status()?;
     let nodes = daemon.nodes()?;
     let name = name.unwrap_or(&status.node_name);
+    // A name that is not that of a node is tried as that of a service.
     match kill::find(&nodes, name) {
         Ok(id) => explain_node(common, &mut daemon, &status, &nodes, id),
         Err(unknown) => explain_service(common, &mut daemon, &status, &nodes, name, unknown),
@@ -88,6 +89,7 @@ fn explain_service(
     let (services, forecast) = services::read(daemon)?;
     let service = services.into_iter().find(|service| service.name == name).ok_or(unknown)?;
     let diagnosis = daemon.diagnosis()?.unwrap_or_default();
+    // The row is the service's present state as `cman status` shows it, and `past` is its history.
     let row = ServiceRow::new(&service, nodes)
         .with_forecast(&forecast, nodes)
         .with_dependable_standbys(&diagnosis, nodes);
@@ -113,6 +115,8 @@ fn last_outage(
         return Ok(Vec::new());
     };
     let change = daemon.past_events()?.into_iter().rfind(|message| is_change(&message.event));
+    // An outage long before the last change does not explain it. Without a change, any outage is
+    // shown.
     Ok(render::why_outage::sentences(own, outage, change.map_or(0, |message| message.at)))
 }
 

@@ -18,7 +18,8 @@ use std::{
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
-/// Fetches the files. This uses the invitation up.
+/// Fetches the files. This uses the invitation up. `dialect` says whether advice names the commands
+/// of `cman` or of `cman_tool`.
 pub(crate) fn fetch(invitation: &Invitation, dialect: Dialect) -> Result<ClusterFiles, Failure> {
     let stream =
         connect(invitation.address).map_err(|error| not_connected(invitation, dialect, &error))?;
@@ -26,6 +27,7 @@ pub(crate) fn fetch(invitation: &Invitation, dialect: Dialect) -> Result<Cluster
         let key = member.receive(KEY_BYTES_MAX)?;
         Ok(ClusterFiles { key, config: member.receive(cman_config::FILE_SIZE_MAX)? })
     };
+    // The handshake proves to each side that the other one has the secret.
     let member = Channel::to_member(TimedStream::new(stream), invitation)
         .map_err(|_| refused(invitation, dialect))?;
     receive(member).map_err(|error| interrupted(invitation, dialect, &error))
@@ -51,7 +53,8 @@ fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let mut last = Err(ErrorKind::NetworkDown.into());
     for result in results {
         last = result;
-        // A refusal also comes from the member, so no other interface will do better.
+        // Like a success, a refused connection shows that the member was reached, so no other
+        // interface will do better.
         let has_reached_member = match &last {
             Ok(_) => true,
             Err(error) => error.kind() == ErrorKind::ConnectionRefused,
@@ -120,6 +123,7 @@ fn not_connected(invitation: &Invitation, dialect: Dialect, error: &io::Error) -
     )
 }
 
+/// The error for a member that accepts the connection, but does not send the files.
 fn refused(invitation: &Invitation, dialect: Dialect) -> Failure {
     // After this invitation has expired, the server of another one may be listening on its port.
     if let Some(expired) = expired(invitation, dialect) {

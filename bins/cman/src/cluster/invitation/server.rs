@@ -29,6 +29,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Listens on the first free port from `first` on.
 pub(crate) fn listen(address: IpAddr, first: u16) -> io::Result<TcpListener> {
+    // Binding to a link-local address needs its interface, which `scope` adds. If no interface has
+    // the address, a placeholder is used, and `bind` reports the error.
     let interfaces = interfaces()?;
     let interface = interfaces.into_iter().find(|interface| interface.address == address);
     let interface = interface.unwrap_or_else(|| Interface::absent(address));
@@ -56,22 +58,22 @@ pub(crate) fn serve(
 ) {
     let began = Instant::now();
     let used = &AtomicBool::new(false);
-    let (served, was_served) = sync_channel(1);
+    let (served_sender, served_receiver) = sync_channel(1);
     thread::scope(|scope| {
         for _ in 0..CONNECTIONS_MAX {
-            let served = served.clone();
+            let served_sender = served_sender.clone();
             scope.spawn(move || {
                 while let Some(stream) = accept(listener) {
                     if deliver(stream, invitation, read, used) {
                         // This fails only if the main thread has stopped waiting.
-                        let _over = served.try_send(());
+                        let _over = served_sender.try_send(());
                     }
                 }
             });
         }
 
         while let Some(left) = valid_for.checked_sub(began.elapsed()) {
-            if has_ended() || was_served.recv_timeout(left.min(CHECK_INTERVAL)).is_ok() {
+            if has_ended() || served_receiver.recv_timeout(left.min(CHECK_INTERVAL)).is_ok() {
                 break;
             }
         }
@@ -100,6 +102,7 @@ fn deliver(
     used: &AtomicBool,
 ) -> bool {
     let Ok(peer) = stream.peer_addr() else { return false };
+    // The handshake fails unless the peer has the secret.
     let Ok(mut machine) = Channel::to_machine(TimedStream::new(stream), invitation) else {
         return false;
     };

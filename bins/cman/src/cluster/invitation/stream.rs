@@ -1,4 +1,5 @@
-//! A TCP connection with one time limit for all reads and writes together.
+//! A TCP connection with one time limit for all reads and writes together. A timeout for each read
+//! would not be enough, because a peer could hold the connection by sending one byte at a time.
 
 use cman_invitation::Connection;
 use std::{

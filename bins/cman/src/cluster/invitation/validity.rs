@@ -1,4 +1,5 @@
-//! Decides whether an invitation has ended before its expiry, for example because the node has
+//! An *invitation* lets one new machine fetch the cluster's key and configuration. This file
+//! decides whether an invitation has ended before its expiry, for example because the node has
 //! joined, or because a newer invitation has replaced it.
 //!
 //! Each invitation is served by its own process. For each invited node, a *pid file* in the run
@@ -71,10 +72,13 @@ impl<'a> Validity<'a> {
         let node = reply.nodes.iter().find(|node| node.name.eq_ignore_ascii_case(self.node));
         match node {
             Some(node) if node.state == NodeState::Member => State::Ended("the node has joined"),
+            // The first sight of the node records its id. Another id later means another node with
+            // the same name.
             Some(node) if *self.id.get_or_init(|| node.id) != node.id => {
                 State::Ended("the node was replaced")
             }
             None if self.id.get().is_some() => State::Ended("the node was removed"),
+            // The node is waiting to join, or has not been added yet.
             _ => State::Open,
         }
     }

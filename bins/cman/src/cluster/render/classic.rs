@@ -134,8 +134,9 @@ impl Widths {
 
 /// `cman_tool nodes`. The quorum device comes first.
 ///
-/// If `addresses` is given, each node is followed by its addresses, and by its paths from that list
-/// if the cluster has several links. If `fencings` is given, each node's last fencing is shown too.
+/// If `addresses` is given, each node is followed by its addresses. If the cluster has several
+/// links (networks), the state of the path to the node over each link follows too, which is taken
+/// from that list. If `fencings` is given, each node's last fencing is shown too.
 pub(crate) fn nodes(
     reply: &NodesReply,
     device: Option<&DeviceStatus>,
@@ -146,6 +147,7 @@ pub(crate) fn nodes(
     let Widths { id, epoch } = widths;
     let mut text = format!("{:>id$}  Sts {:>epoch$}   Joined               Name\n", "Node", "Inc");
     if let Some(device) = device {
+        // A device does not join in a membership change, so its `Inc` is 0.
         let letter = device_state(device).letter();
         let name = device_name(device);
         text.push_str(&format!(
@@ -169,6 +171,7 @@ pub(crate) fn nodes(
         if let Some(paths) = addresses {
             let addresses = each_with_blank(&node.addresses);
             text.push_str(&format!("       Addresses: {addresses}\n"));
+            // Links are numbered from 0, so a higher number means that there are several.
             let has_links = paths.iter().any(|path| path.link > 0);
             for path in paths.iter().filter(|path| has_links && path.node == node.id) {
                 text.push_str(&format!("       Link {}: {}\n", path.link, long::path(path)));
@@ -178,7 +181,7 @@ pub(crate) fn nodes(
     text
 }
 
-/// The time when a member joined; empty for other nodes.
+/// The time when a member joined; `None` for other nodes.
 fn joined_at(node: &NodeStatus) -> Option<u64> {
     if node.state == NodeState::Member { node.joined_at } else { None }
 }
@@ -260,8 +263,8 @@ fn each_with_blank<T: Display>(items: impl IntoIterator<Item = T>) -> String {
 struct Lines(String);
 
 impl Lines {
-    fn add(&mut self, word: &str, value: impl Display) {
+    fn add(&mut self, title: &str, value: impl Display) {
         // Writing into a string cannot fail.
-        let _written = writeln!(self.0, "{word}: {value}");
+        let _written = writeln!(self.0, "{title}: {value}");
     }
 }

@@ -1,4 +1,5 @@
-//! The text of `cman groups`.
+//! The text of `cman groups`, which lists the process groups through which programs on different
+//! nodes exchange messages.
 
 use cman_client::ipc::{ListedGroup, NodesReply};
 use cman_overview::{events::name_or_id, table};

@@ -3,7 +3,8 @@
 //!
 //! A *link* is one of the networks that the cluster uses, and a *path* is the connection to one
 //! other member over a link. The *lease* is the time for which this node's quorum stays valid
-//! unless the other members renew it.
+//! unless the other members renew it. A *view* is a list of members that the nodes have agreed on,
+//! and the *incarnation* identifies one run of the daemon.
 
 use cman_client::ipc::{
     NetworkPath, StatusReply,
@@ -68,7 +69,6 @@ fn is_alone(status: &StatusReply) -> bool {
     status.view.as_ref().is_none_or(|view| view.members.len() < 2)
 }
 
-/// The state of a path.
 pub(super) fn path(path: &NetworkPath) -> String {
     let NetworkPath { up, since, latency_us, jitter_us, loss, mtu, carries_messages, .. } = path;
     let state = if *up { "up" } else { "down" };
@@ -106,6 +106,7 @@ fn link_line(link: &LinkStatus, alone: bool) -> String {
     if link.address.is_unspecified() {
         return format!("Link {}: no address, port {}, down", link.id, link.port);
     }
+    // For an additional link that is down, the multicast settings are left out.
     if !link.up && link.id > 0 {
         return format!("Link {}: {} port {}, down", link.id, link.address, link.port);
     }

@@ -32,7 +32,9 @@ pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0
 #[derive(Debug)]
 pub(crate) struct Observed {
     pub(crate) overview: Overview,
+    /// Whether `cman` or `cman_tool` is running, which a help text names.
     pub(crate) dialect: Dialect,
+    /// The nodes that still have to be fenced.
     pub(crate) fencings: Vec<OpenFencing>,
     pub(crate) messages: DaemonMetrics,
 }
@@ -51,9 +53,10 @@ pub(crate) fn text(observed: Option<&Observed>, format: Format) -> String {
     let mut page = Page::default();
     page.gauge("up", "Whether the daemon answers", unlabelled(u8::from(observed.is_some())));
     if let Some(observed) = observed {
+        // The verdict is the judgement of the cluster's health that `cman status` shows.
         let verdict = observed.overview.verdict();
         page.add_cluster(observed, &verdict);
-        // A daemon of an earlier release sends no diagnosis.
+        // A daemon of an earlier release sends no diagnosis, the list of problems with their codes.
         if observed.overview.has_codes {
             page.add_diagnosis(&observed.overview, &verdict);
         }
@@ -217,6 +220,7 @@ impl Page {
         };
         self.gauge("drained", "Whether a node is drained", overview.nodes.iter().map(is_drained));
 
+        // An arbiter is a tie-breaker that is not a node: a witness or a quorum device.
         if let Some(arbiter) = overview.diagnosis.arbiter.as_ref().map(ArbiterRow::new) {
             let sample = |value: f64| [(vec![("kind", arbiter.kind.to_owned())], value)];
             let help = "Whether each member could continue by the witness or the quorum device";
@@ -239,6 +243,7 @@ impl Page {
         self.gauge(
             "timer_delay_seconds",
             "How late the timers of a member are",
+            // Only members have a path, so other nodes get no sample.
             samples(|node| node.path.map(|_| float(node.delay_ms) / 1e3)),
         );
         self.gauge(
@@ -366,6 +371,8 @@ impl Page {
         self.counter("rejected_datagrams", "Datagrams that this node dropped", rejected);
     }
 
+    /// Adds the last *near miss*: a pause or a network outage that used up more than half of the
+    /// *tolerance*, the longest interruption that has no effect.
     fn add_near_miss(&mut self, overview: &Overview) {
         let last = overview.events.iter().rev().find_map(|message| match message.event {
             Event::NearMiss(event) => Some((message.at, event)),

@@ -6,13 +6,15 @@ use cman_types::NodeId;
 
 type Row = [String; 6];
 
-/// A row for each node, and one for a quorum device. A star marks the node `own`.
+/// A row for each node, and one for a quorum device. A star marks the node `own`. `votes_only`
+/// tells whether a node only votes and runs no services, or returns `None` if that is unknown.
 pub(crate) fn table(
     reply: &NodesReply,
     device: Option<&DeviceStatus>,
     own: NodeId,
     votes_only: impl Fn(NodeId) -> Option<bool>,
 ) -> String {
+    // The first title is indented to leave room for the star.
     let head = ["  NODE", "ID", "STATE", "VOTES", "ADDRESSES", "SINCE"];
     let nodes = reply.nodes.iter();
     let nodes =

@@ -67,7 +67,8 @@ impl Story<'_> {
         let is_absent = self.node.state != NodeState::Member;
         let has_returned = |departure: &Departure<'_>| self.return_after(departure).is_some();
         let mut sentences = match self.departure() {
-            // The last recorded departure does not explain why the node is absent now.
+            // The node is absent, but no departure is recorded, or it has returned since the last
+            // one.
             last if is_absent && last.as_ref().is_none_or(has_returned) => {
                 self.absent_without_departure()
             }
@@ -96,6 +97,7 @@ impl Story<'_> {
             quorum_loss_of_observer(departure).is_none() || !self.had_quorum(departure.at)
         });
 
+        // Take the first record that belongs to the latest incident. The local node's comes first.
         let last = departures.iter().map(|departure| departure.at).max()?;
         departures.into_iter().find(|departure| departure.at.saturating_add(INCIDENT_NS) >= last)
     }
@@ -170,7 +172,8 @@ impl Story<'_> {
     ) -> OwnAccount {
         let mut account = OwnAccount::default();
         let joined = departure.before.iter().rev().find(|message| self.is_arrival(message));
-        // What happened before it joined belongs to an earlier departure.
+        // The account begins a little before the departure, but not before the node last joined,
+        // because anything earlier belongs to another departure.
         let begin =
             departure.at.saturating_sub(INCIDENT_NS).max(joined.map_or(0, |arrival| arrival.at));
         let end = back_at.unwrap_or(u64::MAX);
@@ -189,7 +192,9 @@ impl Story<'_> {
                     account.sentences.push(quorum_sentence(name, message.at, quorum));
                     account.has_lost_quorum = true;
                     // A running node that is cut off loses its quorum before the others remove it
-                    // (INV-MINORITY-FIRST). If it lost its quorum later, it was not running.
+                    // (INV-MINORITY-FIRST). If it lost its quorum later, it was not running. That
+                    // argument fails if the others lost their quorum too, so then the network is
+                    // blamed.
                     let removed_by = departure.at.saturating_add(VIEW_SKEW_NS);
                     account.was_cut_off = !others_kept_quorum || message.at <= removed_by;
                     if !account.was_cut_off {
@@ -199,6 +204,7 @@ impl Story<'_> {
                         ));
                     }
                 }
+                // A whole link of the node went down, not just its path to one member.
                 Event::Link(link) if !link.up && link.node.is_none() => {
                     account.sentences.push(format!("At {at}, {name} logged: {}.", link.text));
                 }
@@ -244,6 +250,8 @@ impl Story<'_> {
     /// Explains an absence whose beginning no member has recorded. Either the node went down
     /// together with the others, or it has never joined.
     fn absent_without_departure(&self) -> Vec<String> {
+        // Take any other member's events since it last saw the node join, and look there for the
+        // end of that member's own daemon.
         let observer = self.members.iter().find(|member| member.node != self.node.id);
         let Some(observer) = observer else { return self.without_observer() };
         let events = observer.events.as_deref().unwrap_or_default();
@@ -266,7 +274,8 @@ impl Story<'_> {
             ],
             None => self.without_observer().into_iter().chain([self.absence(after)]).collect(),
         };
-        // Without quorum, it is just as likely that the node has continued without this one.
+        // This guess is made only with quorum. Without it, the absent node may just as well be
+        // running on the other side of a split.
         if end.is_some() && self.has_quorum {
             cause.push(format!(
                 "No node saw {name} leave. Perhaps all nodes lost power at the same time."
@@ -279,7 +288,7 @@ impl Story<'_> {
     /// departure, but its records may show that its daemon ended, or that it lost the others.
     fn without_observer(&self) -> Vec<String> {
         let name = &self.node.name;
-        let own = self.own_events().iter().rev().find_map(|message| {
+        let own_trace = self.own_events().iter().rev().find_map(|message| {
             let at = time::local(message.at);
             match &message.event {
                 Event::Shutdown(_) => self.describe_shutdown(message),
@@ -305,12 +314,12 @@ impl Story<'_> {
         };
         let has_ended =
             self.own_events().iter().any(|message| self.describe_shutdown(message).is_some());
-        let none = if has_ended {
+        let no_record = if has_ended {
             format!("{present}The logs{begin} do not show that another node saw {name} leave.")
         } else {
             format!("{present}The logs{begin} do not show {name} leaving the cluster.")
         };
-        [none].into_iter().chain(own.or_else(|| self.missing_quorum())).collect()
+        [no_record].into_iter().chain(own_trace.or_else(|| self.missing_quorum())).collect()
     }
 
     /// Says when the node lost its quorum, if it has not regained it. This can be the only trace of
@@ -345,6 +354,7 @@ impl Story<'_> {
     /// paths to the node, that had gone down shortly before and were still down.
     fn causes(&self, left_at: u64) -> Vec<String> {
         let window = left_at.saturating_sub(CAUSE_WINDOW_NS)..=left_at;
+        // The latest event for each member, link and path, with whether it says "up".
         let mut last_changes = BTreeMap::new();
         for member in self.members.iter().filter(|member| member.node != self.node.id) {
             for message in member.events.iter().flatten() {
@@ -432,7 +442,8 @@ fn quorum_loss_of_observer(departure: &Departure<'_>) -> Option<String> {
         after.iter().find(|message| matches!(message.event, Event::View(_) | Event::Shutdown(_)));
     let next_at = next.map_or(u64::MAX, |next| next.at);
     let is_closer_to_departure = |at: u64| at - left_at < next_at - at;
-    // If quorum is lost although the remaining votes suffice, further members have fallen silent.
+    // If quorum is lost although the votes that remain after this departure suffice, further
+    // members have fallen silent, which is another incident.
     let is_other_outage = |event: &Event| match event {
         Event::Quorum(quorum) => !quorum.quorate && quorum.votes >= quorum.needed,
         _ => false,

@@ -22,7 +22,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What the daemon and the guard keep in the state directory.
+/// What the daemon and its helper programs keep in the state directory.
 const STATE_FILES: [&str; 12] = [
     "cluster.conf",
     "corosync.conf",
@@ -61,11 +61,12 @@ impl Leftovers {
         all.extend([key.to_owned(), config.to_owned()]);
         if uses_systemd {
             all.push(BLOCK_LIST.into());
-            // If the cluster was configured by `corosync.conf`, the daemon would recreate it from
-            // that file.
+            // A copy in the state directory shows that the cluster was configured by
+            // `corosync.conf`. If that file stayed, the daemon would recreate the cluster from it.
             if state_dir.join("corosync.conf").exists() {
                 all.push(COROSYNC_CONF.into());
             }
+            // corosync's key file is deleted only if it is just a link to the cluster key.
             let link = Path::new(COROSYNC_CONF).with_file_name("authkey");
             if link.read_link().is_ok_and(|target| target == key) {
                 all.push(link);
@@ -111,7 +112,7 @@ impl Leftovers {
     }
 }
 
-/// The files with further options of fence devices.
+/// The files from which fence devices read further options, such as passwords.
 fn password_files(parsed: &Parsed) -> BTreeSet<PathBuf> {
     let devices = parsed.config.nodes.iter().flat_map(|node| parsed.fencing.devices(node.id));
     devices.filter_map(|device| device.options_file()).map(PathBuf::from).collect()

@@ -13,10 +13,12 @@ use serde::Serialize;
 
 #[derive(Serialize)]
 pub(crate) struct EventJson<'a> {
+    /// The wall-clock time.
     at: String,
     monotonic_ns: u64,
     #[serde(flatten)]
     fields: Fields<'a>,
+    /// The ids of the nodes that have recorded the event. Only `cman log` has this.
     #[serde(skip_serializing_if = "Option::is_none")]
     recorded_by: Option<Vec<u32>>,
 }
@@ -38,6 +40,7 @@ enum Fields<'a> {
         text: &'a str,
     },
     Link(&'a LinkEvent),
+    /// A pause or a network outage has used up more than half of what the cluster tolerates.
     NearMiss(&'a NearMissEvent),
     Node {
         node: u32,
@@ -56,8 +59,9 @@ enum Fields<'a> {
         text: &'a str,
     },
     Shutdown(&'a ShutdownEvent),
+    /// The nodes have agreed on a new list of members.
     View(&'a ViewEvent),
-    /// An event that the library knows and this tool does not.
+    /// A kind of event that `cman_client` has, but for which no JSON form is defined here.
     Other {
         text: String,
     },

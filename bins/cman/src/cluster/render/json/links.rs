@@ -40,6 +40,7 @@ struct Path {
     since: String,
     latency_us: Option<u64>,
     jitter_us: u64,
+    /// The percentage of recent probes that got no answer.
     loss: u8,
     mtu: Option<u16>,
     carries_messages: bool,

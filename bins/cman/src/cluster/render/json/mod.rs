@@ -19,8 +19,10 @@ use serde::Serialize;
 
 #[derive(Serialize)]
 struct Version<'a> {
+    /// The fixed protocol version that the original `cman_tool` printed.
     version: &'a str,
     config_version: u64,
+    /// The version of the protocol that the daemons really speak.
     protocol_version: String,
     daemon_version: &'a str,
     tool_version: &'a str,

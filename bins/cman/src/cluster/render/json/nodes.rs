@@ -46,11 +46,15 @@ struct Node<'a> {
     name: &'a str,
     state: &'a str,
     votes: u32,
+    /// Identifies the run of the node's daemon that is, or was last, a member.
     incarnation: Option<u64>,
     joined_at: Option<String>,
+    /// The number of the membership change in which it last joined; 0 if it never has.
     joined_epoch: u64,
     addresses: &'a [IpAddr],
+    /// How late its timers have recently been.
     delay_ms: u64,
+    /// The kind of path that its heartbeats take.
     path: Option<&'a str>,
     last_fenced: Option<Fencing>,
     left_reason: Option<&'a str>,

@@ -22,6 +22,7 @@ struct Status<'a> {
     node_id: u32,
     node_name: &'a str,
     node_votes: u32,
+    /// Identifies this run of the daemon.
     incarnation: u64,
     state: &'a str,
     view: Option<View>,
@@ -30,10 +31,13 @@ struct Status<'a> {
     links: &'a [LinkStatus],
     rejected_datagrams: &'a RejectedDatagrams,
     daemon: Daemon<'a>,
+    /// The nodes whose rejoin is delayed because they joined and left too often.
     hold_downs: &'a [HoldDown],
     path_troubles: &'a [PathTrouble],
     alarms: &'a [String],
+    /// The nodes that may not join, because their programs have state from another partition.
     disallowed: &'a [String],
+    /// The timeouts on which the *lease* is based: the time for which quorum lasts unless renewed.
     promise: &'a LeasePromise,
     active_subsystems: u32,
     ports_bound: &'a [u8],
@@ -96,6 +100,7 @@ struct View {
     epoch: u64,
     coordinator: u32,
     members: Vec<u32>,
+    /// The number of views since the daemon started.
     changes: u64,
     installed_at: String,
 }
@@ -115,6 +120,7 @@ struct Daemon<'a> {
     pid: u32,
     version: &'a str,
     rss_bytes: u64,
+    /// How often the daemon was not scheduled in time.
     stalls: u64,
     memory_locked: bool,
     realtime: bool,
